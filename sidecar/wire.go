@@ -109,6 +109,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
+	originCfg.JudgesCode = func(shard string) (judges, home bool) {
+		t := held.Current()
+		return t != nil && t.Format() >= topology.Format3 && !t.HomeOwnsAll(), t != nil && t.Home() == shard
+	}
 	s.fleet = origin.New(originCfg, reg, log)
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
 	s.fleet.GuardOwner(identity.OwnsShard)
@@ -246,9 +250,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
 			Load: heat, SlowLog: s.proxy,
-			NewReader: func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
-			Broadcast: func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
-			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			NewReader:    func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
+			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
+			ReadCatalogs: s.fleet.ReadCatalogs,
+			Keyspaces:    cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

@@ -61,6 +61,8 @@ type Table struct {
 // TableColumn is a column that is not dropped.
 type TableColumn struct {
 	Name, Quoted string
+	Number       int    // attnum
+	Version      string // of its row in pg_attribute
 	Type         string // as SQL writes it, with its modifier
 	Base         uint32 // the OID of its type, or for a domain that of the type at the bottom
 	HoldsOIDs    bool   // it is an oid, or a domain or an array of that
@@ -94,6 +96,7 @@ type ForeignKey struct {
 	Deferrable         bool
 	Deferred           bool
 	Valid              bool
+	Local              bool // its comment vouches that both rows have the same shard key
 
 	From, To *Table `json:"-"` // set by Index; either may be a partition
 }

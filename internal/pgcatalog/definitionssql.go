@@ -37,6 +37,7 @@ select convert_to(json_build_object('encoding', getdatabaseencoding(),
 // The following describe the pg_class row c.
 const (
 	tableColumnsSQL = `select json_agg(json_build_object('name', a.attname, 'quoted', quote_ident(a.attname),
+		'number', a.attnum, 'version', a.xmin,
 		'type', format_type(a.atttypid, a.atttypmod), 'notNull', a.attnotnull, 'generated', a.attgenerated,
 		'base', case when a.atttypid < 10000 then a.atttypid else (with recursive base (oid, depth) as (
 				select a.atttypid, 0
@@ -65,6 +66,7 @@ const (
 	foreignKeysSQL = `select json_agg(json_build_object('name', k.conname, 'quoted', quote_ident(k.conname),
 		'toOID', k.confrelid::int8, 'onUpdate', k.confupdtype, 'onDelete', k.confdeltype, 'match', k.confmatchtype,
 		'deferrable', k.condeferrable, 'deferred', k.condeferred, 'valid', k.convalidated,
+		'local', exists (select from (` + vouchedSQL + `) v where (v.objoid, v.classoid) = (k.oid, k.tableoid)),
 		'columns', p.columns, 'referred', p.referred,
 		'cleared', case when k.confdeltype in ('n', 'd') then array(select a.attname from pg_attribute a
 			where a.attrelid = c.oid and to_jsonb(k) -> 'confdelsetcols' @> to_jsonb(a.attnum) order by 1) end)

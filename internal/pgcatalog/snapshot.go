@@ -13,14 +13,13 @@ type Relation struct {
 	Name   string `json:"name"`
 	Kind   string `json:"kind"` // relkind
 	// Parents are the table that it is a partition of, or those that it inherits from.
-	Parents  []uint32 `json:"parents"`
-	Columns  []Column `json:"columns"`  // in their order; none for indexes, sequences and system catalogs
-	Uses     Uses     `json:"uses"`     // by its policies and rules, which include the definition of a view
-	Triggers []uint32 `json:"triggers"` // the functions of those that are enabled
+	Parents []uint32 `json:"parents"`
+	Columns []Column `json:"columns"` // in their order; none for indexes, sequences and system catalogs
+	Uses    Uses     `json:"uses"`    // by its policies and rules, which include the definition of a view
+	Code    []Code   `json:"code"`
+	Actions []Action `json:"actions"` // of the foreign keys that refer to it
 	// Reacts says that it has a rule for writes, or a trigger that is not ringside's and can fire.
 	Reacts bool `json:"reacts"`
-	// CascadesFrom are the tables whose changes its foreign keys pass on to it.
-	CascadesFrom []uint32 `json:"cascades_from"`
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.
 	GuardedBy string `json:"guarded_by"`
 	// PrimaryKey has the columns of its primary key, unless that is deferrable.
@@ -81,6 +80,13 @@ type Function struct {
 
 	Operators []string `json:"operators"` // the names of those that call it
 	Converts  bool     `json:"converts"`  // a cast or the check of a domain calls it
+
+	// Aliases are other texts by which a statement may call it: a type that it converts to or checks, "::" for such a
+	// built-in type, or ".name" if it takes a row. An implicit cast has the empty text.
+	Aliases []string `json:"aliases"`
+
+	Arguments []Argument `json:"arguments"` // of an interpreted function
+	Path      string     `json:"path"`      // its own search_path, if it sets one
 
 	Language string `json:"language"` // empty if it is built in
 	// Calls names the built-in functions, but for immutable ones, in a parsed body, in the defaults of its arguments,

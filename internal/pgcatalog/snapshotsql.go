@@ -76,13 +76,6 @@ const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
 		union all select unnest(array[g.aggtransfn, g.aggfinalfn, g.aggcombinefn, g.aggserialfn, g.aggdeserialfn,
 			g.aggmtransfn, g.aggminvtransfn, g.aggmfinalfn])::oid from pg_aggregate g where g.aggfnoid = p.oid))`
 
-// convertersSQL lists the functions that casts and the checks of domains call.
-const convertersSQL = `select c.castfunc from pg_cast c
-	union all select coalesce(x.oprcode::oid, d.refobjid) from pg_constraint k
-	join pg_depend d on (d.classid, d.objid) = (k.tableoid, k.oid)
-	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid)
-	where k.contypid <> 0 and d.refclassid in ('pg_proc'::regclass, x.tableoid)`
-
 // ShardSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
 const ShardSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
 
@@ -95,6 +88,7 @@ const ClientSQL = `select convert_to(described::text, 'UTF8') from (
 const describeSQL = `relation as (` + userRelationsSQL + `),
 vouched as (` + vouchedSQL + `),
 policies as materialized (` + policiesSQL + `),
+` + codeSQL + `,
 domain (oid, base, modifier) as (
 	select t.oid, t.typbasetype, t.typtypmod from pg_type t where t.typtype = 'd'
 	union all
@@ -149,14 +143,11 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
 			where o.option_name = 'security_barrier'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
-		'triggers', (select json_agg(distinct t.tgfoid::int8) from pg_trigger t
-			where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled in ('O', 'A')),
+		'code', e.list, 'actions', o.list,
 		'reacts', nullif(exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
 				join pg_namespace s on s.oid = p.pronamespace
 				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
 			or exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
-		'cascades_from', (select json_agg(distinct k.confrelid::int8) from pg_constraint k where k.conrelid = r.oid
-			and k.contype = 'f' and (k.confupdtype not in ('a', 'r') or k.confdeltype not in ('a', 'r'))),
 		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
 		'distinguishes', (
 			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
@@ -166,6 +157,8 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	left join columns c on c.attrelid = r.oid
 	left join uses u on u.of_relation and u.owner = r.oid
 	left join policies y on y.polrelid = r.oid and r.relrowsecurity
+	left join code e on e.rel = r.oid
+	left join actions o on o.rel = r.oid
 	left join pg_index x on x.indexrelid = r.oid
 	left join guarded g on g.tbl::oid = r.oid
 	union all
@@ -178,7 +171,10 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'extreme', exists (select from pg_aggregate g where g.aggfnoid = p.oid and g.aggsortop <> 0),
 		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
-		'language', l.lanname, 'converts', p.oid in (` + convertersSQL + `),
+		'language', l.lanname, 'converts', p.oid in (select function from converter),
+		'aliases', (` + aliasesSQL + `),
+		'arguments', case when l.lanname in ('sql', 'plpgsql') and n.nspname <> 'ringside' then (` + argumentsSQL + `) end,
+		'path', (select substr(c, 13) from unnest(p.proconfig) c where c ^@ 'search_path='),
 		'calls', case when p.prokind = 'a' or concat(p.prosqlbody, p.proargdefaults) collate "C" ~ '(funcid|fnoid) '
 			then (` + builtInCallsSQL + `) end,
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)

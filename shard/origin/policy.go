@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
+	"ringside/shard/keyspace"
 )
 
 // layoutSQL tells whether other shards have rows, and names the reference tables.
@@ -18,33 +20,62 @@ const layoutSQL = `select (select count(*) < 65536 from ringside.owner where sta
 	join pg_class c on c.oid = t.tgrelid join pg_namespace n on n.oid = c.relnamespace
 	where t.tgname = 'ringside_reference')`
 
-// policyCheck keeps loads and writes from a table whose row security needs rows of other shards. It is immutable.
+// policyCheck keeps loads and writes from a table whose row security or triggers need rows of other shards.
 type policyCheck struct {
-	refusal string // empty: no such policy applies to the role of the dsn
-
-	// The next check reuses these, since the catalogs are dear to read.
-	stamp   string
-	catalog pgcatalog.Snapshot
-	schema  *bind.Schema
+	refusal string    // empty: no such policy applies to the role of the dsn
+	writes  [3]string // the same for the code that an insert, an update and a delete run
 }
 
-// renewed returns the check of a table as it is now.
-func (c policyCheck) renewed(ctx context.Context, p *pool, conn *pgx.Conn, table uint32) (policyCheck, error) {
+// refusalOf returns why a write of that kind is refused, or nothing.
+func (c *policyCheck) refusalOf(kind keyspace.OpKind) string {
+	for i, e := range writeEvents {
+		if eventsOf(kind)&events(e) != 0 && c.writes[i] != "" {
+			return c.writes[i]
+		}
+	}
+	return ""
+}
+
+var writeEvents = [3]pgcatalog.Events{pgcatalog.OnInsert, pgcatalog.OnUpdate, pgcatalog.OnDelete}
+
+// shardSchema is a shard's last description. The checks of all tables share it, since the catalogs are dear to read.
+type shardSchema struct {
+	stamp   string
+	catalog pgcatalog.Snapshot
+	*bind.Schema
+}
+
+// checkPolicies returns the check of a table as it is now.
+func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (c policyCheck, err error) {
+	judged, home := false, false
+	if p.cfg.JudgesCode != nil && (t.reach.Triggered != 0 || t.reach.Calls) {
+		judged, home = p.cfg.JudgesCode(p.name)
+	}
+	if !t.setUp || !t.secured && !judged {
+		return c, nil
+	}
 	var spread bool
 	var references []string
 	if err := p.queryCatalogs(ctx, conn, layoutSQL, &spread, &references); err != nil || !spread {
-		return policyCheck{}, err
+		return c, err
 	}
-	if err := c.readSchema(ctx, p, conn, references); err != nil {
-		return policyCheck{}, fmt.Errorf("reading the policies: %w", err)
+	schema, err := p.readSchema(ctx, conn, references)
+	if err != nil {
+		return c, fmt.Errorf("reading the policies and triggers: %w", err)
 	}
-	c.refusal = ""
-	policies := c.schema.PoliciesOf(table)
-	if len(policies) == 0 {
+	for i, e := range writeEvents {
+		for _, code := range schema.CodeOfTable(t.oid, e) {
+			if judged && (code.Need == bind.NeedsAllRows || code.Need == bind.NeedsHome && !home) {
+				c.writes[i] = code.String() + ", which this shard lacks. " + code.Cure()
+			}
+		}
+	}
+	policies := schema.PoliciesOf(t.oid)
+	if len(policies) == 0 || !t.secured {
 		return c, nil
 	}
 	var first int
-	err := conn.QueryRow(ctx, bind.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
+	err = conn.QueryRow(ctx, bind.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
 		Scan(&first)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return c, nil
@@ -54,24 +85,23 @@ func (c policyCheck) renewed(ctx context.Context, p *pool, conn *pgx.Conn, table
 	return c, err
 }
 
-func (c *policyCheck) readSchema(ctx context.Context, p *pool, conn *pgx.Conn, references []string) error {
-	var stamp string
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &stamp); err != nil || stamp == c.stamp {
-		return err
+func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []string) (*shardSchema, error) {
+	last, next := cmp.Or(p.schema.Load(), &shardSchema{}), &shardSchema{}
+	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &next.stamp); err != nil || next.stamp == last.stamp {
+		return last, err
 	}
 	var encoded []byte
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.ShardSQL, &c.stamp, &encoded); err != nil {
-		return err
+	if err := p.queryCatalogs(ctx, conn, pgcatalog.ShardSQL, &next.stamp, &encoded); err != nil {
+		return nil, err
 	}
-	var catalog pgcatalog.Snapshot
-	if err := json.Unmarshal(encoded, &catalog); err != nil {
-		return err
+	if err := json.Unmarshal(encoded, &next.catalog); err != nil {
+		return nil, err
 	}
-	if !catalog.KeepConditions(c.catalog) {
-		c.stamp = ""
+	if !next.catalog.KeepConditions(last.catalog) {
+		next.stamp = ""
 	}
 	var sharded []bind.ShardedTable
-	for _, r := range catalog.Relations {
+	for _, r := range next.catalog.Relations {
 		if r.GuardedBy != "" {
 			sharded = append(sharded, bind.ShardedTable{Name: r.Schema + "." + r.Name, Column: r.GuardedBy})
 		}
@@ -80,6 +110,7 @@ func (c *policyCheck) readSchema(ctx context.Context, p *pool, conn *pgx.Conn, r
 	for i, name := range references {
 		copied[i] = bind.ReferenceTable{Name: name, Complete: true}
 	}
-	c.catalog, c.schema = catalog, bind.NewSchema(catalog, sharded, copied...)
-	return nil
+	next.Schema = bind.NewSchema(next.catalog, sharded, copied...)
+	p.schema.Store(next)
+	return next, nil
 }

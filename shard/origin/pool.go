@@ -57,7 +57,8 @@ type pool struct {
 	}
 	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
 
-	lastStamp                 atomic.Pointer[string] // of the catalogs, by any caller
+	lastStamp                 atomic.Pointer[string]      // of the catalogs, by any caller
+	schema                    atomic.Pointer[shardSchema] // see checkPolicies
 	generated, tokensReported quietCheck
 
 	batchers  batchers

@@ -21,6 +21,12 @@ func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, er
 	return stamp, err
 }
 
+// ReadCatalogs runs a query of a shard's catalogs that gives one bytea, with pg_catalog alone in the search path.
+func (f *Fleet) ReadCatalogs(ctx context.Context, name, sql string) (value []byte, err error) {
+	err = f.readCatalogs(ctx, name, sql, &value)
+	return value, err
+}
+
 // readStamped is readCatalogs for a query whose first column is the stamp, which it notes for the quietChecks.
 func readStamped(ctx context.Context, f *Fleet, name, sql string, stamp *string, more ...any) error {
 	p, err := f.pool(name)

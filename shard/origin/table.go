@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -168,10 +167,8 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 		return nil, err
 	}
 	t.epoch = view.Epoch
-	if t.secured && t.setUp {
-		if t.policies, err = cmp.Or(known, t).policies.renewed(ctx, p, conn, t.oid); err != nil {
-			return nil, err
-		}
+	if t.policies, err = p.checkPolicies(ctx, conn, t); err != nil {
+		return nil, err
 	}
 	p.tables.Lock()
 	known = p.tables.byName[name]

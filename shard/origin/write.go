@@ -97,6 +97,9 @@ func (w *write) build(refresh bool) error {
 			return w.pool.refusal(t, reason)
 		}
 		s, err := newStatement(t, w.op)
+		if reason := t.policies.refusalOf(w.op.Kind); reason != "" {
+			err = w.pool.refusal(t, reason)
+		}
 		switch {
 		case err == nil:
 			w.statement, w.settled, w.stamp = s, refresh && t.stamp == w.stamp, t.stamp

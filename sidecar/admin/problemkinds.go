@@ -147,6 +147,8 @@ const (
 	SQLLoginRefused ProblemKind = "sql_login_refused"
 	// Warning: statements are refused because of a row security policy.
 	SQLPolicy ProblemKind = "sql_policy"
+	// Warning: a trigger, rule, default or constraint may need more than the shard of its row.
+	SQLCode ProblemKind = "sql_code"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
@@ -161,6 +163,7 @@ var severity = [...]ProblemKind{
 	ShardUncached, CatalogBehind,
 	TableStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
+	SQLCode,
 	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
 	TableUncached, NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,
 }

@@ -260,9 +260,9 @@ func (c *client) cancel(done func()) {
 // Notify passes on a NotificationResponse of s. Like a server, it does so only between transactions.
 func (c *client) Notify(s *txn.Session, m wire.Message) {
 	switch {
-	case c.worker == nil && c.Current() == nil:
-		c.conn.Write(m)
-		if c.conn.Full() {
+	case c.gone():
+	case c.worker == nil && c.Current() == nil && (s != nil || !c.conn.Full() && len(c.notifications) == 0):
+		if c.conn.Write(m); s != nil && c.conn.Full() { // a relay serves other clients too
 			s.PauseRead()
 		}
 	case len(c.notifications) > maxNotifications:

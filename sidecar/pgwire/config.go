@@ -72,6 +72,8 @@ type Deps struct {
 	// PoisonEarly poisons rows that a transaction is likely to report. commit stands for Rows.CommitSQL then, and lift
 	// follows or replaces it. Nil: a commit of cached rows takes a round trip more.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
+	// ReadCatalogs is origin.Fleet.ReadCatalogs. Nil: migrations are not reviewed, and no sequence counts as set apart.
+	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.

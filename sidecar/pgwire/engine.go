@@ -69,7 +69,7 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
-		Load: deps.Load,
+		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs,
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{

@@ -266,6 +266,9 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	} else {
 		s, err = tx.AttachAnywhere()
 	}
+	if err == nil && m.Kind() == wire.Execute {
+		s.BeforeExecute(w.c.portals.get(name).statement)
+	}
 	switch {
 	case err != nil:
 	case m.Kind() == wire.Execute && !w.c.portals.get(name).plain:

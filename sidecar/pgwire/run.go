@@ -77,8 +77,7 @@ func (w *worker) afterStatement(s *txn.Session, st *exec.Statement) error {
 			return err
 		}
 	}
-	s.SendPostamble(st)
-	return nil
+	return s.SendPostamble(st)
 }
 
 // control runs a statement that is no query. b is the binding of its portal, or nil for a Query.

@@ -42,7 +42,10 @@ func newBehavior(c pgcatalog.Snapshot) behavior {
 	reachedFrom := map[uint32][]uint32{} // the tables whose writes may change a table
 	var pending []uint32
 	for _, r := range c.Relations {
-		b.relations[Name{r.Schema, r.Name}], reachedFrom[r.OID] = r.OID, slices.Concat(r.Parents, r.CascadesFrom)
+		b.relations[Name{r.Schema, r.Name}], reachedFrom[r.OID] = r.OID, append(reachedFrom[r.OID], r.Parents...)
+		for _, a := range r.Actions {
+			reachedFrom[a.Table] = append(reachedFrom[a.Table], r.OID)
+		}
 		if runsCode(&r) {
 			b.runsCode[r.OID] = true
 		}

@@ -21,6 +21,8 @@ const (
 	Prepares                            // PREPARE name AS
 	Executes                            // EXECUTE name
 	Traces                              // leaves a value in the session that the next client could read, as nextval does
+	Notifies                            // code that it runs may send a notification
+	UnnamedSettings                     // code that it runs may change a setting whose name it computes
 )
 
 // Has reports whether e has any of the given effects.

@@ -21,9 +21,8 @@ type Relation struct {
 	Placement           Placement
 
 	// These are set for PlacedSharded only.
-	Root        string // schema.table of the sharded table that it is, or is a partition of
-	Column      string // the shard key
-	TriggerUses string // a home table that one of its triggers uses; empty: none
+	Root   string // schema.table of the sharded table that it is, or is a partition of
+	Column string // the shard key
 	// CrossUnique are the unique indexes and constraints for which rows with different shard keys can conflict.
 	CrossUnique []*pgcatalog.Relation
 
@@ -33,8 +32,6 @@ type Relation struct {
 	RunsCode bool
 	// Copied says that it is, or is becoming, a reference table: a write must reach every copy.
 	Copied bool
-	// TriggerReaches is a sharded table that one of its triggers uses, unless it is sharded itself.
-	TriggerReaches string
 
 	key keyType
 }
@@ -50,7 +47,7 @@ func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 		return Relation{Relation: noRow}, false
 	}
 	out := Relation{Relation: r.row, Placement: PlacedOther, Table: r.table, Copied: r.copied,
-		TriggerReaches: r.triggerUses, RunsCode: r.row != nil && runsCode(r.row)}
+		RunsCode: r.row != nil && runsCode(r.row)}
 	if r.row == nil {
 		out.Relation = noRow
 	}
@@ -66,7 +63,7 @@ func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 	case shardedRelation:
 		t := r.table
 		out.Placement, out.Root, out.Column, out.key = PlacedSharded, t.Name, t.Column, t.key
-		out.TriggerUses, out.CrossUnique = t.triggerUses, r.crossUnique
+		out.CrossUnique = r.crossUnique
 	}
 	return out, true
 }

@@ -1,8 +1,11 @@
 package bind
 
 import (
+	"math"
+
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
 
@@ -31,4 +34,49 @@ type Names struct {
 	Written   []Name // the targets of its writes, the outermost first
 	Functions []Name // distinct
 	Body      string // code that is not parsed, and so is searched for names
+
+	Changes     []Change
+	UsesDefault bool // it has the keyword DEFAULT, so any default may run
+}
+
+// NoteChange takes each node of a statement, and notes those that write.
+func (st *Names) NoteChange(node syntax.Message) {
+	add := func(target *ast.RangeVar, events pgcatalog.Events) *Change {
+		st.Changes = append(st.Changes, Change{Relation: RelationName(target), Events: events})
+		return &st.Changes[len(st.Changes)-1]
+	}
+	switch n := node.(type) {
+	case *ast.SetToDefault:
+		st.UsesDefault = true
+	case *ast.UpdateStmt:
+		add(n.Relation, pgcatalog.OnUpdate)
+	case *ast.DeleteStmt:
+		add(n.Relation, pgcatalog.OnDelete)
+	case *ast.MergeStmt:
+		add(n.Relation, pgcatalog.OnInsert|pgcatalog.OnUpdate|pgcatalog.OnDelete)
+	case *ast.CopyStmt:
+		if n.IsFrom {
+			c := add(n.Relation, pgcatalog.OnInsert)
+			if c.Given = syntax.Names(n.Attlist); len(c.Given) == 0 {
+				c.Leading = math.MaxInt
+			}
+		}
+	case *ast.InsertStmt:
+		c := add(n.Relation, pgcatalog.OnInsert)
+		if n.OnConflictClause.GetAction() == ast.OnConflictAction_ONCONFLICT_UPDATE {
+			c.Events |= pgcatalog.OnUpdate
+		}
+		if c.Given = targetNames(n.Cols); len(c.Given) == 0 {
+			c.Leading = leastColumns(n.SelectStmt.GetSelectStmt())
+		}
+	}
+}
+
+// leastColumns returns how many columns a query has at least.
+func leastColumns(query *ast.SelectStmt) int {
+	values := query.GetTargetList()
+	if rows := query.GetValuesLists(); len(rows) > 0 {
+		values = rows[0].GetList().GetItems()
+	}
+	return len(values)
 }

@@ -5,6 +5,8 @@ package bind
 type Outline struct {
 	root *query
 	size int // of the statement's shape
+	// inCode says that the server's code has the statement. Its defaults are then judged as code, and not filled in.
+	inCode bool
 }
 
 // query is one level of a statement: a SELECT, a set operation, a VALUES list, or a statement that writes.

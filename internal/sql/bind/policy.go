@@ -73,17 +73,6 @@ func (s *Schema) PoliciesFor(st *Names, locks bool, path []string) (all []Policy
 	return all
 }
 
-// GainedPolicies returns a word of the name of each relation and function that leads to a Policy in s, and did not in
-// an earlier schema.
-func (s *Schema) GainedPolicies(earlier *Schema) (words []string) {
-	for word, policies := range s.policiesByWord {
-		if slices.ContainsFunc(policies, func(p Policy) bool { return !slices.Contains(earlier.policiesByWord[word], p) }) {
-			words = append(words, word)
-		}
-	}
-	return words
-}
-
 // Any reports whether the statement may use an object that has one of the words as the longest in its name.
 func (st *Names) Any(words []string) bool {
 	for word := range wordsOf(st.Body) {

@@ -2,6 +2,7 @@ package bind
 
 import (
 	"cmp"
+	"iter"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,10 +31,7 @@ func newReadSearch(b *schemaBuilder) *readSearch {
 		if o.relation == nil && len(o.function.overloads[0].Operators) > 0 {
 			s.operators = append(s.operators, o)
 		}
-		for word := range wordsOf(o.name.Name) {
-			s.named[word] = append(s.named[word], o)
-			break
-		}
+		s.named[firstWord(o.name.Name)] = append(s.named[firstWord(o.name.Name)], o)
 	}
 	return s
 }
@@ -73,13 +71,14 @@ func (s *readSearch) visit(o *object) {
 	case o.row.Kind == "v":
 		s.visitAll(o.row.Uses)
 	case r.kind == shardedRelation, r.kind == dependentRelation:
-		s.found.sharded = cmp.Or(s.found.sharded, "rows of "+r.table.Name+" that have another shard key")
+		s.found.sharded = cmp.Or(s.found.sharded, otherKeysOf(r.table))
 	default:
 		s.found.home = cmp.Or(s.found.home, o.name.String())
 	}
 }
 
 var (
+	comments = regexp.MustCompile(`--.*|(?s:/\*.*?\*/)`)
 	// dynamicSQL finds the ways in which procedural languages run a text.
 	dynamicSQL = regexp.MustCompile(`\b(execute|spi_\w+|plpy)\b`)
 	// relationKeywords finds the words without which SQL names no relation.
@@ -106,23 +105,29 @@ func (s *readSearch) visitFunction(o *object) {
 			s.visit(called)
 		}
 	}
-	// A comment can stand between a keyword and a name, and what looks like a comment can begin inside a string.
-	s.visitNames(source)
-	s.visitNames(comments.ReplaceAllString(source, " "))
+	for named := range s.namedIn(source) {
+		s.visit(named)
+	}
 }
 
-// visitNames visits what the source of a function may name. A word counts as a relation only where one can stand, or
+// namedIn yields what a source in lower case may name. A word counts as a relation only where one can stand, or
 // current_setting('app.tenant') would read the table tenant.
-func (s *readSearch) visitNames(source string) {
-	namesRelations := relationKeywords.MatchString(source)
-	var beforeLast, last string
-	for _, token := range sourceTokens.FindAllString(source, -1) {
-		for _, o := range s.named[token] {
-			qualified := last == "." && slices.Contains(slices.Collect(wordsOf(o.name.Schema)), beforeLast)
-			if o.relation == nil || namesRelations && (qualified || slices.Contains(beforeRelation, last)) {
-				s.visit(o)
+func (s *readSearch) namedIn(source string) iter.Seq[*object] {
+	return func(yield func(*object) bool) {
+		// A comment can stand between a keyword and a name, and what looks like a comment can begin inside a string.
+		for _, text := range []string{source, comments.ReplaceAllString(source, " ")} {
+			namesRelations := relationKeywords.MatchString(text)
+			var beforeLast, last string
+			for _, token := range sourceTokens.FindAllString(text, -1) {
+				for _, o := range s.named[token] {
+					qualified := last == "." && slices.Contains(slices.Collect(wordsOf(o.name.Schema)), beforeLast)
+					fits := o.relation == nil || namesRelations && (qualified || slices.Contains(beforeRelation, last))
+					if fits && !yield(o) {
+						return
+					}
+				}
+				beforeLast, last = last, token
 			}
 		}
-		beforeLast, last = last, token
 	}
 }

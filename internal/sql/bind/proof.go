@@ -119,6 +119,7 @@ type prover struct {
 	schema *Schema
 	path   []string
 	tables []*relation
+	inCode bool
 
 	accesses   []*access // by index in Names.Relations
 	outerJoins []*outerJoin
@@ -139,7 +140,7 @@ func (o *Outline) Prove(schema *Schema, path []string, relations []Name) Proof {
 		}
 	}
 	p := prover{
-		schema: schema, path: path, tables: tables, accesses: make([]*access, len(tables)),
+		schema: schema, path: path, tables: tables, inCode: o.inCode, accesses: make([]*access, len(tables)),
 		results: map[*query][]column{}, nextSource: 1, steps: 200_000 + 8*o.size,
 	}
 	p.query(o.root, nil)

@@ -22,6 +22,12 @@ type Schema struct {
 
 	policies       []Policy
 	policiesByWord map[string][]Policy // of the objects that have a word in their names
+
+	code        []Code
+	conducts    map[*pgcatalog.Function]*conduct // of the functions that do anything of note
+	indirect    []indirectCall
+	notifies    bool
+	shardedOIDs []uint32
 }
 
 // Serial tells the schema from all others of the process. What outlasts a schema keeps this in place of a pointer.
@@ -35,8 +41,6 @@ type relation struct {
 	kind   relationKind
 	row    *pgcatalog.Relation // nil if no catalog has told of it
 	copied bool                // it is, or is becoming, a reference table: a write must reach every copy
-	// triggerUses is a sharded table that a trigger of it uses, unless it is sharded itself.
-	triggerUses string
 	// table is the sharded table that the relation is (shardedRelation), is an index of (indexRelation), or is the
 	// first to be reached from it (dependentRelation, materializedRelation). Otherwise it is nil.
 	table *Table
@@ -46,6 +50,10 @@ type relation struct {
 	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
 	crossUnique []*pgcatalog.Relation
 	policies    []Policy // that a use of it may evaluate
+
+	code     []*tableCode
+	children []*relation // by partitioning or inheritance
+	dynamic  bool        // it is a view that may run dynamic SQL
 }
 
 type relationKind uint8
@@ -72,8 +80,7 @@ type ShardedTable struct {
 // Table is shared by a sharded table and its partitions.
 type Table struct {
 	ShardedTable
-	key         keyType // of Column
-	triggerUses string  // a home table that a trigger of it or of a partition uses; empty: none
+	key keyType // of Column
 }
 
 // function is what routing needs to know of all functions that a name may stand for, whatever their arguments.

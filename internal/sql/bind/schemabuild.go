@@ -25,8 +25,9 @@ func NewSchema(c pgcatalog.Snapshot, sharded []ShardedTable, references ...Refer
 	b.markReferences(references)
 	b.markNeedsHome()
 	b.markNextval()
-	b.markTriggers()
 	b.markPolicies()
+	b.markCode()
+	b.listCode()
 	for _, o := range b.objects {
 		if o.relation == nil {
 			b.schema.settings = AppendCustomSettings(b.schema.settings, o.source)
@@ -71,6 +72,7 @@ func newSchemaBuilder(c pgcatalog.Snapshot) *schemaBuilder {
 			words:     map[string]*Table{},
 
 			policiesByWord: map[string][]Policy{},
+			conducts:       map[*pgcatalog.Function]*conduct{},
 		},
 		relations: map[uint32]*object{},
 		functions: map[uint32]*object{},
@@ -271,6 +273,13 @@ func wordsOf(text string) iter.Seq[string] {
 	return strings.FieldsFuncSeq(strings.ToLower(text), func(c rune) bool {
 		return c < 0x80 && c != '_' && !unicode.IsLetter(c) && !unicode.IsDigit(c)
 	})
+}
+
+func firstWord(name string) string {
+	for word := range wordsOf(name) {
+		return word
+	}
+	return ""
 }
 
 // longestWord returns a word that every mention of a name has.

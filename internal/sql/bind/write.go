@@ -60,6 +60,9 @@ func (p *prover) insertions(w *write, in *scope) {
 		} else {
 			p.stored = append(p.stored, storedKey{target.table, columnAt(columns, i)[0].value, computedKey})
 		}
+		if p.inCode {
+			continue
+		}
 		for _, c := range target.row.Columns {
 			if i := slices.Index(order, c.Name); c.UsesSequence && (i < 0 || leavesToDefault(insertion.rows, columns, i)) {
 				p.DrawsIDs = true

@@ -126,3 +126,6 @@ func (c *Cursor) count() int64 {
 	n, _ := strconv.ParseInt(c.tag[strings.LastIndexByte(c.tag, ' ')+1:], 10, 64) // a tag without one counts none
 	return n
 }
+
+// Ignore drops the rows that are still to come.
+func (c *Cursor) Ignore() { c.ignored = true }

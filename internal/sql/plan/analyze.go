@@ -88,7 +88,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.query(n.PrepareStmt.Query)
 		a.outline, a.unconfined, a.home = nil, prepared, "PREPARE is kept in a session"
 		a.Name, a.Effects = n.PrepareStmt.Name, a.Effects&bind.Unlocks|bind.Prepares|bind.SessionState
-		a.names.Written = nil
+		a.names.Written, a.names.Changes = nil, nil
 		a.Parameters = 0 // they are those of EXECUTE
 	case *ast.Node_ExecuteStmt:
 		a.collect(tree, nil)
@@ -96,8 +96,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.collect(tree, nil)
 		a.Effects |= bind.Writes | bind.Opaque
 	case *ast.Node_DoStmt:
-		a.Effects, a.unconfined, a.home = bind.Writes|bind.Opaque|bind.Alters, inBlock, "DO may use home tables"
-		a.search(syntax.Option(n.DoStmt.Args, "as").GetArg().GetString_().GetSval())
+		a.block(n.DoStmt)
 	case *ast.Node_CreateTableAsStmt:
 		a.query(n.CreateTableAsStmt.Query)
 		a.into(n.CreateTableAsStmt.Into)
@@ -125,6 +124,16 @@ func (a *analyzer) query(tree *ast.Node) {
 	a.collect(tree, o)
 }
 
+// block analyzes DO.
+func (a *analyzer) block(do *ast.DoStmt) {
+	option := func(name string) string { return syntax.Option(do.Args, name).GetArg().GetString_().GetSval() }
+	a.Effects, a.unconfined, a.home = bind.Writes|bind.Opaque|bind.Alters, inBlock, "DO may use home tables"
+	a.search(option("as"))
+	if language := option("language"); language == "" || language == "plpgsql" {
+		a.unread = a.names.NoteBlock(option("as"))
+	}
+}
+
 // into notes that the statement stores its result in a new relation.
 func (a *analyzer) into(into *ast.IntoClause) {
 	a.Effects, a.method = a.Effects|bind.Writes, NoMethod
@@ -132,6 +141,8 @@ func (a *analyzer) into(into *ast.IntoClause) {
 	if isTemporary(into.Rel) {
 		a.Effects |= bind.SessionState
 		a.temporary = into.Rel.Relname
+	} else {
+		a.created = bind.RelationName(into.Rel)
 	}
 }
 
@@ -226,7 +237,7 @@ func (a *analyzer) explain(e *ast.ExplainStmt) {
 		if !a.Effects.Has(bind.Executes) {
 			a.Effects &= bind.UsesCursor
 		}
-		a.names.Written = nil
+		a.names.Written, a.names.Changes = nil, nil
 	}
 	a.method, a.explains, a.Point, a.Select = NoMethod, true, nil, nil
 }
@@ -260,7 +271,7 @@ func (a *analyzer) copy(c *ast.CopyStmt) {
 
 // search keeps code that is not parsed, and infers from its words what it may do to the session.
 func (s *Statement) search(code string) {
-	s.names.Body = code
+	s.names.Body, s.unread = code, code
 	isSeparator := func(r rune) bool { return r != '_' && (r < 'a' || r > 'z') }
 	for word := range strings.FieldsFuncSeq(syntax.LowerASCII(code), isSeparator) {
 		switch word {

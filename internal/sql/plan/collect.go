@@ -14,6 +14,7 @@ import (
 func (a *analyzer) collect(tree syntax.Message, o *bind.Outliner) {
 	called := map[bind.Name]bool{}
 	syntax.Walk(tree, func(node syntax.Message) bool {
+		a.names.NoteChange(node)
 		switch n := node.(type) {
 		case *ast.RangeVar:
 			a.names.Relations = o.Mention(a.names.Relations, n)

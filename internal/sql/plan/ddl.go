@@ -45,7 +45,7 @@ func (a *analyzer) definition(tree *ast.Node) {
 		a.query(n.ViewStmt.Query)
 		a.Effects, a.outline, a.unconfined, a.settingNames = effects, nil, temporaryReader, nil
 	case *ast.Node_CreateFunctionStmt:
-		a.names.Body = string(a.text.Text)
+		a.names.Body, a.unread = string(a.text.Text), string(a.text.Text)
 	case *ast.Node_CreateStmt:
 		a.names.Relations, a.temporary = nil, n.CreateStmt.Relation.Relname
 	default:
@@ -73,7 +73,9 @@ func (a *analyzer) noteObjects(node syntax.Message) {
 	case *ast.CreateStmt:
 		a.created = bind.RelationName(n.Relation)
 	case *ast.ViewStmt:
-		a.created = bind.RelationName(n.View)
+		a.created, a.Alteration.View = bind.RelationName(n.View), true
+	case *ast.AlterTableStmt:
+		a.noteAlteration(n)
 	case *ast.CreateSeqStmt:
 		a.created = bind.RelationName(n.Sequence)
 	case *ast.CompositeTypeStmt:

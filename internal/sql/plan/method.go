@@ -36,24 +36,13 @@ func (p *planner) chooseMethod(s *Statement) {
 			written = append(written, r)
 		}
 	}
-	triggered := slices.IndexFunc(written, func(r bind.Relation) bool {
-		return r.Placement == bind.PlacedSharded && r.TriggerUses != ""
-	})
-	reaching := slices.IndexFunc(written, func(r bind.Relation) bool { return r.TriggerReaches != "" })
 	if slices.ContainsFunc(written, func(r bind.Relation) bool { return r.Copied }) {
 		p.method = Reference
 	}
 	switch {
-	case reaching >= 0:
-		r := written[reaching]
-		table := &bind.Table{ShardedTable: bind.ShardedTable{Name: r.TriggerReaches}}
-		p.target, p.Verdict = AllRows, triggerOnHome.About(table, r.Name)
 	case p.method == Reference && p.sharded:
 		p.target, p.Verdict = AllRows, referenceFromSharded
 	case p.method == Reference:
-	case triggered >= 0:
-		r := written[triggered]
-		p.target, p.Verdict = AllRows, throughTrigger.About(r.Table, r.TriggerUses)
 	case !p.sharded, s.Effects.Has(bind.UsesCursor), s.Effects.Has(bind.SessionState) && s.method != Cursor:
 	case s.method == Insert && (len(written) == 0 || written[0].Placement != bind.PlacedSharded):
 	default:

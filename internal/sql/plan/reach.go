@@ -20,6 +20,8 @@ type Reach struct {
 	RunsTriggers bool
 	// HidesCalls says that it may call functions that it does not name, whose effects are not among Effects.
 	HidesCalls bool
+	// CallsUsers says that it runs a user's function or a prepared statement that it names, or a DO block.
+	CallsUsers bool
 }
 
 // callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
@@ -30,6 +32,7 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		Effects: s.Effects, HidesCalls: schema.HidesCalls(path, s.names.Relations),
 		Tables: qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
 	}
+	r.CallsUsers = s.Effects.Has(bind.Executes) || s.Kind == Query && s.names.Body != ""
 	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
 	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {
 		r.Effects &^= s.fromCalls

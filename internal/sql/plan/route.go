@@ -43,6 +43,7 @@ type Route struct {
 	Switching bool          // it names a table that is being sharded or detached
 	Settings  []string      // the settings that it changes, in lower case; AnySetting if it may change others
 	Policies  []bind.Policy // that it may evaluate, whatever the target; shared
+	Code      bind.CodeRun  // likewise
 
 	Reach
 
@@ -61,6 +62,9 @@ func (s *Statement) Route(
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
+	if r.Code = p.code; s.Kind == Query {
+		schema.AddIndirectCode(&r.Code, text.Shape)
+	}
 	r.reader.Reset(text, params, session.UTF8)
 
 	for i := range s.settingNames {
@@ -96,6 +100,18 @@ func (s *Statement) planFor(schema *bind.Schema, session *bind.Session) *routing
 		s.plan = p
 	}
 	return p
+}
+
+// Amend gives r, as Route has filled it, the code of another schema: that of a transaction which has run DDL. It returns
+// the policies of that schema.
+func (s *Statement) Amend(schema *bind.Schema, path []string, text *syntax.Scanned, r *Route) []bind.Policy {
+	own := newRouting(s, schema, path)
+	r.Code, r.CallsUsers = own.code, own.reach.CallsUsers
+	schema.AddIndirectCode(&r.Code, text.Shape)
+	if r.Sharded { // it was routed by what its functions did before, and is not audited
+		r.Code.Needs = slices.Concat(r.Code.Needs, r.Code.Called)
+	}
+	return own.policies
 }
 
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would

@@ -402,7 +402,7 @@ func TestRouteOtherStatements(t *testing.T) {
 		AllRows: advisory     | select pg_advisory_lock(id) from users where id = 1
 		AllRows: runs queries | select query_to_xml('table users', true, true, '')
 		AllRows: DO           | do $$ begin delete from Users where id = 1; end $$
-		AllRows: DO           | do $$ begin perform count_users(); end $$
+		AllRows: count_users  | do $$ begin perform count_users(); end $$
 		AllRows: PREPARE      | prepare p as select * from users where id = 1
 		AllRows: LOCK         | lock table users
 		AllRows: COPY         | copy users to stdout

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -22,6 +23,7 @@ type routing struct {
 	proof  bind.Proof    // of ByKey
 
 	policies []bind.Policy
+	code     bind.CodeRun
 	reach    Reach
 }
 
@@ -52,7 +54,7 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	for _, name := range s.names.Functions {
 		p.call(name)
 	}
-	if t := schema.Mentioned(s.names.Body); t != nil {
+	if t := schema.Mentioned(s.unread); t != nil {
 		p.refuse(s.unconfined, t, "")
 	}
 	if s.temporary != "" {
@@ -60,7 +62,10 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 			p.refuse(hiddenTable, r.Table, "")
 		}
 	}
-	p.policies = s.Policies(schema, path)
+	if r, _ := schema.Lookup(path, s.created.Schema, s.created.Name); r.Placement == bind.PlacedSharded && r.OID == 0 {
+		p.refuse(storedAsSharded, r.Table, "")
+	}
+	p.policies, p.code = s.Policies(schema, path), s.Code(schema, path)
 	p.decide(s)
 	p.chooseMethod(s)
 	if s.explains && p.target == AllRows {
@@ -136,6 +141,7 @@ func (p *planner) call(name bind.Name) {
 	f, known := p.schema.Function(p.path, name.Schema, name.Name)
 	p.home = cmp.Or(p.home, b.Home)
 	p.unknown = p.unknown || !known && b.Unlisted()
+	p.reach.CallsUsers = p.reach.CallsUsers || b.Queries || slices.ContainsFunc(f.Overloads, isUsers)
 	switch {
 	case f.Table != nil:
 		p.refuse(throughFunction, f.Table, name.String())
@@ -147,6 +153,8 @@ func (p *planner) call(name bind.Name) {
 		p.userCode = cmp.Or(p.userCode, name.String())
 	}
 }
+
+func isUsers(f *pgcatalog.Function) bool { return f.Language != "" }
 
 func (p *planner) decide(s *Statement) {
 	switch {

@@ -65,7 +65,10 @@ type Statement struct {
 	Select     *cacheable.Select // of any SELECT, likewise
 	Modes      Modes             // that BEGIN or SET names
 
+	Alteration Alteration // of DDL
+
 	names        bind.Names
+	unread       string         // the part of names.Body whose names are not among the others
 	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing
 	method       Method         // that fits its syntax
 	created      bind.Name      // the relation that DDL creates, which is among relations too
@@ -107,4 +110,20 @@ func (s *Statement) Policies(schema *bind.Schema, path []string) []bind.Policy {
 		return nil
 	}
 	return schema.PoliciesFor(&s.names, s.Effects.Has(bind.Locks), path)
+}
+
+// Code returns the server's code that the statement may run. For DDL that is what it computes for existing rows.
+func (s *Statement) Code(schema *bind.Schema, path []string) bind.CodeRun {
+	if s.Kind == DDL {
+		return schema.CodeOf(&bind.Names{Functions: s.Alteration.functions}, path)
+	}
+	return schema.CodeOf(&s.names, path)
+}
+
+// IsBlock reports whether the statement is DO.
+func (s *Statement) IsBlock() bool { return s.unconfined == inBlock }
+
+// ChangesCatalogs reports whether a statement of the kind Query may itself write the system catalogs.
+func (s *Statement) ChangesCatalogs() bool {
+	return s.Effects.Has(bind.Alters|bind.SessionState|bind.Executes) || s.created.Name != "" || s.refreshes
 }

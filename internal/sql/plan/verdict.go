@@ -11,13 +11,6 @@ var (
 	besideHome = bind.Verdict{
 		Reason: "the statement uses the sharded table {table} and needs the home shard: {name}",
 		Hint:   "Split it in two, shard its tables by the same key, or run ringside table reference."}
-	throughTrigger = bind.Verdict{
-		Reason: "a trigger of the sharded table {table} uses the home table {name}",
-		Hint: "Shard {name} by the same key. If each shard is meant to have its own, write " + bind.EachShard +
-			" into the function that names it."}
-	triggerOnHome = bind.Verdict{
-		Reason: "a trigger of {name} uses the sharded table {table}, and would run on the home shard alone",
-		Hint:   "Shard {name} by the same key, or do the trigger's work in a statement of its own."}
 	throughRelation = bind.Verdict{
 		Reason: "{name} reaches the sharded table {table}",
 		Hint:   "Name the table itself, with a condition on {column}." + bind.OrOverride}
@@ -42,6 +35,9 @@ var (
 	temporaryReader = bind.Verdict{
 		Reason: "the temporary object would read the sharded table {table} on the home shard alone",
 		Hint:   "Name the table itself in your queries."}
+	storedAsSharded = bind.Verdict{
+		Reason: "the new table would be the sharded table {table}, with all its rows on the home shard",
+		Hint:   "Create the table, and then insert the rows."}
 	hiddenTable = bind.Verdict{
 		Reason: "the temporary relation would hide the sharded table {table}",
 		Hint:   "Give it another name."}

@@ -124,6 +124,14 @@ func Int8(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n))
 // IsTrue reads a binary boolean. NULL is false.
 func IsTrue(value []byte) bool { return len(value) == 1 && value[0] == 1 }
 
+// Bool returns a boolean in binary.
+func Bool(b bool) []byte {
+	if b {
+		return []byte{1}
+	}
+	return []byte{0}
+}
+
 // Array encodes a one-dimensional binary array without NULLs.
 func Array[T Text](elementType uint32, elements []T) []byte {
 	var array []byte

@@ -64,9 +64,6 @@ func (p *planner) checkTarget(name string, table bind.Relation) {
 	case table.Placement != bind.PlacedSharded:
 		p.refuse("a write of "+name+", which is not sharded, cannot read several shards",
 			"Read the values first, and pass them as parameters.")
-	case table.TriggerUses != "":
-		p.refuse("a trigger of "+name+" uses the home table "+table.TriggerUses,
-			"Shard that table by the same key, or make it a reference table.")
 	}
 	p.binder.checkUses(table)
 }

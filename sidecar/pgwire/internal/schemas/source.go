@@ -112,17 +112,22 @@ func (s *Source) Renew(ctx context.Context) {
 	}
 }
 
-// Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL.
-func (s *Source) Uncommitted(t *topology.Topology, encoded []byte) (*bind.Schema, error) {
+// Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL. shardKeys
+// has the columns of the guards, by the OIDs of their tables.
+func (s *Source) Uncommitted(t *topology.Topology, encoded, shardKeys []byte) (*bind.Schema, error) {
 	var own, committed pgcatalog.Snapshot
-	if err := json.Unmarshal(encoded, &own); err != nil {
+	var keys map[uint32]string
+	if err := cmp.Or(json.Unmarshal(encoded, &own), json.Unmarshal(shardKeys, &keys)); err != nil {
 		return nil, fmt.Errorf("reading the transaction's system catalogs: %w", err)
+	}
+	for i := range own.Relations {
+		own.Relations[i].GuardedBy = keys[own.Relations[i].OID]
 	}
 	if l := s.loaded.Load(); l != nil {
 		committed = l.catalog
 	}
 	own.KeepConditions(committed)
-	return bind.NewSchema(own, shardedTables(t, committed), referenceTables(t)...), nil
+	return bind.NewSchema(own, shardedTables(t, own), referenceTables(t)...), nil
 }
 
 func (l *loaded) fits(t *topology.Topology) bool {

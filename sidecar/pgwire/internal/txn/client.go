@@ -20,7 +20,7 @@ type Frontend interface {
 	exec.Client
 	// Disconnect ends the connection, with reason as its last message.
 	Disconnect(reason *pgconn.PgError)
-	// Notify passes on a NotificationResponse of a session.
+	// Notify passes on a NotificationResponse of a session, which is nil for a relay's.
 	Notify(s *Session, m wire.Message)
 	// TransactionEnded says that the portals are gone.
 	TransactionEnded()
@@ -82,6 +82,7 @@ func (m *Manager) NewClient(l Login, front Frontend) *Client {
 // Remove forgets the client.
 func (c *Client) Remove() {
 	delete(c.m.clients, c)
+	delete(c.m.relays.listeners, c) // the next poll follows
 	c.Memory.Close()
 }
 

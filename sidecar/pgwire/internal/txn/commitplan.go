@@ -26,10 +26,13 @@ func (f branchFacts) onlyDefines() bool {
 }
 
 // claimToDecide is highest for the branch that most likely cannot be prepared. PostgreSQL prepares no transaction that
-// has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table, all of which are on the home shard.
+// has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table. Only a trigger does any of the
+// last three on another shard than the home shard.
 func (f branchFacts) claimToDecide() int {
 	switch {
 	case f.effects.Has(bind.DeclaresCursor) && f.effects.Has(bind.SessionState):
+		return 3
+	case f.effects.Has(bind.Notifies) && !f.home:
 		return 2
 	case f.home:
 		return 1

@@ -1,13 +1,16 @@
 package txn
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -15,15 +18,23 @@ import (
 )
 
 var (
-	beginDefinitionStatement = wire.Own(origin.BeginDefinitionSQL)
-	endDefinitionStatement   = wire.Own(origin.EndDefinitionSQL)
+	beginDefinitionStatement  = wire.Own(origin.BeginDefinitionSQL)
+	resumeDefinitionStatement = wire.Own("select ringside.resume_definition()")
+	endDefinitionStatement    = wire.Own(origin.EndDefinitionSQL)
+	discardSequencesStatement = wire.Own("discard sequences")
+	judgeSequencesStatement   = wire.Own("select ringside.judge_sequences()")
+	unguardStatement          = wire.Own("select ringside.unguard(pg_catalog.to_regclass(pg_catalog.convert_from($1, 'UTF8')))")
 )
 
-// definer runs one statement of DDL.
+// definer runs one statement that has DDL on the shards other than the home shard.
 type definer struct {
 	*Transaction
-	st   *exec.Statement
-	home *Session
+	st       *exec.Statement
+	home     *Session
+	send     func(*Session) error // runs it in a session
+	remote   bind.Effects         // that it has there
+	required bool                 // a shard must not lack what it names
+	numbers  bool                 // it may fill a column of a sharded table, which no shard's own sequence may do
 }
 
 // define runs DDL on the home shard, whose answer the client gets, and then on the others. In a transaction all of
@@ -34,7 +45,11 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if err != nil {
 		return err
 	}
-	d := definer{Transaction: tx, st: st, home: home}
+	d := definer{Transaction: tx, st: st, home: home, remote: st.Plan.Effects &^ bind.Writes} // see onlyDefines
+	d.send = func(s *Session) error {
+		backend.Query(s.Backend, st.SQL, backend.Discard)
+		return s.Settle()
+	}
 	if p.Every {
 		temporary, err := d.namesTemporary()
 		if err != nil {
@@ -45,52 +60,104 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if p.Every && tx.prelude.overflowed {
 		return errPreludeOverflow
 	}
+	t, alteration := tx.m.topology(), &st.Plan.Alteration
+	alters := p.Every && !t.HomeOwnsAll() && alteration.Table.Name != ""
+	var refersAcross bool
+	if alters {
+		if refersAcross, err = d.prepareAlteration(); err != nil {
+			return err
+		}
+	}
 	if err := router.SendPreamble(home, st, p, wire.NoArguments, false); err != nil {
 		return err
 	}
-	required := router.route.Sharded || router.route.Copied
-	tx.pinned, tx.ddl.ran, tx.ddl.namedSharded = true, true, tx.ddl.namedSharded || router.route.Sharded
+	route := &router.route
+	d.required = (route.Sharded || route.Copied) && !alteration.View
+	tx.pinned, tx.ddl.ran, tx.ddl.namedSharded = true, true, tx.ddl.namedSharded || route.Sharded
+	tx.ddl.everywhere = tx.ddl.everywhere || p.Every
 	if !tx.open() {
 		tx.c.batch.Unmark()
 		if err := tx.watchMigration(home); err != nil {
 			return err
 		}
-	}
-	t, references := tx.m.topology(), p.Every && tx.open()
-	if references {
-		if err := d.lockReferences(t); err != nil {
+	} else if p.Every {
+		if err := d.lockReferences(t, beginDefinitionStatement); err != nil {
 			return err
 		}
 	}
-	backend.Query(home.Backend, st.SQL, backend.Discard)
-	if err := home.Settle(); err != nil {
+	if err = d.send(home); err == nil {
+		tag := home.TakeTag()
+		if p.Every {
+			err = d.spread(t)
+		}
+		if err == nil {
+			tx.c.batch.Out.PendComplete(tag)
+		}
+	}
+	switch {
+	case refersAcross && sqlerr.StateOf(err) == sqlerr.ForeignKeyViolation:
+		return sqlerr.Refuse(sqlerr.NotSupported, "Let it join the shard keys of both tables, or refer to a reference table.",
+			"the foreign key cannot hold, since its rows may be on different shards")
+	case err == nil && alters && alteration.Detaches && !tx.open():
+		tx.wrap() // so that the review at its commit gives the former partition a guard
+	}
+	return err
+}
+
+// prepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one shard
+// what needs those of others. It reports whether the statement adds a foreign key that no shard can check.
+func (d *definer) prepareAlteration() (refersAcross bool, err error) {
+	alteration, path := &d.st.Plan.Alteration, d.c.dialect.SearchPath
+	schema := cmp.Or(d.m.Schemas.Current(d.m.topology()), d.schema)
+	if d.ddl.possible && d.open() && alteration.NeedsSchema() {
+		if schema, err = d.ddl.schemaOf(d.Transaction); err != nil {
+			return false, err
+		}
+	}
+	table, known := schema.Lookup(path, alteration.Table.Schema, alteration.Table.Name)
+	d.numbers = table.Placement == bind.PlacedSharded || !known && d.ddl.namedSharded
+	code := d.st.Plan.Code(schema, path)
+	if i := slices.IndexFunc(code.Called, func(c bind.Code) bool { return c.Need == bind.NeedsAllRows || d.numbers }); i >= 0 {
+		return false, exec.RefuseCode(code.Called[i])
+	} else if code.Dynamic {
+		return false, sqlerr.Refuse(sqlerr.NotSupported, "If it uses no table, give it the comment 'ringside: local'.",
+			"the statement needs several shards: it calls a function with dynamic SQL for each row")
+	}
+	if alteration.Detaches && d.st.Plan.Effects.Has(bind.NoTransaction) && d.m.deps.ReadCatalogs != nil {
+		err = d.ddl.review.remember(d.Transaction)
+	}
+	if part, _ := schema.Lookup(path, alteration.Attaches.Schema, alteration.Attaches.Name); part.GuardedBy != "" {
+		plain, name := d.send, []byte(syntax.Quote(part.Schema, part.Name))
+		d.send = func(s *Session) error {
+			s.Post(unguardStatement, wire.BinaryArguments(name))
+			return plain(s)
+		}
+	}
+	return alteration.RefersAcrossShards(schema, path), err
+}
+
+// spread runs the statement on the other shards, after the home shard.
+func (d definer) spread(t *topology.Topology) error {
+	if err := d.carrySettings(); err != nil {
 		return err
 	}
-	if p.Every {
-		if err := tx.carrySettings(); err != nil {
-			return err
-		}
-	}
-	tag, done := home.TakeTag(), []string{home.Shard()}
+	done := []string{d.home.Shard()}
 	for _, other := range t.Shards {
-		if !p.Every || other.Name == home.Shard() {
+		if other.Name == d.home.Shard() {
 			continue
 		}
-		if err := d.runOn(other.Name, required); err != nil {
-			if tx.open() {
+		if err := d.runOn(other.Name); err != nil {
+			if d.open() {
 				done = nil
 			}
 			return failedOn(other.Name, done, err)
 		}
 		done = append(done, other.Name)
 	}
-	if references {
-		if err := d.compareReferences(t); err != nil {
-			return err
-		}
+	if !d.open() {
+		return nil
 	}
-	tx.c.batch.Out.PendComplete(tag)
-	return nil
+	return d.compareReferences(t)
 }
 
 var temporaryStatement = wire.Own(`
@@ -120,12 +187,12 @@ func (d definer) namesTemporary() (bool, error) {
 
 // runOn runs DDL on a shard that is not the home shard. A home table need not exist there, so DDL that names no
 // sharded or reference table is left out where its object is missing.
-func (d definer) runOn(name string, required bool) error {
+func (d definer) runOn(name string) error {
 	s, err := d.include(name)
 	if err != nil {
 		return err
 	}
-	s.quiet, s.effects = true, s.effects|d.st.Plan.Effects&^bind.Writes // commit tells DDL from DML by Writes
+	s.quiet, s.effects = true, s.effects|d.remote
 	defer func() { s.quiet = false }()
 	if d.open() {
 		s.Post(guardNowStatement, wire.NoArguments)
@@ -133,18 +200,24 @@ func (d definer) runOn(name string, required bool) error {
 	} else if err := d.watchMigration(s); err != nil {
 		return err
 	}
+	numbers := d.numbers && d.open() && !d.m.topology().HomeOwnsAll()
+	if numbers {
+		s.Post(discardSequencesStatement, wire.NoArguments)
+	}
 	if err := s.Settle(); err != nil {
 		return err
 	}
-	optional := !required && d.open()
+	optional := !d.required && d.open()
 	if optional {
 		if err := s.Exec("savepoint ringside_ddl"); err != nil {
 			return err
 		}
 	}
-	backend.Query(s.Backend, d.st.SQL, backend.Discard)
-	err = s.Settle()
-	switch missing := !required && isUndefined(sqlerr.StateOf(err)); {
+	if err = d.send(s); err == nil && numbers {
+		s.Post(judgeSequencesStatement, wire.NoArguments)
+	}
+	err = cmp.Or(err, s.Settle())
+	switch missing := !d.required && isUndefined(sqlerr.StateOf(err)); {
 	case missing:
 		skipped := sqlerr.Refuse("00000", "", "skipped on shard %s: %s", name, sqlerr.ForClient(err).Message)
 		d.c.batch.Out.Write(wire.AppendReport(nil, "NOTICE", skipped))
@@ -159,8 +232,8 @@ func (d definer) runOn(name string, required bool) error {
 }
 
 // lockReferences precedes DDL that will run on every shard of t. No table gets a copy until the transaction ends.
-func (d definer) lockReferences(t *topology.Topology) error {
-	rows, err := d.home.Fetch(beginDefinitionStatement)
+func (d definer) lockReferences(t *topology.Topology, begin *wire.Statement) error {
+	rows, err := d.home.Fetch(begin)
 	if err == nil {
 		_, err = exec.CopyShards(t, rows[0][0])
 	}
@@ -218,8 +291,8 @@ func failedOn(name string, done []string, err error) error {
 		}
 	}
 	if len(done) == 0 && report.Hint == "" && isUndefined(report.Code) {
-		report.Hint = "DDL in a DO block or a function runs on the home shard alone. Create what is missing with a " +
-			"comment such as /* ringside: shard=" + name + " */."
+		report.Code = sqlerr.NotSupported // the home shard has found it
+		report.Hint = "Create what is missing there, with the comment /* ringside: shard=" + name + " */."
 	}
 	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
 	return &report

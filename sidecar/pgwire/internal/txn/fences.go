@@ -10,8 +10,8 @@ import (
 	"ringside/internal/sql/sqlerr"
 )
 
-// A migration that adds a bind.Policy fences the affected tables on all sidecars before it commits, and lifts the
-// fence afterwards. Telling them after the commit would be too late:
+// A migration that changes how statements on a table or a function are routed fences these on all sidecars before it
+// commits, and lifts the fence afterwards. Telling them after the commit would be too late:
 //
 //  1. The migration alters a policy, and holds the table's lock.
 //  2. A sidecar routes a SELECT by the old policy. The statement waits for that lock.
@@ -28,7 +28,7 @@ const (
 // catalogs again, and then lifts the fence, if there is one.
 type fenceMessage struct {
 	ID    string   `json:"id"`
-	Words []string `json:"words"` // see bind.Schema.GainedPolicies
+	Words []string `json:"words"` // see bind.Schema.Rerouted
 }
 
 // Fences has the fences that stand on this sidecar.
@@ -44,7 +44,7 @@ type routed struct {
 }
 
 func errFenced(shard string) error {
-	return sqlerr.Conflict(shard, "a row security policy is being changed")
+	return sqlerr.Conflict(shard, "a migration is changing what the statement names")
 }
 
 // broadcast returns when all sidecars that answer have received m. It runs on any goroutine but the loop's.
@@ -67,7 +67,11 @@ func (f *Fences) Receive(encoded []byte) {
 		f.m.Schemas.Renew(f.m.deps.Runner.Context())
 	}
 	done := make(chan struct{})
-	if f.m.deps.Runner.Submit(func() { defer close(done); f.apply(m) }) {
+	apply := func() {
+		f.apply(m)
+		f.m.relays.follow(func() { close(done) }) // the migration may have added code that notifies
+	}
+	if f.m.deps.Runner.Submit(apply) {
 		select {
 		case <-done:
 		case <-time.After(schemaWait): // the loop does not run yet, or no longer

@@ -42,6 +42,7 @@ type Deps struct {
 	IDs          *ids.Source
 	Keyspaces    *keyspace.Set
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
+	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	Broadcast    func(ctx context.Context, message []byte)
 	GateSQL      func(shard string) string
 	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
@@ -87,6 +88,8 @@ type Manager struct {
 	shared    exec.Shared
 	greetings greetings
 	gates     gates
+	apart     apartSequences
+	relays    relays
 	clients   map[*Client]struct{}
 	sessions  map[*Session]struct{}
 	spares    task.Spares[Transaction]
@@ -102,6 +105,7 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
 	m.Memory = memory.NewBudget(cfg.MaxMemory, cfg.QueryWait, func(fn func()) { deps.Runner.Submit(fn) })
+	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}
 	m.Fences = &Fences{m: m, words: map[string][]string{}}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,

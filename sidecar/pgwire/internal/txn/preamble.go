@@ -17,15 +17,24 @@ var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
 // SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
 // statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.
 func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
-	c, tx, effects := r.c, r.c.tx, r.route.Effects
+	c, tx := r.c, r.c.tx
+	p, err := tx.ddl.follow(tx, st, p, &r.route)
+	var audit *audit
+	if err == nil {
+		p, audit, err = r.judgeCode(s, st, p)
+	}
+	if err != nil {
+		return err
+	}
 	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects()); err != nil {
 		return err
 	}
+	effects := r.route.Effects
 	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
 	spreads := p.Method != plan.NoMethod
 	// The operator of a read that is a whole transaction opens a block only if it needs one.
 	alone := last && p.Method == plan.Scatter && tx.effects == 0
-	if c.batch.Block || spreads && !alone || mayWrite && !effects.Has(bind.NoTransaction) {
+	if c.batch.Block || spreads && !alone || mayWrite && !effects.Has(bind.NoTransaction) || audit != nil {
 		tx.wrap()
 	}
 	if spreads || effects.Has(pinning) || (tx.explicit || tx.snapshot.under != nil) && p.Shard != "" {
@@ -62,26 +71,24 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if effects.Has(bind.Unlocks) {
 		s.Post(holdSlotStatement, wire.BinaryArguments(s.slot()))
 	}
-	p, err := tx.ddl.addPolicies(tx, s, st, p)
-	if err == nil {
-		err = s.refusePolicies(p.Policies)
-	}
-	if err != nil {
+	if err := s.refusePolicies(p.Policies); err != nil {
 		return err
 	}
 	if tx.routed.outdated { // while the statement waited for its session
 		return errFenced(s.Shard())
 	}
 	s.Check(p)
+	tx.audits.begin(s, st, arguments, audit)
 	c.m.deps.Counts.Queries++
 	return nil
 }
 
 // SendPostamble sends what must follow a statement in its session.
-func (s *Session) SendPostamble(st *exec.Statement) {
+func (s *Session) SendPostamble(st *exec.Statement) error {
 	if st.Plan.Effects.Has(bind.Unlocks) {
 		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))
 	}
+	return s.client.tx.audits.end(s, st)
 }
 
 // noteEffects adds what the last located statement may do to its transaction.

@@ -10,9 +10,7 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
-	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
-	"ringside/sidecar/pgwire/internal/backend"
 )
 
 // schemaChange follows what a transaction's DDL does to routing. By their polls alone, the sidecars' schemas would lack
@@ -22,29 +20,21 @@ type schemaChange struct {
 	ran          bool // the transaction has run DDL that the router has seen
 	namedSharded bool // which has named a sharded table, so names that the schema lacks may lead to it
 
-	possible bool   // the transaction has run DDL that may change how statements are routed
-	fence    string // the ID of the one that it has set; empty: none
-	lift     func() // takes away its poison of the catalogs' token; nil: it has put none
-	// own has the schemas that its sessions have shown since its last DDL, by shard. Nil stands for one without policies.
-	own map[string]*bind.Schema
+	possible bool         // the transaction has run DDL that may change how statements are routed
+	fence    string       // the ID of the one that it has set; empty: none
+	lift     func()       // takes away its poison of the catalogs' token; nil: it has put none
+	own      *bind.Schema // as the home shard's session has shown it since the last DDL; nil: it has not been asked
+
+	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
+	hidden     bool // some of it was inside code
+	review     review
 }
 
-var (
-	anyPolicyStatement = wire.Own("select from pg_catalog.pg_policy limit 1")
-	// readCatalogStatements end with the description's row, and leave the session's settings as they were.
-	readCatalogStatements = []*wire.Statement{
-		wire.Own("savepoint ringside_catalog"),
-		wire.Own(`select pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true),
-			pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('statement_timeout', '0', true)`),
-		wire.Own(pgcatalog.ClientSQL),
-		wire.Own("rollback to ringside_catalog"),
-		wire.Own("release ringside_catalog"),
-	}
-)
+var catalogStatement = wire.Own(pgcatalog.ClientSQL)
 
-// addPolicies gives a statement that is about to run in be the policies as the transaction has them. It notes DDL.
-func (c *schemaChange) addPolicies(
-	tx *Transaction, s *Session, st *exec.Statement, p exec.Placement,
+// follow gives a statement that is about to run the policies and the code as the transaction has them. It notes DDL.
+func (c *schemaChange) follow(
+	tx *Transaction, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
 	if effects := st.Plan.Effects; effects.Has(bind.Alters) {
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
@@ -52,63 +42,57 @@ func (c *schemaChange) addPolicies(
 			defer func() { c.possible, c.own = true, nil }()
 		}
 	}
-	if !c.possible || !tx.open() || st.Plan.Kind == plan.DDL || p.Shard == "" {
-		return p, nil
-	}
 	t := tx.m.topology()
-	if t.HomeOwnsAll() {
+	if !c.possible || !tx.open() || st.Plan.Kind == plan.DDL || p.Shard == "" || len(t.Shards) == 1 ||
+		t.HomeOwnsAll() && !route.Effects.Has(bind.Opaque) {
 		return p, nil
 	}
-	schema, err := c.schemaOf(tx, s)
-	if schema != nil {
-		p.Policies = nil
-		p = p.WithPolicies(t, st.Plan.Policies(schema, tx.c.dialect.SearchPath))
+	schema, err := c.schemaOf(tx)
+	if err != nil {
+		return p, err
 	}
-	return p, err
+	p.Policies = nil
+	return p.WithPolicies(t, st.Plan.Amend(schema, tx.c.dialect.SearchPath, &st.Scanned, route)), nil
+}
+
+// noteHidden follows DDL that code has run.
+func (c *schemaChange) noteHidden() {
+	c.ran, c.possible, c.everywhere, c.hidden, c.own = true, true, true, true, nil
 }
 
 // forget follows a rollback to a savepoint, which may have brought a policy back.
 func (c *schemaChange) forget() { c.own = nil }
 
-func (c *schemaChange) schemaOf(tx *Transaction, s *Session) (schema *bind.Schema, err error) {
-	schema, known := c.own[s.Shard()]
-	if known {
-		return schema, nil
+// schemaOf returns the schema as the transaction has made it.
+func (c *schemaChange) schemaOf(tx *Transaction) (*bind.Schema, error) {
+	if c.own != nil {
+		return c.own, nil
 	}
-	s.TakeRows()
-	s.Run(anyPolicyStatement, wire.NoArguments, backend.Collect)
-	if err := s.Await(); err != nil {
+	t := tx.m.topology()
+	home, err := tx.include(t.Home())
+	if err != nil {
 		return nil, err
 	}
-	if len(s.TakeRows()) > 0 {
-		for _, st := range readCatalogStatements {
-			s.Run(st, wire.NoArguments, backend.Collect)
-		}
-		if err := s.Await(); err != nil {
-			return nil, err
-		}
-		t, encoded := tx.m.topology(), s.TakeLastRow()[0]
-		if tx.c.task.Offload(func(context.Context) { schema, err = tx.m.Schemas.Uncommitted(t, encoded) }); err != nil {
-			return nil, err
-		}
+	values, err := describeIn([]*Session{home}, catalogStatement, shardKeysStatement)
+	if err == nil {
+		tx.c.task.Offload(func(context.Context) { c.own, err = tx.m.Schemas.Uncommitted(t, values[0][0], values[0][1]) })
 	}
-	if c.own == nil {
-		c.own = map[string]*bind.Schema{}
-	}
-	c.own[s.Shard()] = schema
-	return schema, nil
+	return c.own, err
 }
 
-// beforeCommit sets a fence if the transaction has added a bind.Policy.
+// beforeCommit reviews the transaction's DDL, and sets a fence if that changes how statements are routed.
 func (c *schemaChange) beforeCommit(tx *Transaction) error {
-	if !c.possible || tx.m.topology().HomeOwnsAll() {
+	if t := tx.m.topology(); !c.possible || t.HomeOwnsAll() || onShard(tx.sessions(), t.Home()) == nil {
 		return nil
 	}
-	own, err := c.schemaOf(tx, tx.current)
-	if own == nil {
+	own, err := c.schemaOf(tx)
+	if err == nil && c.everywhere && tx.m.deps.ReadCatalogs != nil {
+		err = c.review.judge(tx, own)
+	}
+	if err != nil {
 		return err
 	}
-	if words := own.GainedPolicies(tx.schema); len(words) > 0 {
+	if words := own.Rerouted(tx.schema); len(words) > 0 {
 		c.fence = rand.Text()
 		m := fenceMessage{ID: c.fence, Words: words}
 		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
@@ -144,8 +128,7 @@ func (c *schemaChange) publish(tx *Transaction) {
 	if changed && before != nil && after != nil {
 		for _, p := range after.Policies() {
 			if !slices.Contains(before.Policies(), p) {
-				warning := sqlerr.Refuse("01000", bind.PolicyCure, "statements may be refused, because %s", p)
-				tx.c.batch.Out.WriteReport("WARNING", warning)
+				tx.warn(bind.PolicyCure, "statements may be refused, because %s", p)
 			}
 		}
 	}

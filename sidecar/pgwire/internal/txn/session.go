@@ -28,6 +28,7 @@ type Session struct {
 
 	m      *Manager
 	client *Client // nil while it is in the pool
+	relay  *relay  // has it instead of a client
 	kept   bool    // the client has it between transactions too
 	quiet  bool    // notices and changes of parameters are not the client's business
 
@@ -154,7 +155,7 @@ func (l *listener) Closed() {
 }
 
 func (l *listener) Lost(midMessage bool) (survives bool) {
-	if !l.kept && !midMessage {
+	if !l.kept && !midMessage { // as for a relay, which is woken
 		return true
 	}
 	// The client would go on as if it had its locks and temporary tables.
@@ -166,6 +167,8 @@ func (l *listener) Lost(midMessage bool) (survives bool) {
 func (l *listener) Receive(m wire.Message) {
 	c := l.client
 	switch {
+	case l.relay != nil:
+		l.relay.receive(m)
 	case m.Kind() == wire.Notification:
 		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
 			c.front.Notify((*Session)(l), m)

@@ -82,6 +82,10 @@ func (tx *Transaction) carrySettings() error {
 	if !change.unrecorded || tx.current == nil || !tx.open() || len(t.Shards) == 1 {
 		return nil
 	}
+	if tx.effects.Has(bind.UnnamedSettings) {
+		return sqlerr.Refuse(sqlerr.NotSupported, "Let the function name its settings by literals, or send SET.",
+			"a function may have changed a setting whose name it computes, which cannot be given to another shard")
+	}
 	names := append([]string{role}, change.carried...)
 	if schema := cmp.Or(tx.m.Schemas.Current(t), tx.schema); schema != nil {
 		names = append(names, schema.Settings()...)

@@ -28,7 +28,7 @@ var (
 )
 
 // inspectStatement says whether the session has its slot, whether it has state of the client, and the names of its
-// temporary relations, with zero bytes between them.
+// temporary relations and of its channels, with zero bytes between them.
 var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
 exists (select from pg_catalog.pg_listening_channels())
 or exists (select from pg_catalog.pg_cursors where is_holdable)
@@ -40,7 +40,9 @@ or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid =
 (select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
 	from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
 	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
-		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass)`,
+		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass),
+(select pg_catalog.string_agg(pg_catalog.convert_to(c, pg_catalog.pg_client_encoding()), pg_catalog.decode('00', 'hex'))
+	from pg_catalog.pg_listening_channels() c)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
 
 func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
@@ -59,17 +61,25 @@ func (s *Session) inspect() {
 	case !wire.IsTrue(rows[0][0]):
 		s.End(errors.New("a function has released its slot of the budget"))
 	default:
-		s.kept, s.temporary = wire.IsTrue(rows[0][1]), nil
-		if names := rows[0][2]; len(names) > 0 {
-			s.temporary = strings.Split(string(names), "\x00")
+		s.kept, s.temporary = wire.IsTrue(rows[0][1]), splitNames(rows[0][2])
+		if s.Shard() == c.m.topology().Home() {
+			c.m.relays.listen(c, splitNames(rows[0][3]))
 		}
 	}
+}
+
+func splitNames(joined []byte) []string {
+	if len(joined) == 0 {
+		return nil
+	}
+	return strings.Split(string(joined), "\x00")
 }
 
 // discardState does to a kept session what DISCARD ALL does, except that the slot and the shared statements stay.
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept, s.temporary, s.quiet = false, nil, true
+	c.m.relays.listen(c, nil)
 	sql := resetSettingsSQL + resetRestSQL(s)
 	if c.hasPreparedInSQL || s.dirty {
 		sql += "deallocate all"

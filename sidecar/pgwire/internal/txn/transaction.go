@@ -54,6 +54,7 @@ type Transaction struct {
 	ddl            schemaChange
 	migration      migration // nil unless DDL is about to commit, or has
 	routed         routed
+	audits         audits
 	ack            acknowledgement
 }
 
@@ -190,7 +191,7 @@ func (tx *Transaction) giveBack(s *Session) {
 func (tx *Transaction) end() (err error) {
 	m, c := tx.m, tx.c
 	c.batch.Unmark()
-	if i := slices.IndexFunc(tx.others, func(s *Session) bool { return s.effects.Has(bind.Opaque) }); i >= 0 {
+	if i := slices.IndexFunc(tx.others, func(s *Session) bool { return s.effects.Has(maySet) }); i >= 0 {
 		tx.current, tx.others[i] = tx.others[i], tx.current // it alone has what a function has set for the session
 	}
 	if s := tx.current; s != nil {

@@ -1,0 +1,308 @@
+package bind
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"ringside/internal/pgcatalog"
+)
+
+// This file tells what the code that a statement makes the server run needs beyond the statement's own shard keys.
+// codesearch.go reads that code, and codekeys.go proves that it stays within one shard key.
+
+// EachShard is the comment by which a function says that it means each shard's own copy of a table.
+const EachShard = "/* ringside: each shard */"
+
+// Need is something that a shard may lack.
+type Need uint8
+
+// The needs of code.
+const (
+	NeedsAllRows  Need = iota // it may use rows of other shard keys
+	NeedsHome                 // it may use what only the home shard has
+	NeedsOneShard             // it runs once for a statement, and would run on each of the statement's shards
+	NeedsSequence             // it may draw from its shard's copy of a sequence
+)
+
+// Code is a trigger, rule, default, constraint or function with one of its needs.
+type Code struct {
+	Kind, Name string
+	Table      string // schema.table; empty for a function
+	Sharded    bool   // it runs on the shard of its row, and not on the home shard
+	Need       Need
+	Uses       string // as a message names it; for NeedsSequence, schema.sequence
+}
+
+// String says what is wrong with the code.
+func (c Code) String() string {
+	subject := fmt.Sprintf("the %s %s", c.Kind, c.Name)
+	if c.Table != "" {
+		subject += " of " + c.Table
+	}
+	switch c.Need {
+	case NeedsOneShard:
+		return subject + " " + c.Uses + ", and would do so on each shard"
+	case NeedsSequence:
+		return subject + " may draw from the sequence " + c.Uses + ", of which each shard has its own copy"
+	}
+	return subject + " may use " + c.Uses
+}
+
+// Cure says what a user can do about it.
+func (c Code) Cure() string {
+	const orVouch = " If it is right on one shard as it is, give it or its function the comment 'ringside: local'."
+	switch {
+	case c.Need == NeedsSequence:
+		return "Use gen_random_uuid() instead, or give the sequence one increment on all shards, and different starts " +
+			"above the highest value in use."
+	case c.Need == NeedsOneShard:
+		return "Write one shard key at a time, or use a row trigger." + orVouch
+	case c.Need == NeedsHome:
+		return "Shard the tables that it writes by the same key, and make those that it reads reference tables." + orVouch
+	case c.Sharded:
+		return "Confine each of its statements to the row's shard key, without dynamic SQL." + orVouch
+	}
+	return "Shard all of these tables by the same key, or do its work in a statement of its own."
+}
+
+// CodeRun sums up the code that a statement may run. Its slices are shared: read only.
+type CodeRun struct {
+	Needs []Code // of the code of tables, and of the functions behind operators and casts
+	// Called are the needs of the functions that it calls by name. Routing keeps such a statement on the home shard, so
+	// they matter only after a hint.
+	Called []Code
+	// Dynamic says that some of the code runs statements that cannot be read beforehand.
+	Dynamic bool
+	Defines bool    // it may run DDL or TRUNCATE
+	Effects Effects // of Notifies, ChangesSettings, LocalSettings and UnnamedSettings
+}
+
+// Empty reports whether the code gives no reason to look at the statement again.
+func (r *CodeRun) Empty() bool {
+	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0
+}
+
+// Change is a statement's write of one relation.
+type Change struct {
+	Relation Name
+	Events   pgcatalog.Events
+	// An INSERT gives values to the columns in Given, or to so many Leading ones. Their defaults do not run.
+	Given   []string
+	Leading int
+}
+
+// conduct is what some code may do. The texts name one example each.
+type conduct struct {
+	sharded, home, dynamic string
+	once                   string // what it does that is not a sum over the shard keys of its statement's rows
+	sequences              []string
+	defines                bool
+	effects                Effects
+	changes                []change
+}
+
+// change is a Change whose relation is resolved.
+type change struct {
+	*relation
+	Change
+}
+
+// tableCode is code of a relation that does anything of note.
+type tableCode struct {
+	*pgcatalog.Code
+	conduct
+}
+
+// needs lists those of some conduct, each as like.
+func (c *conduct) needs(like Code) (all []Code) {
+	add := func(need Need, uses string) {
+		if uses != "" {
+			like.Need, like.Uses = need, uses
+			all = append(all, like)
+		}
+	}
+	add(NeedsAllRows, c.sharded)
+	if like.Sharded {
+		add(NeedsHome, c.home)
+		add(NeedsOneShard, c.once)
+		for _, name := range c.sequences {
+			add(NeedsSequence, name)
+		}
+	}
+	return all
+}
+
+func (c *tableCode) needsOn(r *relation) []Code {
+	like := Code{Kind: c.Kind, Name: c.Name, Table: r.row.Schema + "." + r.row.Name, Sharded: r.kind == shardedRelation}
+	if like.Sharded {
+		like.Table = r.table.Name
+	}
+	did := c.conduct
+	// Dynamic SQL is audited while it runs on the home shard. That takes a statement which itself leaves the sharded
+	// tables alone, as the cascade of a reference table may not, and code that does not wait for the commit.
+	if did.sharded == "" && (like.Sharded || r.copied || c.Deferrable) {
+		did.sharded = did.dynamic
+	}
+	return did.needs(like)
+}
+
+// Code returns the needs of the code of all tables.
+func (s *Schema) Code() []Code { return s.code }
+
+// ShardedOIDs returns the home shard's OIDs of the sharded tables and their partitions.
+func (s *Schema) ShardedOIDs() []uint32 { return s.shardedOIDs }
+
+// Notifies reports whether any function or rule may send a notification.
+func (s *Schema) Notifies() bool { return s.notifies }
+
+// CodeOf returns what a statement may run.
+func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
+	if !s.sharded {
+		return CodeRun{}
+	}
+	w := codeWalk{schema: s}
+	for _, c := range st.Changes {
+		if st.UsesDefault {
+			c.Events, c.Given, c.Leading = c.Events|pgcatalog.OnDefault, nil, 0
+		}
+		w.change(change{s.relation(path, c.Relation.Schema, c.Relation.Name), c}, true)
+	}
+	for _, name := range st.Relations {
+		if r := s.relation(path, name.Schema, name.Name); r != nil {
+			w.Dynamic = w.Dynamic || r.dynamic
+		}
+	}
+	direct := len(w.Needs)
+	for _, name := range st.Functions {
+		f, known := s.function(path, name.Schema, name.Name)
+		if len(f.overloads) == 0 && (known || BuiltinOf(name).Unlisted()) { // it is temporary, or newer than the schema
+			w.Dynamic, w.Defines = true, true
+		}
+		for _, overload := range f.overloads {
+			if did := s.conducts[overload]; did != nil {
+				w.add(did, did.needs(Code{Kind: "function", Name: overload.Name, Sharded: true}))
+			}
+		}
+	}
+	w.Needs, w.Called = w.Needs[:direct:direct], w.Needs[direct:]
+	return w.CodeRun
+}
+
+// CodeOfTable returns the needs of what a write of a table may run, if it leaves any column to its default.
+func (s *Schema) CodeOfTable(oid uint32, events pgcatalog.Events) []Code {
+	w := codeWalk{schema: s}
+	if row := s.rows[oid]; row != nil {
+		w.change(change{s.relations[Name{row.Schema, row.Name}], Change{Events: events}}, false)
+	}
+	return w.Needs
+}
+
+// indirectCall is a function with needs, and a text by which a statement may call it without naming it.
+type indirectCall struct {
+	text  []byte
+	needs []Code
+}
+
+// AddIndirectCode adds to r the functions behind the operators and casts that a statement's text may have.
+func (s *Schema) AddIndirectCode(r *CodeRun, text []byte) {
+	if len(s.indirect) == 0 {
+		return
+	}
+	text = bytes.ReplaceAll(bytes.ToLower(text), []byte(`"`), nil)
+	for _, call := range s.indirect {
+		if bytes.Contains(text, call.text) || string(call.text) == "::" && bytes.Contains(text, []byte("cast")) {
+			r.Needs = slices.Concat(r.Needs, call.needs)
+		}
+	}
+}
+
+// codeWalk follows changes through triggers, cascades, partitions and views.
+type codeWalk struct {
+	CodeRun
+	schema *Schema
+	seen   map[*relation]pgcatalog.Events
+	ran    map[*tableCode]bool
+}
+
+func (w *codeWalk) add(did *conduct, needs []Code) {
+	for _, need := range needs {
+		if !slices.Contains(w.Needs, need) {
+			w.Needs = append(w.Needs, need)
+		}
+	}
+	w.Dynamic, w.Defines, w.Effects = w.Dynamic || did.dynamic != "", w.Defines || did.defines, w.Effects|did.effects
+	for _, c := range did.changes {
+		w.change(c, false)
+	}
+}
+
+// change takes a write that names its relation. routed says that it is a client's, for which the sidecar computes the
+// shard key and draws the ids on the home shard.
+func (w *codeWalk) change(c change, routed bool) {
+	if c.relation == nil || c.row == nil {
+		return
+	}
+	if w.seen == nil {
+		w.seen, w.ran = map[*relation]pgcatalog.Events{}, map[*tableCode]bool{}
+	}
+	if c.row.Kind == "p" && c.Events&pgcatalog.OnUpdate != 0 { // a row may change its partition
+		w.rows(c.relation, pgcatalog.OnInsert|pgcatalog.OnDelete)
+	}
+	w.rows(c.relation, c.Events)
+	for _, code := range c.code {
+		if code.Kind != "default" || code.Events&c.Events == 0 || c.gives(code.Name) || w.ran[code] {
+			continue
+		}
+		needs := code.needsOn(c.relation)
+		if w.ran[code] = !routed; routed && c.kind == shardedRelation {
+			needs = slices.DeleteFunc(needs, func(n Code) bool { return c.computesAtHome(n) })
+		}
+		w.add(&code.conduct, needs)
+	}
+}
+
+func (c change) gives(column string) bool {
+	return slices.Contains(c.Given, column) || slices.Contains(c.columns[:min(c.Leading, len(c.columns))], column)
+}
+
+// computesAtHome reports whether the need of a default is met when the sidecar splits a client's INSERT.
+func (c change) computesAtHome(need Code) bool {
+	i := slices.Index(c.columns, need.Name)
+	return c.Events&pgcatalog.OnInsert != 0 && need.Need != NeedsAllRows &&
+		(need.Name == c.table.Column || need.Need == NeedsSequence && c.row.Columns[i].UsesSequence)
+}
+
+// rows takes changes of a relation's rows.
+func (w *codeWalk) rows(r *relation, events pgcatalog.Events) {
+	if events &^= w.seen[r]; events == 0 {
+		return
+	}
+	w.seen[r] |= events
+	for _, code := range r.code {
+		if code.Kind != "default" && code.Events&events != 0 && !w.ran[code] {
+			w.ran[code] = true
+			w.add(&code.conduct, code.needsOn(r))
+		}
+	}
+	for _, child := range r.children {
+		w.rows(child, events)
+	}
+	for _, a := range r.row.Actions {
+		if a.After&events != 0 {
+			w.change(change{w.schema.relationByOID(a.Table), Change{Events: a.Causes}}, false)
+		}
+	}
+	for _, oid := range r.row.Uses.Relations {
+		if base := w.schema.relationByOID(oid); r.row.Kind == "v" && base != r {
+			w.change(change{base, Change{Events: events}}, false)
+		}
+	}
+}
+
+func (s *Schema) relationByOID(oid uint32) *relation {
+	if row := s.rows[oid]; row != nil {
+		return s.relations[Name{row.Schema, row.Name}]
+	}
+	return nil
+}

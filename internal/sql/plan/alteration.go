@@ -1,0 +1,80 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// Alteration is what DDL does that its result in the catalogs does not show. That result is judged before the commit.
+type Alteration struct {
+	Table    bind.Name // of ALTER TABLE; empty for other DDL
+	Attaches bind.Name // the table that becomes a partition of it, if any
+	Detaches bool      // a partition leaves it
+	View     bool      // it defines a view, which only the home shard needs
+
+	functions   []bind.Name // that it calls for existing rows
+	foreignKeys []foreignKey
+}
+
+type foreignKey struct {
+	to                bind.Name
+	columns, referred []string // the latter empty for the primary key
+}
+
+func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
+	al := &a.Alteration
+	al.Table = bind.RelationName(alter.Relation)
+	var column string // whose definition is being read
+	syntax.Walk(alter, func(node syntax.Message) bool {
+		switch n := node.(type) {
+		case *ast.AlterTableCmd:
+			if n.Subtype == ast.AlterTableType_AT_AttachPartition {
+				al.Attaches = bind.RelationName(n.Def.GetPartitionCmd().GetName())
+			}
+			al.Detaches = al.Detaches || n.Subtype == ast.AlterTableType_AT_DetachPartition
+			return n.Subtype != ast.AlterTableType_AT_ColumnDefault
+		case *ast.ColumnDef:
+			column = n.Colname
+		case *ast.FuncCall:
+			al.functions = append(al.functions, bind.QualifiedName(n.Funcname))
+		case *ast.Constraint:
+			if n.Contype == ast.ConstrType_CONSTR_FOREIGN {
+				k := foreignKey{bind.RelationName(n.Pktable), syntax.Names(n.FkAttrs), syntax.Names(n.PkAttrs)}
+				if len(k.columns) == 0 {
+					k.columns = []string{column}
+				}
+				al.foreignKeys = append(al.foreignKeys, k)
+			}
+		}
+		return true
+	})
+}
+
+// NeedsSchema reports whether the alteration names more than its table.
+func (al *Alteration) NeedsSchema() bool {
+	return len(al.functions) > 0 || len(al.foreignKeys) > 0 || al.Attaches.Name != ""
+}
+
+// RefersAcrossShards reports whether the DDL adds a foreign key whose rows may be on different shards, so that a shard
+// can find it violated although it is not.
+func (al *Alteration) RefersAcrossShards(schema *bind.Schema, path []string) bool {
+	from, _ := schema.Lookup(path, al.Table.Schema, al.Table.Name)
+	return slices.ContainsFunc(al.foreignKeys, func(k foreignKey) bool {
+		switch to, _ := schema.Lookup(path, k.to.Schema, k.to.Name); {
+		case to.Placement == bind.PlacedReference:
+			return false
+		case to.Placement != bind.PlacedSharded || from.Placement != bind.PlacedSharded:
+			return to.Placement != bind.PlacedHome || from.Placement != bind.PlacedHome
+		default:
+			if len(k.referred) == 0 {
+				k.referred = to.PrimaryKey
+			}
+			i := slices.Index(k.columns, from.Column)
+			return i < 0 || i != slices.Index(k.referred, to.Column)
+		}
+	})
+}

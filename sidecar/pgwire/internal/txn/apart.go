@@ -1,0 +1,96 @@
+package txn
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"ringside/internal/check"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/topology"
+)
+
+// For so long an answer of the shards stands. A sequence that is apart stays so for many more values than that.
+const (
+	apartFor    = 10 * time.Second
+	notApartFor = time.Second
+)
+
+// apartSequences knows which sequences an operator has set apart, so that code may draw from each shard's own copy.
+type apartSequences map[string]apartness
+
+type apartness struct {
+	apart  bool
+	shards int // that were asked
+	until  time.Time
+}
+
+// require returns 0A000 unless the sequence of each of some needs is apart.
+func (known apartSequences) require(tx *Transaction, needs []bind.Code) error {
+	for _, need := range needs {
+		a, shards := known[need.Uses], len(tx.m.topology().Shards)
+		if now := tx.m.now(); now.After(a.until) || a.shards != shards {
+			// Other clients go on by the last answer meanwhile, and so does this one if a shard is down.
+			known[need.Uses] = apartness{a.apart, a.shards, now.Add(notApartFor)}
+			if apart, err := tx.askApart(need.Uses); err == nil {
+				a = apartness{apart, shards, now.Add(notApartFor)}
+			} else if !a.apart || a.shards != shards {
+				delete(known, need.Uses)
+				return err
+			}
+			if a.apart {
+				a.until = now.Add(apartFor)
+			}
+			known[need.Uses] = a
+		}
+		if !a.apart {
+			return exec.RefuseCode(need)
+		}
+	}
+	return nil
+}
+
+func (tx *Transaction) askApart(sequence string) (bool, error) {
+	if tx.m.deps.ReadCatalogs == nil {
+		return false, nil
+	}
+	t := tx.m.topology()
+	sql := fmt.Sprintf(`select convert_to(coalesce(
+		ringside.sequence_state(convert_from(decode('%x', 'hex'), 'UTF8')), 'null')::text, 'UTF8')`, sequence)
+	var home check.Sequence
+	var others []check.Sequence
+	for _, shard := range t.Shards {
+		var state check.Sequence
+		value, err := tx.readCommitted(shard.Name, sql)
+		if err == nil {
+			err = json.Unmarshal(value, &state)
+		}
+		switch {
+		case err != nil:
+			return false, err
+		case shard.Name == t.Home():
+			home = state
+		default:
+			others = append(others, state)
+		}
+	}
+	return check.Apart(home, others), nil
+}
+
+// NonLocalCode describes the code of tables for which statements are refused, or will be when rows have moved. It names
+// a sequence only once a statement has found that it is not apart.
+func (m *Manager) NonLocalCode(t *topology.Topology) (all []sqlstats.Code) {
+	schema := m.Schemas.Current(t)
+	if schema == nil || len(t.Shards) == 1 {
+		return nil
+	}
+	refused := t.Format() >= topology.Format3
+	for _, c := range schema.Code() {
+		if a, asked := m.apart[c.Uses]; c.Need != bind.NeedsSequence || !refused || asked && !a.apart {
+			all = append(all, sqlstats.Code{Name: c.Table + "/" + c.Name, Fault: c.String(), Cure: c.Cure(), Refused: refused})
+		}
+	}
+	return all
+}

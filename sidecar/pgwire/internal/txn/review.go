@@ -1,0 +1,306 @@
+package txn
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+// This file judges a migration by its result, before it commits. The transaction's own sessions show that result, and
+// the sidecar's sessions still show the tables as they were. Package check has the rules; only what the migration has
+// added counts, so that a database with an old fault can be migrated, and repaired.
+
+const (
+	shardKeysSQL         = "select ringside.shard_keys()"
+	sharedDefinitionsSQL = "select ringside.shared_definitions()"
+)
+
+var (
+	definitionsStatement       = wire.Own(pgcatalog.DefinitionsSQL)
+	shardKeysStatement         = wire.Own(shardKeysSQL)
+	sharedDefinitionsStatement = wire.Own(sharedDefinitionsSQL)
+	strayRowStatement          = wire.Own("select ringside.has_stray_row($1, $2)")
+	guardTableStatement        = wire.Own(`select ringside.guard_table(
+		pg_catalog.convert_from($1, 'UTF8')::pg_catalog.regclass, pg_catalog.convert_from($2, 'UTF8')::pg_catalog.name)`)
+)
+
+// review is that of one transaction.
+type review struct {
+	before *check.Placed // the home shard, as committed; nil until it is read
+}
+
+// remember reads the home shard's tables as they are committed, unless it has.
+func (r *review) remember(tx *Transaction) (err error) {
+	if r.before == nil {
+		r.before, err = tx.committedTables(tx.m.topology().Home())
+	}
+	return err
+}
+
+// judge returns 0A000 if the transaction's DDL must not commit. own is the schema that it has made.
+func (r *review) judge(tx *Transaction, own *bind.Schema) error {
+	if err := cmp.Or(r.remember(tx), r.judgeCode(tx, own)); err != nil {
+		return err
+	}
+	sessions, err := tx.everyShard()
+	if err != nil {
+		return err
+	}
+	after, err := tx.uncommittedTables(sessions)
+	if err != nil {
+		return err
+	}
+	if detached := check.Detached(r.before, after[0]); len(detached) > 0 {
+		for _, s := range sessions {
+			for _, table := range detached {
+				s.Post(guardTableStatement, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)))
+			}
+		}
+		if after, err = tx.uncommittedTables(sessions); err != nil {
+			return err
+		}
+	}
+	if err := r.report(tx, check.Migrated(r.before, after[0])); err != nil {
+		return err
+	}
+	for _, other := range after[1:] {
+		if err := r.compare(tx, after[0], other); err != nil {
+			return err
+		}
+	}
+	if tx.ddl.hidden {
+		if err := r.compareDefinitions(tx, sessions); err != nil {
+			return err
+		}
+	}
+	return r.findStrayRows(sessions, check.Unverified(r.before, after[0]))
+}
+
+func refuseMigration(cure, format string, args ...any) error {
+	err := sqlerr.Refuse(sqlerr.NotSupported, cure, "the migration cannot commit: %s", fmt.Sprintf(format, args...))
+	err.Detail = "No shard has been changed."
+	return err
+}
+
+// judgeCode refuses code that writes which work now would be refused for.
+func (r *review) judgeCode(tx *Transaction, own *bind.Schema) error {
+	added := check.AddedCode(tx.schema.Code(), own.Code())
+	if len(added) > 0 { // the schema may lack code that was just made directly on the shards
+		if err := tx.c.reloadSchema(); err != nil {
+			return err
+		}
+		added = check.AddedCode(cmp.Or(tx.m.Schemas.Current(tx.m.topology()), tx.schema).Code(), added)
+	}
+	for _, c := range added {
+		switch {
+		case c.Need == bind.NeedsOneShard:
+			tx.warn(c.Cure(), "statements on several shards will be refused, because %s", c)
+		case c.Need != bind.NeedsSequence || tx.m.apart.require(tx, []bind.Code{c}) != nil:
+			return refuseMigration(c.Cure(), "%s", c)
+		}
+	}
+	return nil
+}
+
+func (tx *Transaction) warn(hint, format string, args ...any) {
+	tx.c.batch.Out.WriteReport("WARNING", sqlerr.Refuse("01000", hint, format, args...))
+}
+
+// report returns the error for the first finding that refuses a migration. If there is none, it warns of each.
+func (r *review) report(tx *Transaction, found []check.Finding) error {
+	if i := slices.IndexFunc(found, check.Finding.RefusesMigration); i >= 0 {
+		return refuseMigration(found[i].MigrationCure(), "%s", found[i].Message)
+	}
+	for _, f := range found {
+		tx.warn(f.MigrationCure(), "%s", f.Message)
+	}
+	return nil
+}
+
+// compare refuses new differences between the tables of the home shard and another.
+func (r *review) compare(tx *Transaction, home, other *check.Placed) error {
+	found := check.Differences(home.Shard, other.Shard, home.Layout)
+	if len(found) == 0 {
+		return nil
+	}
+	was, err := tx.committedTables(other.Name)
+	if err != nil {
+		return err
+	}
+	return r.report(tx, check.Added(check.Differences(r.before.Shard, was.Shard, r.before.Layout), found))
+}
+
+// compareDefinitions follows DDL inside code, which may have taken another path on each shard.
+func (r *review) compareDefinitions(tx *Transaction, sessions []*Session) error {
+	values, err := describeIn(sessions, sharedDefinitionsStatement)
+	if err != nil {
+		return err
+	}
+	for i, s := range sessions[1:] {
+		differing, err := check.DifferingDefinitions(values[0][0], values[i+1][0])
+		if err != nil {
+			return err
+		} else if len(differing) == 0 {
+			continue
+		}
+		home, homeErr := tx.readCommitted(sessions[0].Shard(), sharedDefinitionsSQL)
+		other, otherErr := tx.readCommitted(s.Shard(), sharedDefinitionsSQL)
+		if err := cmp.Or(homeErr, otherErr); err != nil {
+			return err
+		}
+		old, err := check.DifferingDefinitions(home, other)
+		if err != nil {
+			return err
+		}
+		if n := slices.IndexFunc(differing, func(what string) bool { return !slices.Contains(old, what) }); n >= 0 {
+			return refuseMigration("Its DDL must not depend on rows, since each shard has others. Send it as plain statements.",
+				"%s would differ between the shards %s and %s", differing[n], sessions[0].Shard(), s.Shard())
+		}
+	}
+	return nil
+}
+
+// findStrayRows searches tables whose rows no guard has checked.
+func (r *review) findStrayRows(sessions []*Session, tables []check.Sharded) error {
+	for _, table := range tables {
+		column := []byte(table.Column)
+		if table.Column == "" {
+			column = nil
+		}
+		for _, s := range sessions {
+			s.TakeRows()
+			s.Run(strayRowStatement, wire.BinaryArguments([]byte(table.Table), column), backend.Collect)
+		}
+		if err := settleAll(sessions); err != nil {
+			return err
+		}
+		for _, s := range sessions {
+			switch stray := wire.IsTrue(s.TakeLastRow()[0]); {
+			case stray && column == nil:
+				return refuseMigration("Create the table empty, and insert its rows afterwards.",
+					"%s would be a reference table with rows that only shard %s has", table.Table, s.Shard())
+			case stray:
+				return refuseMigration("Leave the shard keys as they are, and insert rows only after their table has become "+
+					"sharded. During a move, wait for its end.",
+					"%s would have rows on shard %s whose %s leads to another shard", table.Table, s.Shard(), table.Column)
+			}
+		}
+	}
+	return nil
+}
+
+// everyShard returns the transaction's session on each shard, that on the home shard first.
+func (tx *Transaction) everyShard() ([]*Session, error) {
+	t := tx.m.topology()
+	home, err := tx.include(t.Home())
+	sessions := []*Session{home}
+	for _, other := range t.Shards {
+		if err == nil && other.Name != t.Home() {
+			var s *Session
+			s, err = tx.include(other.Name)
+			sessions = append(sessions, s)
+		}
+	}
+	return sessions, err
+}
+
+func (tx *Transaction) uncommittedTables(sessions []*Session) ([]*check.Placed, error) {
+	values, err := describeIn(sessions, definitionsStatement, shardKeysStatement)
+	all, t := make([]*check.Placed, len(sessions)), tx.m.topology()
+	tx.c.task.Offload(func(context.Context) {
+		for i := 0; i < len(all) && err == nil; i++ {
+			all[i], err = placedTables(t, sessions[i].Shard(), values[i][0], values[i][1])
+		}
+	})
+	return all, err
+}
+
+func (tx *Transaction) committedTables(shard string) (placed *check.Placed, err error) {
+	definitions, err := tx.readCommitted(shard, pgcatalog.DefinitionsSQL)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := tx.readCommitted(shard, shardKeysSQL)
+	if t := tx.m.topology(); err == nil {
+		tx.c.task.Offload(func(context.Context) { placed, err = placedTables(t, shard, definitions, keys) })
+	}
+	return placed, err
+}
+
+// readCommitted has a session of the sidecar's own run a query of the catalogs.
+func (tx *Transaction) readCommitted(shard, sql string) (value []byte, err error) {
+	tx.c.task.Offload(func(ctx context.Context) { value, err = tx.m.deps.ReadCatalogs(ctx, shard, sql) })
+	if err != nil {
+		return nil, fmt.Errorf("reading the catalogs of shard %s: %w", shard, err)
+	}
+	return value, nil
+}
+
+// placedTables joins a shard's tables with the cluster's records, as routing does: a guard makes a table sharded too,
+// and names its key.
+func placedTables(t *topology.Topology, shard string, definitions, shardKeys []byte) (*check.Placed, error) {
+	db, err := pgcatalog.Decode(definitions)
+	var keys map[uint32]string
+	if err = cmp.Or(err, json.Unmarshal(shardKeys, &keys)); err != nil {
+		return nil, err
+	}
+	placed := &check.Placed{Shard: check.Shard{Name: shard, Definitions: db}}
+	for _, table := range db.Tables {
+		switch record := t.Table(table.Plain()); {
+		case record != nil && record.Kind == topology.ShardedTable && table.Root() == table:
+			placed.AddSharded(table, cmp.Or(keys[table.OID], record.Column))
+		case record != nil && record.Kind == topology.ReferenceTable:
+			placed.Layout.Reference = append(placed.Layout.Reference, check.Reference{Table: record.Name})
+		case record == nil && table.HasGuard:
+			placed.AddSharded(table, keys[table.OID])
+		}
+	}
+	return placed, nil
+}
+
+// describingStatements surround queries of the catalogs in a client's session, whose settings they leave as they were.
+var describingStatements = struct{ before, after []*wire.Statement }{
+	before: []*wire.Statement{
+		wire.Own("savepoint ringside_catalog"),
+		wire.Own(`select pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true),
+			pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('statement_timeout', '0', true),
+			pg_catalog.set_config('quote_all_identifiers', 'off', true)`),
+	},
+	after: []*wire.Statement{wire.Own("rollback to ringside_catalog"), wire.Own("release ringside_catalog")},
+}
+
+// describeIn runs queries of one value each in several sessions, in one round trip. It sends no Sync.
+func describeIn(sessions []*Session, queries ...*wire.Statement) (values [][][]byte, err error) {
+	for _, s := range sessions {
+		s.TakeRows()
+		for _, st := range describingStatements.before {
+			s.Post(st, wire.NoArguments)
+		}
+		for _, st := range queries {
+			s.Run(st, wire.BinaryArguments(), backend.Collect)
+		}
+		for _, st := range describingStatements.after {
+			s.Post(st, wire.NoArguments)
+		}
+		s.Flush()
+	}
+	for _, s := range sessions {
+		err = cmp.Or(err, s.Await())
+		var of [][]byte
+		for _, row := range s.TakeRows() {
+			of = append(of, row[0])
+		}
+		values = append(values, of)
+	}
+	return values, err
+}
