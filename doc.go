@@ -40,6 +40,7 @@
 //	   sidecar/pgwire/internal/sqlpool  the sessions and queues of SQL clients
 //	   sidecar/pgwire/internal/schemas  the home shard's catalogs, kept for routing
 //	   internal/ids                ids that are unique in the cluster, drawn in blocks
+//	   internal/unique             unique and exclusion constraints across shards
 //	   internal/failover           raises sequences and records timelines after a shard's recovery
 //	   shard/mover                 online moves of rows between shards
 //	2  sidecar/topology            the immutable topology and the one pointer that publishes it

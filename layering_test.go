@@ -55,7 +55,7 @@ func floors() map[string]place {
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
-		"internal/tabletoken",
+		"internal/tabletoken", "internal/unique",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -98,8 +98,9 @@ func floors() map[string]place {
 		"internal/sql/plan/copying": {2, bound, splits},
 		"internal/sql/plan/point": {2, append([]string{"shard/keyspace"}, bound...),
 			"it is pure: a statement and a cached row in, the answer out"},
-		"internal/wait": {0, nil, pure},
-		"internal/ids":  {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
+		"internal/unique": {3, []string{"internal/panics", "ring", "shard/origin", "sidecar/topology"}, "both front ends check their writes by it"},
+		"internal/wait":   {0, nil, pure},
+		"internal/ids":    {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
 		"internal/failover": {3, []string{"shard", "shard/keyspace", "shard/origin", "sidecar/topology"},
 			"it works on the shards, and knows no client"},
 		"internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
@@ -115,7 +116,7 @@ func floors() map[string]place {
 		"internal/sql/wire":               {2, []string{"internal/sql/bind", "internal/sql/sqlerr"}, "it knows messages, and no socket"},
 		"sidecar/pgwire/internal/task":    {2, []string{"internal/evloop", "internal/failpoint", "internal/panics", "internal/sql/sqlerr"}, "it waits, and knows no message"},
 		"internal/sql/exec": {4, append([]string{
-			"ring", "shard/origin", "sidecar/topology", "internal/ids", "internal/sql/memory", "internal/sql/sqlerr", "internal/sql/wire", "internal/sql/plan",
+			"ring", "shard/origin", "sidecar/topology", "internal/ids", "internal/unique", "internal/sql/memory", "internal/sql/sqlerr", "internal/sql/wire", "internal/sql/plan",
 			"internal/sql/plan/copying", "internal/sql/plan/insert", "internal/sql/plan/scatter",
 		}, bound...), "operators know no socket, so that a fake can count their round trips"},
 		"sidecar/pgwire/internal/backend": {5, []string{
@@ -123,6 +124,7 @@ func floors() map[string]place {
 			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
 		}, "it knows the protocol of one session, and no transaction"},
 		"sidecar/pgwire/internal/txn": {6, append([]string{
+			"internal/unique",
 			"internal/check", "internal/tabletoken",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
@@ -144,7 +146,7 @@ func floors() map[string]place {
 			"internal/deployment",
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
-			"internal/panics", "internal/tabletoken",
+			"internal/panics", "internal/tabletoken", "internal/unique",
 			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
 			"internal/failpoint", "internal/heat", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
 			"internal/pgpool",
