@@ -21,6 +21,7 @@ func TestGoldenOnThreeShards(t *testing.T) {
 		"shard users profiles tickets --by id", "shard orders items events --by tenant", "reference countries")
 	p.checkFiles(t, "sharded")
 	t.Run("floors", func(t *testing.T) { p.checkFloors(t, slices.Concat(floorsOnAnyCluster, floorsOnSeveralShards)) })
+	t.Run("floors of consistent reads", func(t *testing.T) { p.consistent(t).checkFloors(t, floorsOfConsistentReads) })
 	t.Run("a slow run gives the same results", p.checkSlowRun)
 }
 
@@ -28,7 +29,10 @@ func TestGoldenOnOneShard(t *testing.T) {
 	t.Parallel()
 	p := newPlayer(t, 1)
 	p.checkFiles(t, "single")
-	t.Run("floors", func(t *testing.T) { p.checkFloors(t, floorsOnAnyCluster) })
+	t.Run("floors", func(t *testing.T) { p.checkFloors(t, slices.Concat(floorsOnAnyCluster, floorsOnOneShard)) })
+	t.Run("floors of consistent reads", func(t *testing.T) {
+		p.consistent(t).checkFloors(t, slices.Concat(floorsOnAnyCluster[:5], floorsOnOneShard))
+	})
 }
 
 var keyspaces = []string{
@@ -39,6 +43,7 @@ var keyspaces = []string{
 // A player runs the cases of golden files, one at a time. So each shard has one session for its clients.
 type player struct {
 	formatter
+	cluster       *rig.Cluster
 	recorder      *recorder
 	client, other *client
 	ping          func() error
@@ -50,14 +55,27 @@ func newPlayer(t *testing.T, shards int, placements ...string) *player {
 		sidecars: 1, shards: shards, schema: readFile(t, "testdata/schema.sql"),
 		keyspaces: keyspaces, placements: placements, tap: p.recorder.tap,
 	}.start(t)
-	dsn := sqlPort(c.First()) + "&application_name=" + recordedClient
-	p.client, p.other = dial(t, dsn), dial(t, dsn)
-	p.ping = p.other.ping
+	p.cluster = c
+	p.connect(t, c.First())
 	rig.Must(t, succeeded(p.client.run(readFile(t, "testdata/rows.sql"))))
 	// With one shard, the first call of a function has the sidecar read the catalogs. DDL waits until it has.
 	rig.Must(t, succeeded(p.client.run("select twice(1)")))
 	rig.Must(t, succeeded(p.client.run("comment on table notes is 'a home table'")))
 	return p
+}
+
+func (p *player) connect(t *testing.T, s *rig.Sidecar) {
+	dsn := sqlPort(s) + "&application_name=" + recordedClient
+	p.client, p.other = dial(t, dsn), dial(t, dsn)
+	p.ping = p.other.ping
+}
+
+// consistent returns a player on a further sidecar, which has postgres.consistent_reads.
+func (p *player) consistent(t *testing.T) *player {
+	next := *p
+	p.cluster.Plan.SQL = append(p.cluster.Plan.SQL, "consistent_reads: true")
+	next.connect(t, p.cluster.Add().MustStart())
+	return &next
 }
 
 func (p *player) checkFiles(t *testing.T, dir string) {

@@ -197,14 +197,23 @@ func together(t *testing.T, c *cluster, clients int, run func(c *client, number 
 // more are open has missed a free one.
 func workOffQueue(t *testing.T, c *cluster) {
 	const workers = 8
+	const take = "select id from jobs where not done order by id limit 1 for update skip locked"
 	jobs, admin := rig.Size(200, 10_000), connect(t, c.endpoint())
 	admin.exec("delete from jobs")
 	admin.exec(fmt.Sprintf("insert into jobs (id, rank) select i, 0 from generate_series(1, %d) i", jobs))
 	admin.exec("analyze jobs")
+	if rig.Size(false, true) { // a shard finds its first candidates by the index, as one server would
+		const read = "/* ringside: shard=s2 */ select seq_tup_read + idx_tup_fetch from pg_stat_xact_user_tables " +
+			"where relname = 'jobs'"
+		before := admin.exec("begin; select count(*) from jobs where id < 0; " + read)
+		admin.exec(take)
+		admin.want("t", strings.Replace(read, " from ", " < 100 + "+before+" from ", 1))
+		admin.exec("rollback")
+	}
 	taken := make([]int, workers)
 	together(t, c, workers, func(worker *client, number int) error {
 		for ; ; taken[number]++ {
-			id, err := worker.try("begin; select id from jobs where not done order by id limit 1 for update skip locked")
+			id, err := worker.try("begin; " + take)
 			if err != nil {
 				return err
 			}

@@ -58,8 +58,8 @@ func sumOf(c *client, statements ...string) (sum int, _ error) {
 	return sum, nil
 }
 
-// The table of snapshots in docs/reference/sql.md. A sidecar dies when its transfer is committed on the first shard, and
-// prepared on the others.
+// The table of snapshots in docs/reference/sql.md. A sidecar dies when its transfer is committed on the first shard,
+// and prepared on the others.
 func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 	t.Parallel()
 	b := openBank(t)
@@ -347,24 +347,22 @@ func TestSnapshotsOfALedger(t *testing.T) {
 		}
 		readers.Wait()
 		commits, killed := stop()
+		l.connect(l.plain).exec("update accounts set cash = 0")
 		l.Logf("during %d transfers and %d kills", commits, killed)
 	})
 	run("a statement has one snapshot on each shard", func(l *ledger) {
-		home, c := l.keysOn(0, 1, 1)[0], l.connect(l.plain)
-		l.write(func() string {
-			if rand.N(2) == 0 {
-				return fmt.Sprintf("update vault set cash = cash + 1; update accounts set cash = cash - 1 where id = %d", home)
-			}
-			return fmt.Sprint("update accounts set cash = cash - 1, bank = bank + 1 where id = ", 1+rand.N(ledgerAccounts))
-		}, false)
-		for _, sql := range []string{
-			"select (select sum(cash) from accounts) + (select sum(bank) from accounts) + (select cash from vault)",
-			"select sum(n) from (select cash from vault union all select cash from accounts union all select bank from accounts) u (n)",
+		c, cash := l.connect(l.plain), "(select sum(cash) from accounts)"
+		for sql, transaction := range map[string]string{
+			"select " + cash + " + (select sum(bank) from accounts)": "update accounts set cash = cash - 1, bank = bank + 1",
+			"select " + cash + " + (select cash from vault)":         "update vault set cash = cash + 1; update accounts set cash = cash - 1",
 		} {
-			wantTotals(l, "sum", rig.Size(30, 1000), func() (int, error) { return sumOf(c, sql, "begin", sql, "commit") })
+			ids := l.keysOn(0, 1, 3)
+			stop := l.write(func() string { return fmt.Sprint(transaction, " where id = ", ids[rand.N(len(ids))]) }, false)
+			wantTotals(l, "sum", rig.Size(30, 500), func() (int, error) { return sumOf(c, sql, "begin", sql, "commit") })
+			stop()
+			c.exec("update accounts set cash = 0, bank = 0; update vault set cash = 0")
 		}
 	})
-	all.connect(all.plain).exec("update accounts set cash = 0, bank = 0; update vault set cash = 0")
 	run("errors leave the barrier open", func(l *ledger) {
 		c := l.connect(l.consistent)
 		c.exec("begin; set local idle_in_transaction_session_timeout = '7min'; savepoint s")
@@ -400,7 +398,34 @@ func TestSnapshotsOfALedger(t *testing.T) {
 		writer.exec("begin isolation level repeatable read; " + read + "; set transaction read only; " + read)
 		writer.wantError("0A000", "select sum(cash) from accounts")
 	})
+	run("LOCK takes no snapshot", func(l *ledger) {
+		id := l.keysOn(1, 1, 1)[0]
+		for _, way := range []struct {
+			on           *rig.Sidecar
+			shard        int
+			table, where string
+		}{
+			{l.plain, 1, "accounts", fmt.Sprint("where id = ", id)}, {l.plain, 0, "vault", ""}, {l.consistent, 0, "vault", ""},
+		} {
+			c, writer, answer := l.connect(way.on), l.connect(l.plain), make(chan string)
+			writer.exec("begin; update " + way.table + " set cash = 7 " + way.where)
+			go func() {
+				answer <- fmt.Sprint(c.try("begin isolation level repeatable read; lock " + way.table +
+					" in share mode; select cash from " + way.table + " " + way.where))
+			}()
+			connect(l, l.direct(way.shard, "postgres")).await("1", "select count(*) from pg_locks where not granted")
+			writer.exec("commit")
+			rig.Must(l, differ("the read behind LOCK "+way.table, <-answer, "7<nil>"))
+			if way.on == l.consistent {
+				c.wantError("0A000", "select sum(cash) from accounts")
+				c.exec("rollback; begin isolation level repeatable read")
+				c.wantError("0A000", "lock accounts")
+			}
+			c.exec("rollback; update " + way.table + " set cash = 0 " + way.where)
+		}
+	})
 	run("holding is bounded", func(l *ledger) {
+		rig.Soak(l)
 		hasty := addSidecar(l.cluster, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: true", "lock_wait: 1s")
 		defer hasty.MustStop()
 		c, writer, id := l.connect(hasty), l.connect(l.plain), l.keysOn(1, 1, 1)[0]
@@ -416,12 +441,10 @@ func TestSnapshotsOfALedger(t *testing.T) {
 		reader, answer := l.connect(stalled), make(chan error)
 		go func() { _, err := reader.try("select sum(a.cash) from accounts a, vault"); answer <- err }()
 		home.await("1", barrierLocks)
-		if rig.Size(false, true) {
-			rig.Must(l, stalled.Signal(syscall.SIGSTOP))
-			home.await("0", barrierLocks)
-			rig.Must(l, stalled.Signal(syscall.SIGCONT))
-		}
-		if err := <-answer; sqlState(err) != "40001" && sqlState(err) != rig.Size("40001", "08006") {
+		rig.Must(l, stalled.Signal(syscall.SIGSTOP))
+		home.await("0", barrierLocks)
+		rig.Must(l, stalled.Signal(syscall.SIGCONT))
+		if err := <-answer; sqlState(err) != "40001" && sqlState(err) != "08006" {
 			l.Errorf("the statement has ended with %v", err)
 		}
 		blocker.exec("rollback")

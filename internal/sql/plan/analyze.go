@@ -37,7 +37,10 @@ type analyzer struct {
 	repeats syntax.Repeats
 }
 
-const cursorWithHold = 0x20 // in DeclareCursorStmt.Options
+const (
+	cursorWithHold = 0x20 // in DeclareCursorStmt.Options
+	shareLock      = 5    // LockStmt.Mode
+)
 
 func (a *analyzer) statement(tree *ast.Node) {
 	switch n := tree.Node.(type) {
@@ -106,6 +109,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 	case *ast.Node_LockStmt:
 		a.collect(tree, nil)
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
+		a.BlocksWriters = n.LockStmt.Mode >= shareLock
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home = bind.SessionState, bind.HomeNotifications
 	case *ast.Node_NotifyStmt:

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -221,7 +222,10 @@ func (tx *Transaction) limitLockWaits(s *Session) {
 	}
 	// Each session has its own limit, so that one of the two transactions goes on.
 	limit := tx.m.cfg.LockWait + rand.N(tx.m.cfg.LockWait/4+1)
-	s.limited = true
+	if s.limited = true; tx.locksBeforeSnapshot(tx.last) {
+		s.Post(&wire.Statement{SQL: fmt.Appendf(nil, "set local lock_timeout = %d", limit.Milliseconds())}, wire.NoArguments)
+		return
+	}
 	s.Post(limitLockWaitsStatement, wire.BinaryArguments(strconv.AppendInt(nil, limit.Milliseconds(), 10)))
 }
 

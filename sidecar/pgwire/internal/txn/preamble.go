@@ -77,7 +77,9 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if tx.routed.outdated { // while the statement waited for its session
 		return errFenced(s.Shard())
 	}
-	s.Check(p)
+	if !tx.locksBeforeSnapshot(st.Plan) { // the statements that use the table have checks of their own
+		s.Check(p)
+	}
 	tx.audits.begin(s, st, arguments, audit)
 	c.m.deps.Counts.Queries++
 	return nil

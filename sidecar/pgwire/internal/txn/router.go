@@ -125,7 +125,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 			tx.operands = operandsOf(&st.Scanned, params)
 		}
 	}
-	if err = tx.shareSnapshot(p.Method != plan.NoMethod); err == nil {
+	if err = tx.shareSnapshot(st.Plan, p); err == nil {
 		err = tx.confirmChanges()
 	}
 	var s *Session
@@ -181,7 +181,7 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 		return nil, err
 	}
 	r.route = plan.Route{Target: plan.Home, Reach: plan.Reach{Effects: functionCall.Plan.Effects, RunsTriggers: true}}
-	if err := tx.shareSnapshot(false); err != nil {
+	if err := tx.shareSnapshot(functionCall.Plan, exec.Placement{}); err != nil {
 		return nil, err
 	}
 	s, err := tx.attachFor(plan.Home)

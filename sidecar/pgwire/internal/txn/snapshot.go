@@ -27,8 +27,9 @@ var (
 )
 
 var errLateSnapshot = sqlerr.Refuse(sqlerr.NotSupported,
-	"Declare READ ONLY before the first query, and import no snapshot.",
-	"the transaction needs one snapshot of several shards, and has one of a single shard already")
+	"Keep it to one shard, or begin it with its modes and then a query.",
+	"a transaction cannot have one snapshot of several shards if it imports one, begins with a LOCK that blocks "+
+		"writers, or becomes READ ONLY after a query")
 
 // needsFormat3 refuses consistent reads while sidecars may be running that pass no barrier.
 func needsFormat3(t *topology.Topology) error {
@@ -54,20 +55,23 @@ func (tx *Transaction) wantsSnapshot() bool {
 	return modes.Isolation == plan.HigherIsolation && (modes.Access == plan.ReadOnly || tx.m.cfg.ConsistentReads)
 }
 
-// shareSnapshot precedes each statement. spreads says that it runs on several shards.
-func (tx *Transaction) shareSnapshot(spreads bool) error {
+// locksBeforeSnapshot reports whether nothing of the sidecar's may take a snapshot ahead of a statement. LOCK takes none,
+// so that the queries behind it see all that the writers have done for which it has waited.
+func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
+	return st != nil && st.BlocksWriters && tx.c.dialect.modes.With(tx.modes).Isolation == plan.HigherIsolation
+}
+
+// shareSnapshot precedes each statement.
+func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
 	if tx.snapshot.under != nil || !tx.wantsSnapshot() || tx.standingOverride().Shard != "" {
 		return nil
 	}
+	spreads := p.Method != plan.NoMethod
 	if b := tx.c.batch; !tx.open() && !spreads && !b.Block && (b.Synced || tx.c.front.EndsBatch()) {
 		return nil // the statement is the whole transaction
 	}
 	t := tx.m.topology()
-	shards := []string{t.Home()}
-	if !t.HomeOwnsAll() {
-		shards = append(shards, slices.DeleteFunc(exec.ShardsWith(t, nil), func(s string) bool { return s == t.Home() })...)
-	}
-	if len(shards) == 1 {
+	if t.HomeOwnsAll() {
 		tx.snapshot.under = t
 		return nil
 	}
@@ -76,10 +80,21 @@ func (tx *Transaction) shareSnapshot(spreads bool) error {
 			return err
 		}
 	}
-	if tx.pinned && tx.current != nil || tx.modes.ImportsSnapshot {
-		return tx.keepToOneShard(t, shards)
+	shards := exec.ShardsWith(t, nil)
+	if shards[0] != t.Home() {
+		shards = slices.Insert(shards, 0, t.Home())
 	}
-	if tx.current != nil {
+	switch {
+	case tx.pinned && tx.current != nil:
+		tx.snapshot.keepTo(tx.current.Shard(), t, shards)
+		return nil
+	case tx.modes.ImportsSnapshot || st.BlocksWriters: // it cannot wait for the barrier without taking a snapshot
+		if spreads {
+			return errLateSnapshot
+		}
+		tx.snapshot.keepTo(cmp.Or(p.Shard, t.Home()), t, shards)
+		return nil
+	case tx.current != nil:
 		if err := tx.restart(); err != nil {
 			return err
 		}
@@ -88,19 +103,14 @@ func (tx *Transaction) shareSnapshot(spreads bool) error {
 	return tx.snapshot.take(tx, t, shards)
 }
 
-// keepToOneShard is for a transaction that has its snapshot from elsewhere.
-func (tx *Transaction) keepToOneShard(t *topology.Topology, shards []string) error {
-	s, err := tx.AttachAnywhere()
-	if err != nil {
-		return err
-	}
-	tx.snapshot = commonSnapshot{under: t, missing: map[string]error{}}
+// keepTo is for a transaction that has or will have its snapshot without the barrier, and so may read only one shard.
+func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string) {
+	*v = commonSnapshot{under: t, missing: map[string]error{}}
 	for _, name := range shards {
-		if name != s.Shard() {
-			tx.snapshot.missing[name] = errLateSnapshot
+		if name != shard {
+			v.missing[name] = errLateSnapshot
 		}
 	}
-	return nil
 }
 
 // take leaves out a shard that cannot take part, so that only a statement which needs it fails.
