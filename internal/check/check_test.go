@@ -114,6 +114,12 @@ func TestEachRuleFindsItsCaseAndNothingElse(t *testing.T) {
 		}
 	}
 
+	chain := after(t, conn, `create table far (id int primary key); alter table home add foreign key (n) references far;
+		alter table ref add foreign key (n) references home`)
+	if got := check.Findings(chain, layout)[0].Cure; !strings.HasSuffix(got, "too: public.home public.far") {
+		t.Errorf("the cure lacks tables: %s", got)
+	}
+
 	const old, more = `alter table home add constraint k foreign key (n) references acct;`, `alter table ref set unlogged`
 	before, now := check.Findings(after(t, conn, old), layout), check.Findings(after(t, conn, old+more), layout)
 	if got := summary(check.Added(before, now)); got != `wrong not_a_table ref` {
@@ -130,8 +136,8 @@ func TestShardsDifferOnlyInWhatRowsDependOn(t *testing.T) {
 		{`alter table acct alter n type bigint, add "X" int`, `wrong differs acct "X", n`},
 		{`alter table acct alter n set not null`, `wrong differs acct n`},
 		{`alter table item drop constraint item_pkey, add primary key (id, acct)`, `wrong differs item primary key`},
-		{`drop table acct`, `wrong differs acct`},
-		{`drop trigger ringside_guard on acct`, `wrong differs acct guard`},
+		{`drop table acct`, `wrong one_sided acct`},
+		{`drop trigger ringside_guard on acct`, `wrong guards_differ acct`},
 		{`alter table ref drop id, add id int primary key`, `wrong differs ref order`},
 		{`alter table ref add foreign key (n) references ref on delete set null (n)`, `wrong differs ref foreign keys`},
 	} {
@@ -174,5 +180,27 @@ alter table acct add s serial, add i int generated always as identity, add x tex
 		"immovable rights acct; immovable triggers acct; immovable ownership ref"
 	if got := summary(check.Findings(db, planned)); got != want {
 		t.Errorf("got %s\nwant %s", got, want)
+	}
+}
+
+func TestRequirementsFollowTheTopology(t *testing.T) {
+	server := pgcatalog.Server{Connections: 100, Users: []pgcatalog.User{
+		{Name: "app", Exists: true, MayLogIn: true}, {Name: "absent"}, {Name: "barred", Exists: true},
+	}}
+	for level, intents := range map[check.Level][]check.Intent{
+		check.Note:      {{Shards: 1, Sharded: true, Reference: true}, {Shards: 2, Spread: true}},
+		check.Immovable: {{Shards: 2, Sharded: true}},
+		check.Wrong:     {{Shards: 2, Reference: true}, {Shards: 2, Sharded: true, Spread: true}},
+	} {
+		want := fmt.Sprintf("%s prepared_transactions; %[1]s sql_users  absent; %[1]s sql_users  barred", level)
+		for _, in := range intents {
+			if got := check.Requirements(server, in); got != nil {
+				t.Errorf("%+v, without the SQL port: %s", in, summary(got))
+			}
+			in.SQLPort = true
+			if got := summary(check.Requirements(server, in)); got != want {
+				t.Errorf("%+v:\n got %s\nwant %s", in, got, want)
+			}
+		}
 	}
 }

@@ -21,7 +21,7 @@ type Shard struct {
 func Differences(a, b Shard, l Layout) (found []Finding) {
 	if len(l.Sharded)+len(l.Reference) > 0 && a.Encoding != b.Encoding {
 		// Pages and checksums go by the bytes of texts, and one encoding may lack the characters of the other.
-		found = append(found, Finding{Kind: Differs, Level: Immovable, Object: "encoding",
+		found = append(found, Finding{Kind: OtherEncoding, Level: Immovable,
 			Message: fmt.Sprintf("shard %s has the encoding %s, shard %s has %s", a.Name, a.Encoding, b.Name, b.Encoding),
 			Cure:    "create the new shard's database with the encoding of the others"})
 	}
@@ -34,7 +34,7 @@ func Differences(a, b Shard, l Layout) (found []Finding) {
 		case p.a == nil:
 		case p.b == nil:
 			f := p.differs(Wrong, "", "table %s is on shard %s, not on shard %s", p.a.Quoted, p.of, p.other)
-			f.Cure = "create it there as it is on the other shards (pg_dump --schema-only)"
+			f.Kind, f.Cure = OneSided, "create it there as it is on the other shards (pg_dump --schema-only)"
 			found = append(found, f)
 		default:
 			found = slices.Concat(found, rules(p), p.columns(), p.primaryKey())
@@ -82,19 +82,20 @@ func (p pair) guards() []Finding {
 		if p.a.Guard != nil {
 			a = *p.a.Guard
 		}
-		f = p.differs(Wrong, "guard", "table %s is sharded on shard %s, not on shard %s", p.a.Quoted, p.of, p.other)
+		f = p.differs(Wrong, "", "table %s is sharded on shard %s, not on shard %s", p.a.Quoted, p.of, p.other)
 		f.cure("run %s, or %s", ShardCommand(name, a.Column), DetachCommand(name))
 	case a.Column != b.Column:
-		f = p.differs(Wrong, "guard", "table %s is sharded by %s on shard %s, but by %s on shard %s",
+		f = p.differs(Wrong, "", "table %s is sharded by %s on shard %s, but by %s on shard %s",
 			p.a.Quoted, a.Column, p.of, b.Column, p.other)
 		f.cure("run %s, then shard it by the column that placed its rows", DetachCommand(name))
-	case p.a.Column(storedVnode) != nil && p.b.Column(storedVnode) == nil && p.a.Guard != nil && p.a.Guard.Stored:
-		f = p.differs(Immovable, "guard", "table %s has the column ringside_vnode on shard %s, not on shard %s",
+	case p.a.Column(pgcatalog.StoredVnode) != nil && p.b.Column(pgcatalog.StoredVnode) == nil && p.a.Guard != nil && p.a.Guard.Stored:
+		f = p.differs(Immovable, "", "table %s has the column ringside_vnode on shard %s, not on shard %s",
 			p.a.Quoted, p.of, p.other)
 		f.cure("on shard %s run select ringside.attach(%s, %s)", p.other, literal(p.a.Quoted), literal(p.a.Guard.Column))
 	default:
 		return nil
 	}
+	f.Kind = GuardsDiffer
 	return []Finding{f}
 }
 
@@ -109,7 +110,7 @@ func (p pair) columns() []Finding {
 	both := map[string][2]definition{}
 	for i, t := range []*pgcatalog.Table{p.a, p.b} {
 		for _, c := range t.Columns {
-			if c.Name != storedVnode || t.Guard == nil || !t.Guard.Stored {
+			if c.Name != pgcatalog.StoredVnode || t.Guard == nil || !t.Guard.Stored {
 				two := both[c.Quoted]
 				two[i] = definition{c.Type, c.Generated != "", c.NotNull}
 				both[c.Quoted] = two

@@ -58,8 +58,13 @@ const (
 	CannotMute  Kind = "triggers"
 )
 
-// Differs is the kind of all findings of Differences.
-const Differs Kind = "differs"
+// The kinds of the findings of Differences.
+const (
+	Differs       Kind = "differs"        // the definitions do
+	OneSided      Kind = "one_sided"      // only one shard has the table
+	GuardsDiffer  Kind = "guards_differ"  // the shards have not sharded it alike
+	OtherEncoding Kind = "other_encoding" // of the databases
+)
 
 // Finding is one way in which a database does not fit a layout. It is comparable.
 type Finding struct {
@@ -82,6 +87,9 @@ func (f Finding) String() string {
 	}
 	return f.Message + ": " + f.Cure
 }
+
+// Concerns reports whether the finding is about a table, which is named as Table is.
+func (f Finding) Concerns(table string) bool { return f.Table == table || f.Other == table }
 
 // Blocks reports whether the finding refuses a move, or a copy of a reference table.
 func (f Finding) Blocks() bool { return f.Level >= Immovable }

@@ -17,9 +17,19 @@ import (
 //	sharded     ToHome  holds      holds if it joins the shard keys; else Link
 
 func (j *judge) foreignKeys() {
+	links := map[string]bool{}
 	for _, t := range j.db.Tables {
 		for _, k := range t.ForeignKeys {
-			j.foreignKey(k)
+			before := len(j.found)
+			if j.foreignKey(k); len(j.found) == before || j.found[before].Kind != Link {
+				continue
+			}
+			// Partitions may each declare the same key, which is then told once.
+			link := fmt.Sprintf("%d %q %d %q", t.Root().OID, k.Columns, k.ToOID, k.Referred)
+			if links[link] {
+				j.found = j.found[:before]
+			}
+			links[link] = true
 		}
 	}
 }

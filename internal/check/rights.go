@@ -33,7 +33,7 @@ func (j *judge) moverRights(t *pgcatalog.Table, s Sharded) {
 			cure("grant it create on schema %s", schema).sql("grant create on schema %s to %s", schema, role.Quoted)
 	}
 	j.rowSecurity(t)
-	if slices.ContainsFunc(t.Access.Lacks, func(right string) bool { return right != "update" }) {
+	if lacksRights(t) {
 		j.add(NoRights, Immovable, t, "", "the role of the dsn may not read, insert and delete in table %s", t.Quoted).
 			cure("grant it those rights").sql("grant select, insert, delete on %s to %s", t.Quoted, role.Quoted)
 	}
@@ -42,6 +42,13 @@ func (j *judge) moverRights(t *pgcatalog.Table, s Sharded) {
 			"firing", t.Quoted).cure(muteCure).sql(muteSQL, role.Quoted)
 	}
 }
+
+func lacksRights(t *pgcatalog.Table) bool {
+	return slices.ContainsFunc(t.Access.Lacks, func(right string) bool { return right != "update" })
+}
+
+// MayMove reports whether the role may read, insert and delete all rows of a table. It needs the table's Access.
+func MayMove(t *pgcatalog.Table) bool { return !lacksRights(t) && !t.Access.Secured }
 
 // ownership notes that the role does not own t or one of its partitions, if so. work is what only an owner may do.
 func (j *judge) ownership(t *pgcatalog.Table, work string) {

@@ -8,9 +8,6 @@ import (
 	"ringside/internal/pgcatalog"
 )
 
-// storedVnode is the generated column by which ringside.attach shards a table.
-const storedVnode = "ringside_vnode"
-
 // The OIDs of the types whose text is the same in every session, and equal exactly when the values are.
 const int8OID, int2OID, int4OID, textOID, varcharOID, uuidOID = 20, 21, 23, 25, 1043, 2950
 
@@ -35,7 +32,7 @@ func unplaceable(c *pgcatalog.TableColumn) (what, cure string) {
 // shardedTable applies the rules of a sharded table, but for those of its foreign keys.
 func (j *judge) shardedTable(t *pgcatalog.Table, s Sharded) {
 	// Releases have attached tables by the stored column without the later rules, and those keep being served.
-	stored := t.Column(storedVnode) != nil
+	stored := t.Column(pgcatalog.StoredVnode) != nil
 	switch {
 	case !t.IsTable():
 		j.add(NotATable, Wrong, t, "", "%s is not a permanent table", t.Quoted).cure("only those can be sharded")
@@ -44,6 +41,11 @@ func (j *judge) shardedTable(t *pgcatalog.Table, s Sharded) {
 		j.add(NotATable, Wrong, t, "", "table %s is a partition", t.Quoted).
 			cure("shard table %s instead", t.Root().Quoted)
 		return
+	}
+	if g := t.Guard; g != nil && g.Column != "" && !s.Planned && t.Column(s.Column) == nil { // the guard has followed it
+		j.add(GuardBroken, Immovable, t, s.Column, "the shard key of table %s was renamed from %s to %s",
+			t.Quoted, s.Column, g.Column).cure("run %s", ShardCommand(s.Table, g.Column))
+		s.Column = g.Column
 	}
 	before := len(j.found)
 	if t.Kind == "r" && (len(t.Children) > 0 || len(t.Parents) > 0 && !stored) {
@@ -120,8 +122,8 @@ func (j *judge) guard(t *pgcatalog.Table, s Sharded, fit bool) {
 	case cmp.Or(g.Column, g.StoredFrom, s.Column) != s.Column:
 		j.add(OtherGuard, Wrong, t, "", "table %s is sharded by column %s already, not by %s",
 			t.Quoted, cmp.Or(g.Column, g.StoredFrom), s.Column).cure("detach it first")
-	case g.StoredFrom == "" && t.Column(storedVnode) != nil:
-		j.add(OtherGuard, Wrong, t, storedVnode, "column ringside_vnode of table %s is not ringside.vnode(%s::text)",
+	case g.StoredFrom == "" && t.Column(pgcatalog.StoredVnode) != nil:
+		j.add(OtherGuard, Wrong, t, pgcatalog.StoredVnode, "column ringside_vnode of table %s is not ringside.vnode(%s::text)",
 			t.Quoted, s.Column).cure("rename or drop it")
 	case s.Planned || !fit:
 	case !g.Complete:

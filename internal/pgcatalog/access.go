@@ -72,12 +72,16 @@ func (d *Definitions) DecodeAccess(value []byte) error {
 	return nil
 }
 
-// GuardsSQL describes the guards for DecodeGuards. It needs the schema ringside, and may wait for a migration.
-const GuardsSQL = `select coalesce(json_object_agg(tbl::oid, json_build_object('column', s.shard_by, 'stored', s.stored,
-	'complete', s.guarded, 'indexed', s.indexed, 'storedFrom', v.source)), '{}')
-from ringside.sharded_table s full join (select a.attrelid::regclass, ringside.stored_from(a.attrelid)
-	from pg_attribute a join pg_class c on c.oid = a.attrelid and c.relkind in ('r', 'p')
-	where a.attname = 'ringside_vnode') v (tbl, source) using (tbl)`
+// GuardsSQL describes for DecodeGuards the guards of the tables whose OIDs are $1. It needs the schema ringside, and
+// waits for a migration that has locked one of them.
+const GuardsSQL = `select coalesce(json_object_agg(t.oid, json_build_object('column', s.shard_by, 'stored', s.stored,
+	'complete', s.guarded, 'indexed', s.indexed,
+	'storedFrom', case when s.stored is not false then ringside.stored_from(t.oid) end)), '{}')
+from unnest($1::oid[]) t (oid)
+left join lateral (select * from ringside.sharded_table s where s.tbl = t.oid offset 0) s on true`
+
+// StoredVnode is the generated column by which ringside.attach shards a table.
+const StoredVnode = "ringside_vnode"
 
 // DecodeGuards sets the Guard of each table from the value of GuardsSQL.
 func (d *Definitions) DecodeGuards(value []byte) error {

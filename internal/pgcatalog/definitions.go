@@ -19,7 +19,7 @@ type Definitions struct {
 	Code *Snapshot `json:"-"`
 
 	byOID  map[uint32]*Table
-	byName map[[2]string]*Table
+	byName map[string]*Table // by Plain
 }
 
 // Table is a table, a partition, a view or a foreign table that is not temporary.
@@ -131,9 +131,9 @@ func Decode(value []byte) (*Definitions, error) {
 // Index links the tables of d to each other, and returns d. It drops a foreign key to a table that is not listed.
 func (d *Definitions) Index() *Definitions {
 	d.Tables = slices.DeleteFunc(d.Tables, func(t *Table) bool { return t == nil })
-	d.byOID, d.byName = map[uint32]*Table{}, map[[2]string]*Table{}
+	d.byOID, d.byName = map[uint32]*Table{}, map[string]*Table{}
 	for _, t := range d.Tables {
-		d.byOID[t.OID], d.byName[[2]string{t.Schema, t.Name}] = t, t
+		d.byOID[t.OID], d.byName[t.Plain()] = t, t
 	}
 	for _, t := range d.Tables {
 		for _, oid := range t.ParentOIDs {
@@ -161,19 +161,22 @@ const maxName = 63
 // Find returns the table that "schema.name" or "name" stands for, or nil. It agrees with shard.ResolveTableSQL. Without
 // Role, it finds a name without a schema only in the schema ringside.
 func (d *Definitions) Find(name string) *Table {
+	if t := d.byName[name]; t != nil { // also one whose own name has a dot
+		return t
+	}
 	parts := strings.Split(name, ".")
 	for i, part := range parts {
 		parts[i] = strings.ToValidUTF8(part[:min(len(part), maxName)], "")
 	}
 	if len(parts) == 2 {
-		return d.byName[[2]string(parts)]
+		return d.byName[parts[0]+"."+parts[1]]
 	}
 	var path []string
 	if d.Role != nil {
 		path = d.Role.Path
 	}
 	for _, schema := range append(slices.Clip(path), "ringside") {
-		if t := d.byName[[2]string{schema, parts[len(parts)-1]}]; t != nil {
+		if t := d.byName[schema+"."+parts[len(parts)-1]]; t != nil {
 			return t
 		}
 	}

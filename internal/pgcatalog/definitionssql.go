@@ -26,7 +26,8 @@ select convert_to(json_build_object('encoding', getdatabaseencoding(),
 		(select true from pg_depend d where (d.classid, d.objid, d.deptype) = (c.tableoid, c.oid, 'e') limit 1)
 			as extension,
 		array(select h.inhparent::int8 from pg_inherits h where h.inhrelid = c.oid order by h.inhseqno) as parentOIDs,
-		(select g.tgparentid = 0 from pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_guard') as hasGuard,
+		(select g.tgparentid = 0 from pg_trigger g
+			where g.tgrelid = c.oid and g.tgname = 'ringside_guard' and ` + shard.GuardTriggerSQL + `) as hasGuard,
 		(select true from pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_reference') as hasReferenceGuard,
 		array(select a.attname from pg_index x join pg_attribute a on (a.attrelid, a.attnum) = (c.oid, x.indkey[0])
 			where x.indrelid = c.oid and x.indisvalid) as leading,

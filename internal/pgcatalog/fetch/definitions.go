@@ -16,8 +16,11 @@ import (
 
 // Parts says what Definitions reads besides the tables and the role's rights.
 type Parts struct {
-	// Guards reads Table.Guard, if the database has the schema ringside for it.
-	Guards bool
+	// Guards reads Table.Guard, if the database has the schema ringside for it. That waits for a migration that has
+	// locked a sharded table. With IfFree, the guards are left out if the session's lock_timeout ends the wait.
+	Guards, IfFree bool
+	// Only limits Guards to the named tables and their roots, unless it is nil.
+	Only []string
 	// Code reads Definitions.Code, for the rules about triggers and functions.
 	Code bool
 }
@@ -29,7 +32,8 @@ const (
 	// ownPath keeps the application's objects from standing in for the server's.
 	ownPath = `set local search_path = pg_catalog, pg_temp`
 	// The planner's guess at these statements is high enough for JIT, which takes longer than they do.
-	settings = `set local jit = off; set local bytea_output = hex; set local quote_all_identifiers = off`
+	settings = `select from pg_catalog.set_config('jit', 'off', true) a, pg_catalog.set_config('bytea_output', 'hex', true) b,
+	pg_catalog.set_config('quote_all_identifiers', 'off', true) c`
 
 	hasGuardsSQL = `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
 	where (n.nspname, c.relname) = ('ringside', 'sharded_table') and has_schema_privilege(n.oid, 'usage'))`
@@ -38,7 +42,6 @@ const (
 // Definitions describes the tables and the rights of the session's role. The session may be in a transaction, which
 // keeps its settings, and behind a transaction pooler.
 func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.Definitions, error) {
-	// The rights come last, so that they are known of each table that is described and still there.
 	statements := []string{ownPath, pgcatalog.DefinitionsSQL, hasGuardsSQL}
 	if parts.Code {
 		statements = append(statements, pgcatalog.ClientSQL)
@@ -56,37 +59,64 @@ func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.D
 			return nil, fmt.Errorf("the description of the functions: %w", err)
 		}
 	}
-	statements = []string{pgcatalog.AccessSQL}
-	if parts.Guards && string(values[1]) == "t" {
-		statements = append(statements, ownPath, pgcatalog.GuardsSQL)
-	}
-	if values, err = undone(ctx, conn, statements...); err != nil {
+	// The rights come later, so that they are known of each table that is described and still there.
+	access, err := undone(ctx, conn, pgcatalog.AccessSQL)
+	if err != nil {
 		return nil, err
 	}
-	if err = d.DecodeAccess(values[0]); err == nil && len(values) > 1 {
-		err = d.DecodeGuards(values[1])
+	if err := d.DecodeAccess(access[0]); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		d.Role.MayMute, err = MayMute(ctx, conn)
+	if d.Role.MayMute, err = mayMute(ctx, conn); err == nil && parts.Guards && string(values[1]) == "t" {
+		err = readGuards(ctx, conn, d, parts)
 	}
 	return d, err
 }
 
-// MayMute tries whether the role may set session_replication_role. Managed services grant that by hooks of their own,
+func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
+	tables := d.Tables
+	if parts.Only != nil {
+		tables = nil
+		for _, name := range parts.Only {
+			if t := d.Find(name); t != nil {
+				tables = append(tables, t, t.Root())
+			}
+		}
+	}
+	var oids []string
+	for _, t := range tables {
+		if t.HasGuard || t.IsTable() && !t.Partition && t.Column(pgcatalog.StoredVnode) != nil {
+			oids = append(oids, fmt.Sprint(t.OID))
+		}
+	}
+	values, err := undone(ctx, conn, ownPath, strings.Replace(pgcatalog.GuardsSQL, "$1", textArray(oids), 1))
+	switch {
+	case err == nil:
+		return d.DecodeGuards(values[0])
+	case parts.IfFree && code(err) == "55P03":
+		return nil
+	}
+	return err
+}
+
+// mayMute tries whether the role may set session_replication_role. Managed services grant that by hooks of their own,
 // which has_parameter_privilege does not see, and PostgreSQL 14 lacks that function. The attempt is made in a block that
 // catches the refusal, which would otherwise be in the server's log each time.
-func MayMute(ctx context.Context, conn *pgx.Conn) (bool, error) {
-	values, err := undone(ctx, conn,
-		`do $$ begin set local session_replication_role = replica; exception when insufficient_privilege then end $$`,
-		`show session_replication_role`)
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == "42501" { // the role may not use PL/pgSQL
+func mayMute(ctx context.Context, conn *pgx.Conn) (bool, error) {
+	values, err := undone(ctx, conn, `do $$ begin
+	set local session_replication_role = replica;
+	set local ringside.muted = on;
+exception when insufficient_privilege then
+	set local ringside.muted = off;
+end $$`, `select pg_catalog.current_setting('ringside.muted')`)
+	if code(err) == "42501" { // the role may not use PL/pgSQL
 		return false, nil
 	}
-	return err == nil && string(values[0]) == "replica", err
+	return err == nil && string(values[0]) == "on", err
 }
 
 // undone runs statements in one round trip, and takes back their settings. It returns the first value of each one that
-// has given a row.
+// has given one.
 func undone(ctx context.Context, conn *pgx.Conn, statements ...string) (values [][]byte, err error) {
 	begin, undo := `begin read only`, `rollback`
 	if conn.PgConn().TxStatus() != 'I' {
@@ -101,7 +131,7 @@ func undone(ctx context.Context, conn *pgx.Conn, statements ...string) (values [
 		return nil, err
 	}
 	for _, r := range results {
-		if len(r.Rows) > 0 {
+		if len(r.Rows) > 0 && len(r.Rows[0]) > 0 {
 			values = append(values, r.Rows[0][0])
 		}
 	}
@@ -112,4 +142,23 @@ func undone(ctx context.Context, conn *pgx.Conn, statements ...string) (values [
 func bytea(text []byte) []byte {
 	value, _ := hex.AppendDecode(nil, text[min(2, len(text)):])
 	return value
+}
+
+var arrayQuoter, textQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`), strings.NewReplacer(`\`, `\\`, `'`, `''`)
+
+// textArray writes the literal of an array, whatever standard_conforming_strings is.
+func textArray(texts []string) string {
+	quoted := make([]string, len(texts))
+	for i, text := range texts {
+		quoted[i] = `"` + arrayQuoter.Replace(text) + `"`
+	}
+	return "E'{" + textQuoter.Replace(strings.Join(quoted, ",")) + "}'"
+}
+
+// code returns the SQLSTATE of an error; empty if it is not the server's.
+func code(err error) string {
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return pg.Code
+	}
+	return ""
 }
