@@ -136,7 +136,10 @@ type Deps struct {
 	// Tables returns those of the keyspaces: name or schema.name, unquoted. Each must be attached.
 	Tables func() []string
 	// Sharded returns every table that must move with the vnodes, read afresh from the catalog. nil: only Tables.
-	Sharded    func(ctx context.Context) ([]Placement, error)
+	Sharded func(ctx context.Context) ([]Placement, error)
+	// Unmet says what the servers lack for rows to be on several shards. A plan that leaves them so is refused for
+	// that. nil: nothing.
+	Unmet      func(ctx context.Context) []string
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/check"
 	"ringside/ring"
 	"ringside/shard/cdc"
 )
@@ -65,7 +66,7 @@ func portions(r Ring, home string, vnodes int) []portion {
 
 // source describes the table on the home shard, and divides the rows that others own.
 func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
-	t, err := w.describe(ctx, w.Home)
+	_, t, err := w.describe(ctx, w.Home)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -73,16 +74,16 @@ func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
 	return t, portions(w.mover.deps.Ring(), w.Home, int(vnodes)), nil
 }
 
-func (w *TableWork) describe(ctx context.Context, name string) (*table, error) {
-	tables, err := describe(ctx, w.conns[name])
+func (w *TableWork) describe(ctx context.Context, name string) (description, *table, error) {
+	d, err := describeShard(ctx, w.conns[name], name, withoutCode)
 	if err != nil {
-		return nil, onShardError(name, err)
+		return d, nil, onShardError(name, err)
 	}
-	i := slices.IndexFunc(tables, func(t table) bool { return t.Schema+"."+t.Relation == w.Table })
+	i := slices.IndexFunc(d.tables, func(t table) bool { return t.def.Plain() == w.Table })
 	if i < 0 {
-		return nil, onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
+		return d, nil, onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
 	}
-	return &tables[i], nil
+	return d, &d.tables[i], nil
 }
 
 // anyAstray reports whether the home shard has a row that another shard owns.
@@ -168,21 +169,25 @@ func (w *TableWork) outstanding(ctx context.Context, all []portion) ([]string, e
 
 // beginCopy checks that the named shard can take the rows of t, and begins its transaction.
 func (w *TableWork) beginCopy(ctx context.Context, t *table, name string) error {
-	there, err := w.describe(ctx, name)
+	home, _, err := w.describe(ctx, w.Home)
+	if err != nil {
+		return err
+	}
+	other, there, err := w.describe(ctx, name)
 	if err != nil {
 		return err
 	}
 	var byShard shardReasons
-	byShard.add(w.Home, t.refusals(nil))
-	byShard.add(name, there.refusals(nil))
-	reasons := byShard.list()
-	if differs := sameTables([]table{*t}, []table{*there}, w.Home, name); differs != "" {
-		reasons = append(reasons, differs)
+	for _, d := range []description{home, other} {
+		byShard.add(d.Name, check.Texts(d.findings(nil, nil), func(f check.Finding) bool {
+			return f.Blocks() && f.Concerns(w.Table)
+		}))
 	}
+	reasons := append(byShard.list(), differences(home, other, []table{*t})...)
 	if len(reasons) > 0 {
 		return &TableError{Reason: strings.Join(reasons, "; ")}
 	}
-	if err := w.checkSequences(ctx, t, name); err != nil {
+	if err := w.checkSequences(ctx, t, there, name); err != nil {
 		return err
 	}
 	if w.copies[name], err = w.begin(ctx, there, name); err != nil {
@@ -194,11 +199,11 @@ on conflict (tbl) do update set begun = $2, arrived = true`, w.Table, int64(w.Be
 }
 
 // checkSequences refuses a distribution after which the named shard would give ids twice, as a move's plan does.
-func (w *TableWork) checkSequences(ctx context.Context, t *table, name string) error {
+func (w *TableWork) checkSequences(ctx context.Context, t, there *table, name string) error {
 	all := portions(w.mover.deps.Ring(), w.Home, ring.Vnodes)
 	rows := all[slices.IndexFunc(all, func(p portion) bool { return p.owner == name })].rows
 	r := route{from: w.conns[w.Home], to: w.conns[name], source: w.Home, destination: name, scope: &rows}
-	found, err := r.judgeSequences(ctx, t, w.mover.deps)
+	found, err := r.judgeSequences(ctx, []table{*t}, []table{*there}, w.mover.deps)
 	if err == nil && len(found.refused) > 0 {
 		return &TableError{Reason: strings.Join(found.refused, "; ")}
 	}

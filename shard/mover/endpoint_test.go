@@ -177,7 +177,7 @@ func TestSupplyingTheEndpoint(t *testing.T) {
 		t.Errorf("after table shard: %+v", needs)
 	}
 	tables, err := describe(t.Context(), r.sql["s1"])
-	if err != nil || len(tables) != 2 || slices.ContainsFunc(tables, func(t table) bool { return !t.Guarded || t.muted() }) {
+	if err != nil || len(tables) != 2 || slices.ContainsFunc(tables, func(t table) bool { return !t.def.Guard.Complete || t.muted() }) {
 		t.Errorf("%+v, %v", tables, err)
 	}
 

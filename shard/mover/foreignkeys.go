@@ -1,7 +1,9 @@
 package mover
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
 
@@ -33,7 +36,6 @@ import (
 type link struct {
 	Name          string
 	Child, Parent linkEnd
-	Indexed       bool // the children of a row can be found by an index
 }
 
 type linkEnd struct {
@@ -42,57 +44,54 @@ type linkEnd struct {
 	Partitions []int64 // the oids of the tables that hold the rows which the key applies to
 }
 
-// linksSQL is the list of links from and to the table t, for tablesSQL.
-var linksSQL = `(select json_agg(json_build_object('name', l.name, 'indexed', l.indexed,
-		'child', json_build_object('table', l.child, 'columns', l.columns, 'partitions', l.children),
-		'parent', json_build_object('table', l.parent, 'columns', l.referred, 'partitions', l.parents)) order by l.name)
-	from (select min(k.conname::text) as name, e.*, array_agg(leaf.oid::bigint) as children,
-			bool_and(exists (select from pg_catalog.pg_index x
-				join pg_catalog.pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[0]
-				where x.indrelid = leaf.oid and x.indisvalid
-					and pg_catalog.quote_ident(a.attname) = any (e.columns))) as indexed
-		from pg_catalog.pg_constraint k
-		join member f on f.oid = k.conrelid join member r on r.oid = k.confrelid
-		cross join lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, f.root, 0)).identity,
-			(pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, r.root, 0)).identity,
-			` + columnNamesSQL("k.conrelid", "k.conkey") + `, ` + columnNamesSQL("k.confrelid", "k.confkey") + `,
-			array(select p::oid::bigint from ringside.table_tree(k.confrelid) p order by 1)
-		) e(child, parent, columns, referred, parents)
-		cross join lateral ringside.table_tree(k.conrelid) p(rel)
-		join member leaf on leaf.oid = p.rel and leaf.relkind = 'r'
-		where k.contype = 'f' and k.conparentid = 0 and t.oid in (f.root, r.root) and not exists (
-			select from unnest(k.conkey, k.confkey) as c(f, r) where c.f = f.shard_by and c.r = r.shard_by)
-		group by e.child, e.parent, e.columns, e.referred, e.parents) l)`
-
-func columnNamesSQL(relation, numbers string) string {
-	return `array(select pg_catalog.quote_ident(a.attname) from unnest(` + numbers + `) with ordinality n(num, place)
-		join pg_catalog.pg_attribute a on a.attrelid = ` + relation + ` and a.attnum = n.num order by n.place)`
-}
-
-// refusal says why a foreign key cannot hold after a move, whatever the rows are; empty: it can. Pure.
-func (k foreignKey) refusal() string {
-	drop := fmt.Sprintf("run alter table %s drop constraint %s on each shard", k.From, pgx.Identifier{k.Name}.Sanitize())
-	switch {
-	case !k.FromSharded:
-		return fmt.Sprintf("foreign key %s refers from table %s, which is not sharded, to rows of table %s, "+
-			"which would leave its shard: run ringside table shard %s --by COLUMN, with a column that has their "+
-			"shard key, or undo the sharding with ringside table detach %[3]s, or %[5]s",
-			k.Name, k.From, k.To, k.Root, drop)
-	case !k.ToSharded && !k.ToReference:
-		return fmt.Sprintf("foreign key %s refers from table %s to table %s, whose rows only the home shard has: "+
-			"run ringside table reference %[3]s, or shard it by the same key, or %s", k.Name, k.From, k.To, drop)
-	}
-	return ""
-}
-
-// expectCopies takes the reference tables for present on a shard that may still lack them. A plan does so, since a move
-// waits for the copies, and copyRefusals tells what keeps them from coming. A cut-over does not.
-func expectCopies(tables []table, references []string) {
-	for _, t := range tables {
-		for i, k := range t.Foreign {
-			t.Foreign[i].ToReference = k.ToReference || slices.Contains(references, k.ToRoot)
+// addLinks gives the guarded tables of a shard their Links. Pure.
+func addLinks(tables []table) {
+	of := map[*pgcatalog.Table]*table{} // also by its partitions
+	for i := range tables {
+		for _, part := range tables[i].def.Tree() {
+			of[part] = &tables[i]
 		}
 	}
+	for i := range tables {
+		child := &tables[i]
+		var links []link
+		var parents []*table
+		for _, part := range child.def.Tree() {
+			for _, k := range part.ForeignKeys {
+				parent := of[k.To]
+				if parent == nil || k.Joins(child.ShardColumn, parent.ShardColumn) {
+					continue
+				}
+				l := link{k.Name, newLinkEnd(child, k.From, k.Columns), newLinkEnd(parent, k.To, k.Referred)}
+				if at := slices.IndexFunc(links, l.joinsAlike); at >= 0 {
+					links[at].Child.Partitions = append(links[at].Child.Partitions, l.Child.Partitions...)
+				} else {
+					links, parents = append(links, l), append(parents, parent)
+				}
+			}
+		}
+		child.Links = append(child.Links, links...)
+		for at, parent := range parents {
+			if parent != child {
+				parent.Links = append(parent.Links, links[at])
+			}
+		}
+	}
+}
+
+// newLinkEnd returns the end of a key that is declared on part, which is t or one of its partitions.
+func newLinkEnd(t *table, part *pgcatalog.Table, columns []string) linkEnd {
+	e := linkEnd{Table: t.Name, Columns: part.QuotedColumns(columns)}
+	for _, p := range part.Tree() {
+		e.Partitions = append(e.Partitions, int64(p.OID))
+	}
+	return e
+}
+
+// joinsAlike reports whether two links from one table differ only in the partitions that they apply to.
+func (l link) joinsAlike(o link) bool {
+	return slices.Equal(l.Child.Columns, o.Child.Columns) && slices.Equal(l.Parent.Columns, o.Parent.Columns) &&
+		slices.Equal(l.Parent.Partitions, o.Parent.Partitions)
 }
 
 // examplePairs is how many pairs an error names.
@@ -190,13 +189,13 @@ func pairsOf[T string | []byte](link string, rows [][]T) error {
 	return &pairsError{link, pairs}
 }
 
-// hasKey is the condition that a shard key is in the scope, on the source.
+// hasKey is the condition that a shard key is in the scope, on the source. It is for route.search.
 func (s *scope) hasKey(key string) string {
 	if s.key != "" {
 		return key + " = " + quoteText(s.key)
 	}
-	return fmt.Sprintf(`(ringside.vnode(%s) in (select pg_catalog.unnest(%s))
-		and %[1]s not in (select shard_key from ringside.override))`, key, numbers(s.vnodes))
+	return fmt.Sprintf(`(ringside.vnode(%s) %s
+		and %[1]s not in (select shard_key from ringside.override))`, key, inScope)
 }
 
 // probeLinks looks on the source for pairs of which a row is in the scope. Large tables use up any time, so all links
@@ -213,15 +212,27 @@ func (r route) probeLinks(ctx context.Context, tables []table) error {
 		budget = min(budget, time.Until(deadline)/10)
 	}
 	end := time.Now().Add(budget)
+	slices.SortStableFunc(all, func(a, b pairSearch) int { return cmp.Compare(a.child.Rows, b.child.Rows) })
+	ofKeys := r.scope.hasKey("child_key") + " or " + r.scope.hasKey("parent_key")
+	queries := make([]string, len(all))
 	for i, s := range all {
-		s.ofKeys = r.scope.hasKey("child_key") + " or " + r.scope.hasKey("parent_key")
-		share := time.Until(end) / time.Duration(len(all)-i)
-		err := s.run(ctx, r.from, "set local statement_timeout = "+milliseconds(share))
-		if err != nil && (code(err) != "57014" || ctx.Err() != nil) {
+		s.ofKeys = ofKeys
+		queries[i] = `select pg_catalog.json_agg(array[child, child_key, parent, parent_key]) from (` + s.sql() + `) found`
+	}
+	// A link that uses up its time leaves as much to the later ones.
+	share := func(left int) time.Duration { return time.Until(end) / time.Duration(min(left, 2)) }
+	answers, err := r.search(ctx, queries, share)
+	for i, answer := range answers {
+		if answer == "" {
+			continue
+		}
+		var rows [][]string
+		if err := json.Unmarshal([]byte(answer), &rows); err != nil {
 			return err
 		}
+		return pairsOf(all[i].Name, rows)
 	}
-	return nil
+	return err
 }
 
 // judgeLinks is probeLinks for the plan.
@@ -231,23 +242,6 @@ func (r route) judgeLinks(ctx context.Context, tables []table) (found findings, 
 		return findings{refused: []string{fmt.Sprintf("shard %s: %v", r.source, pairs)}}, nil
 	}
 	return found, err
-}
-
-// linkNotes tells what the links from a table mean for the application, and for the time that a move takes. Pure.
-func (t *table) linkNotes() (out []string) {
-	for _, l := range t.Links {
-		if l.Child.Table != t.Name {
-			continue
-		}
-		note := fmt.Sprintf("table %s: foreign key %s does not include the shard key: from now on a row must have "+
-			"the shard key of the row of %s that it refers to", t.Name, l.Name, l.Parent.Table)
-		if !l.Indexed {
-			note += fmt.Sprintf("; if the table is large, first run create index on %s (%s), or each page of the "+
-				"move reads all of it", t.Name, strings.Join(l.Child.Columns, ", "))
-		}
-		out = append(out, note)
-	}
-	return out
 }
 
 // checkLinks probes as the plan has: clients have written since.

@@ -5,34 +5,20 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
 func TestAPlanExpectsTheCopiesOfReferenceTables(t *testing.T) {
+	child, parent := sketchTable(1, "child"), sketchTable(2, "parent")
+	child.ForeignKeys = []*pgcatalog.ForeignKey{{Name: "k", ToOID: 2}}
+	parent.HasGuard, parent.Guard = false, nil
+	d := sketchShard(child, parent)
 	for references, refused := range map[string]bool{"public.parent": false, "other.parent": true} {
-		tables := []table{{Foreign: []foreignKey{{FromSharded: true, To: "parent", ToRoot: "public.parent"}}}}
-		expectCopies(tables, []string{references})
-		if got := tables[0].Foreign[0].refusal(); (got != "") != refused {
+		if got := unmovable(d.tables, nil, d.findings(nil, []string{references})); (got != nil) != refused {
 			t.Errorf("with the reference table %s: %q", references, got)
-		}
-	}
-}
-
-func TestForeignKeyRefusal(t *testing.T) {
-	for _, c := range []struct {
-		key  foreignKey
-		want string
-	}{
-		{foreignKey{FromSharded: true, ToSharded: true}, ""},
-		{foreignKey{FromSharded: true, ToReference: true}, ""},
-		{foreignKey{FromSharded: true}, "run ringside table reference parent"},
-		{foreignKey{ToSharded: true}, "run ringside table shard child --by COLUMN"},
-	} {
-		c.key.Name, c.key.From, c.key.Root, c.key.To = "k", "child_1", "child", "parent"
-		if got := c.key.refusal(); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
-			t.Errorf("%+v: got %q, want %q", c.key, got, c.want)
 		}
 	}
 }

@@ -2,10 +2,13 @@ package mover
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"ringside/internal/pgcatalog/fetch"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -21,17 +24,28 @@ type route struct {
 // showing that there is none may take a scan of the table.
 const probeTime = 2 * time.Second
 
-// probe returns the text of an expression for one row that meets a condition; empty: none was found in time.
-func probe(ctx context.Context, conn *pgx.Conn, expression, from, where string) (string, error) {
-	row, err := rowWith(ctx, conn, "statement_timeout = "+milliseconds(probeTime),
-		fmt.Sprintf(`select (%s)::text from %s where %s limit 1`, expression, from, where))
-	if code(err) == "57014" && ctx.Err() == nil {
-		return "", nil
-	}
-	if len(row) == 0 {
-		return "", err
-	}
-	return row[0], err
+// probeSQL selects the text of an expression for one row that meets a condition.
+func probeSQL(expression, from, where string) string {
+	return fmt.Sprintf(`select (%s)::text from %s where %s limit 1`, expression, from, where)
+}
+
+// probeLimit gives each query of a search probeTime.
+func probeLimit(int) time.Duration { return probeTime }
+
+// inScope is the condition that a vnode is one of a route's, for search. A list of thousands of vnodes in the query of
+// each table would be most of the work.
+const inScope = `in (select pg_catalog.unnest(` + fetch.Shared + `::int[]))`
+
+// search is fetch.Search on the source, for queries that may use inScope.
+func (r route) search(ctx context.Context, queries []string, limit func(int) time.Duration) ([]string, error) {
+	vnodes := strings.ReplaceAll(strings.Trim(fmt.Sprint(r.scope.vnodes), "[]"), " ", ",")
+	return fetch.Search(ctx, r.from, queries, "{"+vnodes+"}", limit)
+}
+
+// moves is the condition that a row of a table is in the scope, for search.
+func (r route) moves(t *table) string {
+	return fmt.Sprintf("%s between %d and %d and %[1]s %[4]s%[5]s",
+		t.vnode(), slices.Min(r.scope.vnodes), slices.Max(r.scope.vnodes), inScope, r.scope.also(t))
 }
 
 // partition is a partition that holds rows.
@@ -42,56 +56,75 @@ type partition struct {
 	Constraint, Shape string
 }
 
-func partitionsOf(ctx context.Context, conn *pgx.Conn, t *table) ([]partition, error) {
-	rows, err := conn.Query(ctx, `select p.relid::text, c.text,
-	pg_catalog.regexp_replace(c.text, $$satisfies_hash_partition\('\d+'::oid$$, 'satisfies_hash_partition(', 'g')
-from pg_catalog.pg_partition_tree($1::text::regclass) p,
-	lateral (select coalesce(pg_catalog.pg_get_partition_constraintdef(p.relid), 'true')) c(text)
-where p.isleaf order by 1`, t.Name)
-	if err != nil {
-		return nil, err
+// partitionsOf returns the partitions of those tables that have some, by the names of the tables.
+func partitionsOf(ctx context.Context, conn *pgx.Conn, tables []table) (map[string][]partition, error) {
+	var names, queries []string
+	for _, t := range tables {
+		if t.def.Kind == "p" {
+			names, queries = append(names, t.Name), append(queries, fmt.Sprintf(partitionsSQL, t.OID))
+		}
 	}
-	return pgx.CollectRows(rows, pgx.RowToStructByPos[partition])
+	answers, err := fetch.Each(ctx, conn, queries)
+	all := map[string][]partition{}
+	for i, answer := range answers {
+		var partitions []partition
+		if err := json.Unmarshal([]byte(answer), &partitions); err != nil {
+			return nil, err
+		}
+		all[names[i]] = partitions
+	}
+	return all, err
 }
 
+const partitionsSQL = `select coalesce(pg_catalog.json_agg(pg_catalog.json_build_object('name', p.relid::text,
+	'constraint', c.text, 'shape',
+	pg_catalog.regexp_replace(c.text, $$satisfies_hash_partition\('\d+'::oid$$, 'satisfies_hash_partition(', 'g'))
+	order by p.relid::text), '[]')
+from pg_catalog.pg_partition_tree(%d::oid) p,
+	lateral (select coalesce(pg_catalog.pg_get_partition_constraintdef(p.relid), 'true')) c(text)
+where p.isleaf`
+
 // judgePartitions looks for rows that no partition of the destination takes. The shards may be partitioned differently.
-func (r route) judgePartitions(ctx context.Context, t *table) (found findings, err error) {
-	var partitioned bool
-	err = r.to.QueryRow(ctx, `select relkind = 'p' from pg_catalog.pg_class where oid = $1::text::regclass`,
-		t.Name).Scan(&partitioned)
-	if err != nil || !partitioned || !t.searchable() {
+func (r route) judgePartitions(ctx context.Context, source, destination []table) (found findings, err error) {
+	there, err := partitionsOf(ctx, r.to, destination)
+	if err != nil || len(there) == 0 {
 		return found, err
 	}
-	there, err := partitionsOf(ctx, r.to, t)
+	here, err := partitionsOf(ctx, r.from, source)
 	if err != nil {
 		return found, err
 	}
-	here := []partition{{Name: t.Name}}
-	if t.Kind == "p" {
-		if here, err = partitionsOf(ctx, r.from, t); err != nil {
-			return found, err
+	var names, lacking, queries []string
+	for i := range source {
+		t := &source[i]
+		if _, partitioned := there[t.Name]; !partitioned || !t.searchable() {
+			continue
+		}
+		if t.def.Kind != "p" {
+			here[t.Name] = []partition{{Name: t.Name}}
+		}
+		unmatched, taken := compareLayouts(here[t.Name], there[t.Name])
+		if len(unmatched) == 0 {
+			continue
+		}
+		misfit := "false"
+		if taken != "" {
+			misfit = r.moves(t) + " and (" + taken + ") is not true"
+		}
+		names, lacking = append(names, t.Name), append(lacking, strings.Join(unmatched, ", "))
+		queries = append(queries, probeSQL("tableoid::regclass", t.Name, misfit))
+	}
+	holders, err := r.search(ctx, queries, probeLimit)
+	for i, holder := range holders {
+		if holder != "" {
+			found.refused = append(found.refused, fmt.Sprintf("table %s has no partition on shard %s for rows that %s "+
+				"holds on shard %s: create it there", names[i], r.destination, holder, r.source))
+		} else {
+			found.notes = append(found.notes, fmt.Sprintf("table %s: shard %s has no partition with the bounds of %s: "+
+				"the move fails if a row fits none of its partitions", names[i], r.destination, lacking[i]))
 		}
 	}
-	unmatched, taken := compareLayouts(here, there)
-	if len(unmatched) == 0 {
-		return found, nil
-	}
-	if taken != "" {
-		name, err := probe(ctx, r.from, "tableoid::regclass", t.Name, r.scope.all(t)+" and ("+taken+") is not true")
-		if err != nil {
-			return found, err
-		}
-		if name != "" {
-			found.refused = []string{fmt.Sprintf("table %s has no partition on shard %s for rows that %s holds on "+
-				"shard %s: create it there",
-				t.Name, r.destination, name, r.source)}
-			return found, nil
-		}
-	}
-	found.notes = []string{fmt.Sprintf("table %s: shard %s has no partition with the bounds of %s: "+
-		"the move fails if a row fits none of its partitions",
-		t.Name, r.destination, strings.Join(unmatched, ", "))}
-	return found, nil
+	return found, err
 }
 
 // compareLayouts returns the source's partitions that the destination has no equal of, and the condition that the

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/catalog"
@@ -111,7 +116,7 @@ func TestPreflight(t *testing.T) {
 		{"other columns on shard s2 than on shard s1: more", on("s2", `alter table counters add column more int`), on("s2", `alter table counters drop column more`)},
 		{"other columns on shard s2 than on shard s1: at", on("s1", `alter table counters alter column at type timestamp`), on("s1", `alter table counters alter column at type timestamptz`)},
 		{"ringside shard attach counters", on("s2", `drop trigger ringside_guard on counters`), on("s2", `select ringside.attach('counters', 'id')`)},
-		{"inherit from table public.counters", on("s1", `create table heirs () inherits (counters)`), on("s1", `drop table heirs`)},
+		{"table public.counters takes part in inheritance", on("s1", `create table heirs () inherits (counters)`), on("s1", `drop table heirs`)},
 		{"shard s1: changes of table public.counters would not all be noted", on("s1", `alter table counters disable trigger all; alter table counters enable trigger all`), on("s1", `select ringside.attach('counters', 'id')`)},
 		{"another primary key on shard s2", on("s2", `alter table counters drop constraint counters_pkey, add primary key (n, id)`),
 			on("s2", `alter table counters drop constraint counters_pkey, add primary key (id)`)},
@@ -194,37 +199,76 @@ func (r *fixture) script(on map[string]string) {
 	}
 }
 
+// sketchTable returns a table that is sharded by id, and that nothing keeps from moving.
+func sketchTable(oid uint32, name string) *pgcatalog.Table {
+	return &pgcatalog.Table{
+		OID: oid, Schema: "public", Name: name, Quoted: "public." + name, Kind: "r", HasGuard: true,
+		Columns: []pgcatalog.TableColumn{{Name: "id", Quoted: "id", Base: pgtype.Int4OID, NotNull: true}},
+		Keys:    []pgcatalog.UniqueKey{{Primary: true, Columns: []string{"id"}}},
+		Access:  &pgcatalog.Access{Owns: true}, Guard: &pgcatalog.Guard{Column: "id", Complete: true, Indexed: true},
+	}
+}
+
+func sketchShard(tables ...*pgcatalog.Table) description {
+	db := &pgcatalog.Definitions{Tables: tables, Role: &pgcatalog.Role{Path: []string{"public"}, MayMute: true}}
+	return newDescription(check.Shard{Definitions: db.Index()})
+}
+
 // An old transaction and a role without rights are refused too.
 func TestPreflightOfRoles(t *testing.T) {
 	t.Parallel()
-	facts := shardFacts{version: schemaVersion, ringside: true, required: []requirement{{Placement: Placement{Table: "users", Column: "id"}, oid: 1, name: "public.users"}}}
-	facts.tables = []table{{OID: 1, Name: "public.users", Schema: "public", Relation: "users", ShardBy: "id", ShardColumn: "id", Indexed: true,
-		Guarded: true, Kind: "r", Key: []column{{Name: "id"}}, May: true, Mute: true}}
-	if got := facts.refusals([]string{"users"}, []uint16{1}, nil); len(got) != 0 {
-		t.Fatalf("nothing speaks against it: %q", got)
+	trigger := func(t *pgcatalog.Table, name, enabled string) {
+		t.Triggers = append(t.Triggers, pgcatalog.TableTrigger{Quoted: name, Enabled: enabled})
 	}
-	for want, change := range map[string]func(f *shardFacts, t *table){
-		"open for long":                   func(f *shardFacts, _ *table) { f.old = "process 1" },
-		"in another move":                 func(f *shardFacts, _ *table) { f.busy = 3 },
-		"may not change what belongs":     func(f *shardFacts, _ *table) { f.ringside = false },
-		"may not read, insert and delete": func(_ *shardFacts, t *table) { t.May = false },
-		"row security":                    func(_ *shardFacts, t *table) { t.Secured = true },
-		"not an ordinary table":           func(_ *shardFacts, t *table) { t.Kind = "f" },
-		"inherit from table public.users": func(_ *shardFacts, t *table) { t.Heirs = true },
-		"would not all be noted":          func(_ *shardFacts, t *table) { t.Guarded = false },
-		"cannot be kept from firing (enable always, or enable replica): x": func(_ *shardFacts, t *table) { t.Triggers, t.Stubborn = []string{"x"}, []string{"x"} },
-		"cannot be kept from firing (enable always, or enable replica): y": func(_ *shardFacts, t *table) { t.Triggers, t.Replica = []string{"x"}, []string{"y"} },
-		"session_replication_role": func(_ *shardFacts, t *table) { t.Mute, t.Triggers = false, []string{"x"} },
-		"no valid index":           func(_ *shardFacts, t *table) { t.Indexed = false },
-		"ringside shard attach other.orders": func(f *shardFacts, _ *table) {
+	for want, change := range map[string]func(f *shardFacts, t *pgcatalog.Table){
+		"":                                func(*shardFacts, *pgcatalog.Table) {},
+		"open for long":                   func(f *shardFacts, _ *pgcatalog.Table) { f.old = "process 1" },
+		"in another move":                 func(f *shardFacts, _ *pgcatalog.Table) { f.busy = 3 },
+		"may not change what belongs":     func(f *shardFacts, _ *pgcatalog.Table) { f.ringside = false },
+		"may not read, insert and delete": func(_ *shardFacts, t *pgcatalog.Table) { t.Access.Lacks = []string{"delete"} },
+		"row security":                    func(_ *shardFacts, t *pgcatalog.Table) { t.Access.Secured = true },
+		"not a permanent table":           func(_ *shardFacts, t *pgcatalog.Table) { t.Kind = "f" },
+		"takes part in inheritance":       func(_ *shardFacts, t *pgcatalog.Table) { t.Children = []*pgcatalog.Table{{}} },
+		"would not all be noted":          func(_ *shardFacts, t *pgcatalog.Table) { t.Guard.Complete = false },
+		"no valid index on its vnodes: run ringside table shard users --by id": func(_ *shardFacts, t *pgcatalog.Table) {
+			t.Guard.Indexed = false
+		},
+		"(enable always, or enable replica): x": func(_ *shardFacts, t *pgcatalog.Table) { trigger(t, "x", "A") },
+		"(enable always, or enable replica): y": func(_ *shardFacts, t *pgcatalog.Table) {
+			trigger(t, "x", "O")
+			trigger(t, "y", "R")
+		},
+		"session_replication_role": func(f *shardFacts, t *pgcatalog.Table) {
+			f.Role.MayMute = false
+			trigger(t, "x", "O")
+		},
+		"ringside shard attach other.orders": func(f *shardFacts, _ *pgcatalog.Table) {
 			f.required = []requirement{{Placement: Placement{Table: "other.orders"}, oid: 2, name: "other.orders"}}
 		},
 	} {
-		f, table := facts, facts.tables[0]
-		change(&f, &table)
-		f.tables = append(f.tables[:0:0], table)
-		if got := f.refusals([]string{"users"}, []uint16{1}, nil); len(got) != 1 || !strings.Contains(got[0], want) {
+		users := sketchTable(1, "users")
+		f := shardFacts{description: sketchShard(users), version: schemaVersion, ringside: true,
+			required: []requirement{{Placement: Placement{Table: "users", Column: "id"}, oid: 1, name: "public.users"}}}
+		change(&f, users)
+		f.found = f.findings([]string{"users"}, nil)
+		if got := f.refusals([]uint16{1}, nil); len(got) != min(len(want), 1) || !strings.Contains(cmp.Or(got...), want) {
 			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestOnlyTheWayBackToOneShardLeavesNoRowsSpread(t *testing.T) {
+	r := Ring{Shards: []string{"s1", "s2"}, Owners: []uint16{0, 1, 1}, Overrides: map[string]string{"k": "s2"}}
+	for _, c := range []struct {
+		flow catalog.NewPart
+		want bool
+	}{
+		{catalog.NewPart{To: "s1", Vnodes: []uint16{1, 2}}, false},
+		{catalog.NewPart{To: "s1", Vnodes: []uint16{1}}, true},
+		{catalog.NewPart{To: "s2", Vnodes: []uint16{0}, Key: "a"}, true},
+	} {
+		if got := spreadAfter(r, []catalog.NewPart{c.flow}); got != c.want {
+			t.Errorf("%+v: got %t", c.flow, got)
 		}
 	}
 }

@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
@@ -41,7 +44,8 @@ const (
 
 // shardFacts is what one shard says before a move.
 type shardFacts struct {
-	tables   []table
+	description
+	found    []check.Finding
 	required []requirement
 	owned    int    // vnodes
 	busy     int    // of the vnodes asked about, those that are in another move
@@ -99,12 +103,12 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 			p.Refused = append(p.Refused, fmt.Sprintf("it cannot be looked at: %v", err))
 			continue
 		}
-		if name != r.Home {
-			expectCopies(f.tables, r.References)
+		if f.version >= schemaVersion {
+			f.found = f.findings(m.deps.keyspaceTables(), r.References)
 		}
 		facts[name] = f
 		p.after = max(p.after, f.last)
-		reasons.add(name, f.refusals(m.deps.keyspaceTables(), leaving[name], coming[name]))
+		reasons.add(name, f.refusals(leaving[name], coming[name]))
 		var e estimate
 		for _, t := range f.tables {
 			e.rows += float64(t.Rows)
@@ -116,6 +120,9 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	}
 	p.Refused = append(p.Refused, reasons.list()...)
 	p.Refused = append(p.Refused, m.copyRefusals(ctx, slices.Sorted(maps.Keys(coming)))...)
+	if m.deps.Unmet != nil && len(leaving) > 0 && spreadAfter(r, list) {
+		p.Refused = append(p.Refused, m.deps.Unmet(ctx)...)
+	}
 	for _, f := range list {
 		a, b := facts[f.From], facts[f.To]
 		if f.From != f.To && a.version >= schemaVersion && b.version >= schemaVersion {
@@ -168,6 +175,26 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	return p, nil
 }
 
+// spreadAfter reports whether several shards own rows once the flows have been carried out. Other
+// overrides do not count, since they must not bar the way back to one shard. Pure.
+func spreadAfter(r Ring, flows []catalog.NewPart) bool {
+	owners := map[uint16]string{}
+	shards := map[string]bool{}
+	for _, f := range flows {
+		shards[f.To] = true
+		if f.Key == "" {
+			for _, v := range f.Vnodes {
+				owners[v] = f.To
+			}
+		}
+	}
+	for v := range r.Owners {
+		shards[cmp.Or(owners[uint16(v)], r.owner(uint16(v)))] = true
+	}
+	delete(shards, "")
+	return len(shards) > 1
+}
+
 // duration estimates how long a move takes. With a rate, a part is compared and cut over while the next one is copied,
 // so only the last one adds to the time of copying. Pure.
 func duration(rows int64, parts, rate int) time.Duration {
@@ -189,27 +216,23 @@ func (f *findings) add(more findings) {
 func (m *Mover) judgeFlow(ctx context.Context, flow catalog.NewPart, from, to shardFacts) (found findings) {
 	// A required table that one shard has not attached is refused already.
 	source, destination := from.attachedAlsoOn(&to), to.attachedAlsoOn(&from)
-	if found.refused = differences(source, destination, flow.From, flow.To); len(found.refused) > 0 {
+	if found.refused = differences(from.description, to.description, source, destination); len(found.refused) > 0 {
 		return found
 	}
-	for i := range destination {
-		found.notes = append(found.notes, destination[i].notes()...)
-	}
+	found.notes = check.Texts(to.found, func(f check.Finding) bool { return !f.Blocks() })
 	err := onShard(ctx, flow.From, m.deps, func(ctx context.Context, a *pgx.Conn) error {
 		return onShard(ctx, flow.To, m.deps, func(ctx context.Context, b *pgx.Conn) error {
 			r := route{from: a, to: b, source: flow.From, destination: flow.To, scope: &scope{vnodes: flow.Vnodes, key: flow.Key}}
-			for i := range source {
-				partitions, err := r.judgePartitions(ctx, &source[i])
-				if err != nil {
-					return err
-				}
-				sequences, err := r.judgeSequences(ctx, &source[i], m.deps)
-				if err != nil {
-					return err
-				}
-				found.add(partitions)
-				found.add(sequences)
+			partitions, err := r.judgePartitions(ctx, source, destination)
+			if err != nil {
+				return err
 			}
+			sequences, err := r.judgeSequences(ctx, source, destination, m.deps)
+			if err != nil {
+				return err
+			}
+			found.add(partitions)
+			found.add(sequences)
 			links, err := r.judgeLinks(ctx, source)
 			found.add(links)
 			return err
@@ -223,10 +246,10 @@ func (m *Mover) judgeFlow(ctx context.Context, flow catalog.NewPart, from, to sh
 
 // attachedAlsoOn returns the shard's tables without those that another shard is required to attach and has not. Pure.
 func (f *shardFacts) attachedAlsoOn(other *shardFacts) []table {
+	lacking := slices.ContainsFunc(other.required, func(r requirement) bool { return r.among(other.tables) == nil })
 	return slices.DeleteFunc(slices.Clone(f.tables), func(t table) bool {
-		required := slices.ContainsFunc(f.required, func(r requirement) bool { return r.oid == t.OID })
-		lacking := slices.ContainsFunc(other.required, func(r requirement) bool { return r.among(other.tables) == nil })
-		return required && lacking && tableNamed(other.tables, t.Name) == nil
+		return lacking && tableNamed(other.tables, t.Name) == nil &&
+			slices.ContainsFunc(f.required, func(r requirement) bool { return r.oid == t.OID })
 	})
 }
 
@@ -351,7 +374,10 @@ func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []ui
 	case f.version < schemaVersion:
 		return f, nil
 	}
-	if f.tables, err = describe(ctx, conn); err != nil {
+	if f.description, err = describeShard(ctx, conn, name, fetch.All); err != nil {
+		return f, err
+	}
+	if err = readSizes(ctx, conn, f.tables); err != nil {
 		return f, err
 	}
 	if err = conn.QueryRow(ctx, `select coalesce(max(id), 0) from ringside.part`).Scan(&f.last); err != nil {
@@ -373,25 +399,60 @@ from ringside.ownership o, pg_class c where c.oid = 'ringside.part'::regclass gr
 	return f, err
 }
 
+// readSizes sets the Bytes of tables.
+func readSizes(ctx context.Context, conn *pgx.Conn, tables []table) error {
+	oids := make([]int64, len(tables))
+	for i := range tables {
+		oids[i] = tables[i].OID
+	}
+	var sizes []int64
+	err := conn.QueryRow(ctx, `select array(select (select coalesce(sum(pg_catalog.pg_total_relation_size(p.rel)), 0)::bigint
+	from ringside.table_tree(t.oid::oid) p (rel)) from unnest($1::bigint[]) with ordinality t (oid, place) order by t.place)`,
+		oids).Scan(&sizes)
+	for i, bytes := range sizes {
+		tables[i].Bytes = bytes
+	}
+	return err
+}
+
+// askEach runs a query for each table whose rows can be found by their vnode. It returns those tables, and the answers.
+func askEach(ctx context.Context, conn *pgx.Conn, tables []table, query func(*table) string) ([]table, []string, error) {
+	tables = slices.DeleteFunc(slices.Clone(tables), func(t table) bool { return !t.searchable() })
+	queries := make([]string, len(tables))
+	for i := range tables {
+		queries[i] = query(&tables[i])
+	}
+	answers, err := fetch.Each(ctx, conn, queries)
+	return tables, answers, err
+}
+
 // holding returns a table that holds rows of vnodes, but for those of keys that overrides place; empty: none does. It looks for some vnodes after the other, and rests in between: for all
 // at once the planner alone would take a processor for a tenth of a second.
 func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint16) (name string, err error) {
-	sorted := slices.Sorted(slices.Values(vnodes))
-	for i := range tables {
-		t := &tables[i]
-		if !t.searchable() {
-			continue
+	tables, answers, err := askEach(ctx, conn, tables, func(t *table) string { return probeSQL("true", t.Name, "true") })
+	var filled []table
+	for i, answer := range answers {
+		if answer != "" {
+			filled = append(filled, tables[i])
 		}
-		for some := range slices.Chunk(sorted, vnodesAtOnce) {
-			begun, there := time.Now(), false
-			err := conn.QueryRow(ctx, fmt.Sprintf(`select exists (select from %s where %s and (%s::text collate "C") not in (select shard_key from ringside.override where vnode = any($1)))`,
-				t.Name, t.within(some), t.ShardBy), pgx.QueryExecModeExec, numbersOf(some)).Scan(&there)
-			if err != nil || there {
-				return t.Name, err
-			}
-			if err := wait.Sleep(ctx, time.Since(begun)); err != nil {
-				return "", err
-			}
+	}
+	if len(filled) == 0 {
+		return "", err
+	}
+	for some := range slices.Chunk(slices.Sorted(slices.Values(vnodes)), vnodesAtOnce) {
+		begun := time.Now()
+		_, answers, err := askEach(ctx, conn, filled, func(t *table) string {
+			return probeSQL("true", t.Name, fmt.Sprintf(`%s and (%s::text collate "C") not in (
+	select shard_key from ringside.override where vnode between %d and %d)`, t.within(some), t.ShardBy, some[0], some[len(some)-1]))
+		})
+		if i := slices.Index(answers, "true"); i >= 0 {
+			return filled[i].Name, nil
+		}
+		if err == nil {
+			err = wait.Sleep(ctx, time.Since(begun))
+		}
+		if err != nil {
+			return "", err
 		}
 	}
 	return "", nil
@@ -402,19 +463,19 @@ func (f *shardFacts) lookAtKey(ctx context.Context, conn *pgx.Conn, key string) 
 	vnode := ring.NewHasher().Vnode([]byte(key))
 	f.rows, f.taken = "", 0
 	s := scope{key: key}
-	for i := range f.tables {
-		var n, all int64
-		t := &f.tables[i]
-		if !t.searchable() {
-			continue
-		}
-		err := conn.QueryRow(ctx, fmt.Sprintf(`select count(*), greatest(%d, count(*)) from %s where %s = %d%s`,
-			t.Rows, t.Name, t.vnode(), vnode, s.also(t))).Scan(&n, &all)
+	tables, counts, err := askEach(ctx, conn, f.tables, func(t *table) string {
+		return fmt.Sprintf(`select count(*) from %s where %s = %d%s`, t.Name, t.vnode(), vnode, s.also(t))
+	})
+	if err != nil {
+		return err
+	}
+	for i, t := range tables {
+		n, err := strconv.ParseInt(counts[i], 10, 64)
 		if err != nil {
 			return err
 		}
 		if f.held += n; n > 0 {
-			f.heldBytes += t.Bytes / max(all, 1) * n
+			f.heldBytes += t.Bytes / max(t.Rows, n) * n
 			f.rows = t.Name
 		}
 	}

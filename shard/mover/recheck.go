@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -161,35 +162,35 @@ func (p *part) checkTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) {
-		tables, err := describe(ctx, s.conn)
+	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) (description, error) {
+		d, err := describeShard(ctx, s.conn, s.shard, withoutCode)
 		if err != nil {
-			return nil, err
+			return d, err
 		}
+		tables := d.tables
 		if i := slices.IndexFunc(tables, func(t table) bool { return !moved.has(s, &t) }); i >= 0 {
-			return nil, fmt.Errorf("%w: table %s was sharded or replaced on shard %s meanwhile: start the move again",
+			return d, fmt.Errorf("%w: table %s was sharded or replaced on shard %s meanwhile: start the move again",
 				errTables, tables[i].Name, s.shard)
 		}
 		required, err := resolve(ctx, s.conn, placements)
-		if why := unmovable(tables, required, p.deps.keyspaceTables()); err == nil && len(why) > 0 {
+		if why := unmovable(tables, required, d.findings(p.deps.keyspaceTables(), nil)); err == nil && len(why) > 0 {
 			err = fmt.Errorf("%w: shard %s: %s", errTables, s.shard, strings.Join(why, "; "))
 		}
-		return tables, err
+		return d, err
 	})
 	if err != nil {
 		return err
 	}
-	what := sameTables(now[0], now[1], p.spec.From, p.spec.To)
+	what := cmp.Or(differences(now[0], now[1], now[0].tables, now[1].tables)...)
 	if what == "" && p.tables != nil {
-		what = sinceCopied(p.tables, now[0])
+		what = sinceCopied(p.tables, now[0].tables)
 	}
 	if what != "" {
 		return fmt.Errorf("%w: %s", errTables, what)
 	}
-	p.described, p.tables = now, append([]table{}, now[0]...)
+	p.described, p.tables = [2][]table{now[0].tables, now[1].tables}, append([]table{}, now[0].tables...)
 	for i := range p.tables {
-		// It is there that they would fire.
-		p.tables[i].Triggers, p.tables[i].Foreign = now[1][i].Triggers, now[1][i].Foreign
+		p.tables[i].Muted = p.described[1][i].Muted // it is there that they would fire
 	}
 	return nil
 }
@@ -203,7 +204,7 @@ func sinceCopied(copied, now []table) string {
 			return "table " + t.Name + " was sharded meanwhile" + again
 		case was.OID != t.OID:
 			return "table " + t.Name + " was replaced" + again
-		case was.difference(t, "", "") != "":
+		case was.ShardBy != t.ShardBy || !slices.Equal(was.Columns, t.Columns) || !slices.Equal(was.Key, t.Key):
 			return "the columns or the keys of table " + t.Name + " were altered" + again
 		}
 	}
@@ -227,17 +228,16 @@ func (p *part) readSharded(ctx context.Context) (err error) {
 
 // checkSequences judges the sequences as the plan has: the source has drawn values since.
 func (p *part) checkSequences(ctx context.Context) error {
+	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) { return describe(ctx, s.conn) })
+	if err != nil {
+		return err
+	}
 	ctx, cancel := p.bounded(ctx)
 	defer cancel()
 	r := route{from: p.from.conn, to: p.to.conn, source: p.spec.From, destination: p.spec.To, scope: &p.scope}
-	for i := range p.tables {
-		found, err := r.judgeSequences(ctx, &p.tables[i], p.deps)
-		if err != nil {
-			return err
-		}
-		if len(found.refused) > 0 {
-			return fmt.Errorf("%w: %s", errSequence, found.refused[0])
-		}
+	found, err := r.judgeSequences(ctx, now[0], now[1], p.deps)
+	if err == nil && len(found.refused) > 0 {
+		return fmt.Errorf("%w: %s", errSequence, found.refused[0])
 	}
-	return nil
+	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/check"
 	"ringside/internal/wait"
 )
 
@@ -205,18 +206,20 @@ func copyFaults(name string, owns bool, home, there []copyState) (copied, faults
 // compareCopies compares checksums while writes go on. Only tables that differ then, as those do that were written
 // meanwhile, are compared again in snapshots of one moment. The caller must close both sessions afterwards.
 func (m *Mover) compareCopies(ctx context.Context, r replica, tables []string) (faults []string, err error) {
-	originals, err := r.home.references(ctx, tables)
+	originals, err := r.home.describeReferences(ctx, tables)
 	if err != nil {
 		return nil, err
 	}
-	copies, err := r.to.references(ctx, tables)
+	there, err := r.to.describeReferences(ctx, tables)
 	if err != nil {
 		return nil, err
 	}
+	copies := there.tables
 	var suspects []reference
 	for i := range copies {
-		if why := originals[i].unlike(&copies[i], r.home.name, r.to.name); why != "" {
-			faults = append(faults, "reference "+why)
+		one := check.Layout{Reference: there.layout.Reference[i : i+1]}
+		if found := check.Differences(originals.Shard, there.Shard, one); len(found) > 0 {
+			faults = append(faults, "reference "+found[0].String())
 			continue
 		}
 		want, have, err := r.checksums(ctx, &copies[i])

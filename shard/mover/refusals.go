@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ringside/internal/check"
 )
 
 // refusals says what on one shard speaks against the move, without naming the shard. Pure.
-func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out []string) {
+func (f *shardFacts) refusals(leaving, coming []uint16) (out []string) {
 	refuse := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	if f.version < schemaVersion {
 		refuse("its schema is of version %d: restart a sidecar of this version, or let its role change the schema",
@@ -18,7 +20,7 @@ func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out
 		refuse("the role that this sidecar is there may not change what belongs to ringside: " +
 			"it must be the one that installed it, or a member of that")
 	}
-	out = append(out, unmovable(f.tables, f.required, keyspaces)...)
+	out = append(out, unmovable(f.tables, f.required, f.found)...)
 	if f.busy > 0 {
 		refuse("%d of the vnodes are in another move that has not been cleaned up: see ringside move status", f.busy)
 	}
@@ -39,78 +41,13 @@ func (f *shardFacts) refusals(keyspaces []string, leaving, coming []uint16) (out
 }
 
 // unmovable says why the tables of one shard cannot be moved. The plan asks, and each cut-over asks again. Pure.
-func unmovable(tables []table, required []requirement, keyspaces []string) (out []string) {
+func unmovable(tables []table, required []requirement, found []check.Finding) (out []string) {
 	for _, r := range required {
 		if why := r.unmet(tables); why != "" {
 			out = append(out, why)
 		}
 	}
-	for i := range tables {
-		out = append(out, tables[i].refusals(keyspaces)...)
-	}
-	return distinct(out)
-}
-
-// refusals says why the rows of a table cannot be moved, without naming the shard. Both ends of a foreign key give the
-// same words. Pure.
-func (t *table) refusals(keyspaces []string) (out []string) {
-	refuse := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
-	switch {
-	case len(t.Key) == 0:
-		refuse("table %s has no primary key: add one, then run %s", t.Name, t.attaching(keyspaces))
-	case t.Kind != "r" && t.Kind != "p":
-		refuse("table %s is not an ordinary table, so it cannot be moved: run %s", t.Name, t.detaching())
-	case t.Heirs:
-		refuse("other tables inherit from table %s, so it cannot be moved: make them partitions, or run %s",
-			t.Name, t.detaching())
-	case !t.Guarded || t.ShardBy == "":
-		refuse("changes of table %s would not all be noted, since its trigger was disabled or its keys changed: run %s",
-			t.Name, t.attaching(keyspaces))
-	case !t.Stored && !t.Indexed:
-		refuse("table %s has no valid index on its vnodes: run %s", t.Name, t.attaching(keyspaces))
-	case t.Secured:
-		refuse("row security hides rows of table %s from the role that this sidecar is there: "+
-			"give the role bypassrls", t.Name)
-	case !t.May:
-		refuse("the role that this sidecar is there may not read, insert and delete in table %s", t.Name)
-	case len(t.Stubborn) > 0 || t.muted() && len(t.Replica) > 0:
-		refuse("table %s has triggers or rules that cannot be kept from firing (enable always, or enable replica): %s",
-			t.Name, strings.Join(slices.Concat(t.Stubborn, t.Replica), ", "))
-	case t.muted() && !t.Mute:
-		refuse("table %s has triggers or foreign keys, which the mover must keep from firing: as a superuser, "+
-			"grant set on parameter session_replication_role to its role (PostgreSQL 15 or newer), "+
-			"or use the administrator's role of a managed service", t.Name)
-	}
-	if len(t.OIDColumns) > 0 && t.LargeObjects {
-		refuse("column %s of table %s can refer to large objects, which do not move: "+
-			"store the data as bytea, or make the column a bigint if it holds other numbers",
-			strings.Join(t.OIDColumns, ", "), t.Name)
-	}
-	for _, k := range t.Foreign {
-		if why := k.refusal(); why != "" {
-			out = append(out, why)
-		}
-	}
-	return out
-}
-
-// notes warns of what may go wrong with a table later. The application may see to it that nothing does. Pure.
-func (t *table) notes() (out []string) {
-	if len(t.Local) > 0 {
-		out = append(out, fmt.Sprintf("table %s: %s does not include the shard key: "+
-			"the move fails if both shards have one value",
-			t.Name, strings.Join(t.Local, ", ")))
-	}
-	if len(t.Triggers) > 0 {
-		out = append(out, fmt.Sprintf("table %s: %s will run on each row's shard, where home tables are empty: "+
-			"if it uses one, the SQL port refuses writes of the table, so shard that one by the same key first",
-			t.Name, strings.Join(t.Triggers, ", ")))
-	}
-	if len(t.OIDColumns) > 0 {
-		out = append(out, fmt.Sprintf("table %s: large objects that column %s refers to do not move",
-			t.Name, strings.Join(t.OIDColumns, ", ")))
-	}
-	return append(out, t.linkNotes()...)
+	return distinct(append(out, check.Texts(found, check.Finding.Blocks)...))
 }
 
 // is reports whether it is the table that a keyspace names, as far as the name tells.
@@ -131,14 +68,7 @@ func (t *table) attaching(keyspaces []string) string {
 	return shardCommand(name, t.ShardColumn)
 }
 
-func (t *table) detaching() string { return "ringside table detach " + t.Schema + "." + t.Relation }
-
-func shardCommand(table, column string) string {
-	if column == "" {
-		column = "COLUMN"
-	}
-	return fmt.Sprintf("ringside table shard %s --by %s (in format 1: ringside shard attach %[1]s)", table, column)
-}
+func shardCommand(table, column string) string { return check.ShardCommand(table, column) }
 
 // shardReasons gathers what shards say, so that a reason that several of them give is told once.
 type shardReasons struct {
@@ -167,9 +97,10 @@ func (r *shardReasons) list() (out []string) {
 
 // distinct returns the first of each text, in order.
 func distinct(texts []string) (out []string) {
+	seen := map[string]bool{}
 	for _, text := range texts {
-		if !slices.Contains(out, text) {
-			out = append(out, text)
+		if !seen[text] {
+			seen[text], out = true, append(out, text)
 		}
 	}
 	return out

@@ -8,7 +8,12 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
+	"ringside/internal/pgcatalog/fetch"
+
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 )
 
 // sequence is a sequence that numbers a column, as one shard has it. Sequences do not move with the rows.
@@ -30,89 +35,98 @@ type sequence struct {
 // used reports whether it has given a value, or was set to one.
 func (s sequence) used() bool { return s.Next != s.Start }
 
-// centralSQL is sequence.Central for the column a. The index owner_away comes with the SQL endpoint, and the arguments
-// of a report trigger are the columns that a keyspace's keys give.
-const centralSQL = `pg_catalog.to_regclass('ringside.owner_away') is not null and not exists (
-	select from pg_catalog.pg_class t
-	where t.oid in (select a.attrelid union select relid from pg_catalog.pg_partition_tree(a.attrelid)) and (exists (
-		select from pg_catalog.pg_trigger g where g.tgrelid = t.oid and g.tgname ~ '^ringside_report_[^_]*$'
-			and a.attname <> all (pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $$\000$$))
-	) or exists (
-		select from pg_catalog.pg_proc p, pg_catalog.regexp_matches(p.prosrc, $$\minto\s+(?:"?\w+"?\.)?"?(\w+)$$, 'gi') m
-		where p.oid >= 16384 and p.pronamespace <> 'ringside'::regnamespace
-			and pg_catalog.lower(m[1]) = pg_catalog.lower(t.relname))))`
+// centralSQL says for each of the columns $2 of the tables $1 whether it is sequence.Central. The index owner_away comes
+// with the SQL endpoint, and the arguments of a report trigger are the columns that a keyspace's keys give.
+const centralSQL = `with inserted as materialized (
+	select distinct pg_catalog.lower(m[1]) as name
+	from pg_catalog.pg_proc p, pg_catalog.regexp_matches(p.prosrc, $$\minto\s+(?:"?\w+"?\.)?"?(\w+)$$, 'gi') m
+	where p.oid >= 16384 and p.pronamespace <> 'ringside'::regnamespace)
+select array(select pg_catalog.to_regclass('ringside.owner_away') is not null and not exists (
+	select from ringside.table_tree(a.tbl::oid) t (rel)
+	where exists (
+		select from pg_catalog.pg_trigger g where g.tgrelid = t.rel and g.tgname ~ '^ringside_report_[^_]*$'
+			and a.name <> all (pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $$\000$$))
+	) or (select pg_catalog.lower(c.relname) from pg_catalog.pg_class c where c.oid = t.rel) in (table inserted))
+from unnest($1::bigint[], $2::text[]) with ordinality a (tbl, name, place) order by a.place)`
 
-// sequencesSQL finds the sequences of a table's columns: those of defaults, of identity columns, and owned ones.
-const sequencesSQL = `
-with feeds as (
-	select f.adnum as attnum, d.refobjid as seq,
-		pg_catalog.pg_get_expr(f.adbin, f.adrelid) ~ $$^nextval\('[^']*'::regclass\)$$ as direct
-	from pg_catalog.pg_attrdef f join pg_catalog.pg_depend d on d.objid = f.oid
-	where f.adrelid = $1::text::regclass
-		and d.classid = 'pg_catalog.pg_attrdef'::regclass and d.refclassid = 'pg_catalog.pg_class'::regclass
-	union all
-	select d.refobjsubid, d.objid, d.deptype = 'i' from pg_catalog.pg_depend d
-	where d.refobjid = $1::text::regclass and d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid
-)
-select pg_catalog.format('%I.%I', n.nspname, c.relname), pg_catalog.quote_ident(a.attname),
-	f.direct and q.seqincrement > 0 and not q.seqcycle and pg_catalog.has_table_privilege(c.oid, 'select')
-		and coalesce(nullif(y.typbasetype, 0), y.oid) = any ('{int2,int4,int8,numeric}'::regtype[]::oid[]),
-	u.any_index, u.without_shard_key, q.seqstart, q.seqincrement, q.seqmax, q.seqstart, false,
-	` + centralSQL + `
-from (select attnum, seq, bool_or(direct) as direct from feeds group by 1, 2) f
-join pg_catalog.pg_sequence q on q.seqrelid = f.seq
-join pg_catalog.pg_class c on c.oid = f.seq join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-join pg_catalog.pg_attribute a on a.attrelid = $1::text::regclass and a.attnum = f.attnum
-join pg_catalog.pg_type y on y.oid = a.atttypid
-join pg_catalog.pg_attribute k on k.attrelid = a.attrelid and k.attname = $2
-cross join lateral (
-	select count(*) > 0 as any_index, count(*) filter (where k.attnum <> all (i.keys)) > 0 as without_shard_key
-	from pg_catalog.pg_index x, lateral (select (x.indkey::smallint[])[:x.indnkeyatts - 1]) i(keys)
-	where x.indrelid = a.attrelid and x.indisunique and a.attnum = any (i.keys)) u
-order by 2, 1`
-
-func sequencesOf(ctx context.Context, conn *pgx.Conn, t *table) ([]sequence, error) {
-	rows, err := conn.Query(ctx, sequencesSQL, t.Name, t.ShardColumn)
-	if err != nil {
-		return nil, err
+// newSequence returns a sequence of t without its position. Pure.
+func newSequence(t *table, def pgcatalog.ColumnSequence, c *pgcatalog.TableColumn) sequence {
+	countable := []uint32{pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.NumericOID}
+	s := sequence{
+		Name: def.Quoted, Column: c.Quoted, Start: def.Start, Increment: def.Increment, Max: def.Max, Next: def.Start,
+		Plain: def.Direct && def.Increment > 0 && !def.Cycle && slices.Contains(countable, c.Base) &&
+			!slices.Contains(t.def.Access.Unreadable, def.OID),
 	}
-	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[sequence])
-	for i := range all {
-		if s := &all[i]; s.Plain && err == nil {
-			err = s.readPosition(ctx, conn)
+	for _, k := range t.def.Keys {
+		if !k.Exclusion && slices.Contains(k.Columns, c.Name) {
+			s.Unique, s.Global = true, s.Global || !slices.Contains(k.Columns, t.ShardColumn)
 		}
 	}
-	return all, err
+	return s
 }
 
-func (s *sequence) readPosition(ctx context.Context, conn *pgx.Conn) error {
-	const next = `select least(last_value::numeric + is_called::int * $1::bigint, $2::bigint)::bigint, is_called from `
-	return conn.QueryRow(ctx, next+s.Name, s.Increment, s.Max).Scan(&s.Next, &s.Called)
-}
+// sequences are those of one shard's tables, by the names of the tables.
+type sequences map[string][]*sequence
 
-func sequenceFor(all []sequence, column string) (sequence, bool) {
-	if i := slices.IndexFunc(all, func(s sequence) bool { return s.Column == column }); i >= 0 {
-		return all[i], true
+func (all sequences) of(t *table, column string) (sequence, bool) {
+	if i := slices.IndexFunc(all[t.Name], func(s *sequence) bool { return s.Column == column }); i >= 0 {
+		return *all[t.Name][i], true
 	}
 	return sequence{}, false
 }
 
+func sequencesOf(ctx context.Context, conn *pgx.Conn, tables []table) (sequences, error) {
+	byTable := sequences{}
+	var all []*sequence
+	var oids []int64
+	var columns []string
+	for i := range tables {
+		t := &tables[i]
+		for _, def := range t.def.Sequences {
+			if c := t.def.Column(def.Column); c != nil {
+				s := new(newSequence(t, def, c))
+				byTable[t.Name] = append(byTable[t.Name], s)
+				all, oids, columns = append(all, s), append(oids, t.OID), append(columns, c.Name)
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil, nil
+	}
+	var central []bool
+	if err := conn.QueryRow(ctx, centralSQL, oids, columns).Scan(&central); err != nil {
+		return nil, err
+	}
+	for i, s := range all {
+		s.Central = central[i]
+	}
+	return byTable, readPositions(ctx, conn, slices.DeleteFunc(all, func(s *sequence) bool { return !s.Plain }))
+}
+
+// readPositions sets Next and Called.
+func readPositions(ctx context.Context, conn *pgx.Conn, all []*sequence) error {
+	queries := make([]string, len(all))
+	for i, s := range all {
+		queries[i] = fmt.Sprintf(`select least(last_value::numeric + is_called::int * %d::numeric, %d) || ' ' || is_called
+from %s`, s.Increment, s.Max, s.Name)
+	}
+	answers, err := fetch.Each(ctx, conn, queries)
+	for i, answer := range answers {
+		if _, err := fmt.Sscan(answer, &all[i].Next, &all[i].Called); err != nil {
+			return fmt.Errorf("the position of sequence %s: %w", all[i].Name, err)
+		}
+	}
+	return err
+}
+
 // imminent is the number of values within which a clash refuses a move. Two sequences that count in ranges of their own
 // meet some day too; the plan only says when.
-const imminent = 10_000
+const imminent = check.Imminent
 
-// headroom returns how many values the lower of two sequences gives before it comes to those of the other one. meet is
-// false if it never does. Pure.
+// headroom is check.Headroom. Pure.
 func headroom(a, b sequence) (values uint64, meet bool) {
-	if a.Next > b.Next {
-		a, b = b, a
-	}
-	gap := uint64(b.Next) - uint64(a.Next)
-	step, rest := uint64(a.Increment), uint64(b.Increment)
-	for rest != 0 {
-		step, rest = rest, step%rest
-	}
-	return gap / uint64(a.Increment), gap%step == 0 && a.Max >= b.Next
+	return check.Headroom(check.Sequence{Increment: a.Increment, Max: a.Max, Next: a.Next},
+		check.Sequence{Increment: b.Increment, Max: b.Max, Next: b.Next})
 }
 
 // judgeSequence decides on the sequences of one column on the source and the destination. taken is a value that the
@@ -146,41 +160,53 @@ func (r route) drawnAtHome(home string, from, to sequence) bool {
 	return from.Central && (r.source == home || !from.Called) && (r.destination == home || !to.Called)
 }
 
-// judgeSequences checks the sequences of a table's columns on both shards.
-func (r route) judgeSequences(ctx context.Context, t *table, deps Deps) (found findings, err error) {
-	there, err := sequencesOf(ctx, r.to, t)
-	if err != nil || len(there) == 0 || !t.searchable() {
+// numbered is a column that a sequence numbers on both shards of a route.
+type numbered struct {
+	table    *table // on the source
+	from, to sequence
+	// taken is a value that the destination is about to give, and that a row of the source has; empty: there is none.
+	taken string
+}
+
+// judgeSequences checks the sequences of the tables' columns on both shards.
+func (r route) judgeSequences(ctx context.Context, source, destination []table, deps Deps) (found findings, err error) {
+	there, err := sequencesOf(ctx, r.to, destination)
+	if err != nil || len(there) == 0 {
 		return found, err
 	}
-	here, err := sequencesOf(ctx, r.from, t)
+	here, err := sequencesOf(ctx, r.from, source)
 	if err != nil {
 		return found, err
 	}
 	home := deps.Ring().Home
-	for _, to := range there {
-		from, _ := sequenceFor(here, to.Column)
-		central := r.drawnAtHome(home, from, to)
-		if central && r.destination != home {
-			continue
+	var all, clashing []*numbered
+	for i := range source {
+		t := &source[i]
+		for _, to := range there[t.Name] {
+			from, _ := here.of(t, to.Column)
+			if t.searchable() && (r.destination == home || !r.drawnAtHome(home, from, *to)) {
+				all = append(all, &numbered{table: t, from: from, to: *to})
+			}
 		}
-		taken, err := r.taken(ctx, t, to)
-		if err != nil {
-			return found, err
-		}
-		if central && taken == "" {
-			continue
-		}
-		what, refuse := r.judgeSequence(t, from, to, taken)
-		if what == "" {
+	}
+	if err := r.findTaken(ctx, all); err != nil {
+		return found, err
+	}
+	for _, n := range all {
+		what, refuse := r.judgeSequence(n.table, n.from, n.to, n.taken)
+		if what == "" || n.taken == "" && r.drawnAtHome(home, n.from, n.to) {
 			continue
 		}
 		what = fmt.Sprintf("table %s: sequence %s of column %s %s",
-			t.Name, strings.TrimPrefix(to.Name, t.Schema+"."), to.Column, what)
+			n.table.Name, strings.TrimPrefix(n.to.Name, n.table.Schema+"."), n.to.Column, what)
 		if refuse {
-			found.refused = append(found.refused, what+": "+renumbering(numberings(ctx, deps, t, to.Column)))
+			found.refused, clashing = append(found.refused, what), append(clashing, n)
 		} else {
-			found.notes = append(found.notes, what+noteCure(from, to, r.source, r.destination))
+			found.notes = append(found.notes, what+noteCure(n.from, n.to, r.source, r.destination))
 		}
+	}
+	for i, shards := range numberings(ctx, deps, clashing) {
+		found.refused[i] += ": " + renumbering(shards)
 	}
 	return found, nil
 }
@@ -194,16 +220,52 @@ func noteCure(from, to sequence, source, destination string) string {
 		"and different starts above the highest value in use", source, destination)
 }
 
-// taken returns a value that a sequence of the destination is about to give, and that a row of the source has. It reads
-// the sequence again after the rows, because a move to the home shard would otherwise be refused like this:
+// findTaken sets taken. It reads a sequence again after the rows, because a move to the home shard would otherwise be
+// refused like this:
 //
 //  1. The mover reads that the home shard's sequence gives 7 next.
 //  2. A client draws 7 there, for a row on the source.
 //  3. The mover finds that row.
-func (r route) taken(ctx context.Context, t *table, s sequence) (string, error) {
-	if !s.Plain || !s.Unique {
-		return "", nil
+func (r route) findTaken(ctx context.Context, all []*numbered) error {
+	search := func(among []*numbered, format string) (values []string, err error) {
+		queries := make([]string, len(among))
+		for i, n := range among {
+			queries[i] = probeSQL(fmt.Sprintf(format, n.to.Column), n.table.Name, r.imminentIn(n.table, n.to))
+		}
+		return r.search(ctx, queries, probeLimit)
 	}
+	all = slices.DeleteFunc(slices.Clone(all), func(n *numbered) bool { return !n.to.Plain || !n.to.Unique })
+	values, err := search(all, "%s")
+	if err != nil {
+		return err
+	}
+	var again []*sequence
+	for i, n := range all {
+		if n.taken = values[i]; n.taken != "" {
+			again = append(again, new(n.to))
+		}
+	}
+	all = slices.DeleteFunc(all, func(n *numbered) bool { return n.taken == "" })
+	if values, err = search(all, "max(%s)::bigint"); err != nil {
+		return err
+	}
+	if err := readPositions(ctx, r.to, again); err != nil {
+		return err
+	}
+	for i, n := range all {
+		switch highest, err := strconv.ParseInt(values[i], 10, 64); {
+		case err != nil: // it was not found in time, so a clash cannot be ruled out
+		case highest < again[i].Next:
+			n.taken = ""
+		default:
+			n.taken = values[i]
+		}
+	}
+	return nil
+}
+
+// imminentIn is the condition that a row of the source has a value which a sequence is about to give. Pure.
+func (r route) imminentIn(t *table, s sequence) string {
 	last := s.Max
 	if (uint64(s.Max)-uint64(s.Next))/uint64(s.Increment) > imminent {
 		last = s.Next + imminent*s.Increment
@@ -211,24 +273,9 @@ func (r route) taken(ctx context.Context, t *table, s sequence) (string, error) 
 	where := fmt.Sprintf("%s between %d and %d and (%[1]s::numeric - (%[2]d)) %% %[4]d = 0",
 		s.Column, s.Next, last, s.Increment)
 	if !s.Global { // only rows with the same shard key can clash
-		where += " and " + r.scope.all(t)
+		where += " and " + r.moves(t)
 	}
-	found, err := probe(ctx, r.from, s.Column, t.Name, where)
-	if found == "" || err != nil {
-		return "", err
-	}
-	text, err := probe(ctx, r.from, "max("+s.Column+")::bigint", t.Name, where)
-	if text == "" || err != nil {
-		return found, err // without the highest value, a clash cannot be ruled out
-	}
-	highest, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return "", err
-	}
-	if err := s.readPosition(ctx, r.to); err != nil || highest < s.Next {
-		return "", err
-	}
-	return text, nil
+	return where
 }
 
 // numbering is how one shard numbers a column.
@@ -238,23 +285,42 @@ type numbering struct {
 	highest  int64 // value that it has given or holds
 }
 
-// numberings asks every shard, since a cure for two of them could clash with a third. One that does not answer is
-// left out.
-func numberings(ctx context.Context, deps Deps, t *table, column string) (all []numbering) {
+// numberings returns those of each column. It asks every shard, since a cure for two of them could clash with a third.
+// One that does not answer is left out.
+func numberings(ctx context.Context, deps Deps, columns []*numbered) [][]numbering {
+	if len(columns) == 0 {
+		return nil
+	}
+	all := make([][]numbering, len(columns))
 	for _, name := range deps.Ring().Shards {
 		err := onShard(ctx, name, deps, func(ctx context.Context, conn *pgx.Conn) error {
-			sequences, err := sequencesOf(ctx, conn, t)
-			s, ok := sequenceFor(sequences, column)
-			if err != nil || !ok {
+			db, err := fetch.Definitions(ctx, conn, fetch.Parts{})
+			if err != nil {
 				return err
 			}
-			text, err := probe(ctx, conn, "max("+column+")::bigint", t.Name, "true")
-			held, _ := strconv.ParseInt(text, 10, 64) // 0 without rows
-			all = append(all, numbering{name, s, max(s.Next, held)})
+			var tables []table
+			queries := slices.Repeat([]string{"select null"}, len(columns))
+			for i, n := range columns {
+				if def := db.Find(n.table.def.Plain()); def != nil {
+					tables = append(tables, newTable(def))
+					queries[i] = probeSQL("max("+n.to.Column+")::bigint", n.table.Name, "true")
+				}
+			}
+			own, err := sequencesOf(ctx, conn, tables)
+			if err != nil {
+				return err
+			}
+			highest, err := fetch.Search(ctx, conn, queries, "", probeLimit)
+			for i, text := range highest {
+				if s, ok := own.of(columns[i].table, columns[i].to.Column); ok {
+					held, _ := strconv.ParseInt(text, 10, 64) // 0 without rows
+					all[i] = append(all[i], numbering{name, s, max(s.Next, held)})
+				}
+			}
 			return err
 		})
 		if err != nil {
-			deps.Log.Warn("the sequence of a shard cannot be read", "table", t.Name, "column", column, "error", err)
+			deps.Log.Warn("the sequences of a shard cannot be read", "error", err)
 		}
 	}
 	return all

@@ -89,12 +89,12 @@ func TestSequencesAreFollowed(t *testing.T) {
 	}
 }
 
-// See route.taken for the interleaving.
+// See route.findTaken for the interleaving.
 func TestIDsDrawnDuringTheCheckAreNoClash(t *testing.T) {
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	conn := rig.Connect(t, db.DSN)
-	r := route{from: conn, to: conn}
+	r := route{from: conn, to: conn, scope: &scope{}}
 	before := sequence{
 		Name: "x_id_seq", Column: "id", Plain: true, Unique: true, Global: true, Next: 1, Increment: 1, Max: math.MaxInt32,
 	}
@@ -105,8 +105,9 @@ func TestIDsDrawnDuringTheCheckAreNoClash(t *testing.T) {
 	} {
 		_, err := conn.Exec(t.Context(), step.sql)
 		rig.Must(t, err)
-		if got, err := r.taken(t.Context(), &table{Name: "x"}, before); got != step.want || err != nil {
-			t.Errorf("after %s: %q is taken (%v), want %q", step.sql, got, err, step.want)
+		n := &numbered{table: &table{Name: "x"}, to: before}
+		if err := r.findTaken(t.Context(), []*numbered{n}); n.taken != step.want || err != nil {
+			t.Errorf("after %s: %q is taken (%v), want %q", step.sql, n.taken, err, step.want)
 		}
 	}
 }

@@ -5,64 +5,38 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/pgcatalog"
+
 	"github.com/jackc/pgx/v5"
 )
 
-// table is a guarded table as one shard describes it. Names are quoted.
+// table is a table as one shard describes it. Names are quoted.
 type table struct {
-	OID      int64    `json:"oid"`
-	Name     string   `json:"name"`     // with its schema
-	Schema   string   `json:"schema"`   // unquoted
-	Relation string   `json:"relation"` // likewise
-	Columns  []column `json:"columns"`
-	Key      []column `json:"key"`
-	Rows     int64    `json:"rows"` // as estimated
-	Bytes    int64    `json:"bytes"`
-	// Triggers are those of others, and rules: they must not see what the mover writes.
-	Triggers []string `json:"triggers"`
-	// Stubborn are those of them that cannot be kept from firing, Replica those that fire where the others are kept from it.
-	Stubborn []string `json:"stubborn"`
-	Replica  []string `json:"replica"`
-	Guarded  bool     `json:"guarded"` // changes are noted whoever makes them, by the primary key that it has
-	Heirs    bool     `json:"heirs"`   // other tables inherit from it
-	// Foreign are foreign keys from or to it, each with what speaks against moving the table, if anything does.
-	Foreign []foreignKey `json:"foreign"`
-	Links   []link       `json:"links"` // those of them that hold only if the rows that they join have one shard key
-	Kind    string       `json:"kind"`  // pg_class.relkind
-	Secured bool         `json:"secured"`
-	May     bool         `json:"may"`      // read, insert and delete
-	Mute    bool         `json:"mute"`     // triggers of others can be kept from firing; tried only if a table has some
-	ShardBy string       `json:"shard_by"` // the column by which it is divided
+	def      *pgcatalog.Table
+	OID      int64
+	Name     string // with its schema
+	Schema   string // unquoted
+	Relation string // likewise
+	Columns  []column
+	Key      []column
+	Rows     int64  // as estimated
+	Bytes    int64  // known only to a plan
+	Links    []link // from or to it
+	// Muted says that triggers or foreign keys must be kept from seeing what the mover writes.
+	Muted bool
+	// May says that the role may read, insert and delete all its rows.
+	May     bool
+	ShardBy string // the column by which it is divided
 	// ShardColumn is ShardBy without quotes.
-	ShardColumn string `json:"shard_column"`
+	ShardColumn string
 	// Stored: it has the column ringside_vnode. Otherwise only an index has the vnode, if Indexed.
-	Stored  bool `json:"stored"`
-	Indexed bool `json:"indexed"`
-	// Local are its unique indexes without the shard key, which each shard enforces by itself.
-	Local []string `json:"local"`
-	// OIDColumns can refer to large objects; LargeObjects: the database has some that are not ringside's.
-	OIDColumns   []string `json:"oid_columns"`
-	LargeObjects bool     `json:"large_objects"`
-	Encoding     string   `json:"encoding"` // of the database
+	Stored, Indexed bool
 }
 
 type column struct {
-	Name      string `json:"name"`
-	Type      string `json:"type"`
-	Generated bool   `json:"generated"`
-	NotNull   bool   `json:"not_null"`
-	Text      bool   `json:"text"` // of the key: it is sorted by a collation
-}
-
-type foreignKey struct {
-	Name        string `json:"name"`
-	From        string `json:"from"`
-	Root        string `json:"root"` // the table that From is a partition of, or From
-	To          string `json:"to"`
-	ToRoot      string `json:"to_root"` // as Ring.References names it
-	FromSharded bool   `json:"from_sharded"`
-	ToSharded   bool   `json:"to_sharded"`
-	ToReference bool   `json:"to_reference"`
+	Name, Type         string
+	Generated, NotNull bool
+	Text               bool // of the key: it is sorted by a collation
 }
 
 // vnode is the SQL expression of a row's vnode, as the table's index has it.
@@ -79,7 +53,7 @@ func (t *table) vnodeOf(prefix string) string {
 
 // searchable reports whether its rows can be found by their vnode. A table that fails this is refused.
 func (t *table) searchable() bool {
-	return t.ShardBy != "" && (t.Stored || t.Indexed) && t.May && !t.Secured
+	return t.ShardBy != "" && (t.Stored || t.Indexed) && t.May
 }
 
 // columns lists what is copied: all that the database does not compute itself.
@@ -162,7 +136,7 @@ func (t *table) hashes(ctx context.Context, conn *pgx.Conn, keys []string, mine 
 }
 
 // muted reports whether triggers of others have to be kept from firing.
-func (t *table) muted() bool { return len(t.Triggers) > 0 || len(t.Foreign) > 0 }
+func (t *table) muted() bool { return t.Muted }
 
 // quoteText writes a text literal that means the same whatever standard_conforming_strings is.
 func quoteText(s string) string {

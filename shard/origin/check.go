@@ -56,12 +56,17 @@ func (t *table) unusable() string {
 }
 
 func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace) (*TableError, error) {
-	fault := func(column, format string, args ...any) (*TableError, error) {
-		return &TableError{Shard: p.name, Keyspace: ks.Name, Table: ks.Table, Column: column, Reason: fmt.Sprintf(format, args...)}, nil
-	}
 	t, err := p.describe(ctx, conn, ks.Table, true)
 	if err != nil {
 		return nil, err
+	}
+	return p.misfit(t, ks), nil
+}
+
+// misfit returns why a table cannot stand behind a keyspace, or nil. It does no I/O.
+func (p *pool) misfit(t *table, ks *keyspace.Keyspace) *TableError {
+	fault := func(column, format string, args ...any) *TableError {
+		return &TableError{Shard: p.name, Keyspace: ks.Name, Table: ks.Table, Column: column, Reason: fmt.Sprintf(format, args...)}
 	}
 	if reason := t.unusable(); reason != "" {
 		return fault("", "%s", reason)
@@ -82,7 +87,7 @@ func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keys
 	if t.family.isSecondary(ks) && p.cfg.Keyspaces.ByName(ks.Name) == nil {
 		return fault("", "keyspace %s %s", t.family.primary.Name, reasonConflict)
 	}
-	return nil, nil
+	return nil
 }
 
 const reasonConflict = "names the same rows by other key columns or another shard key, so only one of the two could " +

@@ -31,9 +31,20 @@ type ShardKeys interface {
 
 const shardedBySQL = `select shard_by::text from ringside.sharded_table where tbl = $1::bigint::oid`
 
-// fetchFamily finds the family of a described table among the keyspaces. It asks the shard only if they disagree.
-func (p *pool) fetchFamily(
-	ctx context.Context, conn *pgx.Conn, d *description, among []*keyspace.Keyspace,
+// fetchShardedBy returns the shard key of the guard on a table; empty if it has none.
+func fetchShardedBy(ctx context.Context, conn *pgx.Conn, table uint32) (column string, err error) {
+	err = conn.QueryRow(ctx, shardedBySQL, pgx.QueryExecModeExec, int64(table)).Scan(&column)
+	// A shard whose schema is not upgraded yet lacks the view.
+	if errors.Is(err, pgx.ErrNoRows) || code(err) == codeUndefinedTable {
+		return "", nil
+	}
+	return column, err
+}
+
+// findFamily finds the family of a described table among the keyspaces. Only if they disagree does it call guardedBy,
+// for the shard key of the guard on the table's root.
+func (p *pool) findFamily(
+	d *description, among []*keyspace.Keyspace, guardedBy func() (string, error),
 ) (family, error) {
 	var f family
 	for _, ks := range among {
@@ -43,9 +54,8 @@ func (p *pool) fetchFamily(
 	}
 	var shardedBy string
 	if slices.ContainsFunc(f.members, func(ks *keyspace.Keyspace) bool { return ks.ShardBy != f.members[0].ShardBy }) {
-		err := conn.QueryRow(ctx, shardedBySQL, pgx.QueryExecModeExec, int64(d.Root)).Scan(&shardedBy)
-		// A shard whose schema is not upgraded yet lacks the view.
-		if err != nil && !errors.Is(err, pgx.ErrNoRows) && code(err) != codeUndefinedTable {
+		var err error
+		if shardedBy, err = guardedBy(); err != nil {
 			return family{}, err
 		}
 		for _, ks := range f.members {

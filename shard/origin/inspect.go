@@ -2,18 +2,15 @@ package origin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
-	"ringside/shard"
 )
-
-// sampleSize is how many shard keys InspectTables reads of a table.
-const sampleSize = 1000
 
 // TableQuery asks about one table.
 type TableQuery struct {
@@ -34,38 +31,17 @@ type TableFacts struct {
 	Sample      []string // the texts of some values of TableQuery.Sample
 }
 
-var inspectSQL = `select n.nspname || '.' || c.relname, c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `,
-	rn.nspname || '.' || r.relname, r.oid::bigint, pg_catalog.format('%I.%I', n.nspname, c.relname),
-	array(select a.attname::text from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped),
-	array(select k.conname::text from pg_catalog.pg_constraint k
-		where k.contype = 'f' and k.conparentid = 0 and c.oid in (k.conrelid, k.confrelid) order by 1),
-	(select coalesce(sum(greatest(l.reltuples, 0)), 0)::bigint from pg_catalog.pg_class l
-		where l.relkind = 'r' and (l.oid = c.oid or l.oid in (select relid from pg_catalog.pg_partition_tree(c.oid)))),
-	pg_catalog.to_regclass('ringside.sharded_table') is not null
-from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-join pg_catalog.pg_class r on r.oid = coalesce(pg_catalog.pg_partition_root(c.oid), c.oid)
-join pg_catalog.pg_namespace rn on rn.oid = r.relnamespace
-where c.oid = ` + shard.ResolveTableSQL("$1")
-
 // InspectTables answers queries from a primary's database, which need not be a shard yet. It opens one connection,
 // outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
 func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]TableFacts, error) {
-	all := make([]TableFacts, len(queries))
+	var all []TableFacts
 	err := inspect(ctx, dsn, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		for i, q := range queries {
-			if all[i], err = inspectTable(ctx, conn, q); err != nil {
-				if code(err) == codeNotPermitted {
-					err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
-				}
-				return fmt.Errorf("table %s: %w", q.Table, err)
-			}
+		if all, err = inspectTables(ctx, conn, queries); code(err) == codeNotPermitted {
+			err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
 		}
-		return nil
+		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return all, nil
+	return all, err
 }
 
 // inspect calls read with a connection of its own.
@@ -87,25 +63,49 @@ func inspect(ctx context.Context, dsn string, read func(context.Context, *pgx.Co
 	return read(ctx, conn)
 }
 
-func inspectTable(ctx context.Context, conn *pgx.Conn, q TableQuery) (f TableFacts, err error) {
-	var root int64
-	var quoted string
-	var installed bool
-	err = conn.QueryRow(ctx, inspectSQL, q.Table).
-		Scan(&f.Name, &f.Visible, &f.Root, &root, &quoted, &f.Columns, &f.ForeignKeys, &f.Estimate, &installed)
-	if errors.Is(err, pgx.ErrNoRows) {
-		return TableFacts{}, nil
+func inspectTables(ctx context.Context, conn *pgx.Conn, queries []TableQuery) ([]TableFacts, error) {
+	names := make([]string, len(queries))
+	for i, q := range queries {
+		names[i] = q.Table
 	}
-	if err == nil && installed {
-		const sql = `select coalesce(min(shard_by::text), '') from ringside.sharded_table where tbl::oid::bigint = $1`
-		err = conn.QueryRow(ctx, sql, root).Scan(&f.GuardedBy)
+	db, err := fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, Only: names})
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = conn.QueryRow(ctx, `select exists (select from `+quoted+`)`).Scan(&f.HasRows)
+	var tables []*pgcatalog.Table
+	var columns []string
+	for _, q := range queries {
+		tables, columns = append(tables, db.Find(q.Table)), append(columns, q.Sample)
 	}
-	if err == nil && f.HasRows && slices.Contains(f.Columns, q.Sample) {
-		sql := fmt.Sprintf(`select array(select %[1]s::text from %[2]s where %[1]s is not null limit %[3]d)`, quote(q.Sample), quoted, sampleSize)
-		err = conn.QueryRow(ctx, sql).Scan(&f.Sample)
+	samples, err := fetch.Samples(ctx, conn, tables, columns)
+	if err != nil {
+		return nil, err
 	}
-	return f, err
+	all := make([]TableFacts, len(queries))
+	for i, t := range tables {
+		if t != nil {
+			all[i] = tableFacts(db, t, samples[i])
+		}
+	}
+	return all, nil
+}
+
+// tableFacts is pure.
+func tableFacts(db *pgcatalog.Definitions, t *pgcatalog.Table, sample fetch.Sample) TableFacts {
+	f := TableFacts{
+		Name: t.Plain(), Visible: db.Visible(t), Root: t.Root().Plain(), Estimate: t.Rows(),
+		HasRows: sample.HasRows, Sample: sample.Values,
+	}
+	if g := t.Root().Guard; g != nil {
+		f.GuardedBy = g.Column
+	}
+	for _, c := range t.Columns {
+		f.Columns = append(f.Columns, c.Name)
+	}
+	for _, k := range slices.Concat(t.ForeignKeys, t.Referrers) {
+		f.ForeignKeys = append(f.ForeignKeys, k.Name)
+	}
+	slices.Sort(f.ForeignKeys)
+	f.ForeignKeys = slices.Compact(f.ForeignKeys)
+	return f
 }

@@ -46,7 +46,14 @@ type shardSchema struct {
 }
 
 // checkPolicies returns the check of a table as it is now.
-func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (c policyCheck, err error) {
+func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (policyCheck, error) {
+	return p.checkPoliciesBy(ctx, conn, t, func() (*shardSchema, error) { return p.spreadSchema(ctx, conn) })
+}
+
+// checkPoliciesBy is checkPolicies for a caller that shares the result of spreadSchema among tables.
+func (p *pool) checkPoliciesBy(
+	ctx context.Context, conn *pgx.Conn, t *table, spreadSchema func() (*shardSchema, error),
+) (c policyCheck, err error) {
 	judged, home := false, false
 	if p.cfg.JudgesCode != nil && (t.reach.Triggered != 0 || t.reach.Calls) {
 		judged, home = p.cfg.JudgesCode(p.name)
@@ -54,14 +61,9 @@ func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (c p
 	if !t.setUp || !t.secured && !judged {
 		return c, nil
 	}
-	var spread bool
-	var references []string
-	if err := p.queryCatalogs(ctx, conn, layoutSQL, &spread, &references); err != nil || !spread {
+	schema, err := spreadSchema()
+	if schema == nil {
 		return c, err
-	}
-	schema, err := p.readSchema(ctx, conn, references)
-	if err != nil {
-		return c, fmt.Errorf("reading the policies and triggers: %w", err)
 	}
 	for i, e := range writeEvents {
 		for _, code := range schema.CodeOfTable(t.oid, e) {
@@ -83,6 +85,20 @@ func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (c p
 	c.refusal = policies[first].String() + ", which not every shard has: give the role of the dsn BYPASSRLS, " +
 		"or let the policy read only reference tables and rows of the same shard key"
 	return c, err
+}
+
+// spreadSchema returns the shard's present description, or nil while the shard has all rows.
+func (p *pool) spreadSchema(ctx context.Context, conn *pgx.Conn) (*shardSchema, error) {
+	var spread bool
+	var references []string
+	if err := p.queryCatalogs(ctx, conn, layoutSQL, &spread, &references); err != nil || !spread {
+		return nil, err
+	}
+	schema, err := p.readSchema(ctx, conn, references)
+	if err != nil {
+		return nil, fmt.Errorf("reading the policies and triggers: %w", err)
+	}
+	return schema, nil
 }
 
 func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []string) (*shardSchema, error) {

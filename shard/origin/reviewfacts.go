@@ -21,7 +21,11 @@ func ReadHost(ctx context.Context, conn *pgx.Conn) (h HostFacts, err error) {
 
 // InspectTable is InspectTables for one table, over a connection of the caller's.
 func InspectTable(ctx context.Context, conn *pgx.Conn, q TableQuery) (TableFacts, error) {
-	return inspectTable(ctx, conn, q)
+	all, err := inspectTables(ctx, conn, []TableQuery{q})
+	if err != nil {
+		return TableFacts{}, err
+	}
+	return all[0], nil
 }
 
 // IsRowSecurity reports whether a limit of a keyspace is that row security may hide its rows.

@@ -73,9 +73,19 @@ func (t *table) mayHideSQL() string {
 }
 
 // tableSQL describes the table $1 in one snapshot, and tells which of the tables $2 have the same root.
-var tableSQL = `select exists (
-	select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
-	where n.nspname = 'ringside' and v.relname = 'view'), (
+var tableSQL = `select ` + setUpSQL + `, ` + descriptionSQL("$1", `, 'reach', (`+reachSQL+`),
+	'related', array(select o.name from (
+			select u.name, `+shard.ResolveTableSQL("u.name")+` as id
+			from pg_catalog.unnest($2::text[]) as u(name) offset 0
+		) as o where coalesce(pg_catalog.pg_partition_root(o.id), o.id) = root.id)`)
+
+const setUpSQL = `exists (select from pg_catalog.pg_class v join pg_catalog.pg_namespace n on n.oid = v.relnamespace
+	where n.nspname = 'ringside' and v.relname = 'view')`
+
+// descriptionSQL is an expression for the description of a table, or null. name is an expression too, and more has
+// further arguments of json_build_object.
+func descriptionSQL(name, more string) string {
+	return `(
 select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigint, 'kind', c.relkind,
 	'quoted', q.name, 'literal', pg_catalog.quote_literal(q.name),
 	'stamp', pg_catalog.concat(c.oid, pg_catalog.row_security_active(c.oid), array(
@@ -84,19 +94,16 @@ select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigin
 	'readable', pg_catalog.has_table_privilege(c.oid, 'select') and pg_catalog.has_schema_privilege(n.oid, 'usage'),
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
 	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
-	'columns', (` + columnsSQL + `), 'reach', (` + reachSQL + `),
+	'columns', (` + columnsSQL + `),
 	'uniques', (` + uniqueSQL + `), 'lookups', (` + lookupSQL + `),
 	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
 		join pg_catalog.pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
-		where k.conrelid = root.id and k.contype = 'p'),
-	'related', array(select o.name from (
-			select u.name, ` + shard.ResolveTableSQL("u.name") + ` as id
-			from pg_catalog.unnest($2::text[]) as u(name) offset 0
-		) as o where coalesce(pg_catalog.pg_partition_root(o.id), o.id) = root.id))::text
+		where k.conrelid = root.id and k.contype = 'p')` + more + `)::text
 from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace,
 	lateral (select pg_catalog.format('%I.%I', n.nspname, c.relname)) as q(name),
 	lateral (select coalesce(pg_catalog.pg_partition_root(c.oid)::oid, c.oid)) as root(id)
-where c.oid = ` + shard.ResolveTableSQL("$1") + `)`
+where c.oid = ` + shard.ResolveTableSQL(name) + `)`
+}
 
 // description is the answer to tableSQL.
 type description struct {
@@ -124,15 +131,20 @@ func (p *pool) fetchTable(
 	if err := json.Unmarshal(answer, &d); err != nil {
 		return nil, fmt.Errorf("the description of table %s: %w", name, err)
 	}
+	t.adopt(&d)
+	t.family, err = p.findFamily(&d, among, func() (string, error) { return fetchShardedBy(ctx, conn, d.Root) })
+	return t, err
+}
+
+// adopt sets what follows from a description, but for the family.
+func (t *table) adopt(d *description) {
 	t.oid, t.quoted, t.regclass, t.stamp = d.OID, d.Quoted, d.Literal+"::pg_catalog.regclass", d.Stamp
 	t.kind, t.columns, t.rules = d.Kind, d.Columns, d.Rules
 	t.readable, t.updatable, t.secured, t.hides = d.Readable, d.Updatable, d.Secured, d.Hides
-	t.reach, t.watched = d.Reach, newWatchList(d.Reach, among)
+	t.reach, t.watched = d.Reach, newWatchList(d.Reach, t.among)
 	t.noCascade = t.noCascadeSQL()
 	t.uniques, t.lookups = d.Uniques, d.Lookups
 	t.unfit = t.unfitKeys()
-	t.family, err = p.fetchFamily(ctx, conn, &d, among)
-	return t, err
 }
 
 func tableNames(of []*keyspace.Keyspace) []string {
