@@ -147,7 +147,7 @@ func TestInitForADatabase(t *testing.T) {
 	t.Run("without the right to replicate", func(t *testing.T) {
 		runSQL(t, db.SuperuserDSN, "grant "+db.Owner+" to "+db.Other)
 		_, path, got := proposed(t, nil, "--redis", existing, "--postgres", db.OtherDSN)
-		cure := `alter role "` + db.Other + `" replication`
+		cure := "alter role " + db.Other
 		wantSaid(t, got.stdout, cure, "invalidation: off", "raise each ttl", `- { name: tag, pattern: "tag:{name}"`)
 		wantSaid(t, got.stderr, cure)
 		wantAccepted(t, nil, path)

@@ -6,18 +6,19 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/check"
 	"ringside/internal/deployment"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/sidecar/config"
+	"ringside/sidecar/topology"
 )
 
-// sqlUser is what a shard says of a user of the SQL endpoint.
+// sqlUser is what a shard says of a user of the SQL endpoint, besides the pgcatalog.User at the same index.
 type sqlUser struct {
-	Name             string // quoted
-	Exists, MayLogIn bool
-	Superuser        bool
-	Reapable         bool // the sidecars' role may end its sessions
+	Superuser bool
+	Reapable  bool // the sidecars' role may end its sessions
 	// Ungranted are the roles, of the user and those that it is a member of, to which the sidecar would have to grant
 	// USAGE on the schema ringside, and may not.
 	Ungranted []string
@@ -27,7 +28,6 @@ type sqlUser struct {
 
 // sqlUsersSQL describes the users $1, in their order.
 const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
-	'name', quote_ident(u.name), 'exists', r.oid is not null, 'mayLogIn', r.rolcanlogin,
 	'superuser', r.rolsuper, 'reapable', ` + pgpool.MayReapSQL + `,
 	'ungranted', array(
 		with recursive assumed (oid) as (
@@ -47,7 +47,7 @@ func userNames(p *config.Postgres) (names []string) {
 // trySQLUsers logs in as each user that has a role, as the endpoint would.
 func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, users []config.PostgresUser) {
 	for i, u := range users {
-		if !db.sqlUsers[i].MayLogIn || db.noSession {
+		if !db.Users[i].MayLogIn || db.noSession {
 			continue
 		}
 		session := deployment.Session{Name: application, User: u.Name, Password: string(u.Password)}
@@ -58,39 +58,67 @@ func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, u
 	}
 }
 
+const standbysFirst = "on its standbys first, " + thenRestart
+
+// intent returns the topology as the requirements of servers see it.
+func (f *facts) intent() check.Intent {
+	in := check.Intent{
+		Shards: len(f.topology.Shards), SQLPort: f.cfg.Postgres != nil, Spread: !f.topology.HomeOwnsAll(),
+		Reference: len(f.topology.References()) > 0, Sharded: slices.ContainsFunc(f.cfg.Set().Keyspaces(), f.spread),
+	}
+	for _, record := range f.topology.Tables() {
+		in.Sharded = in.Sharded || record.Kind == topology.ShardedTable
+	}
+	return in
+}
+
+// judgePreparation notes what the server of an only shard will need for more, so that it has to be restarted only once.
+func (f *facts) judgePreparation(all *findings, db *database) {
+	statements, restart := check.Preparation(db.Server, f.cfg.Postgres != nil)
+	if len(f.topology.Shards) == 1 && restart {
+		all.add(Note, "more_shards", db.name, "ringside shard add will be refused until the server has these settings; "+
+			"if it must be restarted anyway, make them now").sql(superuser, statements...).remark(standbysFirst)
+	}
+}
+
 // judgeEndpoint checks what the SQL endpoint needs of a shard.
 func (f *facts) judgeEndpoint(all *findings, db *database) {
-	if db.MaxPrepared == 0 && len(f.topology.Shards) > 1 {
-		all.add(Warning, "prepared_transactions", db.name,
-			"max_prepared_transactions is 0, so writes to several shards, and to reference tables, fail").
-			sql(superuser, fmt.Sprintf("alter system set max_prepared_transactions = %d;", db.Connections)).
-			remark("on its standbys first, " + thenRestart)
+	for _, x := range check.Requirements(db.Server, f.intent()) {
+		switch x.Kind {
+		case check.SQLUser:
+			all.add(Fault, string(x.Kind), db.name, "users of the SQL port cannot log in to the shard", x.Object).
+				sql(superuser, x.SQL).remark("and give a new role the user's password")
+		case check.PreparedTransactions:
+			if len(f.topology.Shards) > 1 { // judgePreparation tells of it before
+				level := Warning
+				if x.Level == check.Wrong {
+					level = Fault
+				}
+				all.add(level, string(x.Kind), db.name, x.Message).sql(superuser, x.SQL).remark(standbysFirst)
+			}
+		}
 	}
-	for _, u := range db.sqlUsers {
-		const unknown = "users of the SQL port cannot log in to the shard"
+	for i, u := range db.sqlUsers {
+		name := db.Users[i].Name
 		switch {
-		case !u.Exists:
-			all.add(Fault, "sql_users", db.name, unknown, u.Name).
-				sql(superuser, "create role "+u.Name+" login;").remark("and give it the user's password")
-		case !u.MayLogIn:
-			all.add(Fault, "sql_users", db.name, unknown, u.Name).sql(superuser, "alter role "+u.Name+" login;")
+		case !db.Users[i].MayLogIn:
 		case code(u.refusal) == codePassword:
 			all.add(Fault, "sql_users", db.name, "the shard refuses the password that postgres.users has for a user",
-				u.Name).file("postgres.users", `password: "env:APP_PASSWORD"`).
+				name).file("postgres.users", `password: "env:APP_PASSWORD"`).
 				remark("with the password of the user's role in that variable")
 		case code(u.refusal) == codeAuthorization:
-			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", u.Name).
+			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", name).
 				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
 		case code(u.refusal) == codePrivilege:
-			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", u.Name).
-				sql(superuser, fmt.Sprintf("grant connect on database %s to %s;", db.Database, u.Name))
+			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", name).
+				sql(superuser, fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
 		case len(u.Ungranted) > 0:
 			all.add(Fault, "sql_rights", db.name,
-				"users of the SQL port need USAGE on the schema ringside, which the role may not grant", u.Name).
+				"users of the SQL port need USAGE on the schema ringside, which the role may not grant", name).
 				sql(superuser, fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
 		case u.refusal != nil:
 			all.add(Warning, "sql_users", db.name, "a user of the SQL port could not log in",
-				u.Name+": "+shard.Cause(u.refusal)).
+				name+": "+shard.Cause(u.refusal)).
 				sql(superuser, "select rolname, rolconnlimit from pg_roles where rolconnlimit >= 0;").
 				remark("and raise a limit that is reached; else run doctor again")
 		}
@@ -113,15 +141,15 @@ func (f *facts) judgeReaping(all *findings, db *database) {
 	if limit := pgpool.MaxReapingViewTTL; f.cfg.ViewTTL > limit {
 		warn("view_ttl is above "+limit.String()).file("", "view_ttl: "+limit.String())
 	}
-	for _, u := range db.sqlUsers {
-		switch {
-		case !u.Exists || u.Reapable:
+	for i, u := range db.sqlUsers {
+		switch name := db.Users[i].Name; {
+		case !db.Users[i].Exists || u.Reapable:
 		case u.Superuser:
-			warn("the role may not end the sessions of a superuser", u.Name).
+			warn("the role may not end the sessions of a superuser", name).
 				file("postgres.users", "name: ROLE").remark("naming a role that is no superuser")
 		default:
-			warn("the role may not end the sessions of users of the SQL port", u.Name).
-				sql(superuser, fmt.Sprintf("grant %s to %s;", u.Name, db.Role)).
+			warn("the role may not end the sessions of users of the SQL port", name).
+				sql(superuser, fmt.Sprintf("grant %s to %s;", name, db.Role)).
 				remark("the role must have INHERIT")
 		}
 	}
@@ -130,8 +158,8 @@ func (f *facts) judgeReaping(all *findings, db *database) {
 // mayCascade reports whether a write of one row may change rows of keyspaces besides it.
 func (db *database) mayCascade() bool {
 	for _, ks := range db.keyspaces {
-		t := db.table(db.served[ks.Name].oid)
-		if t != nil && (len(t.Triggers) > 0 || slices.ContainsFunc(t.Foreign, func(k foreignKey) bool { return k.Acts })) {
+		t := db.served[ks.Name].table
+		if t != nil && (len(check.Firing(t)) > 0 || slices.ContainsFunc(foreignKeysOf(t), (*pgcatalog.ForeignKey).Acts)) {
 			return true
 		}
 	}
@@ -141,8 +169,8 @@ func (db *database) mayCascade() bool {
 // judgeReporters warns of each keyspace's table to which the role may not add the report triggers.
 func (f *facts) judgeReporters(all *findings, db *database, warning string) {
 	for _, ks := range db.keyspaces {
-		if t := db.table(db.served[ks.Name].oid); t != nil && len(t.Others) > 0 && !f.mustOwn(db, ks, t) {
-			all.add(Warning, "sql_triggers", db.name, warning, t.Name).sql(superuser, db.takeOver(t)...)
+		if t := db.served[ks.Name].table; t != nil && len(check.NotOwnedIn(t)) > 0 && !f.mustOwn(db, ks, t) {
+			all.add(Warning, "sql_triggers", db.name, warning, db.defs.Short(t)).sql(superuser, db.takeOver(t)...)
 		}
 	}
 }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
+	"ringside/internal/pgcatalog"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
@@ -43,19 +46,20 @@ type database struct {
 	failed endpoint // where connecting has failed; the zero value if err is of a statement
 	at     endpoint
 
-	settings
+	pgcatalog.Server
 	pooled    bool // dsn leads to a transaction pooler
 	noSession bool // and directDSN too
 	host      origin.HostFacts
 	holds     string             // the shard as which it was installed
 	cluster   *topology.Identity // that has installed it
-	mayMute   bool               // the role may keep triggers from firing
 	streamErr error              // of a replication connection
 	replicas  []error            // of each of the file's
 
 	sqlUsers []sqlUser // of the SQL endpoint
 
-	tables      []table
+	defs *pgcatalog.Definitions // nil unless it is a shard
+	// values estimates, by table and column, how many different ones there are. It is read only on the home shard.
+	values      map[uint32]map[string]float64
 	served      map[string]served // by the name of a keyspace
 	publication cdc.PublicationReview
 }
@@ -81,89 +85,12 @@ func endpointOf(key, dsn string) endpoint {
 // served is what a database says of a keyspace.
 type served struct {
 	origin.TableReview
-	oid  uint32             // of its table; 0: there is none
-	keys [][]keyspace.Field // that would fit, if the keyspace is refused
-	rows origin.TableFacts  // only if its table is about to be recorded as sharded over several shards
+	table *table       // nil: its name leads to none, or to a view or the like
+	found bool         // its name leads to a relation
+	rows  fetch.Sample // only if its table is about to be recorded as sharded over several shards
 }
 
-// settings is the answer to settingsSQL. Names are quoted.
-type settings struct {
-	Server         string // the same for all databases of one server
-	Address        string // as the server knows itself; empty behind a Unix socket
-	Port           int
-	Version        int
-	Release        string
-	Database, Role string
-	Encoding       string
-
-	Replication, CreatesSchemas bool
-	Schema                      *schema // ringside; nil: there is none
-	OwnsPublication             bool    // or there is none
-	LargeObjects                bool    // of the application
-
-	WALLevel, SlotKeep, Synchronous string
-	MaxSlots, MaxSenders, Senders   int
-	MaxPrepared                     int
-	Slots                           []slot
-	// Connections is max_connections, of which Reserved are not for ringside, and Others in use by other programs.
-	Connections, Reserved, Others int
-	RoleLimit, DatabaseLimit      int // -1: none
-}
-
-type schema struct {
-	Owner              string
-	OwnerIsSuperuser   bool
-	Usable             bool // the role may use what is installed, and create what is not
-	AsShard, AsCatalog bool // what is installed
-}
-
-type slot struct {
-	Name         string
-	Active, Here bool // Here: it is of this database
-}
-
-// settingsSQL looks ringside's relations up in pg_class, since to_regclass fails without USAGE on their schema. $1 and
-// $2 say whether the database is to be a shard, and the catalog. A stream of ringside's without a slot is not
-// counted: it is the trial of another shard of the same server.
-const settingsSQL = `select json_build_object(
-	'server', concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port')),
-	'address', host(inet_server_addr()), 'port', current_setting('port')::int,
-	'version', current_setting('server_version_num')::int,
-	'release', split_part(current_setting('server_version'), ' ', 1),
-	'database', quote_ident(d.datname), 'role', quote_ident(r.rolname), 'encoding', getdatabaseencoding(),
-	'replication', r.rolreplication or r.rolsuper, 'createsSchemas', has_database_privilege(d.oid, 'create'),
-	'schema', (select json_build_object('owner', quote_ident(o.rolname), 'ownerIsSuperuser', o.rolsuper,
-			'asShard', v.oid is not null, 'asCatalog', c.oid is not null,
-			'usable', has_schema_privilege(n.oid, 'usage')
-				and (not $1::boolean or coalesce(has_table_privilege(v.oid, 'update'),
-					has_schema_privilege(n.oid, 'create')))
-				and (not $2::boolean or coalesce(has_table_privilege(c.oid, 'update'),
-					has_schema_privilege(n.oid, 'create'))))
-		from pg_namespace n
-		left join pg_class v on v.relnamespace = n.oid and v.relname = 'view'
-		left join pg_class c on c.relnamespace = n.oid and c.relname = 'catalog'
-		join pg_roles o on o.oid = coalesce(v.relowner, c.relowner, n.nspowner)
-		where n.nspname = 'ringside'),
-	'ownsPublication', not exists (select from pg_publication
-		where pubname = '` + cdc.Publication + `' and not pg_has_role(pubowner, 'usage')),
-	'largeObjects', exists (select from pg_largeobject_metadata l
-		where obj_description(l.oid, 'pg_largeobject') is distinct from 'ringside.forwarding'),
-	'walLevel', current_setting('wal_level'), 'slotKeep', current_setting('max_slot_wal_keep_size', true),
-	'synchronous', current_setting('synchronous_standby_names'),
-	'maxSlots', current_setting('max_replication_slots')::int, 'maxSenders', current_setting('max_wal_senders')::int,
-	'maxPrepared', current_setting('max_prepared_transactions')::int,
-	'senders', (select count(*) from pg_stat_replication s where s.application_name <> 'ringside changes'
-		or exists (select from pg_replication_slots where active_pid = s.pid)),
-	'slots', (select json_agg(json_build_object('name', slot_name, 'active', active, 'here', database = d.datname)
-		order by slot_name) from pg_replication_slots),
-	'connections', current_setting('max_connections')::int,
-	'reserved', current_setting('superuser_reserved_connections')::int
-		+ coalesce(current_setting('reserved_connections', true)::int, 0),
-	'others', (select count(*) from pg_stat_activity
-		where datid is not null and usesysid is not null and application_name not like 'ringside%'),
-	'roleLimit', case when r.rolsuper then -1 else r.rolconnlimit end,
-	'databaseLimit', case when r.rolsuper then -1 else d.datconnlimit end)::text
-from pg_database d, pg_roles r where d.datname = current_database() and r.rolname = current_user`
+type table = pgcatalog.Table
 
 func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *facts) error {
 	conn, err := db.connect(ctx, d)
@@ -171,7 +98,11 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }() // it has only read
-	err = read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.settings, settingsSQL, db.shard, db.catalog) })
+	var users []string
+	if f.cfg.Postgres != nil {
+		users = userNames(f.cfg.Postgres)
+	}
+	db.Server, err = fetch.Server(ctx, conn, users)
 	if err != nil || origin.CheckVersion(db.name, db.Version) != nil {
 		return err
 	}
@@ -182,21 +113,16 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	if err != nil || !db.shard {
 		return err
 	}
-	if db.Schema != nil && db.Schema.AsShard && db.Schema.Usable {
+	if db.Schema != nil && db.Schema.AsShard && db.usable() {
 		if err := read(ctx, conn, func() error { return db.readView(ctx, conn) }); err != nil {
 			return err
 		}
 	}
-	// Managed services grant this right in ways that the catalogs do not show, so it is tried.
-	db.mayMute = read(ctx, conn, func() error {
-		_, err := conn.Exec(ctx, `set local session_replication_role = replica`)
-		return err
-	}) == nil
 	if err := db.readTables(ctx, conn, f); err != nil {
 		return err
 	}
 	if p := f.cfg.Postgres; p != nil {
-		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, sqlUsersSQL, userNames(p)) })
+		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, sqlUsersSQL, users) })
 		if err != nil {
 			return err
 		}
@@ -275,55 +201,70 @@ func tryReplica(ctx context.Context, dsn config.DSN) error {
 	return conn.Close(ctx)
 }
 
+// valuesSQL gives database.values, by the statistics.
+const valuesSQL = `select coalesce(json_object_agg(oid, columns), '{}')::text from (
+	select c.oid, json_object_agg(z.attname, case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
+	from pg_stats z join pg_namespace n on n.nspname = z.schemaname
+	join pg_class c on (c.relnamespace, c.relname) = (n.oid, z.tablename) where c.oid >= 16384 group by c.oid
+) t (oid, columns)`
+
 func (db *database) readTables(ctx context.Context, conn *pgx.Conn, f *facts) error {
-	names := []string{}
-	for _, ks := range db.keyspaces {
-		names = append(names, ks.Table)
-	}
-	var answer struct {
-		Tables []table
-		OIDs   map[string]uint32
-	}
 	var reviews []origin.TableReview
 	err := read(ctx, conn, func() (err error) {
-		if err = queryJSON(ctx, conn, &answer, tablesSQL, names); err != nil {
+		if db.defs, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: true}); err != nil {
 			return err
 		}
-		if reviews, err = origin.ReviewTables(ctx, conn, db.name, db.keyspaces); err != nil || !f.follows(db) {
-			return err
+		if db.name == f.topology.Home() {
+			err = queryJSON(ctx, conn, &db.values, valuesSQL)
 		}
-		db.publication, err = cdc.ReviewPublication(ctx, conn, db.Version, db.keyspaces)
+		if err == nil && f.follows(db) {
+			db.publication, err = cdc.ReviewPublication(ctx, conn, db.Version, db.keyspaces)
+		}
+		if err == nil {
+			reviews, err = origin.ReviewTables(ctx, conn, db.name, db.keyspaces)
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	db.tables, db.served = answer.Tables, map[string]served{}
+	all := make([]served, len(db.keyspaces))
+	sampled, columns := make([]*table, len(all)), make([]string, len(all))
 	for i, ks := range db.keyspaces {
-		s := served{TableReview: reviews[i], oid: answer.OIDs[ks.Table]}
-		switch t := db.table(s.oid); {
-		case t == nil:
-		case s.Refusal != nil:
-			err = read(ctx, conn, func() (err error) {
-				s.keys, _, err = origin.TableKeys(ctx, conn, ks.Table)
-				return err
-			})
-		case t.SchemaUsable && f.spread(ks) && !f.exists && db.Schema.usable():
-			err = read(ctx, conn, func() (err error) {
-				s.rows, err = origin.InspectTable(ctx, conn, origin.TableQuery{Table: ks.Table, Sample: ks.ShardBy})
-				return err
-			})
+		t := db.defs.Find(ks.Table)
+		if all[i] = (served{TableReview: reviews[i], found: t != nil}); t == nil || !t.IsTable() {
+			continue
 		}
-		if err != nil {
-			return fmt.Errorf("table %s: %w", ks.Table, err)
+		all[i].table = t
+		if reviews[i].Refusal == nil && t.Access.UsesSchema && f.spread(ks) && !f.exists && db.usable() {
+			sampled[i], columns[i] = t, ks.ShardBy
 		}
-		db.served[ks.Name] = s
 	}
-	return nil
+	return read(ctx, conn, func() error {
+		samples, err := fetch.Samples(ctx, conn, sampled, columns)
+		db.served = map[string]served{}
+		for i, ks := range db.keyspaces {
+			all[i].rows = samples[i]
+			db.served[ks.Name] = all[i]
+		}
+		return err
+	})
 }
 
-// usable reports whether nothing about an existing schema stands in the way.
-func (s *schema) usable() bool { return s == nil || s.Usable }
+// usable reports whether nothing about an existing schema ringside stands in the way.
+func (db *database) usable() bool {
+	s := db.Schema
+	return s == nil || (s.ServesShard || !db.shard) && (s.ServesCatalog || !db.catalog)
+}
+
+// tables returns the application's tables, without partitions and those of extensions, by their short names.
+func (db *database) tables() []*table {
+	all := slices.DeleteFunc(slices.Clone(db.defs.Tables), func(t *table) bool {
+		return !t.IsTable() || t.Partition || t.Extension && !t.HasGuard && !t.HasReferenceGuard
+	})
+	slices.SortFunc(all, func(a, b *table) int { return strings.Compare(db.defs.Short(a), db.defs.Short(b)) })
+	return all
+}
 
 // code returns the SQLSTATE of an error; empty if it is not the server's.
 func code(err error) string {

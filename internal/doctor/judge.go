@@ -47,6 +47,8 @@ func (f *facts) judge() *Report {
 		}
 		if db.shard {
 			l := f.layout(db)
+			f.judgeDifferences(&all, db, usable[0])
+			f.judgePreparation(&all, db)
 			r.Tables = append(r.Tables, f.judgeSharding(&all, db, l)...)
 			if l != nil {
 				r.Proposal = f.propose(db, l)
@@ -129,13 +131,13 @@ func (f *facts) describeServers() []Server {
 // file differs from it.
 func (f *facts) judgeTopology(all *findings) {
 	explained := slices.ContainsFunc(f.databases, func(db database) bool {
-		return db.catalog && (db.err != nil || !db.Schema.usable())
+		return db.catalog && (db.err != nil || !db.usable())
 	})
 	switch {
 	case f.topologyErr == nil, explained:
 	case f.cfg.Catalog.DSN == "":
 		all.add(Warning, "topology", "", "the topology in data_dir is unreadable, and the start will replace it",
-			display.OneLine(f.topologyErr.Error())).shell("", "ls -l "+shellWord(f.cfg.DataDir))
+			display.OneLine(f.topologyErr.Error())).shell("", "ls -l "+display.ShellWord(f.cfg.DataDir))
 	default:
 		all.add(Fault, "topology", catalogName,
 			"the cluster's topology cannot be read; a newer ringside may have written it",
@@ -224,7 +226,7 @@ func (f *facts) judgeMachine(all *findings) {
 		all.add(Warning, "data_dir", "",
 			"this user cannot write data_dir, so a sidecar of this user keeps no topology for its next start",
 			m.dataDirErr.Error()).
-			shell("root", fmt.Sprintf("install -d -m 700 -o %d %s", m.uid, shellWord(f.cfg.DataDir)))
+			shell("root", fmt.Sprintf("install -d -m 700 -o %d %s", m.uid, display.ShellWord(f.cfg.DataDir)))
 	}
 }
 
@@ -250,9 +252,7 @@ func (f *facts) installs(usable []*database) []Install {
 		if db.shard && (db.Schema == nil || !db.Schema.AsShard) {
 			add(db.name, "a shard's tables and functions, in the schema ringside, and one large object")
 			add(db.name, "the right to read those, for the database's owner and roles that can read all your tables")
-			if f.cfg.Postgres != nil {
-				add(db.name, "triggers on the tables of keyspaces, and USAGE on that schema for the SQL port's users")
-			} else if db.mayCascade() {
+			if f.cfg.Postgres == nil && db.mayCascade() {
 				add(db.name, "triggers on those tables of keyspaces that your foreign keys and triggers change")
 			}
 			if len(db.cached) > 0 {
@@ -262,10 +262,14 @@ func (f *facts) installs(usable []*database) []Install {
 				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")
 			}
 		}
+		if db.shard && f.cfg.Postgres != nil && (db.Schema == nil || !db.Schema.ForSQL) {
+			add(db.name, "triggers on sharded tables and on those of keyspaces, and USAGE on the schema ringside for the "+
+				"SQL port's users")
+		}
 		var tables []string
 		for _, ks := range db.keyspaces {
 			if p := db.publication.Tables[ks.Name]; f.follows(db) && !p.Published &&
-				db.table(db.served[ks.Name].oid) != nil {
+				db.served[ks.Name].table != nil {
 				tables = append(tables, ks.Table)
 			}
 		}
@@ -287,7 +291,7 @@ func (f *facts) summary(r *Report) string {
 	curableNow := slices.ContainsFunc(r.Findings, func(x Finding) bool {
 		return x.Level == Fault && !slices.ContainsFunc(x.Cures, needsSidecar)
 	})
-	file := shellWord(f.file)
+	file := display.ShellWord(f.file)
 	switch faulty := r.Count(Fault) > 0; {
 	case curableNow:
 		return counts + ". Next: fix each fault, then run: ringside doctor -c " + file
@@ -306,21 +310,11 @@ func variable(key, server string) string {
 	return strings.ToUpper(key + "_" + notInVariable.ReplaceAllString(server, "_"))
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
 // shellLine joins the words of a command.
 func shellLine(words ...string) string {
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		quoted[i] = shellWord(word)
+		quoted[i] = display.ShellWord(word)
 	}
 	return strings.Join(quoted, " ")
-}
-
-// shellWord quotes a text for a POSIX shell, if it needs that.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

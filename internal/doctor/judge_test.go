@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/cache"
+	"ringside/internal/pgcatalog"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
@@ -56,21 +57,15 @@ func wellFacts(t *testing.T) *facts {
 	f.caches[0].access.Password = "hunter2"
 	for i := range f.databases {
 		db := &f.databases[i]
-		db.at, db.mayMute = endpointOf("dsn", db.dsn), true
-		db.settings = settings{
-			Server: db.name, Version: 150000, Release: "15.0", Database: "app", Role: "app", Replication: true,
+		db.at = endpointOf("dsn", db.dsn)
+		db.Server = pgcatalog.Server{
+			MayMute: true, Instance: db.name, Version: 150000, Release: "15.0", Database: "app", Role: "app", Replication: true,
 			CreatesSchemas: true, OwnsPublication: true, WALLevel: "logical", SlotKeep: "1GB", MaxSlots: 1,
 			MaxSenders:  1,
 			Connections: 40, RoleLimit: -1, DatabaseLimit: -1,
 		}
-		for n, name := range []string{"users", "items", "notes"} {
-			db.tables = append(db.tables, table{
-				OID: uint32(n + 1), Root: uint32(n + 1), Name: name, Full: "public." + name, Plain: "public." + name,
-				Relation: name, Schema: "public", SchemaUsable: true, SchemaOpen: true, Key: []string{"id"},
-				Columns: []column{{Name: "id", Quoted: "id", NotNull: true, Placeable: true}},
-			})
-		}
-		db.served = map[string]served{"user": {oid: 1}, "item": {oid: 2}}
+		db.defs = sketch("users: id\nitems: id\nnotes: id").defs
+		db.served = map[string]served{"user": {table: db.defs.Table(1)}, "item": {table: db.defs.Table(2)}}
 	}
 	return f
 }
@@ -83,9 +78,11 @@ func onBoth(change func(*database)) func(*facts) {
 	}
 }
 
-func refer(to uint32, name, column string) []foreignKey {
-	return []foreignKey{{Name: "fk", Table: "public.t", To: to, ToName: name, Columns: []string{column},
-		Referred: []string{"id"}}}
+// refer adds a foreign key from a column of one table to the id of another. The tables are given by oid.
+func refer(db *database, from uint32, column string, to uint32) {
+	k := &pgcatalog.ForeignKey{Quoted: "fk", ToOID: to, Columns: []string{column}, Referred: []string{"id"},
+		From: db.defs.Table(from), To: db.defs.Table(to)}
+	k.From.ForeignKeys, k.To.Referrers = append(k.From.ForeignKeys, k), append(k.To.Referrers, k)
 }
 
 func refusePassword(db *database) { db.err, db.failed = &pgconn.PgError{Code: codePassword}, db.at }
@@ -107,34 +104,34 @@ func TestJudge(t *testing.T) {
 			[]string{"fault wal_level s1,s2: alter system set wal_level = logical;"}},
 		{"ownership cures the rights and row security", onBoth(func(db *database) {
 			for i := range 2 {
-				x := &db.tables[i]
-				x.Others, x.Lacks, x.Secured = []owned{{Table: x.Full, Owner: "boss"}}, []string{"select"}, true
-				db.served[db.keyspaces[i].Name] = served{oid: x.OID,
+				x := db.defs.Tables[i]
+				x.Access.Owns, x.Access.Lacks, x.Access.Secured = false, []string{"select"}, true
+				db.served[db.keyspaces[i].Name] = served{table: x,
 					TableReview: origin.TableReview{Refusal: &origin.TableError{}}}
 			}
 		}), []string{"fault ownership s1,s2: grant boss to app;"}},
 		{"forced row security is told once", onBoth(func(db *database) {
-			db.tables[0].Secured, db.tables[0].Forced = true, true
+			db.defs.Tables[0].Access.Secured, db.defs.Tables[0].ForcedPolicy = true, true
 		}), []string{"fault row_security s1,s2: alter role app bypassrls;"}},
 		{"a table that is published and guarded need not be owned", onBoth(func(db *database) {
-			db.tables[0].Others, db.tables[0].Guarded = []owned{{Table: "public.users", Owner: "boss"}}, true
+			db.defs.Tables[0].Access.Owns, db.defs.Tables[0].HasGuard = false, true
 			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Published: true}}
 		}), nil},
 		{"a primary key cures the replica identity too", onBoth(func(db *database) {
-			db.tables[0].Key = nil
+			db.defs.Tables[0].Keys = nil
 			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Unfit: "keyless", Identity: true}}
 		}), []string{"fault primary_key s1,s2: alter table public.users add primary key (id);"}},
 		{"a foreign key between shard keys holds",
-			onBoth(func(db *database) { db.tables[1].Foreign = refer(1, "users", "id") }), nil},
+			onBoth(func(db *database) { refer(db, 2, "id", 1) }), nil},
 		{"a foreign key without the shard key depends on the rows", onBoth(func(db *database) {
-			db.tables[1].Foreign = refer(1, "users", "owner")
+			refer(db, 2, "owner", 1)
 		}), []string{"warning links s1,s2: ringside move plan"}},
 		{"a sharded table may not refer to a home table", onBoth(func(db *database) {
-			db.tables[1].Foreign = refer(3, "notes", "owner")
-		}), []string{"fault foreign_keys s1,s2: alter table public.t drop constraint fk;"}},
+			refer(db, 2, "owner", 3)
+		}), []string{"fault foreign_keys s1,s2: alter table public.items drop constraint fk;"}},
 		{"the SQL port commits in two phases", func(f *facts) {
 			f.cfg.Postgres, f.databases[0].MaxPrepared = &config.Postgres{}, 10
-		}, []string{"warning prepared_transactions s2: alter system set max_prepared_transactions = 40;"}},
+		}, []string{"fault prepared_transactions s2: alter system set max_prepared_transactions = 40;"}},
 		{"a frozen sidecar is not noticed behind a pooler", func(f *facts) {
 			onBoth(func(db *database) { db.MaxPrepared = 10 })(f)
 			f.cfg.Postgres, f.databases[0].pooled = &config.Postgres{}, true
@@ -144,11 +141,18 @@ func TestJudge(t *testing.T) {
 			f.cfg.Postgres, f.cfg.ViewTTL = &config.Postgres{}, 6*f.cfg.ViewTTL
 		}, []string{"warning frozen_sidecar s1,s2: view_ttl: 5s"}},
 		{"a home table may not refer to a sharded one",
-			func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
-			[]string{"fault foreign_keys s1: alter table public.t drop constraint fk;"}},
-		{"obstacles of other tables are notes", onBoth(func(db *database) { db.tables[2].Key = nil }), nil},
+			func(f *facts) { refer(&f.databases[0], 3, "id", 1) },
+			[]string{"fault foreign_keys s1: alter table public.notes drop constraint fk;"}},
+		{"an array of oids can refer to large objects too", onBoth(func(db *database) {
+			users := db.defs.Tables[0]
+			db.defs.LargeObjects = true
+			users.Columns = append(users.Columns, pgcatalog.TableColumn{Name: "files", Quoted: "files", HoldsOIDs: true})
+		}), []string{"fault large_objects s1,s2: ringside move plan"}},
+		{"shards differ", func(f *facts) { f.databases[1].defs.Tables[0].Columns[0].Type = "text" },
+			[]string{"fault differs s2: pg_dump -h pg1 -p 5432 -U app -d app --schema-only -t public.users"}},
+		{"obstacles of other tables are notes", onBoth(func(db *database) { db.defs.Tables[2].Keys = nil }), nil},
 		{"shards of one server share its limits",
-			func(f *facts) { f.databases[1].Server, f.databases[1].Database = "s1", "other" },
+			func(f *facts) { f.databases[1].Instance, f.databases[1].Database = "s1", "other" },
 			[]string{
 				"fault slots s1,s2: alter system set max_replication_slots = 6;",
 				"fault senders s1,s2: alter system set max_wal_senders = 6;",
@@ -156,7 +160,7 @@ func TestJudge(t *testing.T) {
 			}},
 		{"a shard's own slot and sender count as free", func(f *facts) {
 			db := &f.databases[0]
-			db.Senders, db.Slots = 1, []slot{{Name: cdc.ClusterSlotName(f.topology.ID(), "s1"), Active: true,
+			db.Senders, db.Slots = 1, []pgcatalog.Slot{{Name: cdc.ClusterSlotName(f.topology.ID(), "s1"), Active: true,
 				Here: true}}
 		}, nil},
 		{"the attempt at replication counts, not the attribute",
@@ -261,16 +265,27 @@ func TestTextSays(t *testing.T) {
 			db := &f.databases[1]
 			db.err, db.failed = errors.New("failed:\n\ta: server refused TLS connection\n\ta: timeout"), db.at
 		}, []string{"failed: a: timeout"}},
+		{func(f *facts) { // the SQL port is added to the file of a running cluster
+			f.cfg.Postgres = &config.Postgres{}
+			onBoth(func(db *database) {
+				db.Schema = &pgcatalog.OwnSchema{AsShard: true, ServesShard: true, ServesCatalog: true}
+			})(f)
+		}, []string{"triggers on sharded tables and on those of keyspaces"}},
+		{func(f *facts) {
+			*f = *oneShard(t, sketch("users: id"))
+			f.cfg.Postgres, f.databases[0].MayMute = &config.Postgres{}, false
+		}, []string{"shard add will be refused", "grant set on parameter session_replication_role to app;",
+			"alter system set max_prepared_transactions = 40;"}},
 		{func(f *facts) { f.cfg.Invalidation = "off" }, []string{"raise each keyspace's ttl", "invalidation: wal"}},
 		{func(f *facts) { refusePassword(&f.databases[0]) }, []string{"refuses the password", "shards[0], catalog"}},
 		{func(f *facts) {
 			f.databases[0].at.hasPassword = false
 			refusePassword(&f.databases[0])
 		}, []string{"neither the dsn nor PGPASSWORD has one"}},
-		{func(f *facts) { f.databases[0].tables[2].Foreign = refer(1, "users", "id") },
-			[]string{"FAULT", "only if you can do without", "-- alter table public.t drop constraint fk;"}},
-		{func(f *facts) { f.databases[0].tables[2].Key = nil }, []string{
-			"ONLY IF YOU WANT TO SHARD", "Nothing is in the way of users (by id), items (by id).",
+		{func(f *facts) { refer(&f.databases[0], 3, "id", 1) },
+			[]string{"FAULT", "only if you can do without", "-- alter table public.notes drop constraint fk;"}},
+		{func(f *facts) { f.databases[0].defs.Tables[2].Keys = nil }, []string{
+			"ONLY IF YOU WANT TO SHARD", "Nothing is in the way of items (by id), users (by id).",
 			"notes", "no primary key", "-- alter table public.notes add primary key",
 		}},
 	} {
@@ -313,9 +328,11 @@ func TestTextStaysShortAndPrintable(t *testing.T) {
 	f := wellFacts(t)
 	for n := range uint32(500) {
 		name := fmt.Sprintf("\x1b[2J%d", n)
-		f.databases[0].tables = append(f.databases[0].tables,
-			table{OID: n + 10, Root: n + 10, Name: name, Full: name, Schema: name})
+		f.databases[0].defs.Tables = append(f.databases[0].defs.Tables, &table{
+			OID: n + 10, Kind: "r", Name: name, Quoted: name, Schema: name, QuotedSchema: name, Access: &pgcatalog.Access{Owns: true},
+		})
 	}
+	f.databases[0].defs.Index()
 	report := f.judge()
 	var text strings.Builder
 	if err := report.WriteText(&text); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/display"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/cdc"
@@ -39,7 +40,7 @@ func (e endpoint) addr() string { return net.JoinHostPort(e.host, strconv.Itoa(i
 
 // flags returns the options by which PostgreSQL's programs reach the database.
 func (e endpoint) flags() string {
-	return fmt.Sprintf("-h %s -p %d -U %s -d %s", shellWord(e.host), e.port, shellWord(e.role), shellWord(e.database))
+	return fmt.Sprintf("-h %s -p %d -U %s -d %s", display.ShellWord(e.host), e.port, display.ShellWord(e.role), display.ShellWord(e.database))
 }
 
 // line returns a line of the file that names the database at another address.
@@ -53,7 +54,7 @@ func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
 // judgeDatabase reports whether the database can be used, so that more can be said of it. earlier are those that can.
 func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) bool {
 	twin := slices.IndexFunc(earlier, func(o *database) bool {
-		return o.Server == db.Server && o.Database == db.Database
+		return o.Instance == db.Instance && o.Database == db.Database
 	})
 	switch {
 	case db.failed != endpoint{}:
@@ -160,7 +161,7 @@ func (f *facts) judgeSchema(all *findings, db *database) {
 			"the role lacks CREATE on the database, for ringside's schema and publication").
 			sql(superuser, fmt.Sprintf("grant create on database %s to %s;", db.Database, db.Role))
 	}
-	if s := db.Schema; !s.usable() {
+	if s := db.Schema; !db.usable() {
 		x := all.add(Fault, "rights", db.name, "the schema ringside belongs to another role", s.Owner)
 		switch {
 		case !s.AsShard && !s.AsCatalog:
@@ -224,7 +225,7 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 		if o.catalog && !o.pooled {
 			n += catalogSessions
 		}
-		if o.Server != db.Server {
+		if o.Instance != db.Instance {
 			continue
 		}
 		if ofServer += n; o.Role == db.Role {
@@ -253,12 +254,12 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 }
 
 // ownSlot returns the shard's replication slot; the zero value if it has none yet.
-func (f *facts) ownSlot(db *database) slot {
+func (f *facts) ownSlot(db *database) pgcatalog.Slot {
 	name := cdc.ClusterSlotName(f.topology.ID(), db.name)
-	if i := slices.IndexFunc(db.Slots, func(s slot) bool { return s.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(db.Slots, func(s pgcatalog.Slot) bool { return s.Name == name }); i >= 0 {
 		return db.Slots[i]
 	}
-	return slot{}
+	return pgcatalog.Slot{}
 }
 
 // judgeFollowing checks what following the WAL needs of the server and the role.
@@ -323,7 +324,7 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 func (f *facts) judgeSlots(all *findings, db *database, usable []*database) {
 	slots, senders := len(db.Slots), db.Senders
 	for _, o := range usable {
-		if own := f.ownSlot(o); o.Server == db.Server && f.follows(o) && !own.Active && f.known() {
+		if own := f.ownSlot(o); o.Instance == db.Instance && f.follows(o) && !own.Active && f.known() {
 			if senders++; own.Name == "" {
 				slots++
 			}
@@ -363,7 +364,7 @@ func (f *facts) judgePublication(all *findings, db *database) {
 	p := &db.publication
 	// One that lacks nothing serves as it is, whichever role owns it.
 	lacks := slices.ContainsFunc(db.keyspaces, func(ks *keyspace.Keyspace) bool { return !p.Tables[ks.Name].Published })
-	if !db.OwnsPublication && p.Alters && db.Schema.usable() {
+	if !db.OwnsPublication && p.Alters && db.usable() {
 		level := Warning
 		if lacks {
 			level = Fault
@@ -372,7 +373,7 @@ func (f *facts) judgePublication(all *findings, db *database) {
 			"the publication ringside has to be changed, and belongs to another role").
 			sql(superuser, "alter publication ringside owner to "+db.Role+";")
 	}
-	if len(p.Dropped) > 0 && db.holds == "" && db.Schema.usable() {
+	if len(p.Dropped) > 0 && db.holds == "" && db.usable() {
 		all.add(Warning, "publication", db.name,
 			"a publication named ringside exists, and ringside will take the tables without a keyspace out of it",
 			p.Dropped...).

@@ -5,13 +5,16 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 )
 
-// layout is one way to spread the tables of a database. Tables are by oid.
+// layout is one way to spread the tables of a database.
 type layout struct {
-	sharded   map[uint32]string // the shard column
-	reference map[uint32]bool   // what the sharded tables refer to, directly or not
-	blocking  map[uint32]bool   // tables without the shard key that refer to a sharded one
+	sharded   map[*table]string // the shard column
+	reference map[*table]bool   // what the sharded tables refer to, directly or not
+	blocking  map[*table]bool   // tables without the shard key that refer to a sharded one
 	values    float64           // of the shard key in the tables that refer to it, as far as statistics tell
 }
 
@@ -20,16 +23,10 @@ const blockingCost = 2
 
 // chooseLayout returns the layout that shards most tables together; nil if no two tables share a key. Of equals it
 // takes the one whose key has more values, since those spread better. Pure.
-func chooseLayout(tables []table) *layout {
-	roots := map[uint32]*table{}
-	for i := range tables {
-		if t := &tables[i]; t.Root == t.OID {
-			roots[t.OID] = t
-		}
-	}
+func chooseLayout(tables []*table, values map[uint32]map[string]float64) *layout {
 	var best *layout
-	for _, columns := range sharedKeys(tables, roots) {
-		if l := layOut(roots, columns); len(l.sharded) > 1 && (best == nil || l.compare(best) > 0) {
+	for _, columns := range sharedKeys(tables) {
+		if l := layOut(tables, values, columns); len(l.sharded) > 1 && (best == nil || l.compare(best) > 0) {
 			best = l
 		}
 	}
@@ -44,13 +41,13 @@ func (l *layout) compare(o *layout) int {
 
 // columnOf names a column of a table.
 type columnOf struct {
-	table uint32
+	table *table
 	name  string
 }
 
 // sharedKeys groups the columns that hold the same values: those that foreign keys join, and with them the columns
 // named like tenant_id that are in no foreign key. Groups and their columns are in the order of the tables.
-func sharedKeys(tables []table, roots map[uint32]*table) (groups [][]columnOf) {
+func sharedKeys(tables []*table) (groups [][]columnOf) {
 	parent := map[columnOf]columnOf{} // a disjoint-set forest
 	find := func(c columnOf) columnOf {
 		for {
@@ -64,15 +61,12 @@ func sharedKeys(tables []table, roots map[uint32]*table) (groups [][]columnOf) {
 	}
 	var all []columnOf
 	for _, t := range tables {
-		if roots[t.OID] == nil {
-			continue
-		}
 		for _, c := range t.Columns {
-			all = append(all, columnOf{t.OID, c.Name})
+			all = append(all, columnOf{t, c.Name})
 		}
-		for _, k := range t.Foreign {
+		for _, k := range foreignKeysOf(t) {
 			for i := range k.Columns {
-				if from, to := find(columnOf{t.OID, k.Columns[i]}), find(columnOf{k.To, k.Referred[i]}); k.To != t.OID {
+				if from, to := find(columnOf{t, k.Columns[i]}), find(columnOf{k.To.Root(), k.Referred[i]}); k.To.Root() != t {
 					parent[from] = to
 				}
 			}
@@ -103,44 +97,52 @@ func sharedKeys(tables []table, roots map[uint32]*table) (groups [][]columnOf) {
 }
 
 // layOut shards each table that can be by one of these columns. Of several, it takes the one with the commonest name.
-func layOut(roots map[uint32]*table, columns []columnOf) *layout {
-	l := &layout{sharded: map[uint32]string{}, reference: map[uint32]bool{}, blocking: map[uint32]bool{}}
+func layOut(tables []*table, values map[uint32]map[string]float64, columns []columnOf) *layout {
+	l := &layout{sharded: map[*table]string{}, reference: map[*table]bool{}, blocking: map[*table]bool{}}
 	uses := map[string]int{}
 	for _, c := range columns {
 		uses[c.name]++
 	}
 	for _, c := range columns {
-		t := roots[c.table]
-		col, _ := t.column(c.name)
-		chosen, has := l.sharded[t.OID]
-		fit := col.Placeable && col.NotNull && len(t.Key) > 0 && len(t.Inherits) == 0
+		t, col, key := c.table, c.table.Column(c.name), c.table.PrimaryKey().Columns
+		chosen, has := l.sharded[t]
+		fit := check.Placeable(col) && col.NotNull && len(key) > 0 && len(check.EndInheritance(t)) == 0
 		if !fit || has && uses[chosen] >= uses[c.name] {
 			continue
 		}
-		l.sharded[t.OID] = c.name
-		if !slices.Equal(t.Key, []string{c.name}) {
-			l.values = max(l.values, col.Values)
+		l.sharded[t] = c.name
+		if !slices.Equal(key, []string{c.name}) {
+			l.values = max(l.values, values[t.OID][c.name])
 		}
 	}
 	for due := slices.Collect(maps.Keys(l.sharded)); len(due) > 0; due = due[1:] {
-		for _, k := range roots[due[0]].Foreign {
-			if roots[k.To] != nil && !l.shards(k.To) && !l.reference[k.To] {
-				l.reference[k.To], due = true, append(due, k.To)
+		for _, k := range foreignKeysOf(due[0]) {
+			if to := k.To.Root(); !l.shards(to) && !l.reference[to] {
+				l.reference[to], due = true, append(due, to)
 			}
 		}
 	}
-	for oid, t := range roots {
-		if !l.shards(oid) && slices.ContainsFunc(t.Foreign, func(k foreignKey) bool { return l.shards(k.To) }) {
-			l.blocking[oid] = true
+	refersToSharded := func(k *pgcatalog.ForeignKey) bool { return l.shards(k.To.Root()) }
+	for _, t := range tables {
+		if !l.shards(t) && slices.ContainsFunc(foreignKeysOf(t), refersToSharded) {
+			l.blocking[t] = true
 		}
 	}
 	return l
 }
 
+// foreignKeysOf returns the foreign keys from a table and from its partitions.
+func foreignKeysOf(t *table) (keys []*pgcatalog.ForeignKey) {
+	for _, part := range t.Tree() {
+		keys = append(keys, part.ForeignKeys...)
+	}
+	return keys
+}
+
 // shards reports whether the layout shards a table. l may be nil.
-func (l *layout) shards(oid uint32) bool { return l != nil && l.sharded[oid] != "" }
+func (l *layout) shards(t *table) bool { return l != nil && l.sharded[t] != "" }
 
 // keeps reports whether the layout shards a table so that its foreign key to another one holds. l may be nil.
-func (l *layout) keeps(from, to uint32) bool {
+func (l *layout) keeps(from, to *table) bool {
 	return l.shards(from) && (l.shards(to) || l.reference[to])
 }

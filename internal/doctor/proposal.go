@@ -35,7 +35,7 @@ func (f *facts) layout(db *database) *layout {
 	if db.name != f.topology.Home() || !f.topology.HomeOwnsAll() {
 		return nil
 	}
-	return chooseLayout(db.tables)
+	return chooseLayout(db.tables(), db.values)
 }
 
 // propose words a layout of the home shard's tables.
@@ -46,27 +46,25 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 	}
 	var detach, reference []string
 	shard := map[string][]string{} // by column
-	for i := range db.tables {
-		t := &db.tables[i]
-		kind, column, name := topology.HomeTable, "", t.argument()
-		if record := f.topology.Table(t.Plain); record != nil {
+	for _, t := range db.tables() {
+		kind, column, name := topology.HomeTable, "", db.argument(t)
+		if record := f.topology.Table(t.Plain()); record != nil {
 			kind, column = record.Kind, record.Column
 		}
-		switch by := l.sharded[t.OID]; {
-		case t.Root != t.OID:
+		switch by := l.sharded[t]; {
 		case by != "":
-			p.Sharded = append(p.Sharded, Sharded{t.Name, by})
-			p.addLimits(t, l)
+			p.Sharded = append(p.Sharded, Sharded{db.defs.Short(t), by})
+			p.addLimits(db, t, l)
 			if kind != topology.HomeTable && column != by {
 				detach = append(detach, name)
 			}
-			if column != by || !t.Guarded {
+			if column != by || !t.HasGuard {
 				shard[by] = append(shard[by], name)
 			}
-		case l.blocking[t.OID]:
-			p.Blocking = append(p.Blocking, t.Name)
-		case l.reference[t.OID]:
-			p.Reference = append(p.Reference, t.Name)
+		case l.blocking[t]:
+			p.Blocking = append(p.Blocking, db.defs.Short(t))
+		case l.reference[t]:
+			p.Reference = append(p.Reference, db.defs.Short(t))
 			if kind == topology.ShardedTable {
 				detach = append(detach, name)
 			}
@@ -74,11 +72,11 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 				reference = append(reference, name)
 			}
 		case kind == topology.HomeTable:
-			p.Home = append(p.Home, t.Name)
+			p.Home = append(p.Home, db.defs.Short(t))
 		}
 	}
 	for _, ks := range db.keyspaces {
-		if t := db.table(db.served[ks.Name].oid); t != nil && l.shards(t.Root) && l.sharded[t.Root] != ks.ShardBy {
+		if t := db.served[ks.Name].table; t != nil && l.shards(t.Root()) && l.sharded[t.Root()] != ks.ShardBy {
 			p.Keyspaces = append(p.Keyspaces, ks.Name)
 		}
 	}
@@ -97,27 +95,30 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 }
 
 // addLimits adds what holds less than before once t is sharded.
-func (p *Proposal) addLimits(t *table, l *layout) {
-	by := l.sharded[t.OID]
-	for _, u := range t.Uniques {
-		if !slices.Contains(u.Columns, by) {
-			p.Unique = append(p.Unique, u.Name)
+func (p *Proposal) addLimits(db *database, t *table, l *layout) {
+	by := l.sharded[t]
+	for _, part := range t.Tree() {
+		for _, u := range part.Keys {
+			if !u.Inherited && !slices.Contains(u.Columns, by) {
+				p.Unique = append(p.Unique, u.Quoted)
+			}
 		}
 	}
-	for _, k := range t.Foreign {
-		link := fmt.Sprintf("%s (%s) to %s", t.Name, t.quoted(k.Columns), k.ToName)
-		if l.shards(k.To) && !k.joins(by, l.sharded[k.To]) && !slices.Contains(p.Links, link) {
+	for _, k := range foreignKeysOf(t) {
+		to := k.To.Root()
+		link := fmt.Sprintf("%s (%s) to %s", db.defs.Short(t), quoted(k.From, k.Columns), db.defs.Short(to))
+		if l.shards(to) && !k.Joins(by, l.sharded[to]) && !slices.Contains(p.Links, link) {
 			p.Links = append(p.Links, link)
 		}
 	}
 }
 
-// argument is the table's name for a command: without its schema if the search path finds it.
-func (t *table) argument() string {
-	if t.Name == t.Full {
-		return t.Plain
+// argument is a table's name for a command: without its schema if the search path finds it.
+func (db *database) argument(t *table) string {
+	if db.defs.Short(t) == t.Quoted {
+		return t.Plain()
 	}
-	return t.Relation
+	return t.Name
 }
 
 // proposal prints x, which may be nil.

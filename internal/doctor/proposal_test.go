@@ -8,40 +8,44 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"ringside/internal/pgcatalog"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
 )
 
-// sketch makes tables of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column
+// sketch makes a database of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column
 // is the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
-func sketch(text string) (tables []table) {
+func sketch(text string) database {
+	role := &pgcatalog.Role{Quoted: "app", Path: []string{"public"}, MayMute: true}
+	db := database{defs: &pgcatalog.Definitions{Role: role}, values: map[uint32]map[string]float64{}}
+	referred := map[*pgcatalog.ForeignKey]string{}
 	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
 		name, columns, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		t := table{OID: uint32(i + 1), Root: uint32(i + 1), Name: name, Relation: name, Full: "public." + name,
-			Plain: "public." + name, SchemaOpen: true}
+		t := &table{OID: uint32(i + 1), Kind: "r", Schema: "public", QuotedSchema: "public", Name: name,
+			Quoted: "public." + name, Access: &pgcatalog.Access{Owns: true, Owner: "boss", UsesSchema: true, CreatesBeside: true}}
+		db.values[t.OID] = map[string]float64{}
 		for word := range strings.FieldsSeq(columns) {
 			word, values, _ := strings.Cut(word, "=")
 			word, to, refers := strings.Cut(word, ">")
 			word, nullable := strings.CutSuffix(word, "?")
-			n, _ := strconv.ParseFloat(values, 64)
-			t.Columns = append(t.Columns,
-				column{Name: word, Quoted: word, NotNull: !nullable, Placeable: true, Values: n})
+			db.values[t.OID][word], _ = strconv.ParseFloat(values, 64)
+			t.Columns = append(t.Columns, pgcatalog.TableColumn{Name: word, Quoted: word, NotNull: !nullable, Base: pgtype.Int4OID})
 			if refers {
-				t.Foreign = append(t.Foreign, foreignKey{Name: word, Table: name, ToName: to, Columns: []string{word}})
+				k := &pgcatalog.ForeignKey{Name: word, Quoted: word, Columns: []string{word}}
+				t.ForeignKeys, referred[k] = append(t.ForeignKeys, k), to
 			}
 		}
-		t.Key = []string{t.Columns[0].Name}
-		t.Uniques = []unique{{Name: name + "_pkey", Columns: t.Key}}
-		tables = append(tables, t)
+		t.Keys = []pgcatalog.UniqueKey{{Quoted: name + "_pkey", Primary: true, Columns: []string{t.Columns[0].Name}}}
+		db.defs.Tables = append(db.defs.Tables, t)
 	}
-	for _, t := range tables {
-		for i := range t.Foreign {
-			k := &t.Foreign[i]
-			to := tables[slices.IndexFunc(tables, func(t table) bool { return t.Name == k.ToName })]
-			k.To, k.Referred = to.OID, to.Key
-		}
+	for k, name := range referred {
+		to := db.defs.Tables[slices.IndexFunc(db.defs.Tables, func(t *table) bool { return t.Name == name })]
+		k.ToOID, k.Referred = to.OID, to.PrimaryKey().Columns
 	}
-	return tables
+	db.defs.Index()
+	return db
 }
 
 const rentals = `
@@ -81,13 +85,13 @@ ringside table shard events items orders --by tenant_id --wait`},
 			app_tenant: id plan_id>app_plan
 			app_audit: id tenant_id
 			django_session: session_key`, `
-sharded [{app_project tenant_id} {app_task tenant_id} {app_tenant id} {app_audit tenant_id}]
+sharded [{app_audit tenant_id} {app_project tenant_id} {app_task tenant_id} {app_tenant id}]
 home [django_session] blocking [] links [app_project (parent_id) to app_project ` +
 			`app_task (billed_to_id) to app_tenant ` +
-			`app_task (project_id) to app_project] unique [app_project_pkey app_task_pkey app_audit_pkey]
+			`app_task (project_id) to app_project] unique [app_audit_pkey app_project_pkey app_task_pkey]
 ringside table reference app_plan --wait
 ringside table shard app_tenant --by id --wait
-ringside table shard app_project app_task app_audit --by tenant_id --wait`},
+ringside table shard app_audit app_project app_task --by tenant_id --wait`},
 		{"a grandchild lacks the key", `
 			a: tenant_id>tenants
 			b: tenant_id>tenants
@@ -118,14 +122,14 @@ ringside table shard a b c posts tenants --by tenant_id --wait`},
 }
 
 // oneShard returns the facts of a cluster that is yet to be created, with one shard and no keyspace.
-func oneShard(t *testing.T, tables []table) *facts {
+func oneShard(t *testing.T, sketched database) *facts {
 	f := wellFacts(t)
 	f.cfg.Shards, f.databases = []config.Shard{f.cfg.Shards[0]}, f.databases[:1]
 	var err error
 	if f.topology, err = firstTopology(f.cfg); err != nil {
 		t.Fatal(err)
 	}
-	f.databases[0].tables, f.databases[0].keyspaces = tables, nil
+	f.databases[0].defs, f.databases[0].values, f.databases[0].keyspaces = sketched.defs, sketched.values, nil
 	return f
 }
 
@@ -144,7 +148,7 @@ func TestTheProposalKeepsItsForeignKeysOutOfTheObstacles(t *testing.T) {
 
 func TestNothingIsProposedOnceRowsAreSpread(t *testing.T) {
 	f := wellFacts(t)
-	f.databases[0].tables[1].Foreign = refer(1, "users", "id")
+	refer(&f.databases[0], 2, "id", 1)
 	if p := f.judge().Proposal; p != nil {
 		t.Errorf("proposed: %+v", p)
 	}
@@ -154,9 +158,9 @@ func TestTheProposalNamesKeyspacesByAnotherColumn(t *testing.T) {
 	f := oneShard(t, sketch(rentals))
 	db := &f.databases[0]
 	clear(db.served)
-	for _, table := range db.tables {
-		db.keyspaces = append(db.keyspaces, &keyspace.Keyspace{Name: table.Name, ShardBy: table.Key[0]})
-		db.served[table.Name] = served{oid: table.OID}
+	for _, table := range db.tables() {
+		db.keyspaces = append(db.keyspaces, &keyspace.Keyspace{Name: table.Name, ShardBy: table.Columns[0].Name})
+		db.served[table.Name] = served{table: table}
 	}
 	if got, want := f.propose(db, f.layout(db)).Keyspaces, []string{"payment", "rental"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
+	"ringside/internal/pgcatalog"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
@@ -44,7 +47,7 @@ type database struct {
 
 	sessions   int                // the shard's max_connections; 0 before the survey
 	cluster    *topology.Topology // of the catalog that it holds; nil: none
-	wal        walSettings
+	server     pgcatalog.Server
 	unfollowed string // why changes of other programs cannot be followed, and the cure; empty: they can
 	tables     []table
 	unexamined int // how many more tables it has
@@ -137,7 +140,7 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 		return err
 	}
 	if outlook.Hindrance != "" { // which is only the first
-		outlook.Advice = cmp.Or(db.wal.cure(conn.Config().User), outlook.Advice)
+		outlook.Advice = cmp.Or(db.walCure(), outlook.Advice)
 	}
 	db.unfollowed = applyVerdicts(db.tables, keyspaces, reviews, outlook)
 	use, err := d.scanPrefixes(ctx, dep, prefixesOf(db.tables))
@@ -176,79 +179,65 @@ func hasLoginPassword(dsn string) bool {
 	return err == nil && c.Password != ""
 }
 
-const settingsSQL = `select pg_catalog.current_setting('server_version_num')::int,
-	least(pg_catalog.current_setting('max_connections')::int, nullif(r.rolconnlimit, -1), nullif(b.datconnlimit, -1)),
-	(select pg_catalog.current_setting('max_connections')::int - sum(s.setting::int) from pg_catalog.pg_settings s
-		where s.name in ('superuser_reserved_connections', 'reserved_connections'))::int,
-	coalesce(pg_catalog.has_schema_privilege(n.oid, 'create'), pg_catalog.has_database_privilege(b.oid, 'create')),
-	case when n.oid is null then pg_catalog.format('grant create on database %I to %I', b.datname, r.rolname)
-		else pg_catalog.format('grant %I to %I', pg_catalog.pg_get_userbyid(n.nspowner), r.rolname) end,
-	r.rolreplication or r.rolsuper, pg_catalog.current_setting('wal_level') = 'logical',
-	pg_catalog.current_setting('max_slot_wal_keep_size', true) is distinct from '-1'
-from pg_catalog.pg_roles r, pg_catalog.pg_database b left join pg_catalog.pg_namespace n on n.nspname = 'ringside'
-where r.rolname = current_user and b.datname = pg_catalog.current_database()`
-
 // readSettings finds out whether the database can be a shard at all, and how many sessions it can spare.
-func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) error {
-	var limit, unreserved int
-	var mayInstall bool
-	var grant string
-	w := &d.database.wal
-	err := conn.QueryRow(ctx, settingsSQL).
-		Scan(&w.version, &limit, &unreserved, &mayInstall, &grant, &w.replication, &w.logical, &w.slotsLimited)
-	if err != nil {
+func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) (err error) {
+	db := d.database
+	if db.server, err = fetch.Server(ctx, conn, nil); err != nil {
 		return err
 	}
-	if err := origin.CheckVersion(firstShard, w.version); err != nil {
+	s := &db.server
+	if err := origin.CheckVersion(firstShard, s.Version); err != nil {
 		return err
 	}
-	d.database.sessions = min(max(limit/4, 2), 16) // the application needs its own
-	if d.database.app != nil {
-		d.database.sessions = sqlBudget(min(limit, unreserved))
+	limit := s.Connections
+	for _, own := range []int{s.RoleLimit, s.DatabaseLimit} {
+		if own >= 0 {
+			limit = min(limit, own)
+		}
 	}
-	if !mayInstall {
+	db.sessions = min(max(limit/4, 2), 16) // the application needs its own
+	if db.app != nil {
+		db.sessions = sqlBudget(min(limit, s.Connections-s.Reserved))
+	}
+	grant := fmt.Sprintf("grant create on database %s to %s", s.Database, s.Role)
+	if s.Schema != nil {
+		grant = fmt.Sprintf("grant %s to %s", s.Schema.Owner, s.Role)
+	}
+	if s.Schema == nil && !s.CreatesSchemas || s.Schema != nil && !(s.Schema.ServesShard && s.Schema.ServesCatalog) {
 		d.warnf("the role may not make ringside's tables in the schema ringside, so no row can be served. "+
 			"Before the first start, let the database's owner run: %s", grant)
 		return nil
 	}
-	d.database.cluster, err = deployment.ReadCatalog(ctx, conn)
+	db.cluster, err = deployment.ReadCatalog(ctx, conn)
 	return err
 }
 
-// tablesSQL lists the user's tables, those that need no schema in their name first.
-var tablesSQL = `select n.nspname::text, c.relname::text, v.visible, pg_catalog.has_schema_privilege(n.oid, 'usage'),
-	pg_catalog.has_table_privilege(c.oid, 'insert') and pg_catalog.has_table_privilege(c.oid, 'update')
-		and pg_catalog.has_table_privilege(c.oid, 'delete'),
-	count(*) over ()
-from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace,
-	lateral (select c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `::oid) as v(visible)
-where c.relkind in ('r', 'p', 'f') and not c.relispartition
-	and n.nspname not in ('ringside', 'information_schema') and n.nspname !~ '^pg_'
-	and not exists (select from pg_catalog.pg_depend e where e.deptype = 'e'
-		and e.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and e.objid = c.oid)
-order by not v.visible, n.nspname, c.relname limit $1`
-
-// listTables returns the first maxTables tables, and how many more there are.
+// listTables returns the first maxTables of the user's tables, and how many more there are. Those that need no schema
+// in their name come first.
 func listTables(ctx context.Context, conn *pgx.Conn) (tables []table, more int, err error) {
-	rows, err := conn.Query(ctx, tablesSQL, maxTables)
+	db, err := fetch.Definitions(ctx, conn, fetch.Parts{})
 	if err != nil {
 		return nil, 0, err
 	}
-	var schema, name string
-	var visible, usable, writable bool
-	var all int
-	_, err = pgx.ForEachRow(rows, []any{&schema, &name, &visible, &usable, &writable, &all}, func() error {
-		t := table{table: name, readOnly: !writable}
-		if !visible {
-			t.table = schema + "." + name
+	var qualified []table
+	for _, def := range db.Tables {
+		if !def.IsTable() && def.Kind != "f" || def.Partition || def.Extension || def.Schema == "ringside" {
+			continue
 		}
-		if !usable {
-			t.unfit = "the role may not use its schema: grant usage on schema " + pgx.Identifier{schema}.Sanitize()
+		writes := func(right string) bool { return right != "select" }
+		t := table{table: def.Name, readOnly: slices.ContainsFunc(def.Access.Lacks, writes)}
+		if !def.Access.UsesSchema {
+			t.unfit = "the role may not use its schema: grant usage on schema " + pgx.Identifier{def.Schema}.Sanitize()
 		}
-		tables = append(tables, t)
-		return nil
-	})
-	return tables, all - len(tables), err
+		if db.Visible(def) {
+			tables = append(tables, t)
+		} else {
+			t.table = def.Plain()
+			qualified = append(qualified, t)
+		}
+	}
+	tables = append(tables, qualified...)
+	return tables[:min(len(tables), maxTables)], max(len(tables)-maxTables, 0), nil
 }
 
 // findKeys gives each table the fields of its best key, or the reason why it has none.

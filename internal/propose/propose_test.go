@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -250,16 +251,34 @@ func TestVerdicts(t *testing.T) {
 }
 
 func TestCureOfTheWALSettings(t *testing.T) {
-	const role, keep = `alter role "app" replication;`, "alter system set max_slot_wal_keep_size = '10GB';"
-	for w, want := range map[walSettings]string{
-		{version: 150000}: "`" + role + " " + keep +
-			" alter system set wal_level = logical;` and restart PostgreSQL",
+	const role, keep = `alter role app replication;`, "alter system set max_slot_wal_keep_size = '10GB';"
+	const restart = "`" + role + " " + keep + " alter system set wal_level = logical;` and restart PostgreSQL"
+	type settings struct {
+		version                                 int
+		replication, logical, slotsLimited, sql bool
+	}
+	for w, want := range map[settings]string{
+		{version: 150000}: restart,
+		{version: 150000, sql: true}: restart + " (for more shards, first also `grant set on parameter " +
+			"session_replication_role to app; alter system set max_prepared_transactions = 100;`, on standbys too)",
 		{version: 150000, logical: true}:                     "`" + role + " " + keep + " select pg_reload_conf();`",
 		{version: 150000, logical: true, slotsLimited: true}: "`" + role + "`",
 		{version: 150000, logical: true, replication: true}:  "",
 		{version: 140000}: "",
 	} {
-		if got := strings.TrimPrefix(w.cure("app"), "let a superuser run "); got != want {
+		db := database{server: pgcatalog.Server{
+			Version: w.version, Role: "app", Replication: w.replication, Connections: 100, SlotKeep: "-1", MayMute: !w.sql,
+		}}
+		if w.logical {
+			db.server.WALLevel = "logical"
+		}
+		if w.slotsLimited {
+			db.server.SlotKeep = "1GB"
+		}
+		if w.sql {
+			db.app = &sqlApp{}
+		}
+		if got := strings.TrimPrefix(db.walCure(), "let a superuser run "); got != want {
 			t.Errorf("%+v: %s, want %s", w, got, want)
 		}
 	}

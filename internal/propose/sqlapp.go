@@ -90,7 +90,7 @@ func (d *draft) surveySQL(ctx context.Context, conn *pgx.Conn, dsn string) error
 	db.app.sortTables(relations.All)
 	outlook, err := cdc.Foresee(ctx, conn, dsn, nil)
 	if err == nil && outlook.Hindrance != "" {
-		db.unfollowed = cmp.Or(db.wal.cure(db.app.role), outlook.Advice, outlook.Hindrance)
+		db.unfollowed = cmp.Or(db.walCure(), outlook.Advice, outlook.Hindrance)
 		d.warnf("no table is cached yet, because changes that other programs make cannot be followed: %s. Then run `%s`",
 			db.unfollowed, cacheAllCommand)
 	}

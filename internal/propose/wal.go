@@ -3,37 +3,34 @@ package propose
 import (
 	"strings"
 
-	"github.com/jackc/pgx/v5"
+	"ringside/internal/check"
 )
 
 // followedFrom is the first server_version_num whose WAL is followed.
 const followedFrom = 150000
 
-// walSettings are what following a database's changes needs of its server and its role.
-type walSettings struct {
-	version      int
-	replication  bool // the role has that attribute
-	logical      bool // wal_level
-	slotsLimited bool // by max_slot_wal_keep_size
-}
-
-// cure returns all that a superuser has to do, so that one restart is enough. It is empty if these settings are not
-// what keeps changes from being followed.
-func (w walSettings) cure(role string) string {
-	if w.version < followedFrom || w.replication && w.logical {
+// walCure returns all that a superuser has to do for changes to be followed. If that takes a restart, it adds what more
+// shards would need, so that one is enough. It is empty if the settings are not what keeps changes from being followed.
+func (db *database) walCure() string {
+	s := db.server
+	logical, slotsLimited := s.WALLevel == "logical", s.SlotKeep != "-1"
+	if s.Version < followedFrom || s.Replication && logical {
 		return ""
 	}
 	var statements []string
-	if !w.replication {
-		statements = append(statements, "alter role "+pgx.Identifier{role}.Sanitize()+" replication;")
+	if !s.Replication {
+		statements = append(statements, "alter role "+s.Role+" replication;")
 	}
-	if !w.slotsLimited { // ringside's slot could fill the disk
+	if !slotsLimited { // ringside's slot could fill the disk
 		statements = append(statements, "alter system set max_slot_wal_keep_size = '10GB';")
 	}
 	restart := ""
-	if !w.logical {
+	if !logical {
 		statements, restart = append(statements, "alter system set wal_level = logical;"), " and restart PostgreSQL"
-	} else if !w.slotsLimited {
+		if more, _ := check.Preparation(s, db.app != nil); len(more) > 0 {
+			restart += " (for more shards, first also `" + strings.Join(more, " ") + "`, on standbys too)"
+		}
+	} else if !slotsLimited {
 		statements = append(statements, "select pg_reload_conf();")
 	}
 	return "let a superuser run `" + strings.Join(statements, " ") + "`" + restart
