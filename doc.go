@@ -27,6 +27,7 @@
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
 //	   internal/sql/exec           a statement, run on several shards
 //	   sidecar/internal/feed       where topologies come from
+//	   sidecar/internal/fitness    the rules of check, applied to the cluster and to its changes
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
 //	   internal/propose            a configuration for the servers that a user has
 //	   internal/uninstall          ringside taken out of databases and cache servers

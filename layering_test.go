@@ -55,7 +55,7 @@ func floors() map[string]place {
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
-		"internal/tabletoken", "internal/unique",
+		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -71,10 +71,10 @@ func floors() map[string]place {
 		"cache":               {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":          {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
-		"shard/origin":        {2, []string{"internal/tabletoken", "internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
+		"shard/origin":        {2, []string{"internal/pgcatalog/fetch", "internal/tabletoken", "internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":           {2, []string{"internal/tabletoken", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
-		"shard/mover":         {3, []string{"internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
+		"shard/mover":         {3, []string{"internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
 		"sidecar/proxy":       {4, []string{"internal/resultcache", "internal/tabletoken", "internal/panics", "internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
 		"sidecar/handover":    {3, []string{"ring", "sidecar/topology", "cache", "internal/keycopy"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
 		"sidecar/admin":       {3, []string{"ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
@@ -155,7 +155,10 @@ func floors() map[string]place {
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
 		}, "it works in the background and knows no client and no operator"},
+		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
+			"it reads the shards and judges them, and changes nothing"},
 		"sidecar/internal/tables": {5, []string{
+			"sidecar/internal/fitness",
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
 			"sidecar/internal/feed", "internal/tabletoken",
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
@@ -172,6 +175,7 @@ func floors() map[string]place {
 		"internal/deployment": {3, []string{"cache", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it opens connections as a sidecar would, and writes nothing"},
 		"internal/propose": {4, []string{
+			"internal/check", "internal/pgcatalog/fetch",
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
 			"internal/deployment", "internal/display",
 		}, offline},
@@ -180,6 +184,7 @@ func floors() map[string]place {
 			"internal/display", "internal/pgpool",
 		}, offline},
 		"internal/doctor": {5, []string{
+			"internal/check", "internal/pgcatalog/fetch",
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
 		}, offline},
@@ -255,7 +260,7 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "sidecar/internal/fitness", "internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/cacheable", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "internal/check", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},

@@ -24,8 +24,10 @@ const (
 	ShardSetUp ProblemKind = "shard_setup"
 	// A keyspace cannot use its table on a shard.
 	ShardTable ProblemKind = "shard_table"
-	// A table lacks a column that another shard has.
+	// A sharded or reference table differs between shards; only a warning while no statement reaches both.
 	ShardColumns ProblemKind = "shard_columns"
+	// A shard's server or tables do not meet a rule of sharding; only a warning while no statement is affected.
+	ShardUnfit ProblemKind = "shard_unfit"
 	// The flush after a restart or restore is not committed yet.
 	ShardUncached ProblemKind = "shard_uncached"
 	// Requests were shed in the last 10 s, or sidecars outnumber the connections.
@@ -157,7 +159,7 @@ var severity = [...]ProblemKind{
 	OwnershipBroken,
 	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
-	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan,
+	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	ShardUncached, CatalogBehind,

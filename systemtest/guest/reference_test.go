@@ -118,7 +118,7 @@ func TestReferenceTables(t *testing.T) {
 	for _, d := range c.databases {
 		d.hold("grant set on parameter session_replication_role to " + d.Owner + "; commit")()
 	}
-	a.wantFailure("table reference staff", "name these tables too: public.stores public.cities")
+	a.wantFailure("table reference staff", "make these reference tables too: public.stores public.cities")
 	second.exec("alter table cities rename to towns")
 	a.wantFailure(all, "shard s2", "no table public.cities")
 	second.exec("alter table towns rename to cities; alter table cities add mayor text")
@@ -187,16 +187,18 @@ func TestReferenceTables(t *testing.T) {
 	a.AwaitReply("7", "HGET", "city:3", "visits")
 
 	t.Log("under writes, a new shard gets its copies before any row, and verify gives no false alarm")
-	a.wantFailure("table shard customers cities --by id", "customers")
-	a.wantFailure("table shard cities --by id", "is a reference table")
+	a.wantFailure("table shard customers sales --by id", "customers has no column id")
+	a.wantFailure("table shard sales cities --by id", "is a reference table")
 	stop := c.countVisits()
 	third.exec("alter table staff rename to crew")
+	a.wantFailure("shard add s3 "+third.DSN, "table public.staff is on shard s1, not on shard s3")
+	third.exec("alter table crew rename to staff; insert into cities (name) values ('mine')")
 	a.MustRun("shard", "add", "s3", third.DSN, "--wait")
-	a.awaitTable("public.cities", "incomplete", "shard s3: it has no table public.staff")
+	a.awaitTable("public.cities", "incomplete", "shard s3 has rows of table public.cities")
 	a.awaitProblem("cannot get its copies of reference tables", "shard s3: it has no table public.staff")
 	a.wantFailure("move start --vnodes 0-9 --to s3", "shard s3 needs the reference tables first")
 	copying := third.hold("lock table cities in row exclusive mode")
-	third.exec("alter table crew rename to staff")
+	third.exec("delete from cities")
 	a.MustRun("move", "start", "--vnodes", "0-9", "--to", "s3")
 	rig.Eventually(t, func() error {
 		if out := a.MustRun("move", "status"); !strings.Contains(out, "shard s3 has no copy of reference table") {

@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/check"
 	"ringside/shard/catalog"
 	"ringside/shard/cdc"
 	"ringside/shard/mover"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
@@ -178,11 +180,13 @@ func TestInvalidationFindings(t *testing.T) {
 	}
 }
 
-func TestColumnProblems(t *testing.T) {
-	got := columnProblems("users", map[string][]string{
-		"s1": {"age", "id", "name", vnodeColumn}, "s2": {"id", "name"}, "s3": {"age", "id", "name"}, "s4": nil,
+func TestOnlyFaultsThatAffectStatementsAreProblems(t *testing.T) {
+	got := fitnessFindings([]fitness.Fault{
+		{Shard: "s2", Finding: check.Finding{Kind: check.Differs, Level: check.Wrong, Message: "users differs"}},
+		{Shard: "s1", Finding: check.Finding{Kind: check.NoPrimaryKey, Level: check.Immovable, Message: "no key", Cure: "add one"}},
 	})
-	wantProblems(t, "one column", got, "table users on shard s2 lacks column age:")
+	wantProblems(t, "problems", got.Problems, "users differs")
+	wantProblems(t, "warnings", got.Warnings, "shard s1: no key: no rows can move meanwhile; add one")
 }
 
 func TestMoveFindings(t *testing.T) {

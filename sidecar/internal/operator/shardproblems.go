@@ -3,7 +3,6 @@ package operator
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -112,34 +111,6 @@ func tableProblems(errs []origin.TableError) []admin.Problem {
 			What:   fmt.Sprintf("keyspace %s cannot use table %s on shard %s", e.Keyspace, e.Table, e.Shard),
 			Detail: detail, Cure: cure,
 		})
-	}
-	return all
-}
-
-// vnodeColumn is added shard by shard, and no client sees it as data.
-const vnodeColumn = "ringside_vnode"
-
-// columnProblems reports the shards that lack a column which a table has on another shard. columns is by shard.
-func columnProblems(table string, columns map[string][]string) []admin.Problem {
-	var every []string
-	for _, names := range columns {
-		every = append(every, names...)
-	}
-	slices.Sort(every)
-	every = slices.Compact(every)
-	var all []admin.Problem
-	for _, shard := range slices.Sorted(maps.Keys(columns)) {
-		lacking := slices.DeleteFunc(slices.Clone(every), func(name string) bool {
-			return name == vnodeColumn || slices.Contains(columns[shard], name)
-		})
-		if len(lacking) > 0 && len(columns[shard]) > 0 { // tableProblems reports a table that is missing
-			all = append(all, admin.Problem{
-				Kind: admin.ShardColumns, Subject: shard,
-				What:   fmt.Sprintf("table %s on shard %s lacks %s", table, shard, counted("column", lacking)),
-				Detail: "another shard has more columns, so rows differ by shard and cannot move",
-				Cure:   "run the same migration on every shard",
-			})
-		}
 	}
 	return all
 }

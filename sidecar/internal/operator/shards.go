@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/internal/shardload"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
@@ -33,6 +34,7 @@ type Shards struct {
 	keyspaces *keyspace.Set
 	mover     *mover.Mover       // nil without a catalog, which also means without shards
 	tables    *tables.Reconciler // likewise
+	inspector *fitness.Inspector
 	ring      atomic.Pointer[cachedRing]
 }
 
@@ -63,6 +65,7 @@ type cachedRing struct {
 func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Shards, error) {
 	cfg := deps.Caches.Config
 	s := &Shards{ShardDeps: deps, topology: deps.Caches.Topology, feed: deps.Caches.Feed, keyspaces: cfg.Set()}
+	s.inspector = &fitness.Inspector{DSN: deps.DSN, Keyspaces: s.keyspaces, SQLUsers: s.sqlUsers}
 	if s.feed.Catalog() == nil {
 		return s, nil
 	}
@@ -76,6 +79,7 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	s.mover, err = mover.New(mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL}, mover.Deps{
 		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: ofKeyspaces,
 		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
+		Unmet:      func(ctx context.Context) []string { return s.inspector.Spreading(ctx, s.topology.Current()) },
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },
 		Block:      func() time.Duration { return deps.Caches.Loaded().Limits.MoveCutover },
@@ -90,8 +94,18 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 			return mover.Use{}
 		},
 	})
-	s.tables = &tables.Reconciler{Registry: deps.Tables, Mover: s.mover, Rank: deps.Rank}
+	s.tables = &tables.Reconciler{Registry: deps.Tables, Mover: s.mover, Inspector: s.inspector, Rank: deps.Rank}
 	return s, err
+}
+
+// sqlUsers returns the users of the SQL port; none if that is off.
+func (s *Shards) sqlUsers() (names []string) {
+	if p := s.Caches.Loaded().Postgres; p != nil {
+		for _, u := range p.Users {
+			names = append(names, u.Name)
+		}
+	}
+	return names
 }
 
 // shardedKeyspaces returns the keyspaces whose tables every shard needs.
@@ -268,35 +282,42 @@ func (s *Shards) change(ctx context.Context, name string, next change) (admin.Ch
 	return admin.Changed{Epoch: t.Epoch, State: string(t.Shards[t.ShardIndex(name)].State)}, nil
 }
 
-// admit checks that this sidecar can reach a new shard, and that it has the tables of the given keyspaces.
+// admit checks that this sidecar can reach a new shard, and that no statement would fail for it. bare says that it is
+// yet to get its tables.
 func (s *Shards) admit(
-	ctx context.Context, want admin.NewShard, keyspaces []*keyspace.Keyspace,
-) (topology.Shard, error) {
+	ctx context.Context, want admin.NewShard, bare bool,
+) (joining topology.Shard, warnings []string, err error) {
 	if err := checkNewShard(want); err != nil {
-		return topology.Shard{}, err
+		return joining, nil, err
 	}
 	if err := s.requireShards(); err != nil {
-		return topology.Shard{}, err
+		return joining, nil, err
 	}
-	joining := topology.Shard{
+	joining = topology.Shard{
 		Name: want.Name, DSN: want.DSN, DirectDSN: want.DirectDSN,
 		Weight: uint32(want.Weight), MaxConnections: int(want.MaxConnections),
 	}
-	if _, err := topology.AddShard(s.topology.Current(), joining); err != nil {
-		return topology.Shard{}, err // do not connect to a shard that the topology refuses
+	s.feed.Refresh(ctx)
+	next, err := topology.AddShard(s.topology.Current(), joining)
+	if err != nil {
+		return joining, nil, err // do not connect to a shard that the topology refuses
+	}
+	var keyspaces []*keyspace.Keyspace
+	if !bare {
+		keyspaces = s.shardedKeyspaces()
 	}
 	if err := s.mover.Admit(ctx, want.Name, s.DSN(joining), keyspaces); err != nil {
-		return topology.Shard{}, &topology.Refusal{Reason: err.Error()}
+		return joining, nil, &topology.Refusal{Reason: err.Error()}
 	}
-	return joining, nil
+	warnings, err = s.inspector.Joining(ctx, next, want.Name, bare)
+	return joining, warnings, err
 }
 
 // check says whether a database could be added once it has the schema, and where that schema is.
 func (s *Shards) check(ctx context.Context, want admin.NewShard) (admin.SchemaSource, error) {
-	if _, err := s.admit(ctx, want, nil); err != nil {
+	if _, _, err := s.admit(ctx, want, true); err != nil {
 		return admin.SchemaSource{}, err
 	}
-	s.feed.Refresh(ctx)
 	if err := s.requireNoTableChange(); err != nil {
 		return admin.SchemaSource{}, err
 	}
@@ -307,7 +328,7 @@ func (s *Shards) check(ctx context.Context, want admin.NewShard) (admin.SchemaSo
 
 // add adds a shard, provided that this sidecar can reach it and that it has the tables.
 func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, error) {
-	joining, err := s.admit(ctx, want, s.shardedKeyspaces())
+	joining, unchecked, err := s.admit(ctx, want, false)
 	if err != nil {
 		return admin.Changed{}, err
 	}
@@ -317,7 +338,7 @@ func (s *Shards) add(ctx context.Context, want admin.NewShard) (admin.Changed, e
 		warnings = append(warnings, fmt.Sprintf("its settings could not all be checked: %v", err))
 	}
 	changed, err := s.change(ctx, want.Name, next)
-	changed.Warning = strings.Join(warnings, "; ")
+	changed.Warning = strings.Join(append(warnings, unchecked...), "; ")
 	return changed, err
 }
 

@@ -30,9 +30,11 @@ type Overseer struct {
 	ready    func() error
 	query    *peers.Query[struct{}, sidecarReport]
 
-	answers                                     shared[peerAnswers]
-	moves, sessions, databases, columns, gossip shared[findings]
-	owners, cached                              shared[findings]
+	answers                            shared[peerAnswers]
+	moves, sessions, databases, gossip shared[findings]
+	described                          shared[struct{}]
+	owners, cached                     shared[findings]
+	fitness                            fitnessWatch
 }
 
 type peerAnswers struct {
@@ -68,13 +70,14 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, columns, gossip, owners, cached findings
+	var moves, sessions, databases, gossip, owners, cached, unfit findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
 	asking.Go(func() { sessions = o.sessions.get(ctx, t.Epoch, inspectEvery, o.inspectSessions) })
 	asking.Go(func() { databases = o.databases.get(ctx, t.Epoch, inspectEvery, o.inspectDatabases) })
-	asking.Go(func() { columns = o.columns.get(ctx, t.Epoch, inspectEvery, o.inspectColumns) })
+	asking.Go(func() { o.described.get(ctx, t.Epoch, inspectEvery, o.refreshTables) })
+	asking.Go(func() { unfit = o.fitness.get(ctx, r.Shards.inspector, t) })
 	asking.Go(func() { gossip = o.gossip.get(ctx, t.Epoch, inspectEvery, o.inspectGossip) })
 	asking.Go(func() { owners = o.owners.get(ctx, t.Epoch, inspectEvery, o.inspectOwnership) })
 	asking.Go(func() { cached = o.cached.get(ctx, t.Epoch, inspectEvery, o.inspectCachedTables) })
@@ -90,7 +93,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, columns, gossip, owners, cached} {
+	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)
@@ -182,9 +185,9 @@ func (o *Overseer) inspectDatabases() (f findings) {
 	return f
 }
 
-// inspectColumns compares the sharded tables of the keyspaces across the shards that have rows. A shard that cannot be
-// asked is left out.
-func (o *Overseer) inspectColumns() (f findings) {
+// refreshTables has the shards that have rows describe the sharded tables of the keyspaces anew, so that the fleet knows
+// their problems also if no client has used them since a migration.
+func (o *Overseer) refreshTables() (done struct{}) {
 	r := o.reporter
 	t := r.Topology.Current()
 	var tables []string
@@ -193,16 +196,8 @@ func (o *Overseer) inspectColumns() (f findings) {
 			tables = append(tables, ks.Table)
 		}
 	}
-	if len(tables) == 0 {
-		return f
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
 	defer cancel()
-	var mu sync.Mutex                           // guards columns
-	columns := map[string]map[string][]string{} // by table and shard
-	for _, table := range tables {
-		columns[table] = map[string][]string{}
-	}
 	var asking sync.WaitGroup
 	for i, sh := range t.Shards {
 		if !slices.Contains(t.ShardTable(), uint16(i)) {
@@ -210,19 +205,12 @@ func (o *Overseer) inspectColumns() (f findings) {
 		}
 		asking.Go(func() {
 			for _, table := range tables {
-				names, err := r.Fleet.Columns(ctx, sh.Name, table)
-				if err != nil {
+				if _, err := r.Fleet.Columns(ctx, sh.Name, table); err != nil {
 					return
 				}
-				mu.Lock()
-				columns[table][sh.Name] = names
-				mu.Unlock()
 			}
 		})
 	}
 	asking.Wait()
-	for _, table := range tables {
-		f.add(columnProblems(table, columns[table])...)
-	}
-	return f
+	return done
 }

@@ -14,6 +14,7 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/topology"
 )
 
@@ -31,7 +32,8 @@ const (
 // them work at a time. Set the fields before Run.
 type Reconciler struct {
 	*Registry
-	Mover *mover.Mover
+	Mover     *mover.Mover
+	Inspector *fitness.Inspector
 	// Rank returns this sidecar's position among the live ones, from 0.
 	Rank func() int
 }

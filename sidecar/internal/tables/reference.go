@@ -28,16 +28,12 @@ func (r *Reconciler) Reference(ctx context.Context, tables []string, dryRun bool
 		if err != nil {
 			return Plan{}, err
 		}
+		if err := r.Inspector.Referencing(ctx, t, names(p.Tables)); err != nil {
+			return Plan{}, err
+		}
 		notes, err := r.Mover.CheckReferences(ctx, names(p.Tables))
 		if err != nil {
 			return Plan{}, asRefusal(err)
-		}
-		links, err := r.Mover.Links(ctx)
-		if err != nil {
-			return Plan{}, err
-		}
-		if reason := referenceRefusal(t, links, names(p.Tables)); reason != "" {
-			return Plan{}, refuse("%s", reason)
 		}
 		p.Notes = append(p.Notes, notes...)
 		return p, nil
@@ -68,63 +64,6 @@ func planReference(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspac
 		p.Notes = append(p.Notes, fmt.Sprintf("keyspace %s can only be read from now on", ks.Name))
 	}
 	return p, nil
-}
-
-// kindOf returns the kind of a table, which need not have a record.
-func kindOf(t *topology.Topology, name string) topology.TableKind {
-	if table := t.Table(name); table != nil {
-		return table.Kind
-	}
-	return topology.HomeTable
-}
-
-// referenceRefusal says which foreign key would not hold in the copies of the named tables; empty: all would.
-func referenceRefusal(t *topology.Topology, links []mover.TableLink, tables []string) string {
-	var first mover.TableLink
-	needed := slices.Clone(tables)
-	for i := 0; i < len(needed); i++ {
-		for _, k := range links {
-			if k.From != needed[i] || slices.Contains(needed, k.To) || kindOf(t, k.To) == topology.ReferenceTable {
-				continue
-			}
-			if kindOf(t, k.To) == topology.ShardedTable {
-				return fmt.Sprintf("foreign key %s leads from table %s to the sharded table %s, and could not hold in "+
-					"a copy: shard table %[2]s too, or drop the key", k.Name, k.From, k.To)
-			}
-			if needed = append(needed, k.To); first.Name == "" {
-				first = k
-			}
-		}
-	}
-	if first.Name == "" {
-		return ""
-	}
-	return fmt.Sprintf("foreign key %s leads from table %s to %s, which is not a reference table: drop the key, or "+
-		"name these tables too: %s", first.Name, first.From, first.To, strings.Join(needed[len(tables):], " "))
-}
-
-// looseLinks warns of the foreign keys that keep the rows of tables which are about to be sharded from moving, because
-// they join them with a home table.
-func looseLinks(t *topology.Topology, links []mover.TableLink, tables []string) (notes []string) {
-	atHome := func(name string) bool {
-		record := t.Table(name)
-		return !slices.Contains(tables, name) && (record == nil || record.Kind == topology.HomeTable && record.Step == "")
-	}
-	for _, k := range links {
-		var note string
-		switch {
-		case slices.Contains(tables, k.From) && atHome(k.To):
-			note = fmt.Sprintf("table %s has a foreign key to table %s: its rows can move only once that is a "+
-				"reference table, or is sharded too", k.From, k.To)
-		case slices.Contains(tables, k.To) && atHome(k.From):
-			note = fmt.Sprintf("table %s has a foreign key to table %s, whose rows can move only once %[1]s is "+
-				"sharded too", k.From, k.To)
-		}
-		if note != "" && !slices.Contains(notes, note) {
-			notes = append(notes, note)
-		}
-	}
-	return notes
 }
 
 // planRelease makes a table a home table at once, so that sidecars stop reading its copies.

@@ -86,24 +86,31 @@ type order struct {
 func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, dryRun bool) (Plan, error) {
 	o := order{tables: tables, column: column, dryRun: dryRun}
 	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
-		links, err := r.Mover.Links(ctx)
+		var named []string
+		for _, s := range surveys {
+			if record := t.Table(s.Name); record != nil && record.MayHaveCopies() {
+				return Plan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Name)
+			}
+			named = append(named, s.Name)
+		}
+		obstacles, err := r.Inspector.Sharding(ctx, t, named, column)
 		if err != nil {
 			return Plan{}, err
 		}
-		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
-			if record := t.Table(s.Name); record != nil && record.MayHaveCopies() {
-				return tablePlan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Name)
+		if err := r.checkPartitions(ctx, t, named); err != nil {
+			return Plan{}, err
+		}
+		return planEach(surveys, func(s Survey) (tablePlan, error) {
+			p, err := planShard(t, s, column, r.keyspacesOf(s))
+			if err == nil && s.Astray && len(obstacles[s.Name]) > 0 {
+				return p, refuse("the rows of table %s must go to several shards, and cannot: %s",
+					s.Name, strings.Join(obstacles[s.Name], "; "))
 			}
-			if err := r.Mover.CheckTable(ctx, s.Name, column); err != nil {
-				return tablePlan{}, asRefusal(err)
+			for _, text := range obstacles[s.Name] {
+				p.Notes = append(p.Notes, "its rows cannot move yet: "+text)
 			}
-			if err := r.checkPartitions(ctx, t, s); err != nil {
-				return tablePlan{}, err
-			}
-			return planShard(t, s, column, r.keyspacesOf(s))
+			return p, err
 		})
-		p.Notes = append(p.Notes, looseLinks(t, links, names(p.Tables))...)
-		return p, err
 	})
 }
 
@@ -218,9 +225,9 @@ func KeyspacesOf(set *keyspace.Set, table string, visible bool) []*keyspace.Keys
 	})
 }
 
-// checkPartitions refuses to shard a table of which a partition is served from the home shard.
+// checkPartitions refuses to shard tables of which a partition is served from the home shard.
 // The partition has a record of its own, which would not follow.
-func (r *Reconciler) checkPartitions(ctx context.Context, t *topology.Topology, s Survey) error {
+func (r *Reconciler) checkPartitions(ctx context.Context, t *topology.Topology, tables []string) error {
 	var queries []origin.TableQuery
 	for _, ks := range r.Keyspaces.Keyspaces() {
 		if t.OnHome(ks) {
@@ -232,8 +239,8 @@ func (r *Reconciler) checkPartitions(ctx context.Context, t *topology.Topology, 
 	}
 	surveys, err := r.Survey(ctx, t, queries)
 	for _, other := range surveys {
-		if other.Root == s.Name && other.Name != s.Name {
-			return refuse("partition %s is a home table that has a keyspace: give the keyspace table %s instead", other.Name, s.Name)
+		if slices.Contains(tables, other.Root) && other.Name != other.Root {
+			return refuse("partition %s is a home table that has a keyspace: give the keyspace table %s instead", other.Name, other.Root)
 		}
 	}
 	return err

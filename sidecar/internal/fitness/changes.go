@@ -1,0 +1,190 @@
+package fitness
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/internal/check"
+	"ringside/sidecar/topology"
+)
+
+// refusal returns a *topology.Refusal, or nil if there are no faults.
+func refusal(faults []Fault) error {
+	if len(faults) == 0 {
+		return nil
+	}
+	return &topology.Refusal{Reason: strings.Join(texts(faults), "; ")}
+}
+
+// readForTables reads the shards for a change of tables, which needs all of them.
+func (in *Inspector) readForTables(ctx context.Context, t *topology.Topology) ([]shardFacts, error) {
+	shards := in.read(ctx, t, depth{tables: true, direct: true})
+	for _, s := range shards {
+		if s.err != nil {
+			return nil, s.err
+		}
+		if s.server.Schema == nil || !s.server.Schema.AsShard {
+			return nil, fmt.Errorf("shard %s: it has not been set up for ringside yet: try again in a moment", s.Name)
+		}
+	}
+	return shards, nil
+}
+
+// Sharding checks that tables, named as their records will be, can be sharded by a column. obstacles has for each of
+// them what would keep its rows from moving afterwards. The error may be a *topology.Refusal.
+func (in *Inspector) Sharding(
+	ctx context.Context, t *topology.Topology, tables []string, column string,
+) (obstacles map[string][]string, err error) {
+	shards, err := in.readForTables(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	l := without(in.layout(t), shards[0], tables)
+	for _, name := range tables {
+		l.Sharded = append(l.Sharded, check.Sharded{Table: name, Column: column, Planned: true})
+	}
+	var refused []Fault
+	// A repair is not refused for the servers: it makes nothing fail, and the way back to one shard may need it.
+	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ShardedTable) }) {
+		refused = requirements(shards, in.intent(t, l))
+	}
+	later := map[string][]Fault{}
+	for _, s := range shards {
+		found := check.Findings(s.Definitions, l)
+		if s.Name != shards[0].Name {
+			found = append(found, differences(shards[0], s, l)...)
+		}
+		for _, f := range on(s.Name, found, check.Finding.Blocks) {
+			switch {
+			case !slices.Contains(tables, f.Table) && slices.Contains(tables, f.Other):
+				later[f.Other] = append(later[f.Other], f)
+			case !slices.Contains(tables, f.Table):
+			case f.BlocksSharding():
+				refused = append(refused, f)
+			default:
+				later[f.Table] = append(later[f.Table], f)
+			}
+		}
+	}
+	obstacles = map[string][]string{}
+	for name, faults := range later {
+		obstacles[name] = texts(faults)
+	}
+	return obstacles, refusal(refused)
+}
+
+// differences returns how a shard's tables differ from the home shard's, beyond what findings on one of them tell. Pure.
+func differences(home, s shardFacts, l check.Layout) []check.Finding {
+	return slices.DeleteFunc(check.Differences(home.Shard, s.Shard, l), func(f check.Finding) bool {
+		return f.Kind != check.Differs
+	})
+}
+
+func hasKind(t *topology.Topology, name string, kind topology.TableKind) bool {
+	record := t.Table(name)
+	return record != nil && record.Kind == kind
+}
+
+// without returns a layout that says nothing of some tables. Keyspaces may name them without their schema. Pure.
+func without(l check.Layout, home shardFacts, tables []string) check.Layout {
+	named := func(name string) bool {
+		t := home.Find(name)
+		return t != nil && slices.Contains(tables, t.Plain())
+	}
+	l.Sharded = slices.DeleteFunc(l.Sharded, func(s check.Sharded) bool { return named(s.Table) })
+	l.Reference = slices.DeleteFunc(l.Reference, func(r check.Reference) bool { return named(r.Table) })
+	return l
+}
+
+// Referencing checks that tables, named as their records will be, can be reference tables. The error may be a
+// *topology.Refusal.
+func (in *Inspector) Referencing(ctx context.Context, t *topology.Topology, tables []string) error {
+	shards, err := in.readForTables(ctx, t)
+	if err != nil {
+		return err
+	}
+	l := without(in.layout(t), shards[0], tables)
+	for _, name := range tables {
+		l.Reference = append(l.Reference, check.Reference{Table: name, Planned: true})
+	}
+	var refused []Fault
+	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ReferenceTable) }) {
+		refused = requirements(shards, in.intent(t, l))
+	}
+	for _, s := range shards {
+		refused = append(refused, on(s.Name, check.Findings(s.Definitions, l), func(f check.Finding) bool {
+			return f.Blocks() && slices.Contains(tables, f.Table)
+		})...)
+	}
+	return refusal(refused)
+}
+
+// Joining checks that a shard can be added. next is the topology that has it. bare says that its database is yet to get
+// a copy of the home shard's schema. The error may be a *topology.Refusal.
+func (in *Inspector) Joining(
+	ctx context.Context, next *topology.Topology, name string, bare bool,
+) (warnings []string, err error) {
+	l := in.layout(next)
+	intent := in.intent(next, l)
+	if !intent.Sharded && !intent.Reference {
+		return nil, nil
+	}
+	shards := in.read(ctx, next, depth{tables: true})
+	home, joining := shards[0], shards[slices.IndexFunc(shards, func(s shardFacts) bool { return s.Name == name })]
+	if joining.err != nil {
+		return nil, &topology.Refusal{Reason: joining.err.Error()}
+	}
+	for _, s := range shards { // one that is down holds up no other
+		if s.err != nil {
+			warnings = append(warnings, fmt.Sprintf("not all could be checked: %v", s.err))
+		}
+	}
+	refused := requirements(shards, intent)
+	if home.err != nil {
+		return warnings, refusal(refused)
+	}
+	var found []check.Finding
+	if bare {
+		copied := *home.Definitions
+		copied.Role = new(*home.Role)
+		copied.Role.Quoted, copied.Role.MayMute = joining.server.Role, joining.server.MayMute
+		found = check.Copies(&copied, l)
+	} else {
+		found = misfits(home, joining, l, intent)
+	}
+	return warnings, refusal(append(refused, on(name, found, check.Finding.Blocks)...))
+}
+
+// misfits returns what keeps a new shard from getting its copies of reference tables, which it does at once. With the
+// SQL port it must have the sharded tables too, since migrations run on every shard. Pure.
+func misfits(home, joining shardFacts, l check.Layout, intent check.Intent) []check.Finding {
+	var copies check.Layout
+	for _, r := range l.Reference {
+		if t := home.Find(r.Table); t != nil {
+			copies.Reference = append(copies.Reference, check.Reference{Table: t.Plain(), Planned: true})
+		}
+	}
+	compared := copies
+	if intent.SQLPort {
+		compared.Sharded = l.Sharded
+	}
+	own := slices.DeleteFunc(check.Findings(joining.Definitions, copies), func(f check.Finding) bool {
+		return f.Kind == check.Missing || f.Other != "" // these show as differences
+	})
+	differing := slices.DeleteFunc(check.Differences(home.Shard, joining.Shard, compared), func(f check.Finding) bool {
+		return f.Kind == check.GuardsDiffer // table shard adds the guards once it has joined
+	})
+	return slices.Concat(own, differing, check.Copies(joining.Definitions, copies))
+}
+
+// Spreading returns what the servers lack for rows of sharded tables to be on several shards, each with its cure. It
+// passes over a shard that does not answer.
+func (in *Inspector) Spreading(ctx context.Context, t *topology.Topology) []string {
+	intent := in.intent(t, in.layout(t))
+	if intent.Spread = true; !intent.SQLPort {
+		return nil
+	}
+	return texts(requirements(in.read(ctx, t, depth{}), intent))
+}
