@@ -18,6 +18,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/rig"
+	"ringside/shard"
 )
 
 // addSidecar starts one more sidecar with further pairs of `postgres:`.
@@ -171,6 +172,30 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 	for shard := range b.shards {
 		connect(t, b.direct(shard, "postgres")).await("0", barrierLocks)
 	}
+}
+
+// A commit that waits for a flush lets readers in meanwhile, and so has to pass the barrier a second time.
+func TestACommitThatWaitsForAFlushPassesTheBarrierAgain(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	b := openBank(t)
+	transfer, second := connect(t, b.endpoint()), connect(t, b.direct(1, "postgres"))
+	b.awaitPhase(shard.Done)
+	b.order(b.survivor, points{failpoint.Advancing: holds})
+	b.order(b.coordinator, points{failpoint.Advanced: holds})
+	b.admin(0, `vacuum full accounts`) // new storage makes the sidecars flush the table
+	b.awaitPhase(shard.Preparing)
+	transfer.exec("begin; " + b.transferSQL())
+	answer := commitLater(transfer)
+	second.await("1", "select count(*) from pg_stat_activity where query like 'rollback to%holds_view()' and state ^@ 'idle'")
+	second.want("0", barrierLocks)
+
+	b.order(b.survivor, nil)
+	b.order(b.coordinator, points{failpoint.Decided: holds})
+	b.awaitHeld(b.coordinator, failpoint.Decided)
+	second.want("1", barrierLocks+" and pid is null")
+	b.order(b.coordinator, nil)
+	rig.Must(t, answer())
 }
 
 // A ledger is a cluster whose accounts add up to 0. Its sidecars are one with the default reads, one with consistent
