@@ -88,10 +88,10 @@ func (p pair) guards() []Finding {
 		f = p.differs(Wrong, "", "table %s is sharded by %s on shard %s, but by %s on shard %s",
 			p.a.Quoted, a.Column, p.of, b.Column, p.other)
 		f.cure("run %s, then shard it by the column that placed its rows", DetachCommand(name))
-	case p.a.Column(pgcatalog.StoredVnode) != nil && p.b.Column(pgcatalog.StoredVnode) == nil && p.a.Guard != nil && p.a.Guard.Stored:
+	case a.Stored && !b.Stored:
 		f = p.differs(Immovable, "", "table %s has the column ringside_vnode on shard %s, not on shard %s",
 			p.a.Quoted, p.of, p.other)
-		f.cure("on shard %s run select ringside.attach(%s, %s)", p.other, literal(p.a.Quoted), literal(p.a.Guard.Column))
+		f.cure("on shard %s run select ringside.attach(%s, %s)", p.other, literal(p.a.Quoted), literal(a.Column))
 	default:
 		return nil
 	}

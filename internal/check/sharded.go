@@ -123,8 +123,9 @@ func (j *judge) guard(t *pgcatalog.Table, s Sharded, fit bool) {
 		j.add(OtherGuard, Wrong, t, "", "table %s is sharded by column %s already, not by %s",
 			t.Quoted, cmp.Or(g.Column, g.StoredFrom), s.Column).cure("detach it first")
 	case g.StoredFrom == "" && t.Column(pgcatalog.StoredVnode) != nil:
-		j.add(OtherGuard, Wrong, t, pgcatalog.StoredVnode, "column ringside_vnode of table %s is not ringside.vnode(%s::text)",
-			t.Quoted, s.Column).cure("rename or drop it")
+		j.add(OtherGuard, Wrong, t, pgcatalog.StoredVnode,
+			"column ringside_vnode of table %s is not ringside.vnode(%s::text)", t.Quoted, s.Column).
+			cure("rename or drop it")
 	case s.Planned || !fit:
 	case !g.Complete:
 		j.add(GuardBroken, Immovable, t, "", "changes of table %s would not all be noted, since its trigger was "+

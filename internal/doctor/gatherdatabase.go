@@ -203,7 +203,8 @@ func tryReplica(ctx context.Context, dsn config.DSN) error {
 
 // valuesSQL gives database.values, by the statistics.
 const valuesSQL = `select coalesce(json_object_agg(oid, columns), '{}')::text from (
-	select c.oid, json_object_agg(z.attname, case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
+	select c.oid, json_object_agg(z.attname,
+		case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
 	from pg_stats z join pg_namespace n on n.nspname = z.schemaname
 	join pg_class c on (c.relnamespace, c.relname) = (n.oid, z.tablename) where c.oid >= 16384 group by c.oid
 ) t (oid, columns)`

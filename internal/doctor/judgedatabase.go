@@ -40,7 +40,8 @@ func (e endpoint) addr() string { return net.JoinHostPort(e.host, strconv.Itoa(i
 
 // flags returns the options by which PostgreSQL's programs reach the database.
 func (e endpoint) flags() string {
-	return fmt.Sprintf("-h %s -p %d -U %s -d %s", display.ShellWord(e.host), e.port, display.ShellWord(e.role), display.ShellWord(e.database))
+	return fmt.Sprintf("-h %s -p %d -U %s -d %s",
+		display.ShellWord(e.host), e.port, display.ShellWord(e.role), display.ShellWord(e.database))
 }
 
 // line returns a line of the file that names the database at another address.

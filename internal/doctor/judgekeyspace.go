@@ -46,7 +46,8 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 	case unreadable:
 		all.add(Fault, "rights", db.name, "the role may not read tables", db.defs.Short(t)).sql(tableOwner, grant)
 	default:
-		all.add(Warning, "rights", db.name, "the role may not write tables, so writes of their keys will fail", db.defs.Short(t)).
+		all.add(Warning, "rights", db.name, "the role may not write tables, so writes of their keys will fail",
+			db.defs.Short(t)).
 			sql(tableOwner, grant)
 	}
 	if s.Refusal != nil && !unreadable {
@@ -97,7 +98,8 @@ func (db *database) takeOver(t *table) []string {
 
 func (db *database) rowSecurity(all *findings, t *table) {
 	all.add(Fault, "row_security", db.name,
-		"row-level security may hide rows from the role, so an absent row gives an error and rows cannot move", db.defs.Short(t)).
+		"row-level security may hide rows from the role, so an absent row gives an error and rows cannot move",
+		db.defs.Short(t)).
 		sql(superuser, "alter role "+db.Role+" bypassrls;")
 }
 

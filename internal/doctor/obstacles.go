@@ -13,7 +13,7 @@ import (
 
 // This file words the findings of package check as obstacles to sharding.
 
-// layouts returns the layout that the cluster has over several shards, and one in which every other table is sharded too.
+// layouts returns the layout that the cluster has over several shards, and one that shards all other tables too.
 func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, all check.Layout) {
 	for _, t := range db.tables() {
 		c := candidates[t]
@@ -75,7 +75,8 @@ func (f *facts) sqlCure(db *database, role string, x check.Finding, destructive 
 	if x.SQL == "" {
 		return f.askTo("to see what keeps rows from moving", "move", "plan")
 	}
-	return Cure{Language: SQL, As: role, On: []string{db.name}, Commands: strings.Split(x.SQL, "\n"), Destructive: destructive}
+	statements := strings.Split(x.SQL, "\n")
+	return Cure{Language: SQL, As: role, On: []string{db.name}, Commands: statements, Destructive: destructive}
 }
 
 func (f *facts) askTo(remark string, words ...string) Cure {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/check"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/ring"
 	"ringside/shard/cdc"
 )
@@ -66,10 +67,15 @@ func portions(r Ring, home string, vnodes int) []portion {
 
 // source describes the table on the home shard, and divides the rows that others own.
 func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
-	_, t, err := w.describe(ctx, w.Home)
+	db, err := fetch.Definitions(ctx, w.conns[w.Home], fetch.Parts{Guards: true, Only: []string{w.Table}})
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, onShardError(w.Home, err)
 	}
+	def := db.Find(w.Table)
+	if def == nil || !def.HasGuard || def.Guard == nil {
+		return nil, nil, w.gone(w.Home)
+	}
+	t := new(newTable(def))
 	vnodes := min(max(distributionPage*ring.Vnodes/max(t.Rows, 1), 1), maxPageVnodes)
 	return t, portions(w.mover.deps.Ring(), w.Home, int(vnodes)), nil
 }
@@ -81,9 +87,13 @@ func (w *TableWork) describe(ctx context.Context, name string) (description, *ta
 	}
 	i := slices.IndexFunc(d.tables, func(t table) bool { return t.def.Plain() == w.Table })
 	if i < 0 {
-		return d, nil, onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
+		return d, nil, w.gone(name)
 	}
 	return d, &d.tables[i], nil
+}
+
+func (w *TableWork) gone(name string) error {
+	return onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
 }
 
 // anyAstray reports whether the home shard has a row that another shard owns.

@@ -406,8 +406,10 @@ func readSizes(ctx context.Context, conn *pgx.Conn, tables []table) error {
 		oids[i] = tables[i].OID
 	}
 	var sizes []int64
-	err := conn.QueryRow(ctx, `select array(select (select coalesce(sum(pg_catalog.pg_total_relation_size(p.rel)), 0)::bigint
-	from ringside.table_tree(t.oid::oid) p (rel)) from unnest($1::bigint[]) with ordinality t (oid, place) order by t.place)`,
+	err := conn.QueryRow(ctx, `select array(
+	select (select coalesce(sum(pg_catalog.pg_total_relation_size(p.rel)), 0)::bigint
+		from ringside.table_tree(t.oid::oid) p (rel))
+	from unnest($1::bigint[]) with ordinality t (oid, place) order by t.place)`,
 		oids).Scan(&sizes)
 	for i, bytes := range sizes {
 		tables[i].Bytes = bytes
@@ -416,7 +418,9 @@ func readSizes(ctx context.Context, conn *pgx.Conn, tables []table) error {
 }
 
 // askEach runs a query for each table whose rows can be found by their vnode. It returns those tables, and the answers.
-func askEach(ctx context.Context, conn *pgx.Conn, tables []table, query func(*table) string) ([]table, []string, error) {
+func askEach(
+	ctx context.Context, conn *pgx.Conn, tables []table, query func(*table) string,
+) ([]table, []string, error) {
 	tables = slices.DeleteFunc(slices.Clone(tables), func(t table) bool { return !t.searchable() })
 	queries := make([]string, len(tables))
 	for i := range tables {
@@ -443,7 +447,8 @@ func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint1
 		begun := time.Now()
 		_, answers, err := askEach(ctx, conn, filled, func(t *table) string {
 			return probeSQL("true", t.Name, fmt.Sprintf(`%s and (%s::text collate "C") not in (
-	select shard_key from ringside.override where vnode between %d and %d)`, t.within(some), t.ShardBy, some[0], some[len(some)-1]))
+	select shard_key from ringside.override where vnode between %d and %d)`,
+				t.within(some), t.ShardBy, some[0], some[len(some)-1]))
 		})
 		if i := slices.Index(answers, "true"); i >= 0 {
 			return filled[i].Name, nil

@@ -35,8 +35,8 @@ type sequence struct {
 // used reports whether it has given a value, or was set to one.
 func (s sequence) used() bool { return s.Next != s.Start }
 
-// centralSQL says for each of the columns $2 of the tables $1 whether it is sequence.Central. The index owner_away comes
-// with the SQL endpoint, and the arguments of a report trigger are the columns that a keyspace's keys give.
+// centralSQL says for each of the columns $2 of the tables $1 whether it is sequence.Central. The index owner_away
+// comes with the SQL endpoint, and the arguments of a report trigger are the columns that a keyspace's keys give.
 const centralSQL = `with inserted as materialized (
 	select distinct pg_catalog.lower(m[1]) as name
 	from pg_catalog.pg_proc p, pg_catalog.regexp_matches(p.prosrc, $$\minto\s+(?:"?\w+"?\.)?"?(\w+)$$, 'gi') m

@@ -195,7 +195,7 @@ func TestReferenceTables(t *testing.T) {
 	third.exec("alter table crew rename to staff; insert into cities (name) values ('mine')")
 	a.MustRun("shard", "add", "s3", third.DSN, "--wait")
 	a.awaitTable("public.cities", "incomplete", "shard s3 has rows of table public.cities")
-	a.awaitProblem("cannot get its copies of reference tables", "shard s3: it has no table public.staff")
+	a.awaitProblem("cannot get its copies of reference tables", "shard s3 has rows of table public.cities")
 	a.wantFailure("move start --vnodes 0-9 --to s3", "shard s3 needs the reference tables first")
 	copying := third.hold("lock table cities in row exclusive mode")
 	third.exec("delete from cities")

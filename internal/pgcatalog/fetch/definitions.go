@@ -32,8 +32,8 @@ const (
 	// ownPath keeps the application's objects from standing in for the server's.
 	ownPath = `set local search_path = pg_catalog, pg_temp`
 	// The planner's guess at these statements is high enough for JIT, which takes longer than they do.
-	settings = `select from pg_catalog.set_config('jit', 'off', true) a, pg_catalog.set_config('bytea_output', 'hex', true) b,
-	pg_catalog.set_config('quote_all_identifiers', 'off', true) c`
+	settings = `select from pg_catalog.set_config('jit', 'off', true) a,
+	pg_catalog.set_config('bytea_output', 'hex', true) b, pg_catalog.set_config('quote_all_identifiers', 'off', true) c`
 
 	hasGuardsSQL = `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
 	where (n.nspname, c.relname) = ('ringside', 'sharded_table') and has_schema_privilege(n.oid, 'usage'))`
@@ -100,8 +100,8 @@ func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, p
 }
 
 // mayMute tries whether the role may set session_replication_role. Managed services grant that by hooks of their own,
-// which has_parameter_privilege does not see, and PostgreSQL 14 lacks that function. The attempt is made in a block that
-// catches the refusal, which would otherwise be in the server's log each time.
+// which has_parameter_privilege does not see, and PostgreSQL 14 lacks that function. The attempt is made in a block
+// that catches the refusal, which would otherwise be in the server's log each time.
 func mayMute(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	values, err := undone(ctx, conn, `do $$ begin
 	set local session_replication_role = replica;

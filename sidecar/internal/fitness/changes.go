@@ -75,7 +75,7 @@ func (in *Inspector) Sharding(
 	return obstacles, refusal(refused)
 }
 
-// differences returns how a shard's tables differ from the home shard's, beyond what findings on one of them tell. Pure.
+// differences returns how a shard's tables differ from the home shard's, beyond what findings on either tell. Pure.
 func differences(home, s shardFacts, l check.Layout) []check.Finding {
 	return slices.DeleteFunc(check.Differences(home.Shard, s.Shard, l), func(f check.Finding) bool {
 		return f.Kind != check.Differs

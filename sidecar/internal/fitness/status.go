@@ -9,8 +9,8 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Status returns what the shards of t lack. A fault is Wrong only if statements are affected now. It passes over a shard
-// that does not answer, and asks none while there is only one, or no table is sharded or copied.
+// Status returns what the shards of t lack. A fault is Wrong only if statements are affected now. It passes over a
+// shard that does not answer, and asks none while there is only one, or no table is sharded or copied.
 func (in *Inspector) Status(ctx context.Context, t *topology.Topology) []Fault {
 	l := in.layout(t)
 	intent := in.intent(t, l)

@@ -185,8 +185,8 @@ func (o *Overseer) inspectDatabases() (f findings) {
 	return f
 }
 
-// refreshTables has the shards that have rows describe the sharded tables of the keyspaces anew, so that the fleet knows
-// their problems also if no client has used them since a migration.
+// refreshTables has the shards that have rows describe the sharded tables of the keyspaces anew, so that the fleet
+// knows their problems also if no client has used them since a migration.
 func (o *Overseer) refreshTables() (done struct{}) {
 	r := o.reporter
 	t := r.Topology.Current()

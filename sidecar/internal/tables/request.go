@@ -240,7 +240,8 @@ func (r *Reconciler) checkPartitions(ctx context.Context, t *topology.Topology, 
 	surveys, err := r.Survey(ctx, t, queries)
 	for _, other := range surveys {
 		if slices.Contains(tables, other.Root) && other.Name != other.Root {
-			return refuse("partition %s is a home table that has a keyspace: give the keyspace table %s instead", other.Name, other.Root)
+			return refuse("partition %s is a home table that has a keyspace: give the keyspace table %s instead",
+				other.Name, other.Root)
 		}
 	}
 	return err
