@@ -29,7 +29,8 @@ func TestAStallKeepsNoLocksOnHealthyShards(t *testing.T) {
 create function gate() returns trigger language plpgsql set lock_timeout = 0
 	as 'begin perform pg_advisory_xact_lock_shared(7); return null; end';
 create constraint trigger gate after update on accounts initially deferred
-	for each row when (new.balance = 7) execute function gate()`)
+	for each row when (new.balance = 7) execute function gate();
+comment on function gate is 'ringside: local'`)
 	b.admin(0, `insert into rates values (1, 0)`)
 	b.admin(1, `alter role ringside superuser`)
 	b.coordinator.MustRun("table", "reference", "rates", "--wait")
