@@ -6,7 +6,7 @@ const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_digest,owner_summary,ownership,part,` +
 	`plain_vnode,reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,` +
 	`table_change,view,watcher,` +
-	`id_mark,sequence_check,wal_timeline}'::pg_catalog.name[]`
+	`id_mark,sequence_check,wal_timeline,given_id,unique_key}'::pg_catalog.name[]`
 
 // OwnRelationsSQL is an SQL array of the names of ringside's tables and views in the schema ringside.
 const OwnRelationsSQL = ownRelations
@@ -15,8 +15,8 @@ const OwnRelationsSQL = ownRelations
 // is part of the guard of a sharded table, reports keys to the SQL endpoint, or does either or guards a reference
 // table.
 const (
-	GuardTriggerSQL = `(tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate') and ` +
-		ownTriggerFunction + `)`
+	GuardTriggerSQL = `(tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate', ` +
+		`'ringside_guard_unique') and ` + ownTriggerFunction + `)`
 	ReportTriggerSQL = `(pg_catalog.starts_with(tgname, 'ringside_report_') and ` + ownTriggerFunction + `)`
 	OwnTriggerSQL    = `(` + GuardTriggerSQL + ` or ` + ReportTriggerSQL + ` or ` + referenceTriggerSQL + `)`
 
@@ -25,7 +25,7 @@ const (
 	ownTriggerFunction = `exists (select from pg_catalog.pg_proc rs_p
 	join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_p.pronamespace
 	where rs_p.oid = tgfoid and rs_n.nspname = 'ringside'
-		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'report', 'report_change'))`
+		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'note_unique', 'report', 'report_change'))`
 )
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or

@@ -70,13 +70,14 @@ func withReports(next pgconn.NoticeHandler) pgconn.NoticeHandler {
 }
 
 // Cascade returns what the write has changed in the tables of keyspaces, which may include its own row. It waits for
-// the shard only if the write may cascade; otherwise it returns nil at once. It may be called once.
+// the shard only if the write may cascade or its rows are taken (UniqueWatch); otherwise it returns nil at once.
+// It may be called once.
 //
 // An error is one of Commit's, and ends the Tx with nothing written. After Cascade, the methods that commit may return
 // ErrCascadeUnknown.
 func (t *Tx) Cascade() (*Report, error) {
 	t.cascadeTaken = true
-	for t.report != nil {
+	for t.awaits() {
 		err := t.await()
 		if err == nil {
 			break

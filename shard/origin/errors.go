@@ -21,6 +21,7 @@ const (
 	codeNotOwner  = "RS002"
 	codeFrozen    = "RS003"
 	codeClosed    = "RS004"
+	codeUnwatched = "RS107" // see sql/60-unique.sql
 	classOurs     = "RS"
 )
 
@@ -132,6 +133,8 @@ func translate(name string, err error) error {
 		return &shard.ElsewhereError{Shard: name, To: pg.Detail, CutOver: pg.Code == codeClosed, Err: fmt.Errorf("%s: %w", pg.Message, shard.ErrNotOwner)}
 	case codeFrozen:
 		return &shard.ElsewhereError{Shard: name, To: pg.Detail, CutOver: true, Err: fmt.Errorf("%s: %w", pg.Message, shard.ErrFrozen)}
+	case codeUnwatched:
+		return ErrUnwatched
 	case codeTooManyConnections:
 		return fmt.Errorf("shard %s: %s: %w", name, pg.Message, shard.ErrOverloaded)
 	case codeLockNotAvailable, codeDeadlock, codeSerialization:
@@ -143,7 +146,7 @@ func translate(name string, err error) error {
 }
 
 func isTranslated(err error) bool {
-	for _, sentinel := range []error{shard.ErrNotOwner, shard.ErrFrozen, shard.ErrOverloaded, shard.ErrLocked, ErrOutboxFull} {
+	for _, sentinel := range []error{shard.ErrNotOwner, shard.ErrFrozen, shard.ErrOverloaded, shard.ErrLocked, ErrOutboxFull, ErrUnwatched} {
 		if errors.Is(err, sentinel) {
 			return true
 		}

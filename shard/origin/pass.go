@@ -15,7 +15,8 @@ type Pass struct {
 	turn   *rowQueue // nil unless AdmitRow has made it
 	tx     *Tx       // nil before Begin
 
-	lockedOut bool // the write has waited for a lock in vain
+	watch     *UniqueWatch // see WatchUnique
+	lockedOut bool         // the write has waited for a lock in vain
 }
 
 // Admit waits until a write may use a session of the named shard, so that a write that is shed has cost no other work.

@@ -60,6 +60,7 @@ type pool struct {
 	lastStamp                 atomic.Pointer[string]      // of the catalogs, by any caller
 	schema                    atomic.Pointer[shardSchema] // see checkPolicies
 	generated, tokensReported quietCheck
+	uniques                   uniqueState
 
 	batchers  batchers
 	rowQueues rowQueues

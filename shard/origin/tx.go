@@ -63,7 +63,7 @@ type Tx struct {
 // Begin uses up the pass. On error nothing is held and nothing is written; the errors are those of Tx.Commit. ctx ends
 // only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
 func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
-	t := &Tx{write: write{pool: s.pool, view: v, op: op}, ctx: ctx, called: time.Now(), pass: s}
+	t := &Tx{write: write{pool: s.pool, view: v, op: op, watch: s.watch}, ctx: ctx, called: time.Now(), pass: s}
 	s.tx = t
 	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
 		return nil, err
@@ -116,7 +116,7 @@ func (t *Tx) end(how ending) (keyspace.Outcome, error) {
 		if err := t.restart(err); err != nil {
 			return keyspace.Outcome{}, err
 		}
-		if t.cascadeTaken && t.report != nil && how != endRollback {
+		if t.cascadeTaken && t.awaits() && how != endRollback {
 			t.cleanUp()
 			t.release()
 			return keyspace.Outcome{}, ErrCascadeUnknown

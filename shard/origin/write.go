@@ -45,9 +45,10 @@ const (
 
 // write carries out the transactions of a Tx, one at a time: send, then finish. Tx decides about repetitions.
 type write struct {
-	pool *pool
-	view shard.View
-	op   keyspace.Op
+	pool  *pool
+	view  shard.View
+	op    keyspace.Op
+	watch *UniqueWatch // nil: no constraint crosses shards
 
 	session   checkout
 	statement *statement     // nil until build
@@ -62,6 +63,7 @@ type write struct {
 	sent      time.Time
 	yields    bool    // see contention.go
 	report    *Report // nil unless the write may cascade
+	taken     []byte  // the answer to UniqueWatch.Take
 	awaited   bool    // await has read the answers
 	withholds bool    // they say that the shard's outbox has rows
 
@@ -116,8 +118,11 @@ func (w *write) send() error {
 	ctx, conn := w.session.ctx, w.session.Conn()
 	w.yields = w.pool.writesYield()
 	lock, fence := w.fence()
-	const most = 7
+	const most = 9
 	queries := append(make([]query, 0, most), query{sql: beginSQL}, lock, fence)
+	if w.watch != nil {
+		queries = append(queries, w.watchQuery())
+	}
 	statement := query{w.statement.sql, w.statement.args}
 	w.report, w.awaited = nil, false
 	if t := w.statement.table; t.cascades(w.op.Kind) {
@@ -126,6 +131,9 @@ func (w *write) send() error {
 			query{sql: fireDeferredSQL}, query{afterCascadeSQL, []any{t.watched.relations, t.watched.reporters}})
 	} else {
 		queries = append(queries, statement)
+	}
+	if w.takes() {
+		queries = append(queries, w.watch.Take.query())
 	}
 	var prepared [most]*pgconn.StatementDescription
 	var err error
@@ -282,6 +290,9 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 		return false, &shard.DownError{Shard: w.pool.name, Err: errReadOnly}
 	}
 	failpoint.At(failpoint.Fenced)
+	if err := w.watchAnswer(p); err != nil {
+		return false, err
+	}
 	if w.report != nil {
 		if _, err := p.done(); err != nil { // beforeCascadeSQL
 			return false, err
@@ -299,6 +310,11 @@ func (w *write) answers(p *pipeline) (withholds bool, err error) {
 	w.executed = true
 	if w.report != nil {
 		if err := w.cascadeAnswers(p); err != nil {
+			return false, err
+		}
+	}
+	if w.takes() {
+		if err := p.row(&w.taken); err != nil {
 			return false, err
 		}
 	}

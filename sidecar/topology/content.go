@@ -55,6 +55,8 @@ type Content struct {
 	Near []Near `json:"near,omitempty"` // see Topology.Near
 
 	Results Results `json:"results,omitzero"` // of format 3
+
+	PerShard []string `json:"per_shard,omitempty"` // of format 3; see Topology.PerShard
 }
 
 // PerVnode is one number for each vnode: the distinct numbers, and which of them each vnode has. The zero value is 0 everywhere.
@@ -152,7 +154,7 @@ func (c Content) clone() Content {
 	c.Databases = slices.Clone(c.Databases)
 	c.UndoDatabases = slices.Clone(c.UndoDatabases)
 	c.Near = slices.Clone(c.Near)
-	c.Results.Tables = slices.Clone(c.Results.Tables)
+	c.Results.Tables, c.PerShard = slices.Clone(c.Results.Tables), slices.Clone(c.PerShard)
 	return c
 }
 
@@ -229,6 +231,9 @@ func (c Content) check() error {
 	}
 	if err := c.checkNear(); err != nil {
 		return err
+	}
+	if c.Format < Format3 && len(c.PerShard) > 0 {
+		return fmt.Errorf("indexes that are unique per shard need format %d", Format3)
 	}
 	if err := c.checkResults(); err != nil {
 		return err

@@ -218,7 +218,8 @@ begin
 	for statement in
 		select pg_catalog.format('drop trigger %I on %s', t.tgname, p.rel)
 		from ringside.table_tree(tbl) p(rel) join pg_catalog.pg_trigger t on t.tgrelid = p.rel
-		where t.tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate') and t.tgparentid = 0
+		where t.tgname in ('ringside_guard', 'ringside_guard_deferred', 'ringside_guard_truncate', 'ringside_guard_unique')
+			and t.tgparentid = 0
 		union all
 		select pg_catalog.format('drop index %s', i.idx)
 		from ringside.table_tree(tbl) p(rel) cross join lateral ringside.vnode_indexes(p.rel) i

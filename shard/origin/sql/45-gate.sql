@@ -21,6 +21,7 @@ begin
 		time_limit := pg_catalog.set_config('lock_timeout', time_limit, true);
 		set constraints all immediate;
 		closed := ringside.may_have_altered()
+			or (pg_catalog.current_setting('ringside.unique_rows', true) operator(pg_catalog.<>) '') is true
 			or (ringside.prepare_commit(ids, schemas, tables, false, time_limit) operator(pg_catalog.<>) '') is true;
 	end if;
 	if policies and not closed then

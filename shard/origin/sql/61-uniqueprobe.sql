@@ -1,0 +1,515 @@
+-- What a sidecar asks of a shard to keep values unique in the cluster (60-unique.sql). All of it goes through
+-- unique_call, at the end of this file. internal/unique/messages.go describes the requests and the answers.
+--
+-- A batch is rows of one table or partition: its quoted "table" and "root", the names of some "columns", and "rows" as
+-- arrays of texts. A share is the shard keys that the sidecar's map gives this shard, as a record of the arguments of
+-- serves_share (43-share.sql). Any other row is a copy that a move has made or left, and counts for nothing.
+
+-- The digests of the keys by which sidecars call unique_call in their clients' sessions.
+create table if not exists ringside.unique_key (
+	digest bytea primary key,
+	at     timestamptz not null default now()
+);
+
+-- On the home shard: the highest value that a column was given before its sequence had reached it.
+create table if not exists ringside.given_id (
+	sequence oid primary key,
+	highest  bigint not null
+);
+grant select on ringside.given_id to public; -- a sidecar may have another role than the one that upgrades the schema
+
+create or replace function ringside.in_share(key text, share record) returns boolean
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+begin
+	return coalesce(convert_to(key, 'UTF8') = any (share.here)
+		or convert_to(key, 'UTF8') <> all (share.away) and get_bit(share.vnodes, ringside.vnode(key)) = 1, false);
+end $$;
+
+-- row_texts_sql(columns) is an expression for a row of a batch, made from the row t.
+create or replace function ringside.row_texts_sql(columns name[]) returns text
+language plpgsql immutable as $$
+begin
+	return (select 'array[' || string_agg(format('case when num_nulls(t.%1$I) = 0 then concat(t.%1$I) end', c), ', ') || ']'
+		from unnest(columns) c);
+end $$;
+
+-- batch_sql(table, batch) is a query that gives the rows in $1 their columns and types, and numbers them from 0.
+create or replace function ringside.batch_sql(tbl regclass, batch jsonb) returns text
+language plpgsql stable as $$
+begin
+	return (
+		select 'select j.n - 1 as ringside_n, ' || string_agg(format(
+			'case when j.r->>%1$s is not null then (j.r->>%1$s)::%2$s end %3$s as %4$I', c.n - 1,
+			format_type(a.atttypid, a.atttypmod), 'collate ' || nullif(a.attcollation, 0)::regcollation, a.attname), ', ')
+			|| ' from jsonb_array_elements($1) with ordinality j(r, n)'
+		from jsonb_array_elements_text(batch->'columns') with ordinality c(name, n)
+		cross join lateral (select * from pg_attribute x where x.attrelid = tbl and x.attname = c.name::name offset 0) a);
+end $$;
+
+-- conflicts_sql(index, given, among) is a query that pairs each row c of the query given with the rows h of among that
+-- it conflicts with in an index. c.ringside_values and h.ringside_values are their keys, as an error shows them.
+create or replace function ringside.conflicts_sql(idx regclass, given text, among text, outputs text) returns text
+language plpgsql stable as $$
+begin
+	return (
+		select format('(select ringside_n, %1$s, concat_ws('', '', %2$s) as ringside_values from (%3$s) g where %4$s offset 0) c
+			cross join lateral (
+				select %5$s, concat_ws('', '', %2$s) as ringside_values from %6$s where %4$s and %7$s offset 0) h',
+			string_agg(format('%s as ringside_%s', e.sql, n), ', '),
+			string_agg(format('case when num_nulls(%1$s) = 0 then concat(%1$s) else ''null'' end', e.sql), ', ' order by n),
+			given, min(coalesce(pg_get_expr(x.indpred, x.indrelid), 'true')), outputs, among,
+			string_agg(format('(%s %s operator(%s.%s) c.ringside_%s %s)', e.sql,
+				'collate ' || nullif(x.indcollation[n - 1], 0)::regcollation, o.oprnamespace::regnamespace, o.oprname, n,
+				case when (to_jsonb(x)->'indnullsnotdistinct')::boolean
+					then format('or %s is null and c.ringside_%s is null', e.sql, n) end), ' and '))
+		from pg_index x cross join lateral generate_series(1, x.indnkeyatts) n
+		cross join lateral (select '(' || pg_get_indexdef(idx, n, false) || ')') e(sql)
+		join pg_operator o on o.oid = coalesce(
+			(select k.conexclop[n] from pg_constraint k where k.conrelid = x.indrelid and k.conindid = idx),
+			(select p.amopopr from pg_opclass s join pg_amop p on (p.amopfamily, p.amoplefttype, p.amoprighttype)
+				= (s.opcfamily, s.opcintype, s.opcintype) where s.oid = x.indclass[n - 1] and p.amopstrategy = 3))
+		where x.indexrelid = idx);
+end $$;
+
+-- as_owners(table) lets the functions of a table's indexes and checks find what they name without a schema, until the
+-- calling function ends. That function must set the search path too.
+create or replace function ringside.as_owners(tbl regclass) returns text
+language plpgsql volatile as $$
+begin
+	return pg_catalog.set_config('search_path', pg_catalog.format('pg_catalog, %s, public, pg_temp',
+		(select c.relnamespace::regnamespace from pg_catalog.pg_class c where c.oid = tbl)), true);
+end $$;
+
+-- holders(table, index, batch, share) lists the rows that rows of a batch conflict with, by the statement's snapshot.
+create or replace function ringside.holders(tbl regclass, idx regclass, batch jsonb, share record)
+returns table (n bigint, given text, held text, at tid, key text, counts boolean)
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	query text := ringside.conflicts_sql(idx, ringside.batch_sql(tbl, batch), tbl::text,
+		format('ctid as at, %I::text as key', ringside.shard_by(tbl)));
+begin
+	perform ringside.as_owners(tbl);
+	return query execute 'select c.ringside_n, c.ringside_values, h.ringside_values, h.at, h.key,
+		ringside.in_share(h.key, $2) from ' || query || ' order by 1' using batch->'rows', share;
+end $$;
+
+create or replace function ringside.end_trial(tried bigint) returns void
+language plpgsql volatile as $$
+begin
+	raise sqlstate 'RS104';
+end $$;
+
+-- try_rows(table, batch, copies) inserts the rows in a subtransaction that it rolls back. So the table's own indexes
+-- compare them with all rows, also with those that are not committed or not in the snapshot. It first deletes the rows
+-- at copies. The statement fails before its end, so no AFTER trigger fires and no foreign key is checked.
+-- It returns the error of an index, or null.
+create or replace function ringside.try_rows(tbl regclass, batch jsonb, copies tid[]) returns jsonb
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	stored text := (select string_agg(quote_ident(a.attname), ', ') from pg_attribute a
+		where a.attrelid = tbl and a.attnum > 0 and a.attgenerated = '' and batch->'columns' ? a.attname);
+	query text := format('with %s tried as (insert into %s (%s) overriding system value select %3$s from (%s) g %s returning 1)
+		select ringside.end_trial(count(*)) from tried',
+		case when copies <> '{}' then format('gone as (delete from only %s where ctid = any ($2) returning 1),', tbl) end,
+		tbl, stored, ringside.batch_sql(tbl, batch),
+		case when copies <> '{}' then 'where (select count(*) from gone) >= 0' end);
+	message text;
+	detail text;
+	index_name text;
+begin
+	if ringside.runs_before(tbl, case when copies = '{}' then 4 else 4 + 8 end, false) then
+		perform set_config('session_replication_role', 'replica', true);
+	end if;
+	perform ringside.as_owners(tbl);
+	execute query using batch->'rows', copies;
+	raise sqlstate 'RS104';
+exception when sqlstate 'RS104' then
+	return null;
+when unique_violation or exclusion_violation then
+	get stacked diagnostics message = message_text, detail = pg_exception_detail, index_name = constraint_name;
+	return jsonb_build_object('constraint', index_name, 'message', message, 'detail', detail);
+end $$;
+
+-- describe_index(table, index) is what an error says of an index.
+create or replace function ringside.describe_index(tbl regclass, idx regclass) returns jsonb
+language sql stable as $$
+	select jsonb_build_object('schema', n.nspname, 'table', c.relname, 'constraint', i.name, 'index', i.root,
+		'exclusion', i.exclusion, 'columns', i.columns, 'label', (
+			select string_agg(pg_get_indexdef(idx, k, true), ', ' order by k)
+			from pg_index x, generate_series(1, x.indnkeyatts) k where x.indexrelid = describe_index.idx))
+	from ringside.unique_indexes(tbl, null) i, pg_class c join pg_namespace n on n.oid = c.relnamespace
+	where i.idx = describe_index.idx and c.oid = tbl
+$$;
+
+-- await_committers(root) waits for the transactions that are checking the deferrable constraints of a table, or have
+-- done so and not ended. A trial would not wait for their rows.
+create or replace function ringside.await_committers(root text) returns void
+language plpgsql volatile as $$
+begin
+	perform pg_advisory_xact_lock(x'52530030'::int, hashtext(root));
+	raise sqlstate 'RS104';
+exception when sqlstate 'RS104' then
+	return;
+end $$;
+
+-- probe_batch(batch, request, share) returns the first conflict of a batch with the rows of the share, or null.
+--
+-- Nearly always the trial passes. If not, a query tells whether the other row counts. The trial is then repeated without
+-- those that do not, since their conflict may have hidden one with a row that is not committed.
+create or replace function ringside.probe_batch(batch jsonb, request jsonb, share record) returns jsonb
+language plpgsql volatile as $$
+declare
+	leaf regclass := to_regclass(batch->>'table');
+	tbl regclass := coalesce(leaf, to_regclass(batch->>'root')); -- partitions may differ from shard to shard
+	tries boolean := leaf is not null and request->'only' is null;
+	immediate boolean;
+	copies tid[];
+	failed jsonb;
+	found_first jsonb;
+	i record;
+	h record;
+begin
+	if tbl is null or (ringside.unique_obstacle(tbl, true)).what is not null then
+		if tbl is null or (ringside.unique_obstacle(tbl, false)).what is not null then
+			return null;
+		end if;
+		tries := false;
+	end if;
+	tries := tries and request->'later' is null;
+	for attempt in 0..4 loop
+		copies := '{}';
+		immediate := false;
+		for i in select * from ringside.unique_indexes(tbl, request->'except') loop
+			immediate := immediate or i.enforced and not i.can_defer;
+			continue when not case
+				when request->'only' is not null then i.root = request->>'only' and i.columns::text[] <@
+					array(select jsonb_array_elements_text(batch->'columns'))
+				when i.can_defer then attempt = 0 and i.enforced and (request->'final' is not null or not coalesce((
+					select (m.mode->'deferred')::boolean from jsonb_array_elements(request->'modes') with ordinality m(mode, n)
+					where m.mode->'names' is null or m.mode->'names' ?| array[i.name, split_part(i.root, '.', 2)]
+					order by m.n desc limit 1), i.deferred))
+				else attempt > 0 or i.enforced and not tries and request->'later' is null end;
+			if ringside.has_snapshot() and i.can_defer then
+				raise feature_not_supported using hint = 'Use READ COMMITTED, or make the constraint NOT DEFERRABLE.',
+					message = format('a transaction that writes several shards cannot check the deferrable constraint %I '
+						|| 'above READ COMMITTED', i.name);
+			elsif request->'final' is not null and i.can_defer then
+				perform ringside.await_committers(batch->>'root');
+			end if;
+			for h in select * from ringside.holders(tbl, i.idx, batch, share) loop
+				if h.counts and (i.enforced or request->'only' is not null) then
+					if (h.n < (found_first->'row')::int) is not false then
+						found_first := ringside.describe_index(tbl, i.idx) || jsonb_build_object('row', h.n, 'rank', i.idx::oid::int8,
+							'values', h.given, 'held', h.held, 'message', case when failed->>'constraint' = i.name
+								then failed->>'message' end);
+					end if;
+					exit;
+				end if;
+				copies := copies || h.at;
+			end loop;
+		end loop;
+		if found_first is not null or not (tries and immediate) then
+			return found_first;
+		end if;
+		if attempt > 0 and copies = '{}' and ringside.has_snapshot() and ringside.at_rest() then
+			-- The other row is younger than the snapshot.
+			select * into i from ringside.unique_indexes(tbl, request->'except') x where x.name = failed->>'constraint';
+			if i.enforced then
+				return ringside.describe_index(tbl, i.idx) || failed || '{"unseen": true}';
+			end if;
+		end if;
+		failed := ringside.try_rows(tbl, batch, copies);
+		if failed is null then
+			return null;
+		end if;
+	end loop;
+	raise exception 'rows of % keep changing under a probe', tbl using errcode = 'RS003', detail = '';
+end $$;
+
+-- column_sequence(table, column) is the sequence that numbers a column, or null.
+create or replace function ringside.column_sequence(tbl regclass, col name) returns oid
+language plpgsql stable as $$
+begin
+	return coalesce((
+		select min(d.refobjid::int8) from pg_attribute a join pg_attrdef f on (f.adrelid, f.adnum) = (tbl, a.attnum)
+		join pg_depend d on (d.classid, d.objid) = (f.tableoid, f.oid) and d.refclassid = 'pg_class'::regclass
+		where a.attrelid = tbl and a.attname = col and d.refobjid <> tbl),
+		(select pg_get_serial_sequence(tbl::text, col)::regclass::oid::int8 from pg_attribute a
+			where a.attrelid = tbl and a.attname = col and a.attidentity <> ''));
+end $$;
+
+-- take_rows(request, share) returns the next batches of the rows that this transaction has noted, as they are now.
+--
+-- A row that the shard does not own is left out, since the guard will refuse it. One that it owns outside the share
+-- shows that the sidecar's map is out of date. Before the commit, a shared lock stands for the rows of deferrable
+-- constraints (await_committers). A prepared transaction keeps that lock, also when its sidecar is dead.
+create or replace function ringside.take_rows(request jsonb, share record) returns jsonb
+language plpgsql volatile as $$
+declare
+	stack text := case when request->'later' is null then 'ringside.unique_rows' else 'ringside.unique_later' end;
+	answer jsonb := '{"batches": []}';
+	noted record;
+	used record;
+	root regclass;
+	columns name[];
+	taken jsonb;
+	strays text[];
+begin
+	for noted in
+		select split_part(e.entry, ':', 1)::oid::regclass as tbl, string_agg(e.entry || ' ', '') as entries,
+			array_agg(split_part(e.entry, ':', 2)::tid order by e.n) as tids
+		from string_to_table(rtrim(ringside.pop_rows(stack)), ' ') with ordinality e(entry, n) group by 1 order by min(e.n)
+	loop
+		select bool_or(i.can_defer) as can_defer, array_agg(u.col) as columns into used
+		from ringside.unique_indexes(noted.tbl, request->'except') i left join unnest(i.columns) u(col) on true where i.enforced;
+		continue when used.can_defer is null or (ringside.unique_obstacle(noted.tbl, false)).what is not null;
+		root := ringside.guard_root(noted.tbl);
+		if used.can_defer and request->'final' is not null then
+			perform pg_advisory_xact_lock_shared(x'52530030'::int, hashtext(root::text));
+		elsif used.can_defer and request->'later' is null then
+			perform ringside.push_rows('ringside.unique_later', noted.entries);
+			answer := answer || '{"later": true}';
+		end if;
+		columns := array(select a.attname from pg_attribute a
+			where a.attrelid = noted.tbl and a.attnum > 0 and not a.attisdropped order by a.attnum);
+		execute format('select jsonb_agg(r.texts order by u.n) filter (where r.counts), array_agg(r.key) filter (where not r.counts)
+			from (select currtid2($1, v.at) as at, min(v.n) as n from unnest($2) with ordinality v(at, n) group by 1) u
+			cross join lateral (select %s as texts, t.%2$I::text as key, ringside.in_share(t.%2$I::text, $3) as counts
+				from only %3$s t where t.ctid = u.at offset 0) r',
+			ringside.row_texts_sql(columns), ringside.shard_by(noted.tbl), noted.tbl)
+			into taken, strays using noted.tbl::text, noted.tids, share;
+		if strays is not null then
+			if exists (select from unnest(strays) s(key) where coalesce(
+				(select k.state from ringside.key_ownership k where k.shard_key = s.key),
+				(select o.state from ringside.ownership o where o.vnode = ringside.vnode(s.key))) in ('owned', 'frozen')) then
+				raise exception 'the shard has rows that the map places elsewhere' using errcode = 'RS002', detail = '';
+			end if;
+			answer := answer || '{"strays": true}';
+		end if;
+		continue when taken is null;
+		answer := jsonb_insert(answer, '{batches,-1}', jsonb_build_object('table', noted.tbl::text, 'root', root::text,
+			'columns', columns, 'rows', taken, 'highest', (
+				select jsonb_object_agg(a.attname, (select max((r->>(array_position(columns, a.attname) - 1))::int8)
+					from jsonb_array_elements(taken) r))
+				from pg_attribute a where a.attrelid = root and a.attname = any (used.columns)
+					and a.atttypid = any ('{int2,int4,int8}'::regtype[]) and a.attgenerated = ''
+					and (a.atthasdef or a.attidentity <> ''))), true);
+	end loop;
+	if request->'later' is null then
+		perform set_config('ringside.unique', 'over', true);
+	end if;
+	return answer || jsonb_build_object('more', current_setting(stack, true) <> '');
+end $$;
+
+-- locate_rows(request, share) lists the rows that proposed rows conflict with in the arbiter indexes, and with "pairs"
+-- the earlier proposed rows that each conflicts with.
+create or replace function ringside.locate_rows(request jsonb, share record) returns jsonb
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	batch jsonb := request->'batches'->0;
+	tbl regclass := to_regclass(batch->>'table');
+	given text := ringside.batch_sql(tbl, batch);
+	hits jsonb := '[]';
+	pairs jsonb := '[]';
+	more jsonb;
+	query text;
+	i record;
+begin
+	for i in select * from ringside.unique_indexes(tbl, request->'except') x
+		where (x.enforced or not x.crosses) and not x.can_defer and coalesce(request->'arbiters' ? x.name, true)
+	loop
+		if (ringside.unique_obstacle(tbl, false)).what is not null then
+			raise feature_not_supported using hint = 'See ringside status.', message = format(
+				'ON CONFLICT cannot look for rows on all shards: %s', (ringside.unique_obstacle(tbl, false)).what);
+		end if;
+		hits := hits || coalesce((select jsonb_agg(jsonb_build_object('row', h.n, 'key', h.key, 'counts', h.counts))
+			from ringside.holders(tbl, i.idx, batch, share) h), '[]');
+		continue when request->'pairs' is null;
+		query := ringside.conflicts_sql(i.idx, 'table given', 'given', 'ringside_n as n');
+		perform ringside.as_owners(tbl);
+		execute format('with given as materialized (%s) select jsonb_agg(array[h.n, c.ringside_n]) from %s
+			where h.n < c.ringside_n', given, query) into more using batch->'rows';
+		perform set_config('search_path', 'pg_catalog, pg_temp', true);
+		pairs := pairs || coalesce(more, '[]');
+	end loop;
+	return jsonb_build_object('hits', hits, 'pairs', pairs);
+end $$;
+
+-- list_indexes(request) lists the indexes that cross shards, of all tables and partitions that hold rows. With "recent"
+-- it lists only those that this transaction has made. With "install" it gives their tables the trigger.
+create or replace function ringside.list_indexes(request jsonb) returns jsonb
+language plpgsql volatile as $$
+declare
+	listed jsonb := '[]';
+	i record;
+begin
+	for i in
+		select c.oid::regclass as tbl, c.relkind, pg_has_role(c.relowner, 'usage') as owns, u.*, o.what, o.cure
+		from pg_class c cross join lateral ringside.unique_indexes(c.oid, request->'except') u
+		cross join lateral ringside.unique_obstacle(c.oid, not u.can_defer) o
+		where c.oid = any (array(select x.indrelid from pg_index x join pg_trigger g on g.tgrelid = x.indrelid
+				where g.tgname = 'ringside_guard' and (x.indisunique or x.indisexclusion)
+					and (request->'recent' is null or ringside.is_own(x.xmin))))
+			and c.relpersistence <> 't' and u.crosses
+			and (request->'recent' is null or (select ringside.is_own(x.xmin) from pg_index x where x.indexrelid = u.idx))
+		order by u.idx
+	loop
+		if request ? 'install' and i.enforced and i.owns and ringside.lacks_unique_trigger(i.tbl, null) then
+			perform ringside.put_unique_trigger(ringside.guard_root(i.tbl));
+		end if;
+		continue when i.relkind <> 'r';
+		listed := listed || jsonb_build_object('oid', i.idx::oid::int8, 'name', i.idx::text, 'index', i.root,
+			'table', i.tbl::text, 'root', ringside.root_name(i.tbl), 'enforced', i.enforced,
+			'inherited', coalesce(pg_partition_root(i.idx) <> i.idx, false),
+			'obstacle', i.what, 'cure', i.cure);
+	end loop;
+	return jsonb_build_object('indexes', listed);
+end $$;
+
+-- is_own(xmin) says that a row which the caller sees was written by its own transaction or a subtransaction.
+create or replace function ringside.is_own(by_xid xid) returns boolean
+language plpgsql volatile as $$
+declare
+	own xid8 := pg_current_xact_id_if_assigned();
+	ahead bigint := (by_xid::text::bigint - own::xid::text::bigint + 4294967296) % 4294967296;
+begin
+	return case when ahead < 1000000000 and age(by_xid) <= 0 and age(by_xid) > -1000000000
+		then pg_xact_status((own::text::bigint + ahead)::text::xid8) = 'in progress' else false end;
+exception when invalid_parameter_value then
+	return false; -- a frozen row, whose id lies in the future by now
+end $$;
+
+-- scan_rows(request, share) returns as a batch what the rows of the share in some blocks of a table have in an index.
+create or replace function ringside.scan_rows(request jsonb, share record) returns jsonb
+language plpgsql volatile as $$
+declare
+	tbl regclass := (select x.indrelid from pg_index x where x.indexrelid = to_regclass(request->>'name'));
+	columns name[] := (select i.columns from ringside.unique_indexes(tbl, null) i where i.idx = to_regclass(request->>'name'));
+	first_block bigint := coalesce((request->'block')::bigint, 0);
+	blocks bigint := pg_relation_size(tbl) / current_setting('block_size')::int;
+	taken jsonb;
+begin
+	if columns is null or blocks = 0 then
+		return '{}';
+	elsif ringside.has_snapshot() then
+		raise feature_not_supported using hint = 'Run the migration at READ COMMITTED.', message = format(
+			'the rows of %s cannot be compared across shards above READ COMMITTED', tbl);
+	end if;
+	execute format('select jsonb_agg(%s) from only %s t where t.ctid >= $1 and t.ctid < $2 and ringside.in_share(t.%I::text, $3)',
+		ringside.row_texts_sql(columns), tbl, ringside.shard_by(tbl))
+		into taken using format('(%s,0)', first_block)::tid, format('(%s,0)', first_block + 32)::tid, share;
+	return jsonb_build_object('next', case when first_block + 32 < blocks then first_block + 32 end,
+		'batches', case when taken is not null then jsonb_build_array(jsonb_build_object('table', tbl::text,
+			'root', ringside.guard_root(tbl)::text, 'columns', columns, 'rows', taken)) end);
+end $$;
+
+-- give_id(table, column, id) notes on the home shard that a column has a value which its sequence is yet to reach. It
+-- returns the value up to which nothing more needs to be noted.
+create or replace function ringside.give_id(tbl regclass, col name, id bigint) returns bigint
+language plpgsql volatile as $$
+declare
+	numbering oid := ringside.column_sequence(tbl, col);
+	reached bigint;
+begin
+	if numbering is null or not has_sequence_privilege(numbering, 'usage') then
+		return 9223372036854775807; -- no sidecar draws its values
+	end if;
+	begin
+		perform set_config('lock_timeout', '5ms', true); -- the writer itself may have altered the sequence
+		reached := pg_sequence_last_value(numbering);
+		raise sqlstate 'RS104';
+	exception when sqlstate 'RS104' or lock_not_available then
+		reached := greatest(reached, (select g.highest from ringside.given_id g where g.sequence = numbering));
+	end;
+	if (id <= reached) is not true then
+		insert into ringside.given_id as g values (numbering, id)
+		on conflict (sequence) do update set highest = greatest(g.highest, excluded.highest);
+	end if;
+	return greatest(reached, id);
+end $$;
+
+-- highest_id(table, column, at_home) is the value above which a sequence gives none that the column has here. There is
+-- no such value if the sequence goes down or round, or if only clients can draw from it.
+create or replace function ringside.highest_id(tbl regclass, col name, at_home boolean) returns bigint
+language plpgsql volatile as $$
+declare
+	highest bigint;
+begin
+	if exists (select from pg_sequence q where q.seqrelid = ringside.column_sequence(tbl, col)
+		and (q.seqincrement < 0 or q.seqcycle or at_home and not has_sequence_privilege(q.seqrelid, 'usage'))) then
+		return 9223372036854775807;
+	elsif (ringside.unique_obstacle(tbl, false)).what is null then
+		execute format('select max(%I) from %s', col, tbl) into highest;
+	end if;
+	return highest;
+end $$;
+
+-- unique_call(key, vnodes, request) answers a request. Both are JSON in UTF-8, and vnodes is the bitmap of the share.
+--
+-- It reads and writes any sharded table as ringside's role, and runs the functions of its owner. So it serves only
+-- ringside's own sessions, and in a client's session only a sidecar: that has registered its key in one of its own.
+-- No error of a lock or a move leaves it, so the client's transaction stays usable.
+create or replace function ringside.unique_call(key bytea, vnodes bytea, encoded bytea) returns bytea
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set jit = off
+	set timezone = 'UTC' set datestyle = 'ISO, YMD' set intervalstyle = 'postgres' set extra_float_digits = 1
+	set bytea_output = 'hex' set lc_monetary = 'C' set array_nulls = on set xmloption = content
+	set quote_all_identifiers = off set lock_timeout = '5ms' as $$
+declare
+	request jsonb := convert_from(encoded, 'UTF8');
+	op text := request->>'op';
+	share record;
+	answer jsonb := '{}';
+	n int := 0;
+begin
+	if op = 'take' and request->'later' is null and (current_setting('ringside.unique_rows', true) <> '') is not true then
+		op := set_config('ringside.unique', 'over', true);
+		return '{}';
+	elsif not has_table_privilege(session_user, 'ringside.outbox', 'insert')
+		and not exists (select from ringside.unique_key k where k.digest = sha256(key)) then
+		return '{"unregistered": true}';
+	end if;
+	select ('x' || encode(unique_call.vnodes, 'hex'))::varbit as vnodes,
+		array(select convert_to(k, 'UTF8') from jsonb_array_elements_text(request->'here') k) as here,
+		array(select convert_to(k, 'UTF8') from jsonb_array_elements_text(request->'away') k) as away into share;
+	if op in ('register', 'give', 'list') then
+		perform set_config('lock_timeout', '1s', true);
+	end if;
+	begin
+		case op
+		when 'register' then
+			delete from ringside.unique_key k where k.at < now() - interval '7 days';
+			insert into ringside.unique_key values (sha256(key)) on conflict (digest) do update set at = now();
+		when 'take' then
+			answer := ringside.take_rows(request, share);
+		when 'probe' then
+			for n_batch in 0..jsonb_array_length(request->'batches') - 1 loop
+				n := n_batch;
+				answer := jsonb_build_object('batch', n, 'violation', ringside.probe_batch(request->'batches'->n, request, share));
+				exit when answer->>'violation' is not null;
+			end loop;
+		when 'locate' then
+			answer := ringside.locate_rows(request, share);
+		when 'list' then
+			answer := ringside.list_indexes(request);
+		when 'scan' then
+			answer := ringside.scan_rows(request, share);
+		when 'give' then
+			answer := jsonb_build_object('id',
+				ringside.give_id(to_regclass(request->>'name'), request->>'column', (request->'id')::bigint));
+		when 'highest' then
+			answer := jsonb_build_object('id',
+				ringside.highest_id(to_regclass(request->>'name'), request->>'column', request ? 'home'));
+		end case;
+		if vnodes <> '' then -- afterwards, since rows may have left meanwhile
+			perform ringside.serves_share(share.vnodes, share.here, share.away, false);
+		end if;
+	exception when lock_not_available or deadlock_detected then
+		answer := jsonb_build_object('blocked', true, 'batch', n);
+	when sqlstate 'RS002' or sqlstate 'RS003' or sqlstate 'RS004' then
+		answer := jsonb_build_object('moved', sqlerrm);
+	end;
+	return convert_to(answer::text, 'UTF8');
+end $$;
+
+-- Default privileges may withhold this.
+grant execute on function ringside.unique_call(bytea, bytea, bytea) to public;
