@@ -36,8 +36,14 @@ type Relation struct {
 	Table uint32 `json:"table"` // of an index
 	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
 	Unique bool `json:"unique"`
-	// Distinguishes are the columns in which rows may differ to be no conflict for a unique index.
+	// Distinguishes are the columns in which rows may differ to be no conflict for such an index.
 	Distinguishes []string `json:"distinguishes"`
+	// Involves are all columns that its keys, expressions and predicate use. Leads is its first key, if that is a column.
+	Involves []string `json:"involves"`
+	Leads    string   `json:"leads"`
+	// These say that a foreign key sets one of those columns when its parent is updated, or deleted.
+	SetOnUpdate bool `json:"set_on_update"`
+	SetOnDelete bool `json:"set_on_delete"`
 }
 
 // Column is a column that is not dropped. For a domain it has the type at the bottom.
@@ -57,6 +63,7 @@ type Column struct {
 	UsesSequence bool   `json:"uses_sequence"`
 	Identity     string `json:"identity"` // attidentity: a (always), d (by default) or empty
 	Generated    bool   `json:"generated"`
+	Random       bool   `json:"random"` // its default is gen_random_uuid(), at most cast to text
 }
 
 // Function is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an

@@ -99,7 +99,7 @@ columns as (
 	select a.attrelid, json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
 		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic,
 		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
-		'generated', nullif(a.attgenerated <> '', false),
+		'generated', nullif(a.attgenerated <> '', false), 'random', nullif(f.adbin::text ~ $re$` + onlyRandom + `$re$, false),
 		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
 		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
 		'sequence', case
@@ -149,10 +149,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
 			or exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
 		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
-		'distinguishes', (
-			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
-			join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
-			where x.indisunique and a.attnum > 0)))
+		` + uniqueSQL + `))
 	from relation r join pg_namespace n on n.oid = r.relnamespace
 	left join columns c on c.attrelid = r.oid
 	left join uses u on u.of_relation and u.owner = r.oid
@@ -160,6 +157,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	left join code e on e.rel = r.oid
 	left join actions o on o.rel = r.oid
 	left join pg_index x on x.indexrelid = r.oid
+	left join lateral (` + involvedSQL + `) i on true
 	left join guarded g on g.tbl::oid = r.oid
 	union all
 	select json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind)

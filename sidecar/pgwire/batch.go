@@ -71,8 +71,11 @@ func (w *worker) attempt() error {
 		}
 	}
 	if tx := w.c.Current(); tx != nil {
-		return tx.Conclude()
+		if err := tx.Conclude(); err != nil {
+			return err
+		}
 	}
+	w.Concluded()
 	return nil
 }
 

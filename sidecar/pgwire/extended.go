@@ -288,6 +288,7 @@ func (w *worker) execute(m wire.Message) error {
 	}
 	w.c.Transaction() // whose end frees the portal
 	p := w.c.portals.get(name)
+	first := !p.executed
 	if w.record.execute(p.statement, limit, p.executed); p.statement != nil && !p.executed {
 		p.executed = true
 		w.c.portals.set(name, p)
@@ -299,6 +300,12 @@ func (w *worker) execute(m wire.Message) error {
 		}
 		w.Out.WriteComplete("SELECT 0")
 		return nil
+	case p.watch != nil && first:
+		err := w.runWatched(p, wire.AppendExecute(nil, string(name), limit), limit)
+		if err == nil {
+			w.Out.Confirm()
+		}
+		return err
 	case p.execution != nil:
 		err := w.record.run(p.execution, limit)
 		if err == nil {
@@ -310,7 +317,7 @@ func (w *worker) execute(m wire.Message) error {
 		if err != nil || st == nil {
 			return err
 		}
-		return w.afterStatement(s, st)
+		return w.afterStatement(s, p)
 	case st.Is(plan.ExplainRoute):
 		return w.control(st, p.binding)
 	case p.done:

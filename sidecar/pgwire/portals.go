@@ -3,6 +3,7 @@ package pgwire
 import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/txn"
 )
 
 // portals are the portals that a client has bound in its transaction.
@@ -15,13 +16,16 @@ type portals struct {
 // portal has a nil statement if it does not exist.
 type portal struct {
 	statement *exec.Statement
-	binding   *wire.Binding   // of a statement that is no query
-	execution *exec.Execution // of a query that runs on several shards
-	shard     string          // of a query
-	done      bool            // it is no query, and has run
-	executed  bool            // it has had an Execute
-	plain     bool            // its rows are known to contain no OIDs
-	exhausted []byte          // the arguments of its Bind, if the cache has given all its rows; then no session has it
+	binding   *wire.Binding    // of a statement that is no query
+	execution *exec.Execution  // of a query that runs on several shards
+	watch     *txn.UniqueWatch // of a query whose rows must be checked on other shards
+	arguments []byte           // of the Bind of such a query, unless it has an execution
+	alone     bool             // see txn.Router.Watch
+	shard     string           // of a query
+	done      bool             // it is no query, and has run
+	executed  bool             // it has had an Execute
+	plain     bool             // its rows are known to contain no OIDs
+	exhausted []byte           // the arguments of its Bind, if the cache has given all its rows; then no session has it
 }
 
 func (p *portals) get(name []byte) portal {

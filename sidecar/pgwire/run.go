@@ -37,9 +37,11 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	if err := router.SendPreamble(s, st, p, arguments, spreads && w.in.endsWith(b)); err != nil {
 		return portal{}, err
 	}
+	started.watch, started.alone = router.Watch(st, p)
 	switch {
 	case b == nil && spreads:
 		started.execution, err = w.validate(s, st, p)
+	case b == nil && started.watch != nil: // runWatched sends it
 	case b == nil:
 		backend.Query(s.Backend, st.SQL, backend.Relay)
 	default:
@@ -52,6 +54,8 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 			!st.Plan.Effects.Has(bind.UsesCursor|bind.Executes) && s.IsPlain(&st.Statement)
 		if spreads {
 			started.execution = w.c.Current().Execution(s, st, name, arguments, p)
+		} else if started.watch != nil {
+			started.arguments = bytes.Clone(arguments)
 		}
 	}
 	return started, err
@@ -71,13 +75,18 @@ func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placemen
 }
 
 // afterStatement runs a COPY FROM STDIN that a statement may have begun in its session, and sends what must follow.
-func (w *worker) afterStatement(s *txn.Session, st *exec.Statement) error {
+func (w *worker) afterStatement(s *txn.Session, p portal) error {
+	st := p.statement
 	if st.Plan.Effects.Has(bind.CopyIn) {
 		if err := w.copyIn(s); err != nil {
 			return err
 		}
 	}
-	return s.SendPostamble(st)
+	err := s.SendPostamble(st)
+	if err == nil && p.alone {
+		s.ConfirmAlone()
+	}
+	return err
 }
 
 // control runs a statement that is no query. b is the binding of its portal, or nil for a Query.
@@ -98,7 +107,7 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 	if st.Is(plan.Deallocate) || st.Is(plan.DeallocateAll) {
 		return w.deallocate(st)
 	}
-	err := c.Control(st)
+	err := c.ControlChecked(st)
 	switch {
 	case err != nil:
 	case st.Is(plan.DiscardAll):

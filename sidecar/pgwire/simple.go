@@ -100,10 +100,12 @@ func (w *worker) runSimple(st *exec.Statement) error {
 	switch {
 	case err != nil:
 		return err
+	case p.watch != nil:
+		return w.runWatched(p, nil, 0)
 	case p.execution != nil:
 		return w.record.run(p.execution, 0)
 	}
-	return w.afterStatement(w.c.Session(), p.statement)
+	return w.afterStatement(w.c.Session(), p)
 }
 
 // positionAfter makes the position in a statement's error count from the beginning of the Query.

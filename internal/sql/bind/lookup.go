@@ -25,6 +25,7 @@ type Relation struct {
 	Column string // the shard key
 	// CrossUnique are the unique indexes and constraints for which rows with different shard keys can conflict.
 	CrossUnique []*pgcatalog.Relation
+	Keyed       []string // the columns that any of its unique indexes uses
 
 	// Table is the sharded table that it is, is an index of, or is the first to reach by its definition. Otherwise nil.
 	Table *Table
@@ -63,7 +64,7 @@ func (s *Schema) Lookup(path []string, schema, name string) (Relation, bool) {
 	case shardedRelation:
 		t := r.table
 		out.Placement, out.Root, out.Column, out.key = PlacedSharded, t.Name, t.Column, t.key
-		out.CrossUnique = r.crossUnique
+		out.CrossUnique, out.Keyed = r.crossUnique, r.keyed
 	}
 	return out, true
 }

@@ -18,6 +18,8 @@ type Schema struct {
 	words     map[string]*Table // see Mentioned
 	settings  []string          // see Settings
 
+	uniques uniqueReach
+
 	nextvalWords []string // see markNextval
 
 	policies       []Policy
@@ -49,6 +51,7 @@ type relation struct {
 	// crossUnique are the unique indexes and the constraints of a shardedRelation and its partitions for which rows
 	// with different shard keys can conflict. A shard sees only the conflicts among its own rows.
 	crossUnique []*pgcatalog.Relation
+	keyed       []string // the columns that its unique indexes use
 	policies    []Policy // that a use of it may evaluate
 
 	code     []*tableCode

@@ -185,6 +185,9 @@ func (b *schemaBuilder) markIndexes() {
 			continue
 		}
 		owner := b.relations[index.row.Table]
+		if owner != nil {
+			owner.relation.keyed = append(owner.relation.keyed, index.row.Involves...)
+		}
 		if owner == nil || owner.relation.kind != shardedRelation {
 			continue
 		}
@@ -193,6 +196,7 @@ func (b *schemaBuilder) markIndexes() {
 		if !index.row.Unique || slices.Contains(index.row.Distinguishes, table.Column) {
 			continue
 		}
+		b.schema.uniques.add(index.row)
 		for owner != nil && owner.relation.table == table {
 			owner.relation.crossUnique = append(owner.relation.crossUnique, index.row)
 			if len(owner.row.Parents) == 0 {

@@ -60,6 +60,7 @@ type target struct {
 
 func (x *Execution) copyFrom(st *copying.Statement, table bind.Relation, columns []string) error {
 	l := &loader{x: x, st: st, table: table, byShard: map[string]*target{}}
+	x.noteRandom(table, columns)
 	sessions, err := x.enlist(ShardsWith(x.topology, nil)...)
 	if err != nil {
 		return err

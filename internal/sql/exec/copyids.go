@@ -38,6 +38,7 @@ func (l *loader) draw() error {
 		if err != nil {
 			return err
 		}
+		l.x.uniques().Filled(c.Name, c.Sequence, drawn)
 		for row, id := range drawn {
 			l.ids[row*columns+i] = id
 		}

@@ -40,9 +40,11 @@ func (x *Execution) splitInsert() error {
 	parts := make([]insertedPart, len(split.Parts))
 	for i, part := range split.Parts {
 		sessions[i].Check(checks[i])
-		if parts[i].Cursor, err = x.submit(sessions[i], x.requestOf(part.Query, formats)); err != nil {
+		if parts[i].Cursor, err = x.open(sessions[i], x.requestOf(part.Query, formats)); err != nil {
 			return err
 		}
+		x.uniques().Take(sessions[i])
+		sessions[i].Submit()
 		// Two upserts of the same rows in the same order do not deadlock on one server. In parallel they would:
 		//
 		//  1. A is first on s1, and B on s2.
@@ -66,10 +68,16 @@ func (x *Execution) planInsert() (split *insert.Plan, err error) {
 		Owner:   func(key bind.Key) string { return OwnerOf(x.topology, key) }, Home: x.home.Shard(),
 		Draw: x.draw, Evaluate: x.evaluate,
 	}
+	if x.uniques().Locates() {
+		in.Locate = x.locate
+	}
 	if len(in.Text) < LongText && !insert.HasQuery(in.Text, in.Backslashes) {
 		return insert.New(in)
 	}
 	in.Draw, in.Evaluate = fromOffLoop(x.Task, in.Draw), fromOffLoop(x.Task, in.Evaluate)
+	if in.Locate != nil {
+		in.Locate = fromOffLoop(x.Task, in.Locate)
+	}
 	x.Task.Offload(func(context.Context) { split, err = insert.New(in) })
 	return split, cmp.Or(err, x.Task.Interrupted())
 }
@@ -96,6 +104,9 @@ func (x *Execution) checkOf(part insert.Part) (Placement, error) {
 		return Placement{}, needsSeveral(r)
 	}
 	keys := part.Keys
+	if part.Directed { // it has no subquery, so the keys are those of its rows
+		r.Keys = nil
+	}
 	for _, key := range r.Keys {
 		if owner := OwnerOf(x.topology, key); owner != part.Shard {
 			return Placement{}, sqlerr.Refuse(sqlerr.NotSupported, "Read the value first, or write it as INSERT ... SELECT.",

@@ -20,7 +20,11 @@ func (x *Execution) draw(d insert.Draw) ([]int64, error) {
 	if d.Foreign {
 		return x.Sequences.NextInSession(r)
 	}
-	return x.Sequences.Next(r)
+	values, err := x.Sequences.Next(r)
+	if err == nil && d.Fills != "" {
+		x.uniques().Filled(d.Fills, d.Sequence, values)
+	}
+	return values, err
 }
 
 // argumentsOf takes the parameters of a query from the client's.

@@ -22,6 +22,8 @@ type Reach struct {
 	HidesCalls bool
 	// CallsUsers says that it runs a user's function or a prepared statement that it names, or a DO block.
 	CallsUsers bool
+	// Unique says how it may give rows values that must be unique on all shards.
+	Unique bind.UniqueWrites
 }
 
 // callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
@@ -39,6 +41,9 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 	}
 	r.RunsTriggers = r.Effects.Has(bind.Opaque) || r.Effects.Has(bind.Writes) && len(r.Written) == 0 ||
 		slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
+	if r.Effects.Has(bind.Writes) {
+		r.Unique = schema.UniqueWrites(s.outline, &s.names, path)
+	}
 	return r
 }
 

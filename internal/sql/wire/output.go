@@ -5,6 +5,8 @@ import "github.com/jackc/pgx/v5/pgconn"
 const (
 	// maxHeld is how much output is held back before the client gets it.
 	maxHeld = 32 << 10
+	// maxWithheld bounds what Withhold keeps.
+	maxWithheld = 1 << 20
 	// MaxSpare is the largest buffer that is kept for another client.
 	MaxSpare = 64 << 10
 )
@@ -28,6 +30,9 @@ type Output struct {
 	pending []byte
 	seen    bool // output was released since Mark
 	capture *Capture
+	// While withholds is set, held[from:] and pending are the answer to a statement that may yet be undone.
+	withholds bool
+	from      int
 }
 
 // Reset empties out, and gives it a client. It adds the bytes that it writes to sent.
@@ -38,6 +43,9 @@ func (out *Output) Reset(to Writer, sent *uint64) {
 // Write adds a message.
 func (out *Output) Write(m Message) {
 	out.Confirm()
+	if out.withholds && len(out.held)+len(m) > maxWithheld {
+		out.Admit()
+	}
 	if len(out.held)+len(m) > maxHeld {
 		out.Release()
 	}
@@ -46,7 +54,7 @@ func (out *Output) Write(m Message) {
 }
 
 func (out *Output) watch(m Message) {
-	if out.Watcher == nil || len(m) < HeaderSize {
+	if out.Watcher == nil || out.withholds || len(m) < HeaderSize {
 		return
 	}
 	switch kind := m.Kind(); kind {
@@ -114,11 +122,15 @@ func (out *Output) Pass(p []byte) {
 
 // Release gives the client what is held.
 func (out *Output) Release() {
-	if len(out.held) > 0 {
-		out.capture.take(out.held)
-		out.to.Write(out.held)
-		*out.sent += uint64(len(out.held))
-		out.held, out.seen = out.held[:0], true
+	free := out.held
+	if out.withholds {
+		free = free[:out.from]
+	}
+	if len(free) > 0 {
+		out.capture.take(free)
+		out.to.Write(free)
+		*out.sent += uint64(len(free))
+		out.held, out.from, out.seen = out.held[:copy(out.held, out.held[len(free):])], 0, true
 	}
 }
 
@@ -134,7 +146,37 @@ func (out *Output) Seen() bool { return out.seen }
 // Retract drops what the client has not been given.
 func (out *Output) Retract() {
 	out.capture.spoil()
-	out.held, out.pending = out.held[:0], out.pending[:0]
+	out.held, out.pending, out.withholds = out.held[:0], out.pending[:0], false
+}
+
+// Withhold keeps the messages that follow from the client until Admit or Withdraw, or until they are too many.
+func (out *Output) Withhold() {
+	if !out.withholds {
+		out.Confirm()
+		out.withholds, out.from = true, len(out.held)
+	}
+}
+
+// Withholds reports whether Withdraw would take back all since Withhold.
+func (out *Output) Withholds() bool { return out.withholds }
+
+// Admit makes the withheld messages part of the output.
+func (out *Output) Admit() {
+	if !out.withholds {
+		return
+	}
+	out.withholds = false
+	for rest := out.held[out.from:]; len(rest) > 0; rest = rest[Size(rest):] {
+		out.watch(rest[:Size(rest)])
+	}
+	out.watch(out.pending)
+}
+
+// Withdraw drops the withheld messages.
+func (out *Output) Withdraw() {
+	if out.withholds {
+		out.held, out.pending, out.withholds = out.held[:out.from], out.pending[:0], false
+	}
 }
 
 // Spare empties a buffer for its next use, unless it is too large to keep.

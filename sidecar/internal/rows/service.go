@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/tabletoken"
+	"ringside/internal/unique"
 )
 
 // Config is what a Service needs beside its Backend.
@@ -24,6 +25,8 @@ type Config struct {
 	Flusher *Flusher
 	// Resolver deletes the decisions of two-phase commits. Only CommitBranches needs it.
 	Resolver *Resolver
+	// Unique checks writes against the rows of other shards. If it is nil, each shard's own indexes are all.
+	Unique *unique.Cluster
 	// NearNoWait reports whether writes are acknowledged without waiting for the near cache's lease. It may be nil.
 	NearNoWait func() bool
 }
@@ -34,6 +37,7 @@ type Service struct {
 	*Backend
 	cfg      Config
 	cutOvers *cutOvers
+	probed   probedWrites
 	sql      atomic.Pointer[sqlTables] // the last result of sqlTables
 }
 

@@ -16,7 +16,8 @@ import (
 type write struct {
 	*Service
 	redirect
-	op keyspace.Op
+	op     keyspace.Op
+	unique uniqueWrite
 
 	// The following describe the last attempt.
 	out          keyspace.Outcome
@@ -53,6 +54,7 @@ func (w *write) attempt(ctx context.Context) error {
 	//  2. A ring change gives the row to server B, and R fills B with the old row.
 	//  3. W commits and deletes the entry on A only. R reads the old row from B.
 	intent := w.Cache.BeginWrite(ctx, c.entries)
+	permit.WatchUnique(w.unique.watch(w, loc))
 	tx, err := permit.Begin(intent.Context(), loc.View, w.op)
 	if err != nil {
 		return intent.Finish(err)
@@ -64,6 +66,9 @@ func (w *write) attempt(ctx context.Context) error {
 	report, err := tx.Cascade()
 	if err != nil {
 		return intent.Finish(err)
+	}
+	if err := w.unique.check(ctx, tx); err != nil {
+		return intent.Finish(tx.Rollback(err))
 	}
 	cascaded, err := c.addCascade(intent, report)
 	if err == nil {

@@ -26,6 +26,10 @@ func (s *Service) Write(ctx context.Context, op keyspace.Op) (keyspace.Outcome, 
 	for sent := 1; ; {
 		changed, t := s.Inbox.Changed(), s.current()
 		err = keepRefusal(ctx, err, w.attempt(ctx))
+		var repeat bool
+		if repeat, err = w.unique.next(ctx, err); repeat {
+			continue
+		}
 		if cutOver, again := w.next(err, time.Now()); again && ctx.Err() == nil {
 			s.beforeRedirect(ctx, &w.redirect, cutOver)
 			continue

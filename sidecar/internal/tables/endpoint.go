@@ -46,7 +46,9 @@ type SupplierDeps struct {
 	TokenNeeds func(ctx context.Context, shard string, tables []string, epoch uint64) ([]origin.EndpointNeed, error)
 	// CascadeNeeds is origin.Fleet.CascadeNeeds.
 	CascadeNeeds func(ctx context.Context, shard string, predict bool) ([]origin.EndpointNeed, error)
-	Log          *slog.Logger
+	// UniqueNeeds is unique.Cluster.Needs. It may be nil.
+	UniqueNeeds func(ctx context.Context, t *topology.Topology, shard string) ([]origin.EndpointNeed, error)
+	Log         *slog.Logger
 }
 
 // Supplier keeps on every shard what the SQL endpoint needs there: triggers, and the right of its users to call
@@ -120,6 +122,11 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 
 func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
 	needs, err := s.rowNeeds(ctx, t, name)
+	if err == nil && s.UniqueNeeds != nil {
+		var first []origin.EndpointNeed // writes wait for these
+		first, err = s.UniqueNeeds(ctx, t, name)
+		needs = append(first, needs...)
+	}
 	if err != nil || t.Results().Since == 0 { // no table was ever cached
 		return needs, err
 	}

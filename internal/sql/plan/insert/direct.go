@@ -29,7 +29,8 @@ func NewDirect(in Input) *Direct {
 		return make([]int64, draw.Count), nil
 	}
 	s, err := read(in)
-	if err != nil || len(s.rows) == 0 || s.overriding == "user" || s.skipping > 0 || s.takeValues() != nil {
+	if err != nil || len(s.rows) == 0 || s.overriding == "user" || s.skipping > 0 || s.conflictCrosses() ||
+		s.takeValues() != nil {
 		return nil
 	}
 	// Writing the statement anew would hide these two faults.

@@ -62,7 +62,11 @@ func (s *insert) drawIDs(c *column, isKey bool) error {
 		rows[at] = append(rows[at], i)
 	}
 	for at, sequence := range sequences {
-		ids, err := s.Draw(Draw{Sequence: sequence, Count: len(rows[at]), ShardKey: isKey, Foreign: sequence != c.Sequence})
+		draw := Draw{Sequence: sequence, Count: len(rows[at]), ShardKey: isKey, Foreign: sequence != c.Sequence}
+		if draw.Count == s.count && !draw.Foreign {
+			draw.Fills = c.Name
+		}
+		ids, err := s.Draw(draw)
 		if err != nil {
 			return err
 		}
@@ -145,6 +149,11 @@ func (s *insert) evaluateExpressions(c *column, isKey bool) error {
 		}
 		return cell.nested && mentions(cell.text, s.Backslashes, "nextval")
 	})
+	return s.evaluateCells(c, rows)
+}
+
+// evaluateCells replaces the expressions of some rows in a column by their values.
+func (s *insert) evaluateCells(c *column, rows []int) error {
 	if len(rows) == 0 {
 		return nil
 	}

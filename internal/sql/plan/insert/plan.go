@@ -24,6 +24,9 @@ type Input struct {
 	Draw func(Draw) ([]int64, error)
 	// Evaluate runs a query in the client's transaction, wherever it belongs.
 	Evaluate func(Query) (Result, error)
+	// Locate returns the shard key by which each row of an ON CONFLICT is to be sent, or nil if that is its own. It is nil
+	// where constraints do not hold across shards.
+	Locate func(Proposal) ([][]byte, error)
 }
 
 // Draw asks for the next values of a sequence.
@@ -32,6 +35,8 @@ type Draw struct {
 	Count    int
 	ShardKey bool // they become shard keys
 	Foreign  bool // it is not the column's own sequence, so the right to insert does not cover it
+	// Fills is the column, if the values are for all rows and from its own sequence. Otherwise it is empty.
+	Fills string
 }
 
 // Query is a statement with its parameters.
@@ -69,12 +74,16 @@ type Part struct {
 	Query Query
 	// Sample is Query without the rows that make no difference to routing.
 	Sample Query
+	// Directed says that some rows are here only to meet their conflicts, so that Sample has keys of other shards.
+	Directed bool
 }
 
 // Row says where one new row goes.
 type Row struct {
 	Part int
-	Key  bind.Key // its Text is nil for NULL
+	Key  bind.Key // its own, or that of the row which it conflicts with; its Text is nil for NULL
+
+	directed bool // to another shard than its own
 }
 
 // insert is an INSERT whose names are resolved.

@@ -19,17 +19,27 @@ func (s *insert) split() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	locates := s.Locate != nil && s.conflictCrosses()
+	if locates {
+		if err := s.direct(rows); err != nil {
+			return nil, err
+		}
+	}
 	shards, members := s.group(rows)
 	if len(shards) > 1 && len(s.with) > 0 { // each shard would evaluate it by itself
 		return nil, errWith
 	}
 	p := &Plan{Rows: rows, Conflicts: s.conflict, ReturnsKey: s.conflict && s.returning && len(shards) > 1}
 	judged := *s
-	if s.conflictsWithinKey() { // the router would take the new ids for the client's values, and refuse
+	switch {
+	case locates:
+		judged.tail = s.tailWithinKey()
+	case s.conflictsWithinKey(): // the router would take the new ids for the client's values, and refuse
 		judged.tail = s.tail[s.skipping:]
 	}
 	for i, shard := range shards {
 		part := Part{Shard: shard, Keys: distinctKeys(rows, members[i])}
+		part.Directed = slices.ContainsFunc(members[i], func(row int) bool { return rows[row].directed })
 		sampled := s.sample(rows, members[i])
 		if s.query != nil {
 			part.Query, err = s.writeArrays(members[i], p.ReturnsKey)
@@ -39,7 +49,7 @@ func (s *insert) split() (*Plan, error) {
 		if err != nil {
 			return nil, err
 		}
-		if part.Sample = part.Query; s.query != nil || len(sampled) < len(members[i]) || len(judged.tail) < len(s.tail) {
+		if part.Sample = part.Query; s.query != nil || len(sampled) < len(members[i]) || !bytes.Equal(judged.tail, s.tail) {
 			part.Sample = judged.writeValues(sampled, p.ReturnsKey)
 		}
 		p.Parts = append(p.Parts, part)

@@ -7,11 +7,12 @@ type Use uint8
 
 // The uses of answers.
 const (
-	Relay   Use = iota // the client gets it
-	Discard            // only an error matters
-	Collect            // TakeRows has the rows; each answer to Describe counts as one
-	Verify             // like Discard, for an ownership check
-	stream             // a cursor takes it
+	Relay    Use = iota // the client gets it
+	Discard             // only an error matters
+	Collect             // TakeRows has the rows; each answer to Describe counts as one
+	Verify              // like Discard, for an ownership check
+	Withhold            // like Discard; the client's output is withheld from its answer on
+	stream              // a cursor takes it
 )
 
 // Position numbers the messages of a session that the server answers, in the order in which they were sent.

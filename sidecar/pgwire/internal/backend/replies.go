@@ -73,7 +73,8 @@ func (r *receiver) consume(in []byte) int {
 	case size < wire.HeaderSize:
 		r.backend().End(errors.New("the server sent a malformed message"))
 		return 0
-	case size >= relayFrom && (kind == wire.DataRow || kind == wire.CopyData) && owes && r.replies.first().unchanged():
+	case size >= relayFrom && (kind == wire.DataRow || kind == wire.CopyData) && owes && r.replies.first().unchanged() &&
+		!r.client.Output().Withholds():
 		r.relaying = size
 		return r.consume(in)
 	case size > len(in):
@@ -116,6 +117,8 @@ func (r *receiver) receiveAnswer(m wire.Message) {
 	case owed.use == Relay:
 		r.client.Output().Write(m)
 		r.copying = r.copying || kind == wire.CopyIn
+	case owed.use == Withhold:
+		r.client.Output().Withhold()
 	case owed.use == stream:
 		owed.portal.take(m)
 	case owed.answer != nil && kind == wire.DataRow:

@@ -98,6 +98,11 @@ func (be *Backend) DescribeStatement(name string, use Use) {
 	be.sendReference(wire.OfStatement, name, reply{to: wire.Describe, use: use})
 }
 
+// ClosePortal closes a portal of the client, which is not told.
+func (be *Backend) ClosePortal(name string) {
+	be.sendReference(wire.OfPortal, name, reply{to: wire.Close, use: Discard})
+}
+
 // CloseOwnPortal closes the portal of Run, which a statement that has failed leaves open.
 func (be *Backend) CloseOwnPortal() {
 	be.sendReference(wire.OfPortal, ownPortal, reply{to: wire.Close, use: Discard})

@@ -24,6 +24,8 @@ type Batch struct {
 	retry   sqlerr.Retry
 	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
 	router  Router
+	watch   *UniqueWatch // of the statement that is running, or that is left to the gate; nil: it needs none
+	drawn   []filling    // by the last WithIDs
 	// resetFailed says that a session has failed a reset that was not waited for, so the next attempt waits.
 	resetFailed bool
 }
@@ -65,6 +67,12 @@ func (b *Batch) Mark(hasPortals bool) {
 	}
 }
 
+// Concluded follows Transaction.Conclude.
+func (b *Batch) Concluded() {
+	b.watch = nil
+	b.Out.Admit()
+}
+
 // Unmark says that the batch has done something which cannot be repeated.
 func (b *Batch) Unmark() { b.mark.valid = false }
 
@@ -75,6 +83,7 @@ func (b *Batch) Repeatable() bool { return b.mark.valid && !b.Out.Seen() }
 // the messages are repeated. Otherwise it returns the error for the client.
 func (b *Batch) Rewind(err error) (time.Duration, error) {
 	c := b.c
+	b.watch = nil
 	if s := c.Session(); s != nil && !c.task.Gone {
 		// An error of the sidecar may be ahead of one of the server, which then would have kept it from coming so far.
 		if earlier := s.Settle(); earlier != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -125,6 +134,7 @@ func (b *Batch) Fail(err error) {
 	if report.Code == sqlerr.CommitInside && tx != nil && tx.wrapped && !tx.explicit {
 		report.Hint = "The sidecar commits every write itself, to invalidate the cache. Commit from the client instead."
 	}
+	b.Out.Admit()
 	b.Out.TakePending()
 	b.Out.Write(wire.AppendReport(nil, sqlerr.SeverityError, report))
 	b.Unmark()

@@ -24,6 +24,9 @@ type committer struct{ *Transaction }
 // commit ends the transaction in its sessions, and with chain begins the next in the current one. A nil result may be
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
 func (x committer) commit(chain bool) error {
+	if err := x.checkUniqueAtCommit(); err != nil {
+		return err
+	}
 	s := x.current
 	if x.committing = true; x.effects.Has(bind.Alters) {
 		if err := x.watchMigration(x.sessions()...); err != nil { // before the transaction holds any view
@@ -53,6 +56,12 @@ func (x committer) commitIn(s *Session, chain bool) error {
 			return err
 		}
 		undo = undoGateSQL
+	}
+	if undo != "" && x.routed.outdated { // see fenceMessage.Writers
+		return errFenced(s.Shard())
+	}
+	if err := x.c.batch.watch.checkAfterGate(&undo); err != nil {
+		return x.explainRefusal(s, err)
 	}
 	mayHaveWritten := x.effects.Has(bind.Writes|bind.Alters) || s.hasReported()
 	var early *earlyPoison

@@ -37,7 +37,7 @@ func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, err
 func (tx *Transaction) env() exec.Env {
 	c := tx.c
 	return exec.Env{
-		Sessions: executor{tx}, Sequences: &c.sequences, Client: c.front, Task: &c.task, Memory: &c.Memory,
+		Sessions: executor{tx}, Sequences: &c.sequences, Client: watchedClient{c}, Task: &c.task, Memory: &c.Memory,
 		Shared: &tx.m.shared,
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 )
@@ -29,12 +30,16 @@ const (
 type fenceMessage struct {
 	ID    string   `json:"id"`
 	Words []string `json:"words"` // see bind.Schema.Rerouted
+	// Writers says that it stops only statements that write, for a new unique index. One that was sent with its COMMIT is
+	// not ended, since the shard would commit it nonetheless. The sender waits until the gate is sure to stop it.
+	Writers bool `json:"writers,omitempty"`
 }
 
 // Fences has the fences that stand on this sidecar.
 type Fences struct {
-	m     *Manager
-	words map[string][]string // by ID
+	m       *Manager
+	words   map[string][]string // by ID
+	writers map[string][]string // likewise, of those with fenceMessage.Writers; nil at first
 }
 
 // routed is what a fence has to know of a transaction.
@@ -82,25 +87,40 @@ func (f *Fences) Receive(encoded []byte) {
 func (f *Fences) apply(m fenceMessage) {
 	if len(m.Words) == 0 {
 		delete(f.words, m.ID)
+		delete(f.writers, m.ID)
 		return
 	}
-	f.words[m.ID] = m.Words
+	standing := f.words
+	if m.Writers {
+		if f.writers == nil {
+			f.writers = map[string][]string{}
+		}
+		standing = f.writers
+	}
+	standing[m.ID] = m.Words
 	f.m.deps.Runner.AfterFunc(fenceLife, func() {
-		if f.words[m.ID] != nil {
+		if standing[m.ID] != nil {
 			f.m.Schemas.Expire()
-			delete(f.words, m.ID)
+			delete(standing, m.ID)
 		}
 	})
-	fenced := func(st *plan.Statement) bool { return st.NamesAny(m.Words) }
+	fenced := func(st *plan.Statement) bool {
+		return (!m.Writers || st.Effects.Has(bind.Writes)) && st.NamesAny(m.Words)
+	}
 	for c := range f.m.clients {
 		tx := c.tx
 		if tx == nil || tx.ddl.fence == m.ID || c.task.Shielded() {
 			continue // it runs no more statements
 		}
+		if m.Writers && !tx.effects.Has(bind.Writes) {
+			continue
+		}
 		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
 			tx.routed.outdated = true
 			for _, s := range tx.sessions() {
-				s.Abort(errFenced(s.Shard()))
+				if !m.Writers || !s.gate.open {
+					s.Abort(errFenced(s.Shard()))
+				}
 			}
 		}
 	}
@@ -116,6 +136,11 @@ func (f *Fences) route(r *routed, st *plan.Statement) bool {
 	}
 	for _, words := range f.words {
 		if st.NamesAny(words) {
+			return false
+		}
+	}
+	for _, words := range f.writers {
+		if st.Effects.Has(bind.Writes) && st.NamesAny(words) {
 			return false
 		}
 	}

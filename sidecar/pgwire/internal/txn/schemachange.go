@@ -93,7 +93,7 @@ func (c *schemaChange) beforeCommit(tx *Transaction) error {
 		return err
 	}
 	if words := own.Rerouted(tx.schema); len(words) > 0 {
-		c.fence = rand.Text()
+		c.fence = cmp.Or(c.fence, rand.Text())
 		m := fenceMessage{ID: c.fence, Words: words}
 		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
 	}

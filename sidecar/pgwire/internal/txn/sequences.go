@@ -145,5 +145,6 @@ func (q *sequences) watch(s *Session, st *exec.Statement) error {
 func (q *sequences) dropBlocks() {
 	if q.drawsInSession() {
 		q.c.m.deps.IDs.Drop()
+		q.c.m.uniques().DropIDs()
 	}
 }

@@ -60,6 +60,10 @@ type branch struct {
 	ran bool
 	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
 	wrote *backend.Answer
+	// calling is the messages of its last calls of package unique. keepsRows says that it has rows for their last check.
+	calling   resetRun
+	keepsRows bool
+	compared  []uint32 // the indexes of its own DDL that have been searched for duplicates
 }
 
 // SessionOf returns the session behind a handler of the loop, or nil if it is none.
@@ -94,7 +98,11 @@ func (s *Session) postDeferred() {
 }
 
 // Affect notes what the next statement may do.
-func (s *Session) Affect(effects bind.Effects) { s.effects |= effects }
+func (s *Session) Affect(effects bind.Effects) {
+	if s.effects |= effects; effects.Has(bind.Writes) {
+		s.client.batch.watch.arm(s)
+	}
+}
 
 // Parameter returns a setting that the server reports.
 func (s *Session) Parameter(name string) string { return s.Server.Parameters[name] }
@@ -175,6 +183,8 @@ func (l *listener) Receive(m wire.Message) {
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
+	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
+		// With debug_print_plan it would show the sidecar's key.
 	case m.Kind() == wire.Notice && l.gate.open && l.Answering() >= l.gate.from && len(l.gate.notices) < wire.MaxSpare:
 		l.gate.notices = append(l.gate.notices, m...)
 	case m.Kind() == wire.Notice:

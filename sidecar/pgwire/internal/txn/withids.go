@@ -19,11 +19,14 @@ import (
 // has them, and so goes to its shard like any other: without a session on the home shard, and prepared if the client's
 // is. It adds the ids to b, which is nil for a Query. Any other statement is returned as it is.
 func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
+	batch := r.c.batch
+	batch.drawn = batch.drawn[:0]
 	direct, err := r.direct(st, b)
 	if direct == nil {
 		return st, err
 	}
 	var values []int64
+	var fills []filling
 	for _, d := range direct.Draws {
 		if b != nil && len(b.Params.Values)+len(values)+d.Count > math.MaxInt16 {
 			return st, nil
@@ -32,7 +35,9 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 		if len(drawn) < d.Count {
 			return st, err // without an error, the client's own session will try
 		}
-		values = append(values, drawn...)
+		if values = append(values, drawn...); d.Fills != "" {
+			fills = append(fills, filling{d.Fills, d.Sequence, slices.Min(drawn)})
+		}
 	}
 
 	expressions := make([][]byte, len(values))
@@ -46,12 +51,13 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	if _, err := r.Analyze(st.Scanned.Comments().AppendTo(direct.SQL(expressions)), &planned); err != nil {
 		return st, err
 	}
+	batch.drawn = append(batch.drawn, fills...)
 	filled := *st
 	filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
 	if !slices.ContainsFunc(direct.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
 		filled.Scanned.Hint = hint
 	}
-	if r.c.batch.Rewritten = true; b != nil {
+	if batch.Rewritten = true; b != nil {
 		b.AddInt8s(values)
 		filled.Added = len(values)
 	}

@@ -1,0 +1,154 @@
+package unique
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// request is what ringside.unique_call is asked.
+type request struct {
+	Op     string   `json:"op"`
+	Except []string `json:"except,omitempty"` // indexes and tables that are left alone
+	Here   []string `json:"here,omitempty"`   // the keys whose override names the shard
+	Away   []string `json:"away,omitempty"`   // and those of all other overrides
+
+	Batches []batch `json:"batches,omitempty"`
+	Later   bool    `json:"later,omitempty"` // see Check
+	Final   bool    `json:"final,omitempty"`
+	Modes   []Mode  `json:"modes,omitempty"`
+	Only    string  `json:"only,omitempty"` // probe: this index alone, by a query
+
+	Arbiters []string `json:"arbiters,omitempty"` // locate; none: all indexes
+	Pairs    bool     `json:"pairs,omitempty"`    // locate: compare the rows with each other too
+	Recent   bool     `json:"recent,omitempty"`   // list
+	Install  bool     `json:"install,omitempty"`  // list
+
+	Name   string `json:"name,omitempty"`  // scan: an index; give, highest: a table. Quoted
+	Block  int64  `json:"block,omitempty"` // scan
+	Column string `json:"column,omitempty"`
+	ID     int64  `json:"id"`             // give
+	Home   bool   `json:"home,omitempty"` // highest: this is the home shard
+}
+
+// answer is what it answers.
+type answer struct {
+	Unregistered bool   `json:"unregistered"` // it does not know the key, and has done nothing
+	Moved        string `json:"moved"`        // why the shard does not serve its share
+	Blocked      bool   `json:"blocked"`      // by a lock, or by a row that is not committed
+
+	Batches []batch `json:"batches"` // take, scan
+	More    bool    `json:"more"`    // take has more
+	Later   bool    `json:"later"`   // some must be checked again before the commit
+	Strays  bool    `json:"strays"`  // some were left out, since the shard does not own them
+	Next    int64   `json:"next"`    // the block at which scan goes on; 0: it has ended
+
+	Batch     int        `json:"batch"` // of a probe: the one that is blocked, or has the violation
+	Violation *Violation `json:"violation"`
+
+	Hits    []hit    `json:"hits"`  // locate
+	Pairs   [][2]int `json:"pairs"` // an earlier row, and a later one that conflicts with it
+	Indexes []Index  `json:"indexes"`
+	ID      *int64   `json:"id"`
+}
+
+// batch is rows of one table or partition.
+type batch struct {
+	Table   string          `json:"table"` // quoted
+	Root    string          `json:"root"`
+	Columns []string        `json:"columns"`
+	Rows    json.RawMessage `json:"rows"`
+	// Highest has the greatest value of each integer column that a sequence may number.
+	Highest map[string]*int64 `json:"highest,omitempty"`
+
+	source string // the shard that has them
+}
+
+// Mode is what one SET CONSTRAINTS has said.
+type Mode struct {
+	Names    []string `json:"names,omitempty"` // without their schemas; none: ALL
+	Deferred bool     `json:"deferred"`
+}
+
+// Violation is the error of a row that conflicts with one on another shard.
+type Violation struct {
+	Schema     string   `json:"schema"`
+	Table      string   `json:"table"`      // the partition, if there are any
+	Constraint string   `json:"constraint"` // its index
+	Index      string   `json:"index"`      // schema.name of that index, or of the one that it is a partition of
+	Exclusion  bool     `json:"exclusion"`
+	Columns    []string `json:"columns"` // that the index uses
+
+	Label  string `json:"label"`  // its keys
+	Values string `json:"values"` // of the row
+	Held   string `json:"held"`   // of the other row
+	Row    int    `json:"row"`    // in the batch
+	Rank   int64  `json:"rank"`   // a server checks the indexes of a row in this order
+	// Unseen says that the other row is younger than the transaction's snapshot.
+	Unseen bool `json:"unseen"`
+
+	// These are in the server's own words, if it has said them.
+	Message string `json:"message"`
+	Detail  string `json:"detail"`
+}
+
+func (v *Violation) Error() string {
+	if v.Exclusion {
+		return cmp.Or(v.Message, `conflicting key value violates exclusion constraint "`+v.Constraint+`"`)
+	}
+	return cmp.Or(v.Message, `duplicate key value violates unique constraint "`+v.Constraint+`"`)
+}
+
+// OfWrite returns the error that one server gives the writer. shown says that the writer may read the key.
+func (v *Violation) OfWrite(shown bool) *pgconn.PgError {
+	e := v.report(v.Error())
+	switch e.Routine = "_bt_check_unique"; {
+	case v.Exclusion && !shown:
+		e.Detail = "Key conflicts with existing key."
+	case !shown:
+	case v.Detail != "":
+		e.Detail = v.Detail
+	case v.Exclusion:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with existing key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
+	default:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) already exists.", v.Label, v.Values)
+	}
+	if v.Exclusion {
+		e.Routine = "check_exclusion_or_unique_constraint"
+	}
+	return e
+}
+
+// OfBuild returns the error that one server gives the statement which creates the index.
+func (v *Violation) OfBuild(shown bool) *pgconn.PgError {
+	e := v.report(`could not create unique index "` + v.Constraint + `"`)
+	if e.Detail = "Duplicate keys exist."; v.Exclusion {
+		e.Message, e.Detail = `could not create exclusion constraint "`+v.Constraint+`"`, "Key conflicts exist."
+	}
+	switch {
+	case shown && v.Exclusion:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
+	case shown:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) is duplicated.", v.Label, v.Values)
+	}
+	return e
+}
+
+func (v *Violation) report(message string) *pgconn.PgError {
+	e := &pgconn.PgError{
+		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "23505", Message: message,
+		SchemaName: v.Schema, TableName: v.Table, ConstraintName: v.Constraint,
+	}
+	if v.Exclusion {
+		e.Code = "23P01"
+	}
+	return e
+}
+
+// encode is for the types of this package, which always encode.
+func encode[T any](value T) []byte {
+	encoded, _ := json.Marshal(value)
+	return encoded
+}
