@@ -20,6 +20,7 @@ import (
 	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
 	"ringside/internal/tabletoken"
+	"ringside/internal/unique"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -215,6 +216,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
 	}
+	uniques := unique.New(s.fleet)
+	rowsCfg.Unique = uniques
 	service := rows.New(backend, rowsCfg)
 	s.ids = failover.NewSequences(s.fleet, held, cfg.Set(), log)
 	s.failover = &failover.Monitor{Fleet: s.fleet, Topology: held, Log: log}
@@ -276,7 +279,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.supplier = tables.NewSupplier(tables.SupplierDeps{
 		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
 		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, TokenNeeds: s.fleet.TokenNeeds,
-		Supply: s.shards.Supply, Log: log,
+		UniqueNeeds: uniques.Needs, Supply: s.shards.Supply, Log: log,
 	})
 	if s.postgres != nil {
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }
@@ -291,11 +294,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}, reg)
 	near := &operator.Near{Caches: s.caches, Stalled: s.near.Stalled}
 	cached := &operator.CachedTables{Shards: s.shards, Following: s.follower.States}
+	constraints := &operator.Uniques{Shards: s.shards, Cluster: uniques}
+	warnings := func() []admin.Problem { return slices.Concat(s.balancer.Warnings(), constraints.Warnings()) }
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
-		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
+		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: warnings,
 		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores,
 	}
 	if s.postgres != nil {
@@ -305,9 +310,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
 	askSamples := func(ctx context.Context) (map[string]admin.Sample, []string) { return samples.Ask(ctx, struct{}{}) }
 	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
-		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change, Shards: s.shards.Handlers(),
+		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change,
+		Shards: constraints.Verifying(s.shards.Handlers()), Tables: constraints.Tables(cached.Handlers()),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
-		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Tables: cached.Handlers(),
+		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys,
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
 		RestorePoint: s.shards.RestorePoint, Statements: peers.NewQuery(s.peers, peers.TopicStatements, report.Statements).Ask,

@@ -149,6 +149,8 @@ type MoveVerification struct {
 	Epoch  uint64          `json:"epoch"`
 	Shards []ShardVerified `json:"shards"`
 	Faults []string        `json:"faults"`
+	// Unchecked are the unique indexes for which the search for duplicates did not end in time.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // ShardVerified is what was found on one shard.

@@ -17,7 +17,7 @@ func TestAnswers(t *testing.T) {
 		return []Pool{{Name: "s1", Budget: 64, Limit: 32, InUse: 1, Idle: 2, Waiting: 3, OldestWaitMS: 4, Served: 5, Shed: 6, State: "down", LastError: "refused", Diagnosis: "down", Refused: 7, SpareShed: 8}}
 	}
 	server := s.server(t)
-	const paths = "/ /balancer /balancer/off /balancer/on /caches/add /caches/adopt /caches/cancel /caches/claim /caches/drain /caches/remove /caches/set /caches/weight /changes /cluster/upgrade /databases /databases/move /databases/spread /figures /flush /healthz /history /hotkeys /invalidation /members /metrics /moves /moves/cancel /moves/plan /moves/repair /moves/start /moves/verify /near /overrides/clear /overrides/set /pools /readyz /restore-point /ring /ring/lookup /ring/preview /shards/add /shards/attach /shards/check /shards/remove /shards/set /shards/weight /statements /status /tables /tables/cache /tables/detach /tables/reference /tables/shard /tables/uncache /topology /verify"
+	const paths = "/ /balancer /balancer/off /balancer/on /caches/add /caches/adopt /caches/cancel /caches/claim /caches/drain /caches/remove /caches/set /caches/weight /changes /cluster/upgrade /databases /databases/move /databases/spread /figures /flush /healthz /history /hotkeys /invalidation /members /metrics /moves /moves/cancel /moves/plan /moves/repair /moves/start /moves/verify /near /overrides/clear /overrides/set /pools /readyz /restore-point /ring /ring/lookup /ring/preview /shards/add /shards/attach /shards/check /shards/remove /shards/set /shards/weight /statements /status /tables /tables/cache /tables/detach /tables/reference /tables/shard /tables/uncache /tables/unique /topology /verify"
 	for _, test := range []struct {
 		method, target string
 		code           int

@@ -22,6 +22,8 @@ type Tables struct {
 	// Cache and Uncache return once the change is committed, and List shows how far it is. near is want.Near, or 0.
 	Cache   func(ctx context.Context, want CacheRequest, near time.Duration) (CacheChange, error)
 	Uncache func(ctx context.Context, want CacheRequest) (CacheChange, error)
+	// Unique returns once the sidecars have had time to learn the new rule.
+	Unique func(ctx context.Context, want UniqueRequest) (UniqueChange, error)
 	// Flush returns once no sidecar can serve a copy of the keyspace's rows, or any result, that is older than the
 	// call. For the name of a cached table it flushes only the results.
 	Flush func(ctx context.Context, keyspace string) (Changed, error)
@@ -118,6 +120,7 @@ func (s *Server) tableOrders() map[string]order {
 		"/tables/detach":    {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
 		"/tables/cache":     {`{"tables":["users"],"near":"5ms","dry_run":false}`, tableWithin, s.cacheTables},
 		"/tables/uncache":   {`{"tables":["users"],"dry_run":false}`, tableWithin, s.uncacheTables},
+		"/tables/unique":    {`{"index":"users_email_key","per_shard":true}`, tableWithin, s.uniqueIndex},
 		"/flush":            {`{"keyspace":"user"}`, tableWithin, s.flush},
 	}
 }
