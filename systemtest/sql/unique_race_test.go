@@ -176,7 +176,7 @@ func (r *race) claim(i int, disturbed bool) (won bool, err error) {
 			answer = r.write(i, r.Sidecars[s])
 		}
 		switch kind, _, _ := strings.Cut(strings.TrimPrefix(answer, "-"), " "); {
-		case answer == "OK", disturbed && strings.Contains(answer, "people_pkey"): // an attempt without an answer has won
+		case answer == "OK", disturbed && strings.Contains(answer, "people_pkey"): // an unanswered attempt won
 			r.count("won")
 			return true, nil
 		case strings.Contains(answer, `violates unique constraint "people_email_key"`) && (kind == "23505" || kind == "BADROW"):
@@ -184,7 +184,9 @@ func (r *race) claim(i int, disturbed bool) (won bool, err error) {
 			return false, nil
 		case kind == "TRYAGAIN" && strings.Contains(answer, "locked by another transaction"):
 			r.count("locked") // the Redis port bounds every wait for a lock
-		case disturbed && (kind == "40001" || kind == "TRYAGAIN"), kind == "40001" && i%4 == 2: // COPY cannot be repeated
+		case kind == "40001" && i%4 == 2: // the sidecar cannot repeat a COPY
+			r.count("40001 of COPY")
+		case disturbed && (kind == "40001" || kind == "TRYAGAIN" || kind == "OVERLOADED"): // a new sidecar has few sessions
 			r.count(kind)
 		case disturbed && r.dies(r.Sidecars[s]):
 			r.count("sidecar died")
@@ -253,7 +255,7 @@ func (r *race) disconnect() {
 	}
 }
 
-// killRound is a round in which a sidecar dies at a step of a commit. On the SQL port that commit has the first address.
+// killRound is a round in which a sidecar dies at a step of a commit. A SQL commit has the first address.
 func (r *race) killRound(victim *rig.Sidecar, step failpoint.Point, byRedis bool) {
 	r.Helper()
 	r.round(true, func(start func()) int {
@@ -272,7 +274,8 @@ func (r *race) killRound(victim *rig.Sidecar, step failpoint.Point, byRedis bool
 		}
 		r.order(victim, points{step: dies})
 		start()
-		for _, err = c.try("commit"); victim.Running() && (err == nil || sqlState(err) == "40001"); { // a cut-over has undone it
+		// A cut-over may have undone the transaction, and then another one has to reach the step.
+		for _, err = c.try("commit"); victim.Running() && (err == nil || sqlState(err) == "40001"); {
 			_, err = c.try(fmt.Sprintf(`begin; %s; commit`, touchSQL(racers)))
 		}
 		return key
