@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -94,11 +95,19 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	}
 	facts := map[string]shardFacts{}
 	holds := map[string]estimate{}
-	for _, name := range r.Shards {
-		if leaving[name] == nil && coming[name] == nil {
-			continue
-		}
-		f, err := m.facts(ctx, name, m.deps.withKeyspaces(sharded), leaving[name], coming[name], want.Key)
+	involved := slices.DeleteFunc(slices.Clone(r.Shards), func(name string) bool {
+		return leaving[name] == nil && coming[name] == nil
+	})
+	said, errs := make([]shardFacts, len(involved)), make([]error, len(involved))
+	var asking sync.WaitGroup // all at once, since a shard with many tables takes seconds
+	for i, name := range involved {
+		asking.Go(func() {
+			said[i], errs[i] = m.facts(ctx, name, m.deps.withKeyspaces(sharded), leaving[name], coming[name], want.Key)
+		})
+	}
+	asking.Wait()
+	for i, name := range involved {
+		f, err := said[i], errs[i]
 		if err != nil {
 			p.Refused = append(p.Refused, fmt.Sprintf("it cannot be looked at: %v", err))
 			continue

@@ -81,8 +81,8 @@ func (n *statementCount) tap() (toServer, toClient rig.Copier) {
 	}
 }
 
-// tableGroup is four tables: a sharded one with a keyspace, a sharded one with partitions, a sequence and a foreign key
-// that lacks the shard key, a reference table, and a home table with a keyspace.
+// tableGroup is four tables: a plain sharded one, a sharded one with partitions, a sequence and a foreign key that lacks
+// the shard key, a reference table, and a home table. All but the reference table have keyspaces.
 const tableGroup = `create table acct_# (id int primary key);
 create table ref_# (id int primary key);
 create table item_# (id int not null, no serial, peer int references acct_#, kind int references ref_#, primary key (id, no))
@@ -100,6 +100,7 @@ func countCommands(t *testing.T, groups int) map[string]int64 {
 	}
 	c := prepare(t, plan{shards: 2, config: "invalidation: off", schema: strings.Join(each(tableGroup), ""),
 		keyspaces: slices.Concat(each(keyspace("a#", "a#:{id:int}", "acct_#")),
+			each(keyspace("i#", "i#:{id:int}:{no:int}", "item_#", "shard_by: id")),
 			each(keyspace("h#", "h#:{id:int}", "home_#", "sharded: false")))})
 	var count statementCount
 	for i, d := range c.databases {
@@ -111,18 +112,18 @@ func countCommands(t *testing.T, groups int) map[string]int64 {
 		insert into item_# values (1, default, 1, 1); insert into home_# values (1);`), ""))
 	a := c.first()
 	a.MustStart()
-	change := func(words ...[]string) {
-		a.MustRun(slices.Concat(words...)...)
-		rig.Must(t, rig.Poll(time.Duration(1+groups/5)*rig.Limit, func() error {
-			time.Sleep(time.Duration(groups) * 20 * time.Millisecond) // the list is dear with many tables
-			if list := a.MustRun("table", "list"); strings.Contains(list, "preparing") || strings.Contains(list, "copying") {
-				return fmt.Errorf("tables are being changed:\n%s", list)
-			}
-			return nil
-		}))
-	}
-	change([]string{"table", "reference"}, each("ref_#"))
-	change([]string{"table", "shard", "--by", "id"}, each("acct_#"), each("item_#"))
+	// This is what `table shard` leaves. That command works on one table after the other, for a second or so.
+	c.exec(strings.Join(each(`create index acct_#_ringside_idx on acct_# (ringside.vnode(id::text), id);
+		create index item_#_ringside_idx on item_# (ringside.vnode(id::text), id, no);
+		select ringside.guard_table('acct_#', 'id'), ringside.guard_table('item_#', 'id'); commit;`), ""))
+	a.MustRun(slices.Concat([]string{"table", "reference"}, each("ref_#"))...)
+	rig.Must(t, rig.Poll(time.Duration(1+groups/25)*rig.Limit, func() error {
+		time.Sleep(time.Duration(groups) * 40 * time.Millisecond) // the list is dear with many tables
+		if list := a.MustRun("table", "list"); strings.Contains(list, "copying") {
+			return fmt.Errorf("tables are being copied:\n%s", list)
+		}
+		return nil
+	}))
 	a.MustRun("shard", "weight", "s2", "1", "--wait")
 
 	counts := map[string]int64{}
