@@ -38,7 +38,7 @@ type Relation struct {
 	Unique bool `json:"unique"`
 	// Distinguishes are the columns in which rows may differ to be no conflict for such an index.
 	Distinguishes []string `json:"distinguishes"`
-	// Involves are all columns that its keys, expressions and predicate use. Leads is its first key, if that is a column.
+	// Involves are the columns that its keys, expressions and predicate use. Leads is its first key, if a column.
 	Involves []string `json:"involves"`
 	Leads    string   `json:"leads"`
 	// These say that a foreign key sets one of those columns when its parent is updated, or deleted.

@@ -6,7 +6,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Index is an index in which rows with different shard keys can conflict. A partitioned one is listed for each partition.
+// Index is an index in which rows with different shard keys can conflict. Each partition has its own.
 type Index struct {
 	OID       uint32 `json:"oid"`
 	Name      string `json:"name"`  // quoted

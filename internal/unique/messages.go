@@ -3,9 +3,6 @@ package unique
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
-
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // request is what ringside.unique_call is asked.
@@ -99,52 +96,6 @@ func (v *Violation) Error() string {
 		return cmp.Or(v.Message, `conflicting key value violates exclusion constraint "`+v.Constraint+`"`)
 	}
 	return cmp.Or(v.Message, `duplicate key value violates unique constraint "`+v.Constraint+`"`)
-}
-
-// OfWrite returns the error that one server gives the writer. shown says that the writer may read the key.
-func (v *Violation) OfWrite(shown bool) *pgconn.PgError {
-	e := v.report(v.Error())
-	switch e.Routine = "_bt_check_unique"; {
-	case v.Exclusion && !shown:
-		e.Detail = "Key conflicts with existing key."
-	case !shown:
-	case v.Detail != "":
-		e.Detail = v.Detail
-	case v.Exclusion:
-		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with existing key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
-	default:
-		e.Detail = fmt.Sprintf("Key (%s)=(%s) already exists.", v.Label, v.Values)
-	}
-	if v.Exclusion {
-		e.Routine = "check_exclusion_or_unique_constraint"
-	}
-	return e
-}
-
-// OfBuild returns the error that one server gives the statement which creates the index.
-func (v *Violation) OfBuild(shown bool) *pgconn.PgError {
-	e := v.report(`could not create unique index "` + v.Constraint + `"`)
-	if e.Detail = "Duplicate keys exist."; v.Exclusion {
-		e.Message, e.Detail = `could not create exclusion constraint "`+v.Constraint+`"`, "Key conflicts exist."
-	}
-	switch {
-	case shown && v.Exclusion:
-		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
-	case shown:
-		e.Detail = fmt.Sprintf("Key (%s)=(%s) is duplicated.", v.Label, v.Values)
-	}
-	return e
-}
-
-func (v *Violation) report(message string) *pgconn.PgError {
-	e := &pgconn.PgError{
-		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "23505", Message: message,
-		SchemaName: v.Schema, TableName: v.Table, ConstraintName: v.Constraint,
-	}
-	if v.Exclusion {
-		e.Code = "23P01"
-	}
-	return e
 }
 
 // encode is for the types of this package, which always encode.

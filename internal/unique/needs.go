@@ -13,8 +13,8 @@ import (
 // registerEvery is far below the time after which a shard forgets a sidecar's key.
 const registerEvery = time.Hour
 
-// Needs lists what a shard lacks to enforce the constraints: triggers that are to be added, and with a cure what only an
-// operator can supply.
+// Needs lists what a shard lacks to enforce the constraints: triggers that are to be added, and with a cure what only
+// an operator can supply.
 func (c *Cluster) Needs(ctx context.Context, t *topology.Topology, shard string) ([]origin.EndpointNeed, error) {
 	if !Applies(t) {
 		return nil, nil

@@ -171,7 +171,7 @@ begin
 	return null;
 end $$;
 
--- lacks_unique_trigger(table, except) says that a guarded table or partition needs the trigger, and has none that fires.
+-- lacks_unique_trigger(table, except) says that a guarded table or partition needs the trigger and lacks it.
 create or replace function ringside.lacks_unique_trigger(tbl regclass, excepted jsonb) returns boolean
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 begin
@@ -299,8 +299,8 @@ begin
 end $$;
 
 -- proposed_rows(table, statement, columns, cells) computes some columns of the rows of an INSERT ... ON CONFLICT, as
--- the client and under its settings. A cell is null, d for the default, or v and a text. A volatile default stands for a
--- value that no row has. statement has the same conflict target, and is only planned; null: there is no target.
+-- the client and under its settings. A cell is null, d for the default, or v and a text. A volatile default stands for
+-- a value that no row has. statement has the same conflict target, and is only planned; null: there is no target.
 -- The result is JSON in UTF-8: the names of the arbiter indexes, and the rows as 61-uniqueprobe.sql takes them.
 create or replace function ringside.proposed_rows(tbl regclass, statement text, columns text[], cells text[])
 returns bytea language plpgsql volatile as $$

@@ -98,7 +98,7 @@ func (u *Uniques) set(ctx context.Context, want admin.UniqueRequest) (out admin.
 	}
 	u.Shards.feed.Refresh(ctx)
 	t := u.Shards.topology.Current()
-	if _, err := topology.SetPerShard(t, want.Index, false); err != nil { // the format, before anything is said of the index
+	if _, err := topology.SetPerShard(t, want.Index, false); err != nil { // the format comes before the index
 		return out, err
 	}
 	indexes, err := u.Cluster.Indexes(u.Cluster.Aside(ctx), t)

@@ -7,7 +7,8 @@
 //  3. fill.go gives a value to every cell that the row's own shard must not compute: ids, and the shard key.
 //  4. split.go groups the rows by shard, and text.go writes the statements.
 //
-// conflict.go sends a row whose ON CONFLICT will meet a row of another shard there. direct.go is a shorter way for what most applications send: rows for one shard that lack nothing but their ids.
+// conflict.go sends a row whose ON CONFLICT will meet a row of another shard there.
+// direct.go is a shorter way for what most applications send: rows for one shard that lack nothing but their ids.
 //
 // The package does not judge subqueries, functions or ON CONFLICT. Each part has a sample, which the caller routes like
 // any statement: the part is right if its sample goes to the part's shard by its keys.

@@ -24,8 +24,8 @@ type Input struct {
 	Draw func(Draw) ([]int64, error)
 	// Evaluate runs a query in the client's transaction, wherever it belongs.
 	Evaluate func(Query) (Result, error)
-	// Locate returns the shard key by which each row of an ON CONFLICT is to be sent, or nil if that is its own. It is nil
-	// where constraints do not hold across shards.
+	// Locate returns the shard key by which each row of an ON CONFLICT is to be sent, or nil if that is its own. It is
+	// nil where constraints do not hold across shards.
 	Locate func(Proposal) ([][]byte, error)
 }
 

@@ -30,8 +30,8 @@ const (
 type fenceMessage struct {
 	ID    string   `json:"id"`
 	Words []string `json:"words"` // see bind.Schema.Rerouted
-	// Writers says that it stops only statements that write, for a new unique index. One that was sent with its COMMIT is
-	// not ended, since the shard would commit it nonetheless. The sender waits until the gate is sure to stop it.
+	// Writers says that it stops only statements that write, for a new unique index. One that was sent with its COMMIT
+	// is not ended, since the shard would commit it nonetheless. The sender waits until the gate is sure to stop it.
 	Writers bool `json:"writers,omitempty"`
 }
 

@@ -89,8 +89,8 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) }
 
 // Run calls run, which sends the statement to s, or with nil runs it on several shards. Then it checks the rows, and
-// withholds the answer until they have passed. It undoes the statement and calls run again if another writer goes first.
-// last says that the batch ends with the statement.
+// withholds the answer until they have passed. If another writer goes first, it undoes the statement and calls run
+// again. last says that the batch ends with the statement.
 func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) error {
 	tx, batch := w.tx, w.tx.c.batch
 	last = last && !tx.explicit
@@ -294,7 +294,7 @@ func (w *UniqueWatch) restateWait(err error, repeats bool) error {
 		return sqlerr.Conflict(moved.Shard, "%s", moved.Reason)
 	}
 	if violation, ok := errors.AsType[*unique.Violation](err); ok {
-		return violation.OfWrite(w.armed[0].maySee(violation))
+		return writeError(violation, w.armed[0].maySee(violation))
 	}
 	return err
 }
@@ -305,7 +305,7 @@ func errYielded(y *unique.Yield) error {
 
 // refuse undoes the statement at once, so that its rows hold up no other writer, and returns its error.
 func (w *UniqueWatch) refuse(v *unique.Violation) error {
-	return cmp.Or[error](w.undo(), v.OfWrite(w.armed[0].maySee(v)))
+	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 
 // checkAfterGate checks a statement that was left to the gate, if that has stopped its commit or was not used. undo is

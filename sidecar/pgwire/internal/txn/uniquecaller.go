@@ -151,7 +151,8 @@ func withoutParameters(err error) error {
 
 // maySee reports whether a server would show the session's role the values of a violation.
 func (s *Session) maySee(v *unique.Violation) bool {
-	described, _ := json.Marshal(unique.Violation{Schema: v.Schema, Table: v.Table, Columns: v.Columns}) // it always encodes
+	// Strings always encode.
+	described, _ := json.Marshal(unique.Violation{Schema: v.Schema, Table: v.Table, Columns: v.Columns})
 	rows, err := s.Fetch(maySeeKeyStatement, described)
 	return err == nil && wire.IsTrue(rows[len(rows)-1][0])
 }

@@ -134,7 +134,7 @@ func (n *newIndexes) compare(index unique.Index) error {
 	for {
 		found, err := n.scope.FindDuplicate(&n.caller, index)
 		if found != nil {
-			return found.OfBuild(n.tx.current.maySee(found.Violation))
+			return buildError(found.Violation, n.tx.current.maySee(found.Violation))
 		}
 		moved, ok := errors.AsType[*unique.MovedError](err)
 		if !ok {

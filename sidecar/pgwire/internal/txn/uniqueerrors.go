@@ -1,0 +1,55 @@
+package txn
+
+import (
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/unique"
+)
+
+// writeError returns the error that one server gives the writer. shown says that the writer may read the key.
+func writeError(v *unique.Violation, shown bool) *pgconn.PgError {
+	e := violationError(v, v.Error())
+	switch e.Routine = "_bt_check_unique"; {
+	case v.Exclusion && !shown:
+		e.Detail = "Key conflicts with existing key."
+	case !shown:
+	case v.Detail != "":
+		e.Detail = v.Detail
+	case v.Exclusion:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with existing key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
+	default:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) already exists.", v.Label, v.Values)
+	}
+	if v.Exclusion {
+		e.Routine = "check_exclusion_or_unique_constraint"
+	}
+	return e
+}
+
+// buildError returns the error that one server gives the statement which creates the index.
+func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
+	e := violationError(v, `could not create unique index "`+v.Constraint+`"`)
+	if e.Detail = "Duplicate keys exist."; v.Exclusion {
+		e.Message, e.Detail = `could not create exclusion constraint "`+v.Constraint+`"`, "Key conflicts exist."
+	}
+	switch {
+	case shown && v.Exclusion:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) conflicts with key (%[1]s)=(%[3]s).", v.Label, v.Values, v.Held)
+	case shown:
+		e.Detail = fmt.Sprintf("Key (%s)=(%s) is duplicated.", v.Label, v.Values)
+	}
+	return e
+}
+
+func violationError(v *unique.Violation, message string) *pgconn.PgError {
+	e := &pgconn.PgError{
+		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "23505", Message: message,
+		SchemaName: v.Schema, TableName: v.Table, ConstraintName: v.Constraint,
+	}
+	if v.Exclusion {
+		e.Code = "23P01"
+	}
+	return e
+}
