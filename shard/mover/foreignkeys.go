@@ -194,8 +194,8 @@ func (s *scope) hasKey(key string) string {
 	if s.key != "" {
 		return key + " = " + quoteText(s.key)
 	}
-	return fmt.Sprintf(`(ringside.vnode(%s) %s
-		and %[1]s not in (select shard_key from ringside.override))`, key, inScope)
+	return fmt.Sprintf(`(%s and %s not in (select shard_key from ringside.override))`,
+		inScope("ringside.vnode("+key+")"), key)
 }
 
 // probeLinks looks on the source for pairs of which a row is in the scope. Large tables use up any time, so all links

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/pgcatalog/fetch"
+	"ringside/ring"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -32,20 +34,25 @@ func probeSQL(expression, from, where string) string {
 // probeLimit gives each query of a search probeTime.
 func probeLimit(int) time.Duration { return probeTime }
 
-// inScope is the condition that a vnode is one of a route's, for search. A list of thousands of vnodes in the query of
-// each table would be most of the work.
-const inScope = `in (select pg_catalog.unnest(` + fetch.Shared + `::int[]))`
+// inScope is the condition that a vnode is one of a route's, for search. The queries share a bit for each vnode, since
+// a list of thousands would take longer to read than most tables.
+func inScope(vnode string) string {
+	return `pg_catalog.get_bit((select ` + fetch.Shared + `::bit varying), ` + vnode + `) = 1`
+}
 
 // search is fetch.Search on the source, for queries that may use inScope.
 func (r route) search(ctx context.Context, queries []string, limit func(int) time.Duration) ([]string, error) {
-	vnodes := strings.ReplaceAll(strings.Trim(fmt.Sprint(r.scope.vnodes), "[]"), " ", ",")
-	return fetch.Search(ctx, r.from, queries, "{"+vnodes+"}", limit)
+	bits := bytes.Repeat([]byte{'0'}, ring.Vnodes)
+	for _, v := range r.scope.vnodes {
+		bits[v] = '1'
+	}
+	return fetch.Search(ctx, r.from, queries, string(bits), limit)
 }
 
 // moves is the condition that a row of a table is in the scope, for search.
 func (r route) moves(t *table) string {
-	return fmt.Sprintf("%s between %d and %d and %[1]s %[4]s%[5]s",
-		t.vnode(), slices.Min(r.scope.vnodes), slices.Max(r.scope.vnodes), inScope, r.scope.also(t))
+	return fmt.Sprintf("%s between %d and %d and %s%s",
+		t.vnode(), slices.Min(r.scope.vnodes), slices.Max(r.scope.vnodes), inScope(t.vnode()), r.scope.also(t))
 }
 
 // partition is a partition that holds rows.
