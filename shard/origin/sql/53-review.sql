@@ -8,7 +8,7 @@ language sql stable security definer set search_path = pg_catalog, pg_temp as $$
 $$;
 
 -- has_stray_row(table, column) says that a table, without its partitions, has a row whose shard key this shard does
--- not own. With a null column any row counts. The names are in UTF-8, and that of the table is quoted.
+-- not own. With an empty column any row counts. The names are in UTF-8, and that of the table is quoted.
 create or replace function ringside.has_stray_row(name bytea, col bytea) returns boolean
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set row_security = off as $$
 declare
@@ -21,7 +21,7 @@ begin
 		return false;
 	elsif not pg_has_role(session_user, tbl.relowner, 'member') then
 		raise insufficient_privilege using message = format('must be owner of table %s', tbl.relname);
-	elsif key is null or not ringside.has_column(tbl.oid, key) then
+	elsif key = '' or not ringside.has_column(tbl.oid, key) then
 		execute format('select exists (select from only %s)', tbl.oid::regclass) into stray;
 		return stray;
 	end if;

@@ -25,7 +25,7 @@ var (
 
 // audit is the questions around one statement.
 type audit struct {
-	tables []byte // the parameter sharded
+	tables []byte // the parameter sharded; nil for the home tables
 	// defines says that the statement may run DDL, which the other shards then need too. The sidecar waits for the
 	// answer, and keeps the statement. Otherwise the shard raises the error by itself, in the statement's round trip.
 	defines bool
@@ -51,7 +51,8 @@ type audited struct {
 func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (exec.Placement, *audit, error) {
 	tx, route, t := r.c.tx, &r.route, r.c.m.topology()
 	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
-	if len(t.Shards) == 1 || own.Shard != "" || own.Key == nil && standing.Shard != "" || st.Is(plan.DDL) {
+	if len(t.Shards) == 1 || own.Shard != "" || own.Key == nil && standing.Shard != "" || st.Is(plan.DDL) ||
+		route.Effects.Has(bind.NoTransaction) {
 		return p, nil, nil
 	}
 	fetches := tx.audits.cursors && st.Plan.Effects == bind.UsesCursor && r.c.cursors[st.Plan.Name] == ""
@@ -68,7 +69,7 @@ func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (ex
 	var err error
 	if !t.HomeOwnsAll() {
 		verdict, err = exec.JudgeCode(route, at)
-	} else if route.Effects.Has(bind.Writes) || !route.Code.Empty() {
+	} else if at.Home && (st.Plan.IsBlock() || !route.Code.Empty()) {
 		p.Check = exec.CheckAll
 	}
 	if err == nil {
@@ -119,8 +120,14 @@ func (as *audits) begin(s *Session, st *exec.Statement, arguments []byte, a *aud
 	a.mark(s)
 }
 
+// arguments returns those of a function whose first parameter is sharded.
+func (a *audit) arguments(more ...[]byte) []byte {
+	binary := []int16{wire.BinaryFormat}
+	return wire.Arguments{Formats: binary, Values: append([][]byte{a.tables}, more...)}.Encode(binary)
+}
+
 func (a *audit) mark(s *Session) {
-	s.Post(markStatement, wire.BinaryArguments(a.tables, wire.Bool(a.defines)))
+	s.Post(markStatement, a.arguments(wire.Bool(a.defines)))
 }
 
 // BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
@@ -140,7 +147,7 @@ func (as *audits) end(s *Session, st *exec.Statement) error {
 		return nil
 	}
 	if as.last = nil; !a.defines {
-		s.Post(judgeUseStatement, wire.BinaryArguments(a.tables, wire.Bool(a.hidden)))
+		s.Post(judgeUseStatement, a.arguments(wire.Bool(a.hidden)))
 		return nil
 	}
 	did, err := a.judgeDefinitions(s)
@@ -158,7 +165,7 @@ type deeds struct {
 
 func (a *audit) judgeDefinitions(s *Session) (deeds, error) {
 	s.TakeRows()
-	s.Run(judgeDefinitionsStatement, wire.BinaryArguments(a.tables), backend.Collect)
+	s.Run(judgeDefinitionsStatement, a.arguments(), backend.Collect)
 	if err := s.Await(); err != nil {
 		return deeds{}, err
 	}

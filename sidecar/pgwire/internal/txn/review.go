@@ -173,20 +173,16 @@ func (r *review) compareDefinitions(tx *Transaction, sessions []*Session) error 
 // findStrayRows searches tables whose rows no guard has checked.
 func (r *review) findStrayRows(sessions []*Session, tables []check.Sharded) error {
 	for _, table := range tables {
-		column := []byte(table.Column)
-		if table.Column == "" {
-			column = nil
-		}
 		for _, s := range sessions {
 			s.TakeRows()
-			s.Run(strayRowStatement, wire.BinaryArguments([]byte(table.Table), column), backend.Collect)
+			s.Run(strayRowStatement, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)), backend.Collect)
 		}
 		if err := settleAll(sessions); err != nil {
 			return err
 		}
 		for _, s := range sessions {
 			switch stray := wire.IsTrue(s.TakeLastRow()[0]); {
-			case stray && column == nil:
+			case stray && table.Column == "":
 				return refuseMigration("Create the table empty, and insert its rows afterwards.",
 					"%s would be a reference table with rows that only shard %s has", table.Table, s.Shard())
 			case stray:
