@@ -87,9 +87,9 @@ func TestEachRuleFindsItsCaseAndNothingElse(t *testing.T) {
 		{`create unique index e on item_0 ((acct + id))`, `note unique item e`},
 		{`alter table acct add o oid`, `note large_objects acct o`},
 		{`create domain d as oid[]; alter table acct add o d; select lo_create(0)`, `immovable large_objects acct o`},
-		{`create trigger g after insert on item_0 for each row execute function noop()`, `note own_triggers item`},
+		{`create trigger g after insert on item_0 for each row execute function noop()`, ``},
 		{`create rule r as on insert to acct do nothing; alter table acct enable always rule r`,
-			`immovable enabled_triggers acct r; note own_triggers acct`},
+			`immovable enabled_triggers acct r`},
 
 		{`alter table home add constraint k foreign key (n) references ref`, ``},
 		{`alter table home add constraint k foreign key (n) references home`, ``},
@@ -124,6 +124,30 @@ func TestEachRuleFindsItsCaseAndNothingElse(t *testing.T) {
 	before, now := check.Findings(after(t, conn, old), layout), check.Findings(after(t, conn, old+more), layout)
 	if got := summary(check.Added(before, now)); got != `wrong not_a_table ref` {
 		t.Errorf("the migration has added: %s", got)
+	}
+}
+
+func TestCodeIsJudgedByTheLayout(t *testing.T) {
+	t.Parallel()
+	conn := connect(t, rig.Postgres(t).Database(t), base+`create sequence s;
+create function own() returns trigger language plpgsql as 'begin delete from acct where id = new.acct; return null; end';
+create function other() returns trigger language plpgsql as 'begin delete from acct where id = new.id; return null; end';
+create function draws() returns trigger language plpgsql as $$ begin new.n := nextval('s'); return new; end $$;
+create trigger a after insert on item for each row execute function own();
+create trigger b after delete on item for each row execute function other();
+create trigger c before insert on acct for each row execute function draws()`)
+	db, err := fetch.Definitions(t.Context(), conn, fetch.Parts{Code: true})
+	rig.Must(t, err)
+	for lenient, level := range map[bool]string{false: "wrong", true: "conditional"} {
+		l := layout
+		l.Lenient = lenient
+		found := slices.DeleteFunc(check.Findings(db, l), func(f check.Finding) bool {
+			return f.Kind != check.Code && f.Kind != check.DrawsNumbers
+		})
+		slices.SortFunc(found, func(a, b check.Finding) int { return strings.Compare(a.Table, b.Table) })
+		if got, want := summary(found), "note draws_numbers acct public.s; "+level+" code item b"; got != want {
+			t.Errorf("got %s\nwant %s", got, want)
+		}
 	}
 }
 

@@ -38,8 +38,7 @@ const (
 	Rules        Kind = "rules"         // of a reference table
 	LargeObjects Kind = "large_objects" // a column can refer to some
 	Unmutable    Kind = "enabled_triggers"
-	Triggers     Kind = "own_triggers" // they will run on each row's shard
-	LocalUnique  Kind = "unique"       // an index lacks the shard key
+	LocalUnique  Kind = "unique" // an index lacks the shard key
 )
 
 // The kinds of findings about a foreign key. Table is the one that refers, and Other the one that is referred to.

@@ -11,6 +11,8 @@ import (
 type Layout struct {
 	Sharded   []Sharded
 	Reference []Reference
+	// Lenient says that the cluster is of a released format, in which code runs although it is not proved local.
+	Lenient bool
 }
 
 // Sharded is a table whose rows are placed by a column.
@@ -40,7 +42,9 @@ func Findings(db *pgcatalog.Definitions, l Layout) []Finding {
 			j.referenceTable(t, r)
 		}
 	}
-	j.foreignKeys()
+	if j.foreignKeys(); db.Code != nil {
+		j.code(l)
+	}
 	return j.found
 }
 

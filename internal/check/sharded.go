@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"ringside/internal/pgcatalog"
 )
@@ -175,11 +174,6 @@ func (j *judge) triggers(t *pgcatalog.Table) {
 				cure("enable or disable it in the ordinary way").
 				sql("alter table %s enable %s %s", part.Quoted, keyword, g.Quoted)
 		}
-	}
-	if names := strings.Join(Firing(t), ", "); names != "" {
-		j.add(Triggers, Note, t, "", "table %s: %s will run on each row's shard, where home tables are empty",
-			t.Quoted, names).
-			cure("if it uses one, the SQL port refuses writes of the table, so shard that one by the same key first")
 	}
 }
 

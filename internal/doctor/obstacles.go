@@ -9,6 +9,7 @@ import (
 	"ringside/internal/check"
 	"ringside/internal/display"
 	"ringside/internal/pgcatalog"
+	"ringside/sidecar/topology"
 )
 
 // This file words the findings of package check as obstacles to sharding.
@@ -26,6 +27,7 @@ func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, 
 			actual.Sharded = append(actual.Sharded, s)
 		}
 	}
+	actual.Lenient = f.topology.Format() < topology.Format3
 	if len(f.topology.Shards) > 1 {
 		actual.Reference = all.Reference
 	}

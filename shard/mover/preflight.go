@@ -383,7 +383,7 @@ func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []ui
 	case f.version < schemaVersion:
 		return f, nil
 	}
-	if f.description, err = describeShard(ctx, conn, name, fetch.All); err != nil {
+	if f.description, err = describeShard(ctx, conn, name, withoutCode); err != nil {
 		return f, err
 	}
 	if err = readSizes(ctx, conn, f.tables); err != nil {

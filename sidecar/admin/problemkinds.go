@@ -149,7 +149,7 @@ const (
 	SQLLoginRefused ProblemKind = "sql_login_refused"
 	// Warning: statements are refused because of a row security policy.
 	SQLPolicy ProblemKind = "sql_policy"
-	// Warning: a trigger, rule, default or constraint may need more than the shard of its row.
+	// A trigger, rule, default or constraint may need other shards; only a warning while no write is refused for it.
 	SQLCode ProblemKind = "sql_code"
 )
 

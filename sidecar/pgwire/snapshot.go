@@ -87,7 +87,7 @@ func (s *Server) snapshot(connections bool) sqlstats.Snapshot {
 		for _, sh := range t.Shards {
 			out.Shards = append(out.Shards, sh.Name)
 		}
-		out.Policies, out.Code = s.engine.nonLocalPolicies(t), s.engine.txns.NonLocalCode(t)
+		out.Policies = s.engine.nonLocalPolicies(t)
 	}
 	out.Pools, out.SessionLimit = s.engine.poolStats()
 	out.Memory = s.engine.txns.Memory.Used()

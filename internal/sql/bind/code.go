@@ -32,6 +32,7 @@ type Code struct {
 	Sharded    bool   // it runs on the shard of its row, and not on the home shard
 	Need       Need
 	Uses       string // as a message names it; for NeedsSequence, schema.sequence
+	Other      string // the sharded table that Uses is of, if it is of one
 }
 
 // String says what is wrong with the code.
@@ -95,6 +96,7 @@ type Change struct {
 // conduct is what some code may do. The texts name one example each.
 type conduct struct {
 	sharded, home, dynamic string
+	table                  string // that sharded names, if it does
 	once                   string // what it does that is not a sum over the shard keys of its statement's rows
 	sequences              []string
 	defines                bool
@@ -122,8 +124,9 @@ func (c *conduct) needs(like Code) (all []Code) {
 			all = append(all, like)
 		}
 	}
+	like.Other = c.table
 	add(NeedsAllRows, c.sharded)
-	if like.Sharded {
+	if like.Other = ""; like.Sharded {
 		add(NeedsHome, c.home)
 		add(NeedsOneShard, c.once)
 		for _, name := range c.sequences {

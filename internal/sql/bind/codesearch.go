@@ -148,7 +148,7 @@ func (s *codeSearch) tableCode(table *object, c *pgcatalog.Code) {
 		s.trigger(c)
 	case c.Kind != "rule":
 	case c.Queries && s.own != nil && s.did.home == "":
-		s.did.sharded = cmp.Or(s.did.sharded, otherKeysOf(s.own.table))
+		s.needAllRows(s.own.table)
 	case c.PerStatement:
 		s.did.effects, s.did.once = s.did.effects|Notifies, "sends a notification"
 	}
@@ -190,6 +190,12 @@ func (s *codeSearch) draw(sequence string) {
 	}
 }
 
+func (s *codeSearch) needAllRows(of *Table) {
+	if s.did.sharded == "" {
+		s.did.sharded, s.did.table = otherKeysOf(of), of.Name
+	}
+}
+
 func (s *codeSearch) needHome(what string) { s.did.home = cmp.Or(s.did.home, what) }
 
 // relation takes a use of a relation that nothing confines.
@@ -204,7 +210,7 @@ func (s *codeSearch) relation(o *object) {
 	case o.row.Kind == "v":
 		s.uses(o.row.Uses)
 	case r.kind == shardedRelation, r.kind == dependentRelation:
-		s.did.sharded = cmp.Or(s.did.sharded, otherKeysOf(r.table))
+		s.needAllRows(r.table)
 	case r.kind == sequenceRelation:
 		s.needHome("the sequence " + o.name.String())
 	default:

@@ -75,7 +75,7 @@ func (s *codeSearch) mentions(tree *ast.Node, mentions []*ast.RangeVar, in *fram
 		}
 	}
 	if len(sharded) > 0 && !s.confined(tree, in) {
-		s.did.sharded = cmp.Or(s.did.sharded, otherKeysOf(sharded[0].relation.table))
+		s.needAllRows(sharded[0].relation.table)
 	}
 	if transitions && !s.sumsOverKeys(tree, in) {
 		s.did.once = cmp.Or(s.did.once, "looks at all rows of a statement together")

@@ -56,8 +56,10 @@ func (in *Inspector) Sharding(
 		if s.Name != shards[0].Name {
 			found = append(found, differences(shards[0], s, l)...)
 		}
-		for _, f := range on(s.Name, found, check.Finding.Blocks) {
+		faults := on(s.Name, found, func(f check.Finding) bool { return f.Blocks() && !isCode(f) })
+		for _, f := range append(faults, in.codeFaults(ctx, t, found)...) {
 			switch {
+			case !f.Blocks():
 			case !slices.Contains(tables, f.Table) && slices.Contains(tables, f.Other):
 				later[f.Other] = append(later[f.Other], f)
 			case !slices.Contains(tables, f.Table):
@@ -179,12 +181,16 @@ func misfits(home, joining shardFacts, l check.Layout, intent check.Intent) []ch
 	return slices.Concat(own, differing, check.Copies(joining.Definitions, copies))
 }
 
-// Spreading returns what the servers lack for rows of sharded tables to be on several shards, each with its cure. It
+// Spreading returns what keeps rows of sharded tables from being on several shards, each with its cure. It
 // passes over a shard that does not answer.
 func (in *Inspector) Spreading(ctx context.Context, t *topology.Topology) []string {
-	intent := in.intent(t, in.layout(t))
-	if intent.Spread = true; !intent.SQLPort {
-		return nil
+	l := in.layout(t)
+	intent := in.intent(t, l)
+	intent.Spread = true
+	shards := in.read(ctx, t, depth{tables: !l.Lenient})
+	faults := requirements(shards, intent)
+	if !l.Lenient {
+		faults = append(faults, in.refusedCode(ctx, t, shards[0], l)...)
 	}
-	return texts(requirements(in.read(ctx, t, depth{}), intent))
+	return texts(faults)
 }

@@ -38,14 +38,16 @@ type Inspector struct {
 // shardFacts is what one shard says. Definitions is nil if it was not asked for its tables.
 type shardFacts struct {
 	check.Shard
-	server pgcatalog.Server
-	err    error // it names the shard
+	server    pgcatalog.Server
+	sequences map[string]check.Sequence
+	err       error // it names the shard
 }
 
 // depth says how much is read of a shard.
 type depth struct {
-	tables bool
-	direct bool // a transaction pooler is an error, as it will be for the change
+	tables    bool
+	direct    bool     // a transaction pooler is an error, as it will be for the change
+	sequences []string // to describe, as schema.name
 }
 
 // read looks at the shards of t at once. The home shard comes first.
@@ -58,7 +60,7 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 	for i, sh := range shards {
 		wg.Go(func() {
 			all[i].Name = sh.Name
-			if err := in.readShard(ctx, sh, d, &all[i]); err != nil {
+			if err := in.readShard(ctx, sh, d, i == 0, &all[i]); err != nil {
 				all[i].err = fmt.Errorf("shard %s: %w", sh.Name, err)
 			}
 		})
@@ -67,7 +69,7 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 	return all
 }
 
-func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, f *shardFacts) error {
+func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, home bool, f *shardFacts) error {
 	conf, err := pgpool.Configure(in.DSN(sh), pgpool.Options{
 		ApplicationName: "ringside check", ForceApplicationName: true, OwnSession: d.direct, UTF8: true,
 		ConnectTimeout: connectTimeout, StatementTimeout: readTimeout, LockTimeout: lockTimeout,
@@ -83,16 +85,21 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }() // it has only read
+	if len(d.sequences) > 0 {
+		const sql = `select pg_catalog.json_object_agg(n, ringside.sequence_state(n)) from pg_catalog.unnest($1::text[]) n`
+		return conn.QueryRow(ctx, sql, d.sequences).Scan(&f.sequences)
+	}
 	if f.server, err = fetch.Server(ctx, conn, in.SQLUsers()); err != nil || !d.tables {
 		return err
 	}
-	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: true})
+	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: home})
 	return err
 }
 
 // layout returns what t says of tables. One whose change is under way counts as planned, and so does that of a keyspace
 // without a record, which releases have served without a guard. Pure.
 func (in *Inspector) layout(t *topology.Topology) (l check.Layout) {
+	l.Lenient = lenient(t)
 	for _, table := range t.Tables() {
 		switch planned := table.Step != ""; {
 		case table.Step == topology.TableDetaching, table.Step == topology.TableCancelling,

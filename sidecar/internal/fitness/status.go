@@ -20,9 +20,17 @@ func (in *Inspector) Status(ctx context.Context, t *topology.Topology) []Fault {
 	shards := in.read(ctx, t, depth{tables: true})
 	faults := requirements(shards, intent)
 	for _, s := range shards {
-		if s.err == nil {
-			faults = append(faults, in.tableFaults(shards[0], s, l, intent, ownsAny(t, s.Name))...)
+		if s.err != nil {
+			continue
 		}
+		found := check.Findings(s.Definitions, l)
+		for _, f := range in.codeFaults(ctx, t, found) {
+			if !intent.Spread {
+				f.Level = min(f.Level, check.Immovable)
+			}
+			faults = append(faults, f)
+		}
+		faults = append(faults, in.tableFaults(shards[0], s, l, found, intent, ownsAny(t, s.Name))...)
 	}
 	return faults
 }
@@ -32,8 +40,10 @@ func ownsAny(t *topology.Topology, name string) bool {
 		slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.Shard == name })
 }
 
-// tableFaults judges the tables of one shard. owns says that it has rows of sharded tables. Pure.
-func (in *Inspector) tableFaults(home, s shardFacts, l check.Layout, intent check.Intent, owns bool) (faults []Fault) {
+// tableFaults weighs the findings of one shard. owns says that it has rows of sharded tables. Pure.
+func (in *Inspector) tableFaults(
+	home, s shardFacts, l check.Layout, found []check.Finding, intent check.Intent, owns bool,
+) (faults []Fault) {
 	planned, reference := map[string]bool{}, map[string]bool{}
 	for _, sharded := range l.Sharded {
 		if t := s.Find(sharded.Table); t != nil {
@@ -52,8 +62,8 @@ func (in *Inspector) tableFaults(home, s shardFacts, l check.Layout, intent chec
 			mayLackGuard[t.Plain()] = true
 		}
 	}
-	found := slices.DeleteFunc(check.Findings(s.Definitions, l), func(f check.Finding) bool {
-		return planned[f.Table] || planned[f.Other] || f.Kind == check.Unguarded && mayLackGuard[f.Table]
+	found = slices.DeleteFunc(found, func(f check.Finding) bool {
+		return isCode(f) || planned[f.Table] || planned[f.Other] || f.Kind == check.Unguarded && mayLackGuard[f.Table]
 	})
 	if home.err == nil && s.Name != home.Name {
 		found = append(found, differences(home, s, l)...)

@@ -12,6 +12,7 @@ import (
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
@@ -34,6 +35,8 @@ type Caches struct {
 	Members      func() []membership.Member
 	// Unanimous reports whether all sidecars are known and have this sidecar's topology.
 	Unanimous func() bool
+
+	inspector *fitness.Inspector // set by NewShards
 }
 
 // Change validates a request, checks it against the servers, and commits it. It implements admin.Deps.Change.

@@ -42,9 +42,16 @@ func fitnessFindings(faults []fitness.Fault) (f findings) {
 		if fault.Kind == check.Differs {
 			p.Kind, p.What, p.Cure = admin.ShardColumns, fault.Message, "run the same migration on every shard"
 		}
-		if fault.Level == check.Wrong {
+		if fault.Kind == check.Code || fault.Kind == check.DrawsNumbers {
+			p.Kind, p.Subject, p.What = admin.SQLCode, fault.Table+"/"+fault.Object, fault.Message
+		}
+		switch fault.Level {
+		case check.Wrong:
 			f.add(p)
-		} else {
+		case check.Conditional:
+			p.Detail = "it sees only its shard, so its results may be wrong, and `ringside cluster upgrade` is refused"
+			f.warn(p)
+		default:
 			p.Detail = "no rows can move meanwhile"
 			f.warn(p)
 		}

@@ -60,7 +60,11 @@ func (c *Caches) check(
 	case admin.WeighCache:
 		return preflight{warning: durabilityWarning(to)}, c.tryHandovers(ctx, to, nil)
 	case admin.UpgradeCluster:
-		return preflight{}, c.checkNoOldSidecars(ctx, t)
+		err := c.checkNoOldSidecars(ctx, t)
+		if err == nil && c.inspector != nil && t.Format() < to.Format() {
+			err = c.inspector.Upgrading(ctx, to)
+		}
+		return preflight{}, err
 	}
 	return preflight{}, nil
 }

@@ -69,7 +69,6 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 		stats := r.SQLStats()
 		f.warn(sqlLoginWarnings(stats)...)
 		f.warn(sqlPolicyWarnings(stats)...)
-		f.warn(sqlCodeWarnings(stats)...)
 		f.warn(sqlWarnings(stats)...)
 	}
 	if r.MoreWarnings != nil {

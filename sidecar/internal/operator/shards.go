@@ -66,7 +66,7 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	cfg := deps.Caches.Config
 	s := &Shards{ShardDeps: deps, topology: deps.Caches.Topology, feed: deps.Caches.Feed, keyspaces: cfg.Set()}
 	s.inspector = &fitness.Inspector{DSN: deps.DSN, Keyspaces: s.keyspaces, SQLUsers: s.sqlUsers}
-	if s.feed.Catalog() == nil {
+	if deps.Caches.inspector = s.inspector; s.feed.Catalog() == nil {
 		return s, nil
 	}
 	ofKeyspaces := func() (all []string) {

@@ -72,18 +72,3 @@ func sqlPolicyWarnings(s sqlstats.Snapshot) (all []admin.Problem) {
 	}
 	return all
 }
-
-// sqlCodeWarnings reports the code of tables that is not proved to stay on one shard.
-func sqlCodeWarnings(s sqlstats.Snapshot) (all []admin.Problem) {
-	for _, c := range s.Code {
-		p := admin.Problem{
-			Kind: admin.SQLCode, Subject: c.Name, What: c.Fault, Cure: c.Cure,
-			Detail: "it sees only its shard, so its results may be wrong; after `ringside cluster upgrade` its writes are refused",
-		}
-		if c.Refused {
-			p.Detail = "writes that run it are refused where their shard lacks what it needs"
-		}
-		all = append(all, p)
-	}
-	return all
-}

@@ -20,7 +20,6 @@ type Snapshot struct {
 	Memory       int // bytes that statements have reserved
 
 	Policies []Policy
-	Code     []Code
 
 	// The connections are listed only on request, since they may be many.
 	Clients, Sessions []Connection
@@ -28,12 +27,6 @@ type Snapshot struct {
 
 // Policy is a row security policy that needs rows of other shards.
 type Policy struct{ Name, Fault string }
-
-// Code is a trigger, rule, default or constraint that may need more than the shard of its row.
-type Code struct {
-	Name, Fault, Cure string
-	Refused           bool // otherwise it runs, as it did in the release that the cluster's format is of
-}
 
 // Counts only grow.
 type Counts struct {

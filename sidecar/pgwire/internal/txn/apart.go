@@ -8,8 +8,6 @@ import (
 	"ringside/internal/check"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
-	"ringside/sidecar/internal/sqlstats"
-	"ringside/sidecar/topology"
 )
 
 // For so long an answer of the shards stands. A sequence that is apart stays so for many more values than that.
@@ -77,20 +75,4 @@ func (tx *Transaction) askApart(sequence string) (bool, error) {
 		}
 	}
 	return check.Apart(home, others), nil
-}
-
-// NonLocalCode describes the code of tables for which statements are refused, or will be when rows have moved. It names
-// a sequence only once a statement has found that it is not apart.
-func (m *Manager) NonLocalCode(t *topology.Topology) (all []sqlstats.Code) {
-	schema := m.Schemas.Current(t)
-	if schema == nil || len(t.Shards) == 1 {
-		return nil
-	}
-	refused := t.Format() >= topology.Format3
-	for _, c := range schema.Code() {
-		if a, asked := m.apart[c.Uses]; c.Need != bind.NeedsSequence || !refused || asked && !a.apart {
-			all = append(all, sqlstats.Code{Name: c.Table + "/" + c.Name, Fault: c.String(), Cure: c.Cure(), Refused: refused})
-		}
-	}
-	return all
 }

@@ -87,7 +87,7 @@ func planCommit(branches []branchFacts) (commitPlan, error) {
 
 func errNoRoomToPrepare(shard string) error {
 	return sqlerr.Refuse(sqlerr.NotSupported,
-		"Set max_prepared_transactions to max_connections on every shard, and restart it. Or write one shard key at a time.",
+		"Set max_prepared_transactions to max_connections on every shard, and restart it.",
 		"the transaction has changed several shards and needs a two-phase commit, but max_prepared_transactions "+
 			"is 0 or used up on %s", shard)
 }
