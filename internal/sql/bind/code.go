@@ -32,7 +32,7 @@ type Code struct {
 	Sharded    bool   // it runs on the shard of its row, and not on the home shard
 	Need       Need
 	Uses       string // as a message names it; for NeedsSequence, schema.sequence
-	Other      string // the sharded table that Uses is of, if it is of one
+	Other      string // the sharded or home table that Uses is of, if it is of one
 }
 
 // String says what is wrong with the code.
@@ -95,13 +95,13 @@ type Change struct {
 
 // conduct is what some code may do. The texts name one example each.
 type conduct struct {
-	sharded, home, dynamic string
-	table                  string // that sharded names, if it does
-	once                   string // what it does that is not a sum over the shard keys of its statement's rows
-	sequences              []string
-	defines                bool
-	effects                Effects
-	changes                []change
+	sharded, home, dynamic  string
+	shardedTable, homeTable string // that those name, if they do
+	once                    string // what it does that is not a sum over the shard keys of its statement's rows
+	sequences               []string
+	defines                 bool
+	effects                 Effects
+	changes                 []change
 }
 
 // change is a Change whose relation is resolved.
@@ -118,19 +118,18 @@ type tableCode struct {
 
 // needs lists those of some conduct, each as like.
 func (c *conduct) needs(like Code) (all []Code) {
-	add := func(need Need, uses string) {
+	add := func(need Need, uses, table string) {
 		if uses != "" {
-			like.Need, like.Uses = need, uses
+			like.Need, like.Uses, like.Other = need, uses, table
 			all = append(all, like)
 		}
 	}
-	like.Other = c.table
-	add(NeedsAllRows, c.sharded)
-	if like.Other = ""; like.Sharded {
-		add(NeedsHome, c.home)
-		add(NeedsOneShard, c.once)
+	add(NeedsAllRows, c.sharded, c.shardedTable)
+	if like.Sharded {
+		add(NeedsHome, c.home, c.homeTable)
+		add(NeedsOneShard, c.once, "")
 		for _, name := range c.sequences {
-			add(NeedsSequence, name)
+			add(NeedsSequence, name, "")
 		}
 	}
 	return all

@@ -192,11 +192,17 @@ func (s *codeSearch) draw(sequence string) {
 
 func (s *codeSearch) needAllRows(of *Table) {
 	if s.did.sharded == "" {
-		s.did.sharded, s.did.table = otherKeysOf(of), of.Name
+		s.did.sharded, s.did.shardedTable = otherKeysOf(of), of.Name
 	}
 }
 
 func (s *codeSearch) needHome(what string) { s.did.home = cmp.Or(s.did.home, what) }
+
+func (s *codeSearch) needHomeTable(name string) {
+	if s.did.homeTable == "" {
+		s.did.home, s.did.homeTable = "the home table "+name, name
+	}
+}
 
 // relation takes a use of a relation that nothing confines.
 func (s *codeSearch) relation(o *object) {
@@ -214,7 +220,7 @@ func (s *codeSearch) relation(o *object) {
 	case r.kind == sequenceRelation:
 		s.needHome("the sequence " + o.name.String())
 	default:
-		s.needHome("the home table " + o.name.String())
+		s.needHomeTable(o.name.String())
 	}
 }
 
@@ -222,7 +228,7 @@ func (s *codeSearch) relation(o *object) {
 func (s *codeSearch) policies(r *relation) {
 	for _, p := range r.policies {
 		if p.RightOnHome() {
-			s.needHome("the home table " + p.reads.home)
+			s.needHomeTable(p.reads.home)
 		} else {
 			s.did.sharded = cmp.Or(s.did.sharded, p.reads.sharded)
 		}
@@ -266,8 +272,8 @@ var (
 func (s *codeSearch) body(o *object, in *frame) {
 	f := o.function.overloads[0]
 	if home := s.did.home; strings.Contains(f.Source, EachShard) {
-		sequences := s.did.sequences
-		defer func() { s.did.home, s.did.sequences = home, sequences }()
+		table, sequences := s.did.homeTable, s.did.sequences
+		defer func() { s.did.home, s.did.homeTable, s.did.sequences = home, table, sequences }()
 	}
 	s.uses(f.Uses)
 	for _, name := range f.Calls {

@@ -57,7 +57,7 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 			v.Sequences = append(v.Sequences, c)
 		case (called || at.Lenient) && canAuditSharded:
 			v.Audit = AuditSharded
-		case called, at.Lenient && c.Sharded && c.Need != bind.NeedsHome:
+		case called, at.Lenient && c.Sharded && (c.Need != bind.NeedsHome || c.Other == ""):
 		default:
 			return v, RefuseCode(c)
 		}

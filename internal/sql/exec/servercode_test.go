@@ -15,7 +15,7 @@ func TestJudgeCode(t *testing.T) {
 		released   = CodeSite{Lenient: true}
 	)
 	trigger := func(need bind.Need) plan.Route {
-		return plan.Route{Sharded: true, Code: bind.CodeRun{Needs: []bind.Code{{Sharded: true, Need: need}}}}
+		return plan.Route{Sharded: true, Code: bind.CodeRun{Needs: []bind.Code{{Sharded: true, Need: need, Other: "t"}}}}
 	}
 	ofHomeTable := plan.Route{Code: bind.CodeRun{Needs: []bind.Code{{Need: bind.NeedsAllRows}}}}
 	dynamic := plan.Route{Code: bind.CodeRun{Dynamic: true}}
