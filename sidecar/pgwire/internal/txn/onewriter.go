@@ -20,6 +20,7 @@ const besideEffects = bind.Writes | bind.LocalSettings | bind.Traces
 
 // AskWrote follows the parts of a statement that writes, so that its commit has the answer without a round trip.
 func (s *Session) AskWrote() {
+	s.client.batch.watch.sendTake(s)
 	s.wrote = s.Ask(wroteStatement)
 	s.Sync()
 }
