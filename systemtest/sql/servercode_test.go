@@ -134,6 +134,10 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 	a.with(t, "dynamic SQL and operators", size, "drop function size, rows_of, many cascade", func(a *accounts) {
 		a.refuses("has used the sharded table public.acct", "select size('acct')")
 		a.refuses("has used the sharded table public.acct", "select size($1)", "acct")
+		reader := a.port.PgConn().ExecParams(a.Context(), "select size('acct')", nil, nil, nil, nil).Read()
+		if reader.CommandTag.String() != "" || sqlState(reader.Err) != "0A000" {
+			a.Errorf("an Execute has given %q and %v, want the error alone", reader.CommandTag, reader.Err)
+		}
 		a.refuses("has used the sharded table public.acct", "table sizes")
 		a.refuses("has used the sharded table public.acct", "select rows_of('acct'); fetch all from c")
 		a.refuses("dynamic SQL", "select max(size('acct')) from item")

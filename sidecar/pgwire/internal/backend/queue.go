@@ -12,6 +12,7 @@ const (
 	Collect             // TakeRows has the rows; each answer to Describe counts as one
 	Verify              // like Discard, for an ownership check
 	Withhold            // like Discard; the client's output is withheld from its answer on
+	Confirm             // like Discard; its answer lets the client have the CommandComplete of HoldCompletion
 	stream              // a cursor takes it
 )
 
@@ -28,6 +29,7 @@ type Answer struct {
 type reply struct {
 	to       byte // the type of the message that was sent
 	use      Use
+	held     bool      // see HoldCompletion
 	version  int       // of the client's statements at that time
 	prepared *prepared // that the message creates, describes or closes
 	answer   *Answer   // for Collect, in place of TakeRows

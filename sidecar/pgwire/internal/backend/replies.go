@@ -112,13 +112,15 @@ func (r *receiver) receive(m wire.Message) {
 func (r *receiver) receiveAnswer(m wire.Message) {
 	owed, kind := r.replies.first(), m.Kind()
 	switch {
-	case owed.use == Relay && owed.to == wire.Query && kind == wire.CommandComplete:
+	case owed.use == Relay && (owed.to == wire.Query || owed.held) && kind == wire.CommandComplete:
 		r.client.Output().Pend(m)
 	case owed.use == Relay:
 		r.client.Output().Write(m)
 		r.copying = r.copying || kind == wire.CopyIn
 	case owed.use == Withhold:
 		r.client.Output().Withhold()
+	case owed.use == Confirm:
+		r.client.Output().Confirm()
 	case owed.use == stream:
 		owed.portal.take(m)
 	case owed.answer != nil && kind == wire.DataRow:

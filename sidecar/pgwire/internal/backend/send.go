@@ -39,6 +39,17 @@ func (be *Backend) Forward(m wire.Message) {
 	be.expect(reply{to: m.Kind(), use: Relay})
 }
 
+// HoldCompletion leaves the CommandComplete of the client's Execute pending, as that of a Query is, so that an error of
+// the next statement takes its place. It reports false unless that Execute is the last message.
+func (be *Backend) HoldCompletion() bool {
+	if !be.Busy() {
+		return false
+	}
+	last := &be.replies.items[len(be.replies.items)-1]
+	last.held = last.to == wire.Execute && last.use == Relay
+	return last.held
+}
+
 // Query sends statements by the simple protocol.
 func Query[T wire.Text](be *Backend, sql T, use Use) {
 	sendQuery(be, sql, reply{to: wire.Query, use: use})

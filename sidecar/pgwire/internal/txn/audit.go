@@ -146,15 +146,22 @@ func (as *audits) end(s *Session, st *exec.Statement) error {
 	if a == nil {
 		return nil
 	}
+	held, use := s.HoldCompletion(), backend.Discard
+	if held {
+		use = backend.Confirm
+	}
 	if as.last = nil; !a.defines {
-		s.Post(judgeUseStatement, a.arguments(wire.Bool(a.hidden)))
+		s.Run(judgeUseStatement, a.arguments(wire.Bool(a.hidden)), use)
 		return nil
 	}
 	did, err := a.judgeDefinitions(s)
-	if err != nil || !did.shared && !did.home {
-		return err
+	if err == nil && (did.shared || did.home) {
+		err = s.client.tx.repeatDefinitions(s, a, did)
 	}
-	return s.client.tx.repeatDefinitions(s, a, did)
+	if err == nil && held {
+		s.client.batch.Out.Confirm()
+	}
+	return err
 }
 
 // deeds is what a statement that may run DDL has changed on a shard.
