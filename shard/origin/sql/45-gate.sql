@@ -6,7 +6,8 @@
 -- arguments the first four are.
 --
 -- The last two are for a statement whose answer the sidecar has not seen:
---   max_age   in milliseconds, or 0. An older transaction's ownership check must be repeated before it commits.
+--   max_age   in milliseconds, or 0. An older transaction's ownership check must be repeated before it commits, and it
+--             may have waited for a migration that changes its route.
 --   policies  the statement may have waited for a migration, and run under a policy that the router does not know.
 --
 -- It runs as its caller and under the caller's search path, as the application's deferred triggers must.

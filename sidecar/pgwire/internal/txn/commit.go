@@ -57,7 +57,7 @@ func (x committer) commitIn(s *Session, chain bool) error {
 		}
 		undo = undoGateSQL
 	}
-	if undo != "" && x.routed.outdated { // see fenceMessage.Writers
+	if undo != "" && x.routed.outdated { // see setFence
 		return errFenced(s.Shard())
 	}
 	if err := x.c.batch.watch.checkAfterGate(&undo); err != nil {

@@ -1,7 +1,9 @@
 package txn
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"slices"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/wait"
 )
 
 // A migration that changes how statements on a table or a function are routed fences these on all sidecars before it
@@ -30,8 +33,7 @@ const (
 type fenceMessage struct {
 	ID    string   `json:"id"`
 	Words []string `json:"words"` // see bind.Schema.Rerouted
-	// Writers says that it stops only statements that write, for a new unique index. One that was sent with its COMMIT
-	// is not ended, since the shard would commit it nonetheless. The sender waits until the gate is sure to stop it.
+	// Writers says that it stops only statements that write, for a new unique index.
 	Writers bool `json:"writers,omitempty"`
 }
 
@@ -50,6 +52,20 @@ type routed struct {
 
 func errFenced(shard string) error {
 	return sqlerr.Conflict(shard, "a migration is changing what the statement names")
+}
+
+// setFence returns when no sidecar runs a statement that names one of the words, and that is routed by the present
+// schema. The end of the transaction lifts it.
+//
+// A statement that was sent with its COMMIT is not ended, since the shard would commit it nonetheless. So the
+// transaction keeps its locks until the gate is sure to stop such a statement for its age.
+func (tx *Transaction) setFence(words []string, writers bool) {
+	tx.ddl.fence = cmp.Or(tx.ddl.fence, rand.Text())
+	m := fenceMessage{ID: tx.ddl.fence, Words: words, Writers: writers}
+	tx.c.task.Offload(func(ctx context.Context) {
+		tx.m.Fences.broadcast(ctx, m)
+		_ = wait.Sleep(ctx, gateAge+gateAge/4) // it fails only when the sidecar stops
+	})
 }
 
 // broadcast returns when all sidecars that answer have received m. It runs on any goroutine but the loop's.
@@ -118,7 +134,7 @@ func (f *Fences) apply(m fenceMessage) {
 		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
 			tx.routed.outdated = true
 			for _, s := range tx.sessions() {
-				if !m.Writers || !s.gate.open {
+				if !s.gate.open { // see setFence
 					s.Abort(errFenced(s.Shard()))
 				}
 			}

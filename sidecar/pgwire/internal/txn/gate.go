@@ -184,10 +184,11 @@ type gateRun struct {
 func (x committer) gateArguments(running bool) []byte {
 	var age [4]byte
 	var policies [1]byte
-	if running && !x.c.batch.checked.IsZero() {
+	spread := !x.m.topology().HomeOwnsAll()
+	if running && (spread || !x.c.batch.checked.IsZero()) {
 		binary.BigEndian.PutUint32(age[:], uint32(gateAge.Milliseconds()))
 	}
-	if running && !x.m.topology().HomeOwnsAll() {
+	if running && spread {
 		policies[0] = 1
 	}
 	scratch := &x.c.batch.router.scratch

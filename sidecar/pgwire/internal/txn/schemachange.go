@@ -3,7 +3,6 @@ package txn
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"slices"
 
 	"ringside/internal/pgcatalog"
@@ -93,9 +92,7 @@ func (c *schemaChange) beforeCommit(tx *Transaction) error {
 		return err
 	}
 	if words := own.Rerouted(tx.schema); len(words) > 0 {
-		c.fence = cmp.Or(c.fence, rand.Text())
-		m := fenceMessage{ID: c.fence, Words: words}
-		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
+		tx.setFence(words, false)
 	}
 	return nil
 }

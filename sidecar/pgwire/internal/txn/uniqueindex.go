@@ -3,7 +3,6 @@ package txn
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/unique"
-	"ringside/internal/wait"
 )
 
 // This file follows DDL that makes a unique or exclusion index without the shard key. Each shard has compared its own
@@ -158,13 +156,7 @@ func (n *newIndexes) fence(indexes []unique.Index) {
 			words = append(words, tx.schema.WordsOfWriters(index.Root)...)
 		}
 	}
-	if len(words) == 0 || n.scope.Alone() {
-		return
+	if len(words) > 0 && !n.scope.Alone() {
+		tx.setFence(words, true)
 	}
-	tx.ddl.fence = cmp.Or(tx.ddl.fence, rand.Text())
-	m := fenceMessage{ID: tx.ddl.fence, Words: words, Writers: true}
-	tx.c.task.Offload(func(ctx context.Context) {
-		tx.m.Fences.broadcast(ctx, m)
-		_ = wait.Sleep(ctx, gateAge+gateAge/4) // it fails only when the sidecar stops
-	})
 }
