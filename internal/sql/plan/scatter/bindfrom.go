@@ -64,9 +64,6 @@ func (b *binder) bindRelation(n *ast.Node, outer *scope) *source {
 }
 
 func (b *binder) bindTable(r *ast.RangeVar, table bind.Relation) *source {
-	if table.RowSecurity {
-		b.checkUses(table)
-	}
 	s := &source{name: cmp.Or(r.Alias.GetAliasname(), r.Relname), schema: cmp.Or(table.Schema, r.Schemaname)}
 	s.alias = b.newAlias(s.name)
 	b.tables[s.alias] = table
@@ -96,23 +93,6 @@ func columnsOf(alias string, names []string) (columns []column) {
 		}
 	}
 	return columns
-}
-
-// checkUses refuses a table on several shards whose policies or rules read tables that a shard has only in part.
-func (b *binder) checkUses(table bind.Relation) {
-	if table.Placement != bind.PlacedSharded && table.Placement != bind.PlacedReference {
-		return
-	}
-	for _, oid := range table.Uses.Relations {
-		row := b.in.Schema.ByOID(oid)
-		if row == nil || oid == table.OID {
-			continue
-		}
-		other, _ := b.in.Schema.Lookup(nil, row.Schema, row.Name)
-		if other.Placement != bind.PlacedReference && (other.Root == "" || other.Root != table.Root) {
-			b.refuse("the statement needs several shards, and a policy or rule of "+table.Name+" uses "+row.Name, giveKey)
-		}
-	}
 }
 
 // bindView puts the definition of a view in its place.

@@ -41,8 +41,6 @@ create table early partition of events for values from (0) to (5);
 create table late partition of events default;
 insert into events select i % 9, i % 10 from generate_series(1, 40) i;
 create table secrets (tenant int not null); alter table secrets enable row level security;
-create table shared (tenant int not null); alter table shared enable row level security;
-create policy listed on shared using (tenant in (select id from notes));
 
 create view paid as select o.tenant, o.id, u.name from orders o join users u on u.id = o.tenant where o.paid;
 create view totals as select region, sum(price) as total, count(*) as n from orders group by region order by 1;
@@ -104,7 +102,7 @@ func fixtureSchema(t testing.TB, encoded []byte) *bind.Schema {
 		t.Fatal(err)
 	}
 	tables := []bind.ShardedTable{{Name: "public.users", Column: "id"}, {Name: "public.labels", Column: "code"}}
-	for _, name := range []string{"orders", "items", "events", "secrets", "shared"} {
+	for _, name := range []string{"orders", "items", "events", "secrets"} {
 		tables = append(tables, bind.ShardedTable{Name: "public." + name, Column: "tenant"})
 	}
 	return bind.NewSchema(catalog, tables, bind.ReferenceTable{Name: "public.regions", Complete: true})

@@ -203,7 +203,6 @@ var refusals = [][2]string{
 	{`select * from users tablesample system (50)`, "TABLESAMPLE"},
 	{`table barrier`, "security barrier"},
 	{`table exposed`, "row security"},
-	{`table shared`, "policy or rule"},
 	{`select u.id from users u join items i on i.id = u.id for update`, "locks rows"},
 	{`select day from events order by day limit 1 for update`, "no primary key"},
 	{`select id from users where random() < 0.5 order by id limit 1 for update`, "volatile"},

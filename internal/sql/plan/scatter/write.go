@@ -65,7 +65,6 @@ func (p *planner) checkTarget(name string, table bind.Relation) {
 		p.refuse("a write of "+name+", which is not sharded, cannot read several shards",
 			"Read the values first, and pass them as parameters.")
 	}
-	p.binder.checkUses(table)
 }
 
 // checkAssignment refuses a default that a shard cannot compute, and makes an assignment of the shard key fail for each
