@@ -15,6 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"ringside/internal/pgcatalog"
 )
 
 // A formatter prints requests as the golden files have them.
@@ -32,7 +34,10 @@ type mask struct {
 
 func newFormatter(t *testing.T) formatter {
 	f := formatter{types: pgtype.NewMap()}
-	var pairs []string
+	pairs := []string{
+		strings.Join(strings.Fields(pgcatalog.ClientSQL), " "), "<CATALOG>",
+		strings.Join(strings.Fields(pgcatalog.DefinitionsSQL), " "), "<DEFINITIONS>",
+	}
 	readEntries(t, "testdata/legend.txt", func(name, text string) { pairs = append(pairs, text, name) })
 	f.legend = strings.NewReplacer(pairs...)
 	readEntries(t, "testdata/masks.txt", func(pattern, with string) {
