@@ -30,7 +30,7 @@ const (
 	LockTable = 0x52530010
 	// LockTableWork, key 0: held exclusively, on every shard, by the sidecar that carries out a change of a table.
 	LockTableWork = 0x52530011
-	// 0x52530020 to 0x52530028 belong to package pgpool.
+	// 0x52530020 to 0x52530028 belong to package pgpool, and 0x52530030 to sql/61-uniqueprobe.sql.
 
 	// LockStripes is the number of stripes.
 	LockStripes = 64
