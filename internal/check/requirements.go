@@ -10,7 +10,7 @@ import (
 type Intent struct {
 	Shards  int
 	SQLPort bool // the sidecars have it
-	// Sharded and Reference say that there are such tables, and Spread that several shards own rows of the sharded ones.
+	// Sharded and Reference say that there are such tables, and Spread that several shards own sharded rows.
 	Sharded, Reference, Spread bool
 }
 

@@ -15,8 +15,8 @@ import (
 	"ringside/sidecar/config"
 )
 
-// sketch makes a database of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first column
-// is the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
+// sketch makes a database of lines like "rental: rental_id customer_id>customer staff_id>staff=2 note?". The first
+// column is the primary key. ">" refers to a table's primary key, "=" gives the number of values, and "?" allows NULL.
 func sketch(text string) database {
 	role := &pgcatalog.Role{Quoted: "app", Path: []string{"public"}, MayMute: true}
 	db := database{defs: &pgcatalog.Definitions{Role: role}, values: map[uint32]map[string]float64{}}

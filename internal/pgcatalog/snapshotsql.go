@@ -67,8 +67,8 @@ const policiesSQL = `select p.polrelid, json_agg(json_build_object('name', p.pol
 			':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') m
 	) u (relations, functions) group by 1`
 
-// builtInCallsSQL names the built-in functions, but for immutable ones, that the function p calls outside of its source:
-// in a parsed body, in the defaults of its arguments, or as an aggregate. pg_depend lacks them.
+// builtInCallsSQL names the built-in functions, but for immutable ones, that the function p calls outside of its
+// source: in a parsed body, in the defaults of its arguments, or as an aggregate. pg_depend lacks them.
 const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
 	where b.oid < 16384 and b.provolatile <> 'i' and b.oid = any (array(
 		select m[1]::oid from regexp_matches(concat(p.prosqlbody, p.proargdefaults) collate "C",

@@ -19,7 +19,7 @@ type description struct {
 	tables []table // the guarded ones, by name
 }
 
-// withoutCode is what a move reads. Deps.Unmet judges triggers and functions, since that depends on the cluster's format.
+// withoutCode is what a move reads. Deps.Unmet judges triggers and functions, which depends on the cluster's format.
 var withoutCode = fetch.Parts{Guards: true}
 
 func describeShard(ctx context.Context, conn *pgx.Conn, name string, parts fetch.Parts) (description, error) {

@@ -81,8 +81,8 @@ func (n *statementCount) tap() (toServer, toClient rig.Copier) {
 	}
 }
 
-// tableGroup is four tables: a plain sharded one, a sharded one with partitions, a sequence and a foreign key that lacks
-// the shard key, a reference table, and a home table. All but the reference table have keyspaces.
+// tableGroup is four tables: a plain sharded one, a sharded one with partitions, a sequence and a foreign key that
+// lacks the shard key, a reference table, and a home table. All but the reference table have keyspaces.
 const tableGroup = `create table acct_# (id int primary key);
 create table ref_# (id int primary key);
 create table item_# (id int not null, no serial, peer int references acct_#, kind int references ref_#, primary key (id, no))
@@ -159,7 +159,7 @@ func TestStatementsOfCommandsDoNotGrowWithTheTables(t *testing.T) {
 	}
 	t.Run("many", func(t *testing.T) {
 		for name, many := range countCommands(t, groups) {
-			// One statement more for each group would fail. A search that runs out of time on a busy machine adds a few.
+			// One statement more for each group would fail. A search that times out on a busy machine adds a few.
 			if few[name] == 0 || many > few[name]+int64(groups/2) {
 				t.Errorf("%s sends %d statements for 4 tables, and %d for %d", name, few[name], many, 4*groups)
 			}

@@ -8,7 +8,7 @@ import (
 	"ringside/internal/pgcatalog"
 )
 
-// codeSchema has the sharded tables acct, item and label, the last by a text, and the function fires as a trigger of item.
+// codeSchema has the sharded tables acct, item and label, the last by a text. The function fires is item's trigger.
 func codeSchema(trigger pgcatalog.Code, source string) *Schema {
 	ints := func(names ...string) (columns []pgcatalog.Column) {
 		for _, name := range names {

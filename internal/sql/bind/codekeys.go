@@ -14,8 +14,8 @@ import (
 // A trigger of a sharded table stays on its shard if the proof of proof.go confines each of its statements to the shard
 // key of NEW or OLD. So this file finds the expressions that have that key, and puts $1 in their place.
 //
-// The order of statements is ignored: a variable has the key if every assignment to it gives the key. NULL counts as the
-// key, since it leads to no row.
+// The order of statements is ignored: a variable has the key if every assignment to it gives the key. NULL counts as
+// the key, since it leads to no row.
 
 // keyness is what is known of a value.
 type keyness = byte

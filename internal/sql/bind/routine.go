@@ -44,8 +44,8 @@ func runsQuery(tree *ast.Node) bool {
 	return false
 }
 
-// NoteBlock adds what the queries of a DO block in PL/pgSQL name, and returns the pieces that it cannot parse. It leaves
-// DDL out, which may be repeated on each shard, and dynamic SQL, which only the server can tell of.
+// NoteBlock adds what the queries of a DO block in PL/pgSQL name, and returns the pieces that it cannot parse. It
+// leaves DDL out, which may be repeated on each shard, and dynamic SQL, which only the server can tell of.
 func (st *Names) NoteBlock(body string) (unread string) {
 	r := readRoutine(body)
 	for i, tree := range r.trees {

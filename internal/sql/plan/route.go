@@ -102,8 +102,8 @@ func (s *Statement) planFor(schema *bind.Schema, session *bind.Session) *routing
 	return p
 }
 
-// Amend gives r, as Route has filled it, the code of another schema: that of a transaction which has run DDL. It returns
-// the policies of that schema.
+// Amend gives r, as Route has filled it, the code of another schema: that of a transaction which has run DDL. It
+// returns the policies of that schema.
 func (s *Statement) Amend(schema *bind.Schema, path []string, text *syntax.Scanned, r *Route) []bind.Policy {
 	own := newRouting(s, schema, path)
 	r.Code, r.CallsUsers = own.code, own.reach.CallsUsers

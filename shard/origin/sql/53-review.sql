@@ -48,8 +48,8 @@ begin
 	end loop;
 end $$;
 
--- shared_definitions() lists what every shard needs alike, in words that are the same on all, as JSON in UTF-8. It takes
--- no lock, so it leaves expressions out: two shards that have run one text differ in what exists.
+-- shared_definitions() lists what every shard needs alike, in words that are the same on all, as JSON in UTF-8. It
+-- takes no lock, so it leaves expressions out: two shards that have run one text differ in what exists.
 create or replace function ringside.shared_definitions() returns bytea
 language sql volatile set search_path = pg_catalog, pg_temp set jit = off set quote_all_identifiers = off as $$
 	with shared as materialized (select c.oid, c.oid::regclass as name, c.relrowsecurity, c.relforcerowsecurity, c.relacl

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// probedFor is how long writes of one kind expect to need a probe after one has. Until then a write is sent with its
-	// COMMIT, and the shard fails it if it needs one.
+	// probedFor is how long writes of one kind expect to need a probe after one has. Until then a write is sent with
+	// its COMMIT, and the shard fails it if it needs one.
 	probedFor = time.Minute
 	// earlierQueueLimit is how long a probe waits for a session of an earlier shard, whose writers may be waiting for
 	// the one that its own writer holds.

@@ -23,8 +23,8 @@ const (
 	// LockInTurn is for a query without an order. One shard after the other is asked for the rows that are missing.
 	LockInTurn
 	// LockInOrder is for a Part in which each row tries one candidate, and announces the one that comes LockWindow
-	// later. The first LockWindow rows try none. After the client's columns a row has two flags, for a candidate that is
-	// locked and one that is announced, and then the sort keys of the latter.
+	// later. The first LockWindow rows try none. After the client's columns a row has two flags, for a candidate that
+	// is locked and one that is announced, and then the sort keys of the latter.
 	LockInOrder
 )
 
@@ -63,7 +63,7 @@ func (p *planner) planLocks(q *ast.SelectStmt, bounded bool) bool {
 		p.addOrderedLocks(copied, ids)
 		return true
 	}
-	// Without bounds the shards lock the same rows as one server. Another order can show only as the error of a deadlock.
+	// Without bounds the shards lock the same rows as one server. Another order can show only as a deadlock.
 	if bounded {
 		p.refuse("a query with ORDER BY and LIMIT or OFFSET cannot lock rows on several shards if "+obstacle,
 			"Select the keys without locks, then lock those rows by their keys with a plain SELECT.")

@@ -127,7 +127,7 @@ type readBarrier struct {
 	c        *Client
 	limits   barrierLimits
 	sessions []*Session // in the order of their shards
-	// saved has the sessions that are inside the barrier's savepoint, with the answer to the open that ends it, if sent.
+	// saved has the sessions inside the barrier's savepoint, with the answer to the open that ends it, if sent.
 	saved map[*Session]*backend.Answer
 }
 

@@ -104,8 +104,8 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	return err
 }
 
-// prepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one shard
-// what needs those of others. It reports whether the statement adds a foreign key that no shard can check.
+// prepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one
+// shard what needs those of others. It reports whether the statement adds a foreign key that no shard can check.
 func (d *definer) prepareAlteration() (refersAcross bool, err error) {
 	alteration, path := &d.st.Plan.Alteration, d.c.dialect.SearchPath
 	schema := cmp.Or(d.m.Schemas.Current(d.m.topology()), d.schema)

@@ -14,7 +14,7 @@ import (
 )
 
 // A client listens in its own session on the home shard. But a trigger notifies on the shard of its row. So while the
-// schema has code that may notify, one session on each other shard listens to the channels of all the sidecar's clients.
+// schema has code that may notify, one session on each other shard listens to the channels of the sidecar's clients.
 //
 // A server that restarts disconnects its listeners, by which they know that they may have missed notifications. A relay
 // that was interrupted does the same, once it listens again.

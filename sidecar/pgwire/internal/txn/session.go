@@ -60,7 +60,7 @@ type branch struct {
 	ran bool
 	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
 	wrote *backend.Answer
-	// calling is the messages of its last calls of package unique. keepsRows says that it has rows for their last check.
+	// calling is the messages of its last calls of package unique. keepsRows says that their last check has rows.
 	calling   resetRun
 	keepsRows bool
 	compared  []uint32 // the indexes of its own DDL that have been searched for duplicates

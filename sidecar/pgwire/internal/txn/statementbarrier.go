@@ -20,8 +20,8 @@ func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	if err := needsFormat3(tx.m.topology()); err != nil {
 		return nil, err
 	}
-	// The home shard's Bind may wait for a migration, whose commit needs the barrier. Once it has its locks, no migration
-	// holds those tables on another shard, unless it is committing.
+	// The home shard's Bind may wait for a migration, whose commit needs the barrier. Once it has its locks, no
+	// migration holds those tables on another shard, unless it is committing.
 	if err := tx.current.Settle(); err != nil {
 		return nil, err
 	}

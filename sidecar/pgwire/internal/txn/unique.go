@@ -94,7 +94,7 @@ func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) 
 func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) error {
 	tx, batch := w.tx, w.tx.c.batch
 	last = last && !tx.explicit
-	// Where most executions leave the values alone, the gate tells of one that does not, and the rest save a round trip.
+	// Where most executions leave the values alone, the gate tells of one that does not, which saves a round trip.
 	w.gated = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
 		committer{tx}.wayOf(s) == throughGate
 	w.caller, w.spreads = uniqueCaller{tx: tx, began: tx.m.now()}, s == nil
