@@ -175,7 +175,7 @@ func TestRowLocksAcrossShards(t *testing.T) {
 		})
 	})
 	t.Run("floating-point sums", func(t *testing.T) { compareFloatSums(t, c, single) })
-	t.Run("a queue", func(t *testing.T) { workOffQueue(t, c) })
+	t.Run("a queue", func(t *testing.T) { workOffQueue(t, c, rig.Size(200, 10_000)) })
 }
 
 // together runs clients at the same time, on all sidecars in turn.
@@ -195,14 +195,14 @@ func together(t *testing.T, c *cluster, clients int, run func(c *client, number 
 
 // workOffQueue has eight workers take each job once. Each holds at most one, so a worker that finds none while eight or
 // more are open has missed a free one.
-func workOffQueue(t *testing.T, c *cluster) {
+func workOffQueue(t *testing.T, c *cluster, jobs int) {
 	const workers = 8
 	const take = "select id from jobs where not done order by id limit 1 for update skip locked"
-	jobs, admin := rig.Size(200, 10_000), connect(t, c.endpoint())
+	admin := connect(t, c.endpoint())
 	admin.exec("delete from jobs")
 	admin.exec(fmt.Sprintf("insert into jobs (id, rank) select i, 0 from generate_series(1, %d) i", jobs))
 	admin.exec("analyze jobs")
-	if rig.Size(false, true) { // a shard finds its first candidates by the index, as one server would
+	if jobs > 1000 { // a shard finds the first of so many candidates by the index, as one server would
 		const read = "/* ringside: shard=s2 */ select seq_tup_read + idx_tup_fetch from pg_stat_xact_user_tables " +
 			"where relname = 'jobs'"
 		before := admin.exec("begin; select count(*) from jobs where id < 0; " + read)

@@ -303,8 +303,7 @@ func (s *codeSearch) withKeys(tree *ast.Node, in *frame, transition string) *ast
 	tree = syntax.Clone(tree)
 	outliner := NewOutliner(new(syntax.Scanned), nil)
 	outliner.Outline(tree)
-	var replace func(syntax.Message) bool
-	replace = func(node syntax.Message) bool {
+	syntax.Walk(tree, func(node syntax.Message) bool {
 		switch n := node.(type) {
 		case *ast.RangeVar:
 			if o := s.resolve(RelationName(n), in); o != nil && outliner.Mention(nil, n) != nil {
@@ -329,8 +328,7 @@ func (s *codeSearch) withKeys(tree *ast.Node, in *frame, transition string) *ast
 			}
 		}
 		return true
-	}
-	syntax.Walk(tree, replace)
+	})
 	return tree
 }
 
