@@ -216,15 +216,16 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	f.exec(`update ringside.owner set overrides = true where vnode = $1`, vnodeOf("7"))
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
-	const want = "at_rest true, begin_definition true, decide true, defer_reports true, describe_branch true, " +
-		"fence_load true, forget_references true, function_stamp true, " +
-		"guard true, guard_reference true, guard_truncate true, " +
-		"hold_references true, hold_view true, kept_since true, mute_copies true, note_owner_changed false, " +
-		"note_reference_row true, prepare_commit true, refuse_copy true, remember_keys true, report true, " +
-		"report_change true, served_since true, serves_all true, serves_digest true, " +
-		"serves_epoch true, serves_key true, serves_keys true, " +
-		"serves_share true, stage_references true, staged_rows true, staged_statement true, " +
-		"take_references true, write_references true"
+	const want = "at_rest true, begin_definition true, close_barrier true, decide true, defer_reports true, " +
+		"describe_branch true, fence_load true, forget_references true, function_stamp true, guard true, " +
+		"guard_reference true, guard_truncate true, hold_references true, hold_view true, kept_since true, " +
+		"mute_copies true, note_owner_changed false, note_reference_row true, note_unique true, " +
+		"open_barrier true, owns_key true, pass_barrier true, prepare_commit true, refuse_copy true, " +
+		"release_barrier true, remember_keys true, report true, report_change true, served_since true, " +
+		"serves_all true, serves_digest true, serves_epoch true, serves_key true, serves_keys true, " +
+		"serves_share true, shard_keys true, stage_references true, staged_rows true, " +
+		"staged_statement true, take_references true, unique_call true, watch_unique true, " +
+		"write_references true"
 	if got := f.text(definers, f.Other); got != want {
 		t.Errorf("functions that run as ringside's role, and whether any role may call them: %s", got)
 	}
@@ -263,6 +264,18 @@ insert into t%[2]d%[1]s (id) values ('7'); update t%[2]d%[1]s set id = id; delet
 	}
 	if got := f.text(`select count(*)::text from ringside.sharded_table`); got != "4" {
 		t.Errorf("%s tables count as sharded, want the 4 permanent ones", got)
+	}
+
+	// Neither a setting nor an index makes the functions for unique values and for migrations run the role's code.
+	f.wantCode(other, `create table t4 (id own); insert into t4 values ('7');
+create index on t4 (id) where public.check_role() = 7;
+create trigger borrowed after update on t4 for each row execute function ringside.note_unique();
+select ringside.has_stray_row('public.t4', 'id')`, "")
+	f.wantCode(rig.Connect(t, f.OtherDSN), `select ringside.has_stray_row('public.t4', '')`, "")
+	for _, forged := range []string{`select public.check_role() = 7`, `to_json`} {
+		f.wantCode(other, fmt.Sprintf(`select set_config('ringside.unique', 'note', true),
+	set_config('ringside.unique_tests', json_build_object('t4'::regclass::oid || 'UPDATEf', array['%s'])::text, true);
+update t4 set id = id`, forged), "")
 	}
 }
 

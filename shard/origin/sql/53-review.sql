@@ -7,30 +7,36 @@ language sql stable security definer set search_path = pg_catalog, pg_temp as $$
 	select convert_to(coalesce(json_object_agg(s.tbl::oid, s.shard_by), '{}')::text, 'UTF8') from ringside.sharded_table s
 $$;
 
--- has_stray_row(table, column) says that a table, without its partitions, has a row whose shard key this shard does
--- not own. With an empty column any row counts. The names are in UTF-8, and that of the table is quoted.
-create or replace function ringside.has_stray_row(name bytea, col bytea) returns boolean
-language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set row_security = off as $$
+-- owns_key(key) says that this shard owns a shard key.
+create or replace function ringside.owns_key(key text) returns boolean
+language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
 declare
-	tbl pg_class := (select c from pg_class c join pg_namespace n on n.oid = c.relnamespace
+	n int := ringside.vnode(key);
+begin
+	return coalesce((select k.state from ringside.key_ownership k where k.shard_key = owns_key.key),
+		(select o.state from ringside.ownership o where o.vnode = n), '') in ('owned', 'frozen');
+end $$;
+
+-- has_stray_row(table, column) says that a table, without its partitions, has a row whose shard key this shard does
+-- not own. With an empty column any row counts. The names are in UTF-8, and that of the table is quoted. It runs as
+-- its caller, because planning a query can run the functions in the table's indexes.
+create or replace function ringside.has_stray_row(name bytea, col bytea) returns boolean
+language plpgsql volatile set search_path = pg_catalog, pg_temp set row_security = off as $$
+declare
+	tbl oid := (select c.oid from pg_class c join pg_namespace n on n.oid = c.relnamespace
 		where array[n.nspname, c.relname]::text[] = parse_ident(convert_from(name, 'UTF8')) and c.relkind = 'r');
 	key text := convert_from(col, 'UTF8');
 	stray boolean;
 begin
-	if tbl.oid is null or pg_relation_size(tbl.oid) = 0 then
+	if tbl is null or pg_relation_size(tbl) = 0 then
 		return false;
-	elsif not pg_has_role(session_user, tbl.relowner, 'member') then
-		raise insufficient_privilege using message = format('must be owner of table %s', tbl.relname);
-	elsif key = '' or not ringside.has_column(tbl.oid, key) then
-		execute format('select exists (select from only %s)', tbl.oid::regclass) into stray;
+	elsif not exists (select from pg_attribute a where a.attrelid = tbl and a.attname = key and not a.attisdropped) then
+		execute format('select exists (select from only %s)', tbl::regclass) into stray;
 		return stray;
 	end if;
-	execute format($search$select exists (
-		select from (select distinct case when t.%1$I is not null then concat(t.%1$I) end from only %2$s t) d (key)
-		cross join lateral ringside.vnode(d.key) v (n)
-		where coalesce((select k.state from ringside.key_ownership k where k.shard_key = d.key),
-			(select o.state from ringside.ownership o where o.vnode = v.n), '') not in ('owned', 'frozen'))$search$,
-		key, tbl.oid::regclass) into stray;
+	execute format('select exists (
+		select from (select distinct case when t.%1$I is not null then concat(t.%1$I) end from only %2$s t offset 0) d (key)
+		where not ringside.owns_key(d.key))', key, tbl::regclass) into stray;
 	return stray;
 end $$;
 
@@ -80,5 +86,5 @@ language sql volatile set search_path = pg_catalog, pg_temp set jit = off set qu
 $$;
 
 -- Default privileges may withhold these rights.
-grant execute on function ringside.shard_keys(), ringside.has_stray_row(bytea, bytea), ringside.unguard(regclass),
-	ringside.shared_definitions(), ringside.reference_kind(oid) to public;
+grant execute on function ringside.shard_keys(), ringside.owns_key(text), ringside.has_stray_row(bytea, bytea),
+	ringside.unguard(regclass), ringside.shared_definitions(), ringside.reference_kind(oid) to public;

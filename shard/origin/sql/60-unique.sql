@@ -106,23 +106,19 @@ begin
 	return top;
 end $$;
 
--- unique_test(table, operation, nested) tells note_unique which rows matter: none (empty), all (true), or those for
--- which a query of the old and the new row is true. The rules of 13-guard.sql apply.
-create or replace function ringside.unique_test(tbl regclass, operation text, nested boolean) returns text
+-- unique_test(table, operation, nested) tells note_unique which rows matter: for INSERT all (true) or none (false), and
+-- for UPDATE those that differ in one of an array of columns. The rules of 13-guard.sql apply.
+create or replace function ringside.unique_test(tbl regclass, operation text, nested boolean) returns jsonb
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
 	scope jsonb := nullif(current_setting('ringside.unique_scope', true), '');
 begin
 	if operation = 'INSERT' then
-		return case when exists (select from ringside.unique_indexes(tbl, scope->'except') i where i.enforced
-			and (nested or (scope->'fresh' ? i.root) is not true or ringside.runs_before(tbl, 4, false)))
-			then 'true' else '' end;
+		return to_jsonb(exists (select from ringside.unique_indexes(tbl, scope->'except') i where i.enforced
+			and (nested or (scope->'fresh' ? i.root) is not true or ringside.runs_before(tbl, 4, false))));
 	end if;
-	return coalesce((
-		select 'select record_image_ne(row(' || string_agg(format('($1).%I', u.col), ', ') || '), row('
-			|| string_agg(format('($2).%I', u.col), ', ') || '))'
-		from (select distinct unnest(i.columns) from ringside.unique_indexes(tbl, scope->'except') i where i.enforced) u(col)
-		where ringside.has_column(tbl, u.col)), '');
+	return coalesce((select jsonb_agg(distinct u.col)
+		from ringside.unique_indexes(tbl, scope->'except') i, unnest(i.columns) u(col) where i.enforced), 'false');
 end $$;
 
 create or replace function ringside.owns_all() returns boolean
@@ -143,7 +139,8 @@ declare
 	nested boolean := pg_trigger_depth() > 1;
 	tests jsonb := coalesce(nullif(current_setting('ringside.unique_tests', true), ''), '{}');
 	which text := concat(tg_relid, tg_op, nested);
-	test text := tests->>which;
+	test jsonb := tests->which;
+	comparison text;
 	matters boolean;
 begin
 	if mode = 'over' and not nested then
@@ -152,9 +149,13 @@ begin
 		test := ringside.unique_test(tg_relid, tg_op, nested);
 		which := set_config('ringside.unique_tests', (tests || jsonb_build_object(which, test))::text, true);
 	end if;
-	matters := test <> '';
+	matters := test <> 'false';
 	if matters and tg_op = 'UPDATE' then
-		execute test into matters using old, new;
+		-- Any role can set ringside.unique_tests, so nothing of it is run but names of the table's columns.
+		select format('select record_image_ne(row(%s), row(%s))',
+			string_agg(format('($1).%I', col), ', '), string_agg(format('($2).%I', col), ', ')) into comparison
+		from jsonb_array_elements_text(test) col where ringside.has_column(tg_relid, col);
+		execute comparison into matters using old, new;
 	end if;
 	if not matters then
 		return null;
@@ -232,7 +233,10 @@ declare
 	c record;
 begin
 	select x.relowner, x.relnamespace into c from pg_class x where x.oid = tbl;
-	if not (has_table_privilege(tbl, 'select') and has_schema_privilege(c.relnamespace, 'usage')
+	-- A probe runs the table's code as ringside's role, so a grant on the table, which any owner can give, is not
+	-- enough.
+	if not (pg_has_role(c.relowner, 'usage') and has_table_privilege(tbl, 'select')
+		and has_schema_privilege(c.relnamespace, 'usage')
 		and (not trial or has_table_privilege(tbl, 'insert') and has_table_privilege(tbl, 'delete'))) then
 		what := format('the role %I lacks rights on %s', current_user, tbl);
 		cure := format('run "grant %s to %I" on every shard', c.relowner::regrole, current_user);
