@@ -110,10 +110,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
-	originCfg.JudgesCode = func(shard string) (judges, home bool) {
-		t := held.Current()
-		return t != nil && t.Format() >= topology.Format3 && !t.HomeOwnsAll(), t != nil && t.Home() == shard
-	}
+	originCfg.Layout = rows.Layout{Topologies: held}
 	s.fleet = origin.New(originCfg, reg, log)
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
 	s.fleet.GuardOwner(identity.OwnsShard)

@@ -37,9 +37,8 @@ type Config struct {
 	Keyspaces *keyspace.Set
 	// ShardKeys decides between keyspaces that give one table different shard keys. May be nil.
 	ShardKeys ShardKeys
-	// JudgesCode says whether a write is refused on a shard if its triggers may need what that lacks, and whether it is
-	// the home shard. May be nil.
-	JudgesCode func(shard string) (judges, home bool)
+	// Layout decides on which shards triggers are judged. May be nil.
+	Layout Layout
 
 	grace time.Duration // Grace, unless a test needs the server's answer however busy the machine is
 }

@@ -29,6 +29,13 @@ type ShardKeys interface {
 	ShardKey(table string) string
 }
 
+// Layout tells what a shard lacks of the cluster's rows.
+type Layout interface {
+	// JudgesCode says whether a write is refused on a shard if its triggers may need what that lacks, and whether it is
+	// the home shard. It must not block.
+	JudgesCode(shard string) (judges, home bool)
+}
+
 const shardedBySQL = `select shard_by::text from ringside.sharded_table where tbl = $1::bigint::oid`
 
 // fetchShardedBy returns the shard key of the guard on a table; empty if it has none.

@@ -55,8 +55,8 @@ func (p *pool) checkPoliciesBy(
 	ctx context.Context, conn *pgx.Conn, t *table, spreadSchema func() (*shardSchema, error),
 ) (c policyCheck, err error) {
 	judged, home := false, false
-	if p.cfg.JudgesCode != nil && (t.reach.Triggered != 0 || t.reach.Calls) {
-		judged, home = p.cfg.JudgesCode(p.name)
+	if p.cfg.Layout != nil && (t.reach.Triggered != 0 || t.reach.Calls) {
+		judged, home = p.cfg.Layout.JudgesCode(p.name)
 	}
 	if !t.setUp || !t.secured && !judged {
 		return c, nil

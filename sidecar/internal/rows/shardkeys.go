@@ -16,3 +16,11 @@ func (s ShardKeys) ShardKey(table string) string {
 	}
 	return ""
 }
+
+// Layout is the origin.Layout of the present topology.
+type Layout ShardKeys
+
+func (l Layout) JudgesCode(shard string) (judges, home bool) {
+	t := l.Topologies.Current()
+	return t != nil && t.Format() >= topology.Format3 && !t.HomeOwnsAll(), t != nil && t.Home() == shard
+}
