@@ -16,6 +16,7 @@ const commandsTable = `
 create table commands (id serial primary key, sql text);
 create function obey() returns trigger language plpgsql as $$
 	begin raise notice 'obeying'; execute new.sql; return null; end $$;
+comment on function obey is 'ringside: local';
 create constraint trigger obey after insert on commands initially deferred for each row execute function obey()`
 
 func withCommands(t *testing.T) *cluster {

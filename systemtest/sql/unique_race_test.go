@@ -37,7 +37,9 @@ type race struct {
 
 // Of the clients that race for an address, exactly one gets it, whatever moves or dies meanwhile (P10).
 func TestRaceForAddresses(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
+	rig.Busy(t)
 	c := startServers(t, plan{
 		shards: 3, maxConnections: 64, config: "invalidation: off", queryWait: "20s",
 		settings:  map[string]string{"max_connections": "100", "max_prepared_transactions": "64"},
@@ -58,25 +60,21 @@ func TestRaceForAddresses(t *testing.T) {
 	defer func() { t.Logf("%d rounds; answers: %v", r.rounds, r.counts) }()
 	connect(t, c.endpoint()).exec(`insert into users (id) select generate_series(0, 10 * 33)`)
 
-	for range rig.Size(1, 4) {
+	for range 4 {
 		r.round(false, nil)
 		r.upsertRound()
 	}
-	sqlSteps, others := commitSteps, redisSteps
-	if rig.Size(true, false) {
-		sqlSteps, others = []failpoint.Point{failpoint.Prepared}, nil
-	}
-	for i, step := range sqlSteps {
+	for i, step := range commitSteps {
 		r.killRound(c.Sidecars[i%3], step, false)
 	}
-	for i, step := range others {
+	for i, step := range redisSteps {
 		r.killRound(c.Sidecars[i%3], step, true)
 	}
-	for i, to := range []string{"s3", "s1", "s2"}[:rig.Size(1, 3)] {
+	for i, to := range []string{"s3", "s1", "s2"} {
 		moved := make(chan rig.Result, 1)
 		go func() { moved <- c.First().Run("move", "start", "--wait", "--vnodes", "0-32767", "--to", to) }()
 		for n := 0; len(moved) == 0; n++ {
-			if r.round(true, nil); n == 0 && !rig.Size(true, false) {
+			if r.round(true, nil); n == 0 {
 				r.killRound(c.Sidecars[1+i%2], []failpoint.Point{failpoint.Preparing, failpoint.Prepared, failpoint.Decided}[i], false)
 			}
 		}

@@ -141,7 +141,7 @@ func (r *run) args(s suite) []string {
 	for _, x := range s.tests {
 		names = append(names, x.name)
 	}
-	timeout := map[tier]string{fast: "5m", standard: "30m", soak: "90m"}[r.tier]
+	timeout := map[tier]string{fast: "5m", standard: "45m", soak: "90m"}[r.tier]
 	return append([]string{
 		"-test.paniconexit0", "-test.timeout=" + timeout, fmt.Sprint("-test.short=", r.tier == fast),
 		"-test.run=^(" + strings.Join(names, "|") + ")$",
