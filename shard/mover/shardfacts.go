@@ -1,0 +1,180 @@
+package mover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/check"
+	"ringside/internal/pgcatalog/fetch"
+	"ringside/internal/wait"
+	"ringside/ring"
+)
+
+// shardFacts is what one shard says before a move.
+type shardFacts struct {
+	description
+	found    []check.Finding
+	required []requirement
+	owned    int    // vnodes
+	busy     int    // of the vnodes asked about, those that are in another move
+	taken    int    // of them, those that the shard owns
+	rows     string // a table that holds rows of them
+	// held and heldBytes are what the shard has of the shard key asked about; owns whether it is its own.
+	held, heldBytes int64
+	owns            bool
+	old             string // an old transaction
+	last            int64  // the greatest id of a part that it remembers
+	version         int
+	size            int64 // of the database, in bytes
+	ringside        bool  // the role may change what belongs to ringside
+}
+
+func (m *Mover) facts(
+	ctx context.Context, name string, placements []Placement, leaving, coming []uint16, key string,
+) (f shardFacts, err error) {
+	err = onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
+		f, err = look(ctx, conn, name, leaving, coming)
+		if err != nil || f.version < schemaVersion {
+			return err
+		}
+		if f.required, err = resolve(ctx, conn, placements); err == nil && key != "" {
+			err = f.lookAtKey(ctx, conn, key)
+		}
+		return err
+	})
+	return f, err
+}
+
+func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []uint16) (f shardFacts, err error) {
+	var holds string
+	err = conn.QueryRow(ctx, `select v.shard, (select coalesce(max(version), 0) from ringside.schema_version), pg_database_size(current_database()) from ringside.view v`).
+		Scan(&holds, &f.version, &f.size)
+	switch {
+	case code(err) == "42P01", code(err) == "3F000", errors.Is(err, pgx.ErrNoRows):
+		return f, errors.New("it has not been set up for ringside yet")
+	case err != nil:
+		return f, err
+	case holds != name:
+		return f, fmt.Errorf("its dsn leads to the database of shard %s", holds)
+	case f.version < schemaVersion:
+		return f, nil
+	}
+	if f.description, err = describeShard(ctx, conn, name, withoutCode); err != nil {
+		return f, err
+	}
+	if err = readSizes(ctx, conn, f.tables); err != nil {
+		return f, err
+	}
+	if err = conn.QueryRow(ctx, `select coalesce(max(id), 0) from ringside.part`).Scan(&f.last); err != nil {
+		return f, err
+	}
+	err = conn.QueryRow(ctx, `select count(*) filter (where o.state = 'owned'), count(*) filter (where o.move_id is not null and (o.vnode = any($1) or o.vnode = any($2))),
+	count(*) filter (where o.state = 'owned' and o.vnode = any($2)),
+	coalesce((select format('%s, for %s', w.who, date_trunc('second', now() - w.since)) from (`+openSQL+`) w
+		where w.since < now() - $3 * interval '1 second' order by w.since limit 1), ''),
+	pg_has_role(c.relowner, 'usage')
+from ringside.ownership o, pg_class c where c.oid = 'ringside.part'::regclass group by c.relowner`, numbersOf(leaving), numbersOf(coming), int(oldTransaction.Seconds())).
+		Scan(&f.owned, &f.busy, &f.taken, &f.old, &f.ringside)
+	if errors.Is(err, pgx.ErrNoRows) { // it never had a vnode
+		err = conn.QueryRow(ctx, `select pg_has_role(c.relowner, 'usage') from pg_class c where c.oid = 'ringside.part'::regclass`).Scan(&f.ringside)
+	}
+	if err == nil && len(coming) > 0 {
+		f.rows, err = holding(ctx, conn, f.tables, coming)
+	}
+	return f, err
+}
+
+// readSizes sets the Bytes of tables.
+func readSizes(ctx context.Context, conn *pgx.Conn, tables []table) error {
+	oids := make([]int64, len(tables))
+	for i := range tables {
+		oids[i] = tables[i].OID
+	}
+	var sizes []int64
+	err := conn.QueryRow(ctx, `select array(
+	select (select coalesce(sum(pg_catalog.pg_total_relation_size(p.rel)), 0)::bigint
+		from ringside.table_tree(t.oid::oid) p (rel))
+	from unnest($1::bigint[]) with ordinality t (oid, place) order by t.place)`,
+		oids).Scan(&sizes)
+	for i, bytes := range sizes {
+		tables[i].Bytes = bytes
+	}
+	return err
+}
+
+// askEach runs a query for each table whose rows can be found by their vnode. It returns those tables, and the answers.
+func askEach(
+	ctx context.Context, conn *pgx.Conn, tables []table, query func(*table) string,
+) ([]table, []string, error) {
+	tables = slices.DeleteFunc(slices.Clone(tables), func(t table) bool { return !t.searchable() })
+	queries := make([]string, len(tables))
+	for i := range tables {
+		queries[i] = query(&tables[i])
+	}
+	answers, err := fetch.Each(ctx, conn, queries)
+	return tables, answers, err
+}
+
+// holding returns a table that holds rows of vnodes, but for those of keys that overrides place; empty: none does. It looks for some vnodes after the other, and rests in between: for all
+// at once the planner alone would take a processor for a tenth of a second.
+func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint16) (name string, err error) {
+	tables, answers, err := askEach(ctx, conn, tables, func(t *table) string { return probeSQL("true", t.Name, "true") })
+	var filled []table
+	for i, answer := range answers {
+		if answer != "" {
+			filled = append(filled, tables[i])
+		}
+	}
+	if len(filled) == 0 {
+		return "", err
+	}
+	for some := range slices.Chunk(slices.Sorted(slices.Values(vnodes)), vnodesAtOnce) {
+		begun := time.Now()
+		_, answers, err := askEach(ctx, conn, filled, func(t *table) string {
+			return probeSQL("true", t.Name, fmt.Sprintf(`%s and (%s::text collate "C") not in (
+	select shard_key from ringside.override where vnode between %d and %d)`,
+				t.within(some), t.ShardBy, some[0], some[len(some)-1]))
+		})
+		if i := slices.Index(answers, "true"); i >= 0 {
+			return filled[i].Name, nil
+		}
+		if err == nil {
+			err = wait.Sleep(ctx, time.Since(begun))
+		}
+		if err != nil {
+			return "", err
+		}
+	}
+	return "", nil
+}
+
+// lookAtKey looks at one shard key instead of at its vnode.
+func (f *shardFacts) lookAtKey(ctx context.Context, conn *pgx.Conn, key string) error {
+	vnode := ring.NewHasher().Vnode([]byte(key))
+	f.rows, f.taken = "", 0
+	s := scope{key: key}
+	tables, counts, err := askEach(ctx, conn, f.tables, func(t *table) string {
+		return fmt.Sprintf(`select count(*) from %s where %s = %d%s`, t.Name, t.vnode(), vnode, s.also(t))
+	})
+	if err != nil {
+		return err
+	}
+	for i, t := range tables {
+		n, err := strconv.ParseInt(counts[i], 10, 64)
+		if err != nil {
+			return err
+		}
+		if f.held += n; n > 0 {
+			f.heldBytes += t.Bytes / max(t.Rows, n) * n
+			f.rows = t.Name
+		}
+	}
+	return conn.QueryRow(ctx, `select coalesce((select state from ringside.override where shard_key = $1), (select state from ringside.owner where vnode = $2)) is not distinct from 'owned'`,
+		key, int32(vnode)).Scan(&f.owns)
+}
