@@ -76,6 +76,30 @@ const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
 		union all select unnest(array[g.aggtransfn, g.aggfinalfn, g.aggcombinefn, g.aggserialfn, g.aggdeserialfn,
 			g.aggmtransfn, g.aggminvtransfn, g.aggmfinalfn])::oid from pg_aggregate g where g.aggfnoid = p.oid))`
 
+// columnsSQL describes the columns of the relation r. It is correlated, because a planner that has old statistics of
+// the catalogs would repeat a grouped query for each relation.
+const columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
+		'modifier', coalesce(d.modifier, a.atttypmod),
+		'loose', (select not l.collisdeterministic from pg_collation l where l.oid = a.attcollation and a.attcollation <> 0),
+		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
+		'generated', nullif(a.attgenerated <> '', false), 'random', nullif(f.adbin::text ~ $re$` + onlyRandom + `$re$, false),
+		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
+		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
+		'sequence', case
+			when a.attidentity <> '' then (select min(p.objid::int8) from pg_depend p
+				where (p.refclassid, p.refobjid, p.refobjsubid) = ('pg_class'::regclass, r.oid, a.attnum)
+					and p.classid = p.refclassid and p.deptype = 'i')
+			when f.adbin::text ~ $re$` + onlyNextval + `$re$ then (select min(p.refobjid::int8) from pg_depend p
+				where (p.classid, p.objid) = (f.tableoid, f.oid) and p.refclassid = 'pg_class'::regclass
+					and p.refobjid <> r.oid)
+		end) order by a.attnum)
+	from pg_attribute a
+	left join lateral (select x.typdefaultbin from pg_type x where a.atttypid >= 16384 and x.oid = a.atttypid offset 0) y on true
+	left join lateral (select x.tableoid, x.oid, x.adbin from pg_attrdef x
+		where a.atthasdef and (x.adrelid, x.adnum) = (a.attrelid, a.attnum) offset 0) f on true
+	left join base_type d on d.oid = a.atttypid
+	where r.relkind in ('r', 'p', 'v', 'm', 'f') and a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped`
+
 // ShardSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
 const ShardSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
 
@@ -95,29 +119,10 @@ domain (oid, base, modifier) as (
 	select d.oid, t.typbasetype, greatest(d.modifier, t.typtypmod)
 	from domain d join pg_type t on t.oid = d.base and t.typtype = 'd'
 ),
-columns as (
-	select a.attrelid, json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
-		'modifier', coalesce(d.modifier, a.atttypmod), 'loose', not l.collisdeterministic,
-		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
-		'generated', nullif(a.attgenerated <> '', false), 'random', nullif(f.adbin::text ~ $re$` + onlyRandom + `$re$, false),
-		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
-		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
-		'sequence', case
-			when a.attidentity <> '' then (select min(p.objid::int8) from pg_depend p
-				where (p.refclassid, p.refobjid, p.refobjsubid) = ('pg_class'::regclass, r.oid, a.attnum)
-					and p.classid = p.refclassid and p.deptype = 'i')
-			when f.adbin::text ~ $re$` + onlyNextval + `$re$ then (select min(p.refobjid::int8) from pg_depend p
-				where (p.classid, p.objid) = (f.tableoid, f.oid) and p.refclassid = 'pg_class'::regclass
-					and p.refobjid <> r.oid)
-		end) order by a.attnum) as list
-	from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped
-	join pg_type y on y.oid = a.atttypid
-	left join pg_attrdef f on (f.adrelid, f.adnum) = (a.attrelid, a.attnum)
-	left join (select d.* from domain d join pg_type t on t.oid = d.base and t.typtype <> 'd') d on d.oid = a.atttypid
-	left join pg_collation l on l.oid = a.attcollation
-	where r.relkind in ('r', 'p', 'v', 'm', 'f') group by a.attrelid
+base_type as materialized (
+	select d.* from domain d join pg_type t on t.oid = d.base and t.typtype <> 'd'
 ),
-uses as (
+uses as materialized (
 	select o.of_relation, o.owner, json_build_object(
 		'relations', json_agg(distinct d.refobjid::int8) filter (where d.refclassid = 'pg_class'::regclass),
 		'functions', json_agg(distinct coalesce(x.oprcode::oid, d.refobjid)::int8)
@@ -132,10 +137,10 @@ uses as (
 )
 select (` + StampSQL + `), json_build_object('relations', (select json_agg(described) from (
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
-		'kind', r.relkind, 'columns', c.list, 'uses', u.used, 'guarded_by', g.shard_by,
+		'kind', r.relkind, 'columns', (` + columnsSQL + `), 'uses', u.used, 'guarded_by', g.shard_by,
 		'primary_key', (select json_agg(a.attname) from pg_constraint k
 			join pg_attribute a on a.attrelid = k.conrelid and a.attnum = any (k.conkey)
-			where k.conrelid = r.oid and k.contype = 'p' and not k.condeferrable),
+			where r.relkind in ('r', 'p') and k.conrelid = r.oid and k.contype = 'p' and not k.condeferrable),
 		'row_security', nullif(r.relrowsecurity, false), 'policies', y.list,
 		'runs_as', case when r.relkind = 'v' and not exists (select from pg_options_to_table(r.reloptions) o
 			where case when o.option_name = 'security_invoker' then o.option_value::bool end)
@@ -144,14 +149,13 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 			where o.option_name = 'security_barrier'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
 		'code', e.list, 'actions', o.list,
-		'reacts', nullif(exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
+		'reacts', nullif(r.relhastriggers and exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
 				join pg_namespace s on s.oid = p.pronamespace
 				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
-			or exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
+			or r.relhasrules and exists (select from pg_rewrite w where w.ev_class = r.oid and w.ev_type <> '1'), false),
 		'table', x.indrelid::int8, 'unique', x.indisunique or x.indisexclusion,
 		` + uniqueSQL + `))
 	from relation r join pg_namespace n on n.oid = r.relnamespace
-	left join columns c on c.attrelid = r.oid
 	left join uses u on u.of_relation and u.owner = r.oid
 	left join policies y on y.polrelid = r.oid and r.relrowsecurity
 	left join code e on e.rel = r.oid

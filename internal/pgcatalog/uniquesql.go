@@ -15,10 +15,10 @@ const involvedSQL = `select json_agg(a.attname) as names, array_agg(a.attnum) as
 
 // uniqueSQL is the arguments of json_build_object that describe that index. i is the result of involvedSQL.
 const uniqueSQL = `'involves', i.names, 'leads', i.leads,
-		'set_on_update', (select true from pg_constraint k where k.conrelid = x.indrelid and k.conkey && i.numbers
-			and k.confupdtype in ('c', 'n', 'd') limit 1),
-		'set_on_delete', (select true from pg_constraint k where k.conrelid = x.indrelid and k.conkey && i.numbers
-			and k.confdeltype in ('n', 'd') limit 1),
+		'set_on_update', (select true from pg_constraint k where i.numbers is not null and k.conrelid = x.indrelid
+			and k.conkey && i.numbers and k.confupdtype in ('c', 'n', 'd') limit 1),
+		'set_on_delete', (select true from pg_constraint k where i.numbers is not null and k.conrelid = x.indrelid
+			and k.conkey && i.numbers and k.confdeltype in ('n', 'd') limit 1),
 		'distinguishes', (
 			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
 			join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
