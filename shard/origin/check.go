@@ -57,6 +57,9 @@ func (t *table) unusable() string {
 
 func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace) (*TableError, error) {
 	t, err := p.describe(ctx, conn, ks.Table, true)
+	if err == nil { // large catalogs may take longer to read than a write has
+		_, err = p.codeCheckOf(ctx, conn, t)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,24 +19,6 @@ const layoutSQL = `select (select count(*) < 65536 from ringside.owner where sta
 	join pg_class c on c.oid = t.tgrelid join pg_namespace n on n.oid = c.relnamespace
 	where t.tgname = 'ringside_reference')`
 
-// policyCheck keeps loads and writes from a table whose row security or triggers need rows of other shards.
-type policyCheck struct {
-	refusal string    // empty: no such policy applies to the role of the dsn
-	writes  [3]string // the same for the code that an insert, an update and a delete run
-}
-
-// refusalOf returns why a write of that kind is refused, or nothing.
-func (c *policyCheck) refusalOf(kind keyspace.OpKind) string {
-	for i, e := range writeEvents {
-		if eventsOf(kind)&events(e) != 0 && c.writes[i] != "" {
-			return c.writes[i]
-		}
-	}
-	return ""
-}
-
-var writeEvents = [3]pgcatalog.Events{pgcatalog.OnInsert, pgcatalog.OnUpdate, pgcatalog.OnDelete}
-
 // shardSchema is a shard's last description. The checks of all tables share it, since the catalogs are dear to read.
 type shardSchema struct {
 	stamp   string
@@ -45,46 +26,84 @@ type shardSchema struct {
 	*bind.Schema
 }
 
-// checkPolicies returns the check of a table as it is now.
-func (p *pool) checkPolicies(ctx context.Context, conn *pgx.Conn, t *table) (policyCheck, error) {
-	return p.checkPoliciesBy(ctx, conn, t, func() (*shardSchema, error) { return p.spreadSchema(ctx, conn) })
+// schemaCache holds a pool's shardSchema. It is safe for concurrent use.
+type schemaCache struct {
+	turn chan struct{} // held during a reading, so that all requests after a migration cost the shard one
+	last *shardSchema  // guarded by turn
 }
 
-// checkPoliciesBy is checkPolicies for a caller that shares the result of spreadSchema among tables.
-func (p *pool) checkPoliciesBy(
+func newSchemaCache() *schemaCache {
+	return &schemaCache{turn: make(chan struct{}, 1), last: &shardSchema{}}
+}
+
+// checkPolicies returns why loads and writes of a table are refused: a policy that applies to the role of the dsn needs
+// rows of other shards. spreadSchema is the pool's method, or gives its result for several tables.
+func checkPolicies(
 	ctx context.Context, conn *pgx.Conn, t *table, spreadSchema func() (*shardSchema, error),
-) (c policyCheck, err error) {
-	judged, home := false, false
-	if p.cfg.Layout != nil && (t.reach.Triggered != 0 || t.reach.Calls) {
-		judged, home = p.cfg.Layout.JudgesCode(p.name)
-	}
-	if !t.setUp || !t.secured && !judged {
-		return c, nil
+) (refusal string, err error) {
+	if !t.setUp || !t.secured {
+		return "", nil
 	}
 	schema, err := spreadSchema()
 	if schema == nil {
-		return c, err
-	}
-	for i, e := range writeEvents {
-		for _, code := range schema.CodeOfTable(t.oid, e) {
-			if judged && (code.Need == bind.NeedsAllRows || code.Need == bind.NeedsHome && !home) {
-				c.writes[i] = code.String() + ", which this shard lacks. " + code.Cure()
-			}
-		}
+		return "", err
 	}
 	policies := schema.PoliciesOf(t.oid)
-	if len(policies) == 0 || !t.secured {
-		return c, nil
+	if len(policies) == 0 {
+		return "", nil
 	}
 	var first int
 	err = conn.QueryRow(ctx, bind.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
 		Scan(&first)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return c, nil
+		return "", nil
 	}
-	c.refusal = policies[first].String() + ", which not every shard has: give the role of the dsn BYPASSRLS, " +
-		"or let the policy read only reference tables and rows of the same shard key"
-	return c, err
+	return policies[first].String() + ", which not every shard has: give the role of the dsn BYPASSRLS, " +
+		"or let the policy read only reference tables and rows of the same shard key", err
+}
+
+// codeCheck has, for each kind of change, why the code that it runs cannot be right on the shard.
+type codeCheck map[pgcatalog.Events]string
+
+var writeEvents = [...]pgcatalog.Events{pgcatalog.OnInsert, pgcatalog.OnUpdate, pgcatalog.OnDelete}
+
+// refusalOf returns why a write of that kind is refused, or nothing.
+func (c codeCheck) refusalOf(kind keyspace.OpKind) string {
+	for _, e := range writeEvents {
+		if eventsOf(kind)&events(e) != 0 && c[e] != "" {
+			return c[e]
+		}
+	}
+	return ""
+}
+
+// codeCheckOf asks the shard once for each description of a table. That is not a part of describe, so that no load
+// waits for the catalogs.
+func (p *pool) codeCheckOf(ctx context.Context, conn *pgx.Conn, t *table) (codeCheck, error) {
+	if p.cfg.Layout == nil || !t.setUp || !t.reach.RunsCode {
+		return nil, nil
+	}
+	judged, home := p.cfg.Layout.JudgesCode(p.name)
+	if !judged {
+		return nil, nil
+	}
+	if known := t.code.Load(); known != nil {
+		return *known, nil
+	}
+	schema, err := p.spreadSchema(ctx, conn)
+	if schema == nil {
+		return nil, err
+	}
+	check := codeCheck{}
+	for _, e := range writeEvents {
+		for _, code := range schema.CodeOfTable(t.oid, e) {
+			if code.Need == bind.NeedsAllRows || code.Need == bind.NeedsHome && !home {
+				check[e] = code.String() + ", which this shard lacks. " + code.Cure()
+			}
+		}
+	}
+	t.code.Store(&check)
+	return check, nil
 }
 
 // spreadSchema returns the shard's present description, or nil while the shard has all rows.
@@ -102,9 +121,19 @@ func (p *pool) spreadSchema(ctx context.Context, conn *pgx.Conn) (*shardSchema, 
 }
 
 func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []string) (*shardSchema, error) {
-	last, next := cmp.Or(p.schema.Load(), &shardSchema{}), &shardSchema{}
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &next.stamp); err != nil || next.stamp == last.stamp {
-		return last, err
+	next := &shardSchema{}
+	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &next.stamp); err != nil {
+		return nil, err
+	}
+	select {
+	case p.schema.turn <- struct{}{}:
+		defer func() { <-p.schema.turn }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	last := p.schema.last
+	if next.stamp == last.stamp {
+		return last, nil
 	}
 	var encoded []byte
 	if err := p.queryCatalogs(ctx, conn, pgcatalog.ShardSQL, &next.stamp, &encoded); err != nil {
@@ -127,6 +156,6 @@ func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []stri
 		copied[i] = bind.ReferenceTable{Name: name, Complete: true}
 	}
 	next.Schema = bind.NewSchema(next.catalog, sharded, copied...)
-	p.schema.Store(next)
+	p.schema.last = next
 	return next, nil
 }

@@ -57,8 +57,8 @@ type pool struct {
 	}
 	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
 
-	lastStamp                 atomic.Pointer[string]      // of the catalogs, by any caller
-	schema                    atomic.Pointer[shardSchema] // see checkPolicies
+	lastStamp                 atomic.Pointer[string] // of the catalogs, by any caller
+	schema                    *schemaCache
 	generated, tokensReported quietCheck
 	uniques                   uniqueState
 
@@ -77,7 +77,8 @@ type pool struct {
 func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimings, door Door, owns func([]byte) error,
 	log *slog.Logger) (*pool, error) {
 	p := &pool{
-		name: conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
+		schema: newSchemaCache(),
+		name:   conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
 		poke: make(chan struct{}, 1),
 		stop: make(chan struct{}),
 	}

@@ -67,8 +67,8 @@ func (t *table) problems(shardName string) []TableError {
 			add(reasonMissing)
 		case !t.readable:
 			add(reasonUnreadable)
-		case t.policies.refusal != "":
-			add(t.policies.refusal)
+		case t.unsafePolicy != "":
+			add(t.unsafePolicy)
 		case t.hides:
 			add(reasonHidden)
 		}

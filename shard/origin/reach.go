@@ -38,7 +38,7 @@ func eventsOf(kind keyspace.OpKind) events {
 type reach struct {
 	Triggered events              // fire a trigger of the application, or the action of a foreign key
 	Volatile  bool                // a default, constraint or policy calls a function that may write
-	Calls     bool                // one of them calls any function of a user, or a column has a user's type
+	RunsCode  bool                // a write may run any function of a user, or the action of a foreign key
 	Trees     map[string][]uint32 // by the table of each keyspace: it, its partitions and its children
 }
 
@@ -59,8 +59,10 @@ var reachSQL = `with recursive tree (name, id) as (
 select pg_catalog.json_build_object(
 	'triggered', (select pg_catalog.bit_or(g.tgtype) from pg_catalog.pg_trigger g
 		where g.tgrelid = any (own.ids) and ` + writingTriggerSQL + `),
-	'volatile', called.volatile is true, 'calls', called.volatile is not null or exists (
-		select from pg_catalog.pg_attribute a where a.attrelid = any (own.ids) and a.atttypid >= 16384),
+	'volatile', called.volatile is true, 'runsCode', called.volatile is not null
+		or exists (select from pg_catalog.pg_attribute a where a.attrelid = any (own.ids) and a.atttypid >= 16384)
+		or exists (select from pg_catalog.pg_trigger g
+			where g.tgrelid = any (own.ids) and g.tgname <> '` + tabletoken.Trigger + `' and ` + writingTriggerSQL + `),
 	'trees', (select pg_catalog.json_object_agg(x.name, x.ids) from (
 		select name, pg_catalog.array_agg(id::bigint order by id) from tree where id is not null group by name
 	) x(name, ids)))

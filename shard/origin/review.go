@@ -87,7 +87,7 @@ func (p *pool) fetchTables(ctx context.Context, conn *pgx.Conn, among []*keyspac
 	}
 	for _, t := range tables { // last, since reading the policies changes the search path of an open transaction
 		var err error
-		if t.policies, err = p.checkPoliciesBy(ctx, conn, t, schema); err != nil {
+		if t.unsafePolicy, err = checkPolicies(ctx, conn, t, schema); err != nil {
 			return nil, fmt.Errorf("table %s: %w", t.name, err)
 		}
 	}
@@ -106,6 +106,7 @@ func guardedBy(read func() (*pgcatalog.Definitions, error), oid uint32) (string,
 // reviewer returns a pool without sessions, which can describe tables over a connection of the caller's.
 func reviewer(shardName string, set *keyspace.Set) *pool {
 	p := &pool{name: shardName, cfg: Config{Keyspaces: set}, word: &word{}, log: slog.New(slog.DiscardHandler)}
+	p.schema = newSchemaCache()
 	p.tables.byName = map[string]*table{}
 	return p
 }

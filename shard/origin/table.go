@@ -37,14 +37,15 @@ type table struct {
 
 	// For the role of the dsn.
 	readable, updatable bool
-	secured             bool // row security applies
-	hides               bool // and its policies may hide rows
-	policies            policyCheck
+	secured             bool   // row security applies
+	hides               bool   // and its policies may hide rows
+	unsafePolicy        string // see checkPolicies
 
 	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
 	family family
 
 	reach     reach
+	code      atomic.Pointer[codeCheck] // see codeCheckOf
 	watched   watchList
 	noCascade map[keyspace.OpKind]string // see noCascadeSQL
 	unfit     map[string]string          // why a keyspace's loads and writes are refused, by its name
@@ -179,7 +180,8 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 		return nil, err
 	}
 	t.epoch = view.Epoch
-	if t.policies, err = p.checkPolicies(ctx, conn, t); err != nil {
+	t.unsafePolicy, err = checkPolicies(ctx, conn, t, func() (*shardSchema, error) { return p.spreadSchema(ctx, conn) })
+	if err != nil {
 		return nil, err
 	}
 	p.tables.Lock()
@@ -203,8 +205,8 @@ func (p *pool) table(ctx context.Context, conn *pgx.Conn, name string, refresh b
 		return nil, p.serverRefusal(&table{name: name}, pg)
 	case err != nil:
 		return nil, err
-	case t.policies.refusal != "":
-		return nil, p.refusal(t, t.policies.refusal)
+	case t.unsafePolicy != "":
+		return nil, p.refusal(t, t.unsafePolicy)
 	case t.exists():
 		return t, nil
 	case !t.setUp:

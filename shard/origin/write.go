@@ -98,8 +98,12 @@ func (w *write) build(refresh bool) error {
 		if reason := t.unfit[w.op.Key.Keyspace.Name]; reason != "" {
 			return w.pool.refusal(t, reason)
 		}
+		code, err := w.pool.codeCheckOf(w.session.ctx, w.session.Conn(), t)
+		if err != nil {
+			return err
+		}
 		s, err := newStatement(t, w.op)
-		if reason := t.policies.refusalOf(w.op.Kind); reason != "" {
+		if reason := code.refusalOf(w.op.Kind); reason != "" {
 			err = w.pool.refusal(t, reason)
 		}
 		switch {
