@@ -109,6 +109,15 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 		r.allGive("3", "select sum(n) from kinds")
 		r.exec("begin; delete from kinds; rollback")
 	})
+	run("rows are locked on the home shard only", func(r referenceTest) {
+		const joined = "select k.id from rentals r join kinds k on k.id = r.kind "
+		r.gives("", "insert into rentals values ($a, null, 1), ($b, null, 1)")
+		r.gives("1", joined+"where r.id = $a for update")
+		r.gives("1", joined+"where r.id = $b for update of r")
+		for _, rest := range []string{"where r.id = $b for update", "where r.id = $b for share of k", "for update"} {
+			r.wantError("0A000", r.ids.Replace(joined+rest))
+		}
+	})
 	run("triggers act once", func(r referenceTest) {
 		r.exec("insert into films (id, kind, sequel, place) values (1, 1, 2, 1), (2, 1, null, 2), (3, 2, null, 3)")
 		r.exec("update films set place = place - 1")

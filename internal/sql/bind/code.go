@@ -2,6 +2,7 @@ package bind
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -77,11 +78,13 @@ type CodeRun struct {
 	Dynamic bool
 	Defines bool    // it may run DDL or TRUNCATE
 	Effects Effects // of Notifies, ChangesSettings, LocalSettings and UnnamedSettings
+	// LocksCopy names a reference table whose rows the statement locks. Each shard's copy has its own locks.
+	LocksCopy string
 }
 
 // Empty reports whether the code gives no reason to look at the statement again.
 func (r *CodeRun) Empty() bool {
-	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0
+	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0 && r.LocksCopy == ""
 }
 
 // Change is a statement's write of one relation.
@@ -175,6 +178,11 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 			w.Dynamic = w.Dynamic || r.dynamic
 		}
 	}
+	for _, name := range st.Locked {
+		if r := s.relation(path, name.Schema, name.Name); r != nil {
+			w.LocksCopy = cmp.Or(w.LocksCopy, s.referenceIn(r.row, map[uint32]bool{}))
+		}
+	}
 	direct := len(w.Needs)
 	for _, name := range st.Functions {
 		f, known := s.function(path, name.Schema, name.Name)
@@ -189,6 +197,23 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 	}
 	w.Needs, w.Called = w.Needs[:direct:direct], w.Needs[direct:]
 	return w.CodeRun
+}
+
+// referenceIn names a reference table that a relation is, or that a view reads; empty if there is none.
+func (s *Schema) referenceIn(row *pgcatalog.Relation, seen map[uint32]bool) (name string) {
+	if row == nil || seen[row.OID] {
+		return ""
+	}
+	if seen[row.OID] = true; row.Kind != "v" {
+		if r := s.relation(nil, row.Schema, row.Name); r != nil && r.kind == referenceRelation {
+			return row.Schema + "." + row.Name
+		}
+		return ""
+	}
+	for _, oid := range row.Uses.Relations {
+		name = cmp.Or(name, s.referenceIn(s.rows[oid], seen))
+	}
+	return name
 }
 
 // CodeOfTable returns the needs of what a write of a table may run, if it leaves any column to its default.

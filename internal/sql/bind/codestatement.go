@@ -41,6 +41,13 @@ func (s *codeSearch) statement(tree *ast.Node, text string, in *frame) {
 			s.did.changes = append(s.did.changes, change{o.relation, c})
 		}
 	}
+	for _, name := range names.Locked {
+		if o := s.resolve(name, in); o != nil {
+			if table := s.schema.referenceIn(o.relation.row, map[uint32]bool{}); table != "" {
+				s.needHome("the row locks of " + table)
+			}
+		}
+	}
 	s.mentions(tree, mentions, in)
 	for _, called := range s.operators {
 		f := called.function.overloads[0]

@@ -1,7 +1,9 @@
 package bind
 
 import (
+	"cmp"
 	"math"
+	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -32,6 +34,7 @@ func (name Name) String() string {
 type Names struct {
 	Relations []Name // every mention of a relation
 	Written   []Name // the targets of its writes, the outermost first
+	Locked    []Name // those whose rows it locks by FOR UPDATE or its kin
 	Functions []Name // distinct
 	Body      string // code that is not parsed, and so is searched for names
 
@@ -39,7 +42,7 @@ type Names struct {
 	UsesDefault bool // it has the keyword DEFAULT, so any default may run
 }
 
-// NoteChange takes each node of a statement, and notes those that write.
+// NoteChange takes each node of a statement, and notes those that write or lock.
 func (st *Names) NoteChange(node syntax.Message) {
 	add := func(target *ast.RangeVar, events pgcatalog.Events) *Change {
 		st.Changes = append(st.Changes, Change{Relation: RelationName(target), Events: events})
@@ -48,6 +51,10 @@ func (st *Names) NoteChange(node syntax.Message) {
 	switch n := node.(type) {
 	case *ast.SetToDefault:
 		st.UsesDefault = true
+	case *ast.SelectStmt:
+		for _, clause := range n.LockingClause {
+			st.noteLocked(n.FromClause, clause.GetLockingClause().LockedRels)
+		}
 	case *ast.UpdateStmt:
 		add(n.Relation, pgcatalog.OnUpdate)
 	case *ast.DeleteStmt:
@@ -68,6 +75,27 @@ func (st *Names) NoteChange(node syntax.Message) {
 		}
 		if c.Given = targetNames(n.Cols); len(c.Given) == 0 {
 			c.Leading = leastColumns(n.SelectStmt.GetSelectStmt())
+		}
+	}
+}
+
+// noteLocked notes the relations of some items of FROM that a locking clause has in its list, or all without one.
+func (st *Names) noteLocked(items, list []*ast.Node) {
+	listed := func(alias string) bool {
+		return len(list) == 0 || slices.ContainsFunc(list, func(n *ast.Node) bool { return n.GetRangeVar().Relname == alias })
+	}
+	for _, item := range items {
+		switch n := item.Node.(type) {
+		case *ast.Node_RangeVar:
+			if listed(cmp.Or(n.RangeVar.Alias.GetAliasname(), n.RangeVar.Relname)) {
+				st.Locked = append(st.Locked, RelationName(n.RangeVar))
+			}
+		case *ast.Node_JoinExpr:
+			st.noteLocked([]*ast.Node{n.JoinExpr.Larg, n.JoinExpr.Rarg}, list)
+		case *ast.Node_RangeSubselect:
+			if listed(n.RangeSubselect.Alias.GetAliasname()) {
+				st.noteLocked(n.RangeSubselect.Subquery.GetSelectStmt().GetFromClause(), nil)
+			}
 		}
 	}
 }

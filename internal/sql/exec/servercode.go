@@ -71,6 +71,11 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 	if at.Lenient {
 		return v, nil
 	}
+	if code.LocksCopy != "" && !homeOnly && !at.Hinted {
+		return v, sqlerr.Refuse(sqlerr.NotSupported,
+			"Name the sharded tables in FOR UPDATE OF, and lock the reference table in a statement of its own.",
+			"the statement would lock rows of the reference table %s in one shard's copy only", code.LocksCopy)
+	}
 	return v, refuseUnaudited(r, at)
 }
 

@@ -19,6 +19,7 @@ func TestJudgeCode(t *testing.T) {
 	}
 	ofHomeTable := plan.Route{Code: bind.CodeRun{Needs: []bind.Code{{Need: bind.NeedsAllRows}}}}
 	dynamic := plan.Route{Code: bind.CodeRun{Dynamic: true}}
+	locksCopy := plan.Route{Sharded: true, Code: bind.CodeRun{LocksCopy: "t"}}
 	calling := func(need bind.Need) plan.Route {
 		return plan.Route{Code: bind.CodeRun{Called: []bind.Code{{Sharded: true, Need: need}}}}
 	}
@@ -52,6 +53,11 @@ func TestJudgeCode(t *testing.T) {
 		{calling(bind.NeedsHome), spread, "run"},
 		{calling(bind.NeedsSequence), hinted, "if apart"},
 		{plan.Route{Unknown: true}, home, "audit sharded"},
+		{locksCopy, home, "run"},
+		{locksCopy, away, "refuse"},
+		{locksCopy, spread, "refuse"},
+		{locksCopy, hinted, "run"},
+		{locksCopy, released, "run"},
 	} {
 		v, err := JudgeCode(&c.route, c.at)
 		got := [...]string{"run", "audit sharded", "audit home"}[v.Audit]
