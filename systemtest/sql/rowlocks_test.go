@@ -159,6 +159,24 @@ func TestRowLocksAcrossShards(t *testing.T) {
 			})
 		}
 	})
+	t.Run("a row that gets another primary key is not passed over", func(t *testing.T) {
+		s := sides[1]
+		s.client.exec("grant select (id, n), update (n) on steps to other")
+		for _, role := range []string{"app", "other"} {
+			s.blocker.exec("begin; update steps set n = 9 where id = 4 and n = 1")
+			failed := make(chan error)
+			go func() {
+				_, err := s.client.try("set local role " + role + "; select id, n from steps order by id, n limit 4 for update")
+				failed <- err
+			}()
+			s.awaitWaiter(t)
+			s.blocker.exec("commit")
+			if err := <-failed; sqlState(err) != "40001" {
+				t.Errorf("%s gets %v, want 40001", role, err)
+			}
+			s.client.exec("update steps set n = 1 where id = 4 and n = 9")
+		}
+	})
 	t.Run("what cannot be right is refused", func(t *testing.T) {
 		const listed = "select id from jobs join unnest(array[2, 1]) u (n) on id = n order by id %s for update of jobs"
 		sides[1].client.wantError("0A000", fmt.Sprintf(listed, "limit 1"))

@@ -54,7 +54,8 @@ create function spent(int8) returns numeric stable language sql as 'select sum(p
 create aggregate product(numeric) (sfunc = numeric_mul, stype = numeric);
 create schema ringside;
 create function ringside.same_key(old anyelement, unchanged bool) returns anyelement language plpgsql as
-	'begin if not unchanged then raise feature_not_supported; end if; return old; end'`
+	'begin if not unchanged then raise feature_not_supported; end if; return old; end';
+create function ringside.keeps_key(regclass, text[], text[]) returns bool stable language sql as 'select true'`
 
 const catalogSQL = `select json_build_object('relations', (
 	select json_agg(json_build_object('oid', c.oid::int8, 'schema', 'public', 'name', relname, 'kind', relkind,

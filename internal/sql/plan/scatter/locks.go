@@ -7,6 +7,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
 
@@ -41,7 +42,7 @@ const (
 )
 
 // lockInOrderSQL takes the candidates, with their sort keys and then the columns that identify them, and the query
-// that locks one of them. Both are one statement, and so have one snapshot.
+// that locks one of them. Both are one statement, and so have one snapshot. checkKeys may follow.
 const lockInOrderSQL = `select l.*, %[1]s.more, %[2]s from (select more, %[2]s, %[3]s from (` +
 	`select true, * from (%[4]s limit nullif(pg_catalog.current_setting('` + ExpectedRows + `', true), '')` +
 	`::pg_catalog.int8) c union all select false%[5]s from pg_catalog.generate_series(1, %[6]d)) u (more, %[2]s, %[7]s)` +
@@ -89,6 +90,8 @@ func locksInCondition(q *ast.SelectStmt) (found bool) {
 type rowID struct {
 	value    *ast.Node
 	nullable bool // by an outer join
+	alias    string
+	column   string
 }
 
 // identify returns the columns that tell the rows of a query apart, or why a row cannot be found a second time.
@@ -140,7 +143,7 @@ func (p *planner) identifyItem(n *ast.Node, nullable bool) (ids []rowID, obstacl
 			return nil, "the table " + table.Name + " has no primary key"
 		}
 		for _, name := range table.PrimaryKey {
-			ids = append(ids, rowID{columnRef(alias, name), nullable})
+			ids = append(ids, rowID{columnRef(alias, name), nullable, alias, name})
 		}
 		return ids, ""
 	case *ast.Node_JoinExpr:
@@ -221,5 +224,33 @@ func (p *planner) addOrderedLocks(q *ast.SelectStmt, ids []rowID) {
 	text := fmt.Sprintf(lockInOrderSQL, window, strings.Join(keys, ", "), strings.Join(lags, ", "),
 		p.deparse(selectNode(candidates)), strings.Repeat(", null", len(keys)+len(ids)), LockWindow,
 		strings.Join(idNames, ", "), p.deparse(selectNode(q)), strings.Join(visible, ", "))
+	if !skipsLocked(q) {
+		text += p.checkKeys(window, ids, visible[len(visible)-1])
+	}
 	p.plan.Parts = append(p.plan.Parts, Part{SQL: p.markers.template(text), proof: proof})
+}
+
+// skipsLocked reports whether a query may pass over any row that another transaction changes while it runs.
+func skipsLocked(q *ast.SelectStmt) bool {
+	return len(q.LockingClause) > 0 && !slices.ContainsFunc(q.LockingClause, func(n *ast.Node) bool {
+		return n.GetLockingClause().WaitPolicy != ast.LockWaitPolicy_LockWaitSkip
+	})
+}
+
+// checkKeys returns the WHERE clause that fails the query if a candidate was not locked because its key has changed.
+func (p *planner) checkKeys(window string, ids []rowID, locked string) string {
+	var calls []*ast.Node
+	for i := 0; i < len(ids); {
+		table := p.tables[ids[i].alias]
+		var columns, values []*ast.Node
+		for range table.PrimaryKey {
+			columns = append(columns, stringConstant(ids[i].column))
+			values = append(values, expr("$1::pg_catalog.text", columnRef(window, fmt.Sprint("id", i+1))))
+			i++
+		}
+		calls = append(calls, expr("ringside.keeps_key($1, $2, $3)",
+			stringConstant(bind.Quote(table.Relation)), array(columns), array(values)))
+	}
+	check := expr("case when $1 then true else $2 end", columnRef("l", locked), and(calls...))
+	return strings.TrimPrefix(p.deparse(selectNode(newSelect(nil, nil, []*ast.Node{check}))), "SELECT")
 }

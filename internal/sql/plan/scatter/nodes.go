@@ -55,6 +55,15 @@ func integer(i int) *ast.Node {
 	return &ast.Node{Node: &ast.Node_AConst{AConst: &ast.A_Const{Val: value}}}
 }
 
+func stringConstant(text string) *ast.Node {
+	value := &ast.A_Const{Val: &ast.A_Const_Sval{Sval: &ast.String{Sval: text}}, Location: -1}
+	return &ast.Node{Node: &ast.Node_AConst{AConst: value}}
+}
+
+func array(elements []*ast.Node) *ast.Node {
+	return &ast.Node{Node: &ast.Node_AArrayExpr{AArrayExpr: &ast.A_ArrayExpr{Elements: elements}}}
+}
+
 func truth() *ast.Node {
 	value := &ast.A_Const_Boolval{Boolval: &ast.Boolean{Boolval: true}}
 	return &ast.Node{Node: &ast.Node_AConst{AConst: &ast.A_Const{Val: value}}}
