@@ -213,7 +213,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if cfg.Consistency == "bounded" {
 		rowsCfg.Outbox = s.outbox
 	}
-	uniques := unique.New(s.fleet)
+	uniques := unique.New(origin.UniqueShards{Fleet: s.fleet})
 	rowsCfg.Unique = uniques
 	service := rows.New(backend, rowsCfg)
 	s.ids = failover.NewSequences(s.fleet, held, cfg.Set(), log)

@@ -31,6 +31,8 @@ type Check struct {
 	Patience time.Duration
 	// NoStrays makes it an error to have written a row of another shard. Otherwise that is left to the guard.
 	NoStrays bool
+	// Drawn are the columns in which the inserted rows have only ids that the sidecar has drawn.
+	Drawn []Drawn
 
 	// Kept is set by Run: the shards that have kept rows for a check with Later.
 	Kept []string
@@ -41,6 +43,23 @@ type Check struct {
 // Take returns the call that must follow the statement in a session that has run it.
 func (c *Check) Take(shard string) Call {
 	return c.Scope.call(shard, Inside, request{Op: "take", Later: c.Later, Final: c.Final})
+}
+
+// Recall is Run for the rows of some shards that have the ids of c.Drawn, and have had no probe.
+func (c *Check) Recall(shards []string) error {
+	var recalls, takes []Call
+	for _, shard := range shards {
+		recalls = append(recalls, c.Scope.call(shard, Inside, request{Op: "recall", Drawn: c.Drawn}))
+		takes = append(takes, c.Take(shard))
+	}
+	if _, err := c.Scope.cluster.askUnblocked(c.Caller, recalls); err != nil {
+		return err
+	}
+	taken, err := c.Caller.Call(takes)
+	if err != nil {
+		return err
+	}
+	return c.Run(takes, taken)
 }
 
 // Run is given the calls of Take and their answers. It returns nil if the rows conflict with none on another shard.
@@ -98,10 +117,16 @@ func (c *Check) probes(batches []batch, all bool) (probes []probe) {
 }
 
 func (c *Check) probe(batches []batch) error {
-	probes, gifts := c.probes(batches, false), c.Scope.cluster.IDs.gifts(c.Scope, batches)
+	if err := c.Scope.cluster.marks.raise(c, batches); err != nil {
+		return err
+	}
+	for i := range batches {
+		batches[i].IDs = batchIDs{}
+	}
+	probes := c.probes(batches, false)
 	var pause, behind time.Duration
 	for len(probes) > 0 {
-		blocked, yields, err := c.round(probes, gifts)
+		blocked, yields, err := c.round(probes)
 		switch {
 		case err != nil || len(blocked) == 0:
 			return err
@@ -114,20 +139,17 @@ func (c *Check) probe(batches []batch) error {
 		if err := c.Caller.Sleep(pause); err != nil {
 			return err
 		}
-		probes, gifts = blocked, nil
+		probes = blocked
 	}
 	return nil
 }
 
 // round sends each probe once, and returns those that are blocked. yields says that one of them is on an earlier shard
 // than its rows. Of several violations it returns the one that a single server would most likely meet first.
-func (c *Check) round(probes []probe, gifts []gift) (blocked []probe, yields bool, err error) {
-	calls := make([]Call, 0, len(probes)+len(gifts))
-	for _, p := range probes {
-		calls = append(calls, p.Call)
-	}
-	for _, g := range gifts {
-		calls = append(calls, g.Call)
+func (c *Check) round(probes []probe) (blocked []probe, yields bool, err error) {
+	calls := make([]Call, len(probes))
+	for i, p := range probes {
+		calls[i] = p.Call
 	}
 	answers, err := c.Scope.cluster.ask(c.Caller, calls)
 	if err != nil {
@@ -145,13 +167,6 @@ func (c *Check) round(probes []probe, gifts []gift) (blocked []probe, yields boo
 	}
 	if first != nil {
 		return nil, false, first
-	}
-	for i, g := range gifts {
-		a := answers[len(probes)+i]
-		if a.Blocked {
-			return nil, false, &MovedError{g.Shard, "a given id could not be noted"}
-		}
-		c.Scope.cluster.IDs.noted(g, a.ID)
 	}
 	return blocked, yields, nil
 }
@@ -190,7 +205,7 @@ func (y *Yield) Outcome() error {
 
 func (y *Yield) await(probes []probe) (waited bool, err error) {
 	for pause := time.Duration(0); ; waited = true {
-		if probes, _, err = y.check.round(probes, nil); err != nil || len(probes) == 0 {
+		if probes, _, err = y.check.round(probes); err != nil || len(probes) == 0 {
 			return waited, err
 		}
 		pause = wait.Backoff(pause, firstPause, lastPause)

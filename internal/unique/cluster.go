@@ -17,11 +17,11 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Shards is what the package needs of *origin.Fleet.
+// Shards is implemented by origin.UniqueShards.
 type Shards interface {
-	CallUnique(ctx context.Context, shard string, c origin.UniqueCall, queueLimit time.Duration) ([]byte, error)
-	UniqueNeeds(ctx context.Context, shard string, except []byte, epoch uint64) ([]origin.EndpointNeed, error)
-	GivenID(shard string, sequence uint32) int64
+	Call(ctx context.Context, shard string, c origin.UniqueCall, queueLimit time.Duration) ([]byte, error)
+	Needs(ctx context.Context, shard string, except []byte, epoch uint64) ([]origin.EndpointNeed, error)
+	IDBound(shard string, sequence uint32) int64
 }
 
 // Cluster is what all writers of a sidecar share. It is safe for concurrent use.
@@ -29,6 +29,7 @@ type Cluster struct {
 	IDs IDs
 
 	shards     Shards
+	marks      marks
 	key        []byte
 	scope      atomic.Pointer[Scope]
 	registered sync.Map // by shard: when Needs last registered the key
@@ -237,7 +238,7 @@ func (c *Cluster) CallAside(ctx context.Context, calls []Call, queueLimit func(C
 	answers, errs := make([][]byte, len(calls)), make([]error, len(calls))
 	var all panics.Group
 	for i, call := range calls {
-		all.Go(func() { answers[i], errs[i] = c.shards.CallUnique(ctx, call.Shard, call.UniqueCall, queueLimit(call)) })
+		all.Go(func() { answers[i], errs[i] = c.shards.Call(ctx, call.Shard, call.UniqueCall, queueLimit(call)) })
 	}
 	all.Wait()
 	return answers, errs

@@ -26,5 +26,5 @@
 //   - All calls of one check go by one map, and each shard confirms afterwards that it serves its share of that map.
 //     Rows outside a share are copies of a move, and are passed over.
 //   - A shard on which the writer's transaction has written is probed in that transaction, which sees its deletes.
-//   - A value that a sidecar has drawn needs no probe only while it is above all that the column was given (ids.go).
+//   - A value that a sidecar has drawn needs no probe only while it is above all that the column has had (ids.go).
 package unique

@@ -27,7 +27,10 @@ type request struct {
 	Block  int64  `json:"block,omitempty"` // scan
 	Column string `json:"column,omitempty"`
 	ID     int64  `json:"id"`             // give
+	Ahead  int64  `json:"ahead,omitzero"` // give: the mark to set, if the present one is below ID
 	Home   bool   `json:"home,omitempty"` // highest: this is the home shard
+
+	Drawn []Drawn `json:"drawn,omitempty"` // recall
 }
 
 // answer is what it answers.
@@ -57,10 +60,16 @@ type batch struct {
 	Root    string          `json:"root"`
 	Columns []string        `json:"columns"`
 	Rows    json.RawMessage `json:"rows"`
-	// Highest has the greatest value of each integer column that a sequence may number.
-	Highest map[string]*int64 `json:"highest,omitempty"`
+	IDs     batchIDs        `json:"ids,omitzero"` // a probe leaves them out
 
 	source string // the shard that has them
+}
+
+// batchIDs is what marks needs to know of a batch.
+type batchIDs struct {
+	Names   []string          `json:"names"` // of the root's schema, and of the root
+	OID     uint32            `json:"oid"`
+	Highest map[string]*int64 `json:"highest"` // the greatest value of each column that a sequence numbers
 }
 
 // Mode is what one SET CONSTRAINTS has said.

@@ -25,7 +25,7 @@ func (c *Cluster) Needs(ctx context.Context, t *topology.Topology, shard string)
 			c.registered.Store(shard, time.Now())
 		}
 	}
-	needs, err := c.shards.UniqueNeeds(ctx, shard, encode(t.PerShard()), t.Epoch)
+	needs, err := c.shards.Needs(ctx, shard, encode(t.PerShard()), t.Epoch)
 	if err == nil {
 		c.lacking.Store(shard, needs)
 	}

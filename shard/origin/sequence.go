@@ -25,16 +25,17 @@ const nextValuesSQL = `with drawn as materialized (
 		select least($3::int, (case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric
 			- coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart)) / q.seqincrement / 1024)::int
 		from pg_catalog.pg_sequence q where q.seqrelid = $1::oid and $3::int > 0), 0))) as list)
-` + pgpool.SynchronousSQL + `, list, ` + noneGivenSQL + `,
+` + pgpool.SynchronousSQL + `, list, ` + noBoundSQL + `,
 	case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
 		or pg_catalog.current_setting('synchronous_standby_names') <> ''
 	then pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')::text end
 from drawn`
 
-// givenSQL takes the place of noneGivenSQL where raisedSQL is used. See Fleet.GivenID.
+// boundSQL takes the place of noBoundSQL where raisedSQL is used. See UniqueShards.IDBound.
 const (
-	noneGivenSQL = `null::pg_catalog.int8`
-	givenSQL     = `(select g.highest from ringside.given_id g where g.sequence = $1::oid)`
+	noBoundSQL = `null::pg_catalog.int8, null`
+	boundSQL   = `ringside.id_bound($1::oid, list[1]),
+	ringside.note_draw($1::oid, list[pg_catalog.cardinality(list)])::text`
 )
 
 // raisedSQL makes a SELECT evaluate nothing and return no row while the sequences are behind (sql/44-failover.sql).
@@ -67,22 +68,22 @@ func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, ne
 		return nil, err
 	}
 	var values []int64
-	var given *int64
+	var bound *int64
 	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
 		return blameStandby(name, pgpool.Confirmed(conn, func() error {
 			return f.ifRaised(name, conn, nextValuesSQL, func(sql string) error {
 				if strings.HasSuffix(sql, raisedSQL) {
-					sql = strings.Replace(sql, noneGivenSQL, givenSQL, 1)
+					sql = strings.Replace(sql, noBoundSQL, boundSQL, 1)
 				}
-				return conn.QueryRow(ctx, sql, sequence, needed, spare).Scan(nil, nil, &values, &given, nil)
+				return conn.QueryRow(ctx, sql, sequence, needed, spare).Scan(nil, nil, &values, &bound, nil, nil)
 			})
 		}))
 	})
 	if err != nil {
 		return nil, err
 	}
-	if p, err := f.pool(name); err == nil && given != nil {
-		p.uniques.given.Store(sequence, *given)
+	if p, err := f.pool(name); err == nil && bound != nil {
+		p.uniques.raiseBound(sequence, *bound)
 	}
 	return values, nil
 }

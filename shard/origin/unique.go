@@ -15,13 +15,17 @@ import (
 	"ringside/shard"
 )
 
-// This file carries the calls of package internal/unique to the functions of sql/60-unique.sql and 61-uniqueprobe.sql.
+// This file carries the calls of package internal/unique to the functions of sql/6*.sql.
 
 // The statements of a UniqueCall and of UniqueWatch.Scope. Their parameters and results are of type bytea.
 const (
 	UniqueCallSQL  = `select ringside.unique_call($1, $2, $3)`
 	WatchUniqueSQL = `select ringside.watch_unique($1)`
 )
+
+// WasGivenSQL takes a quoted table and a column as bytea, the lowest id that was drawn for it, and whether it is a part
+// of the gate.
+const WasGivenSQL = `select ringside.was_given($1, $2, $3, $4)`
 
 // refuseUniqueSQL is WatchUniqueSQL for a table that is known to have its trigger if it needs one.
 const refuseUniqueSQL = `select set_config('ringside.unique', convert_from($1, 'UTF8')::json->>'mode', true),
@@ -53,9 +57,25 @@ type UniqueWatch struct {
 // uniqueState is what a pool has learnt of its shard for this file.
 type uniqueState struct {
 	ready sync.Map // by table: the epoch under which it was last found to have its trigger, or to need none
-	given sync.Map // by sequence: see Fleet.GivenID
 	needs quietCheck
+
+	mu     sync.Mutex
+	bounds map[uint32]int64 // by sequence: see UniqueShards.IDBound
 }
+
+func (u *uniqueState) raiseBound(sequence uint32, bound int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.bounds == nil {
+		u.bounds = map[uint32]int64{}
+	}
+	if was, has := u.bounds[sequence]; !has || bound > was {
+		u.bounds[sequence] = bound
+	}
+}
+
+// UniqueShards is a fleet as package internal/unique uses it. It is safe for concurrent use.
+type UniqueShards struct{ Fleet *Fleet }
 
 // WatchUnique precedes Begin.
 func (s *Pass) WatchUnique(w *UniqueWatch) { s.watch = w }
@@ -100,12 +120,12 @@ func (t *Tx) CallUnique(c UniqueCall) (answer []byte, err error) {
 	return answer, t.pool.failure(err, t.session.limit)
 }
 
-// CallUnique runs a call as a transaction of its own. It goes ahead of the requests that wait for a session, since its
-// caller holds locks. If it gets none within queueLimit, the error is shard.ErrOverloaded. It may be a *UniqueRefusal.
-func (f *Fleet) CallUnique(ctx context.Context, name string, c UniqueCall, queueLimit time.Duration) ([]byte, error) {
-	p, err := f.pool(name)
+// Call runs a call as a transaction of its own. It goes ahead of the requests that wait for a session, since its caller
+// holds locks. If it gets none within queueLimit, the error is shard.ErrOverloaded. It may be a *UniqueRefusal.
+func (u UniqueShards) Call(ctx context.Context, name string, c UniqueCall, queueLimit time.Duration) ([]byte, error) {
+	p, err := u.Fleet.pool(name)
 	if err == nil {
-		err = f.Down(name)
+		err = u.Fleet.Down(name)
 	}
 	if err != nil {
 		return nil, err
@@ -134,12 +154,13 @@ func (f *Fleet) CallUnique(ctx context.Context, name string, c UniqueCall, queue
 // LockTimeout returns how long a write waits for a lock.
 func (f *Fleet) LockTimeout() time.Duration { return f.cfg.LockTimeout }
 
-// GivenID returns the highest value that a column was given before its sequence had reached it, as of the last
-// NextValues of that sequence on a shard.
-func (f *Fleet) GivenID(name string, sequence uint32) int64 {
-	if p, err := f.pool(name); err == nil {
-		if id, ok := p.uniques.given.Load(sequence); ok {
-			return id.(int64)
+// IDBound returns the value up to which ids of a sequence may be in use, as far as NextValues has found on a shard.
+func (u UniqueShards) IDBound(name string, sequence uint32) int64 {
+	if p, err := u.Fleet.pool(name); err == nil {
+		p.uniques.mu.Lock()
+		defer p.uniques.mu.Unlock()
+		if bound, has := p.uniques.bounds[sequence]; has {
+			return bound
 		}
 	}
 	return math.MinInt64
@@ -154,10 +175,10 @@ from ringside.unique_needs($1::text::jsonb) n,
 	lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, n.tbl, 0)).identity) t(name)
 where t.name is not null`
 
-// UniqueNeeds is EndpointNeeds for the constraints that cross shards, but for the indexes and tables in the JSON array
+// Needs is EndpointNeeds for the constraints that cross shards, but for the indexes and tables in the JSON array
 // except. epoch is that of the caller's topology.
-func (f *Fleet) UniqueNeeds(ctx context.Context, name string, except []byte, epoch uint64) (needs []EndpointNeed, err error) {
-	p, err := f.pool(name)
+func (u UniqueShards) Needs(ctx context.Context, name string, except []byte, epoch uint64) (needs []EndpointNeed, err error) {
+	p, err := u.Fleet.pool(name)
 	if err != nil {
 		return nil, err
 	}

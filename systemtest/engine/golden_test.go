@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"ringside/internal/rig"
 )
 
@@ -47,6 +49,7 @@ type player struct {
 	recorder      *recorder
 	client, other *client
 	ping          func() error
+	home          *pgx.Conn // direct
 }
 
 func newPlayer(t *testing.T, shards int, placements ...string) *player {
@@ -55,7 +58,7 @@ func newPlayer(t *testing.T, shards int, placements ...string) *player {
 		sidecars: 1, shards: shards, schema: readFile(t, "testdata/schema.sql"),
 		keyspaces: keyspaces, placements: placements, tap: p.recorder.tap,
 	}.start(t)
-	p.cluster = c
+	p.cluster, p.home = c, rig.Connect(t, c.Plan.Catalog)
 	p.connect(t, c.First())
 	rig.Must(t, succeeded(p.client.run(readFile(t, "testdata/rows.sql"))))
 	// With one shard, the first call of a function has the sidecar read the catalogs. DDL waits until it has.
@@ -106,6 +109,7 @@ func (p *player) play(t *testing.T, text string) string {
 	lines := slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return strings.HasPrefix(line, " ") })
 	results, began := slices.Clone(lines), time.Now()
 	for _, recorded := range []bool{false, true} {
+		mustExec(t, p.home, "delete from ringside.drawn_id") // the cases set sequences back, after which ids are probed
 		for i, line := range lines {
 			var result string
 			var err error

@@ -281,6 +281,7 @@ func TestConstraintsHoldAsOnOneServer(t *testing.T) {
 	}
 	t.Run("refusals", func(t *testing.T) { testUniqueRefusals(all.in(t)) })
 	t.Run("waits", func(t *testing.T) { testUniqueWaits(all.in(t)) })
+	t.Run("drawn ids", func(t *testing.T) { testDrawnIDs(all.in(t)) })
 	t.Run("redis", func(t *testing.T) { testUniqueByRedis(all.in(t)) })
 	t.Run("copies of moves", func(t *testing.T) { testCopiesOfMoves(all.in(t)) })
 	t.Run("new indexes", func(t *testing.T) { testNewIndexes(all.in(t)) })

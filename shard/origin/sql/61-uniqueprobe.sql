@@ -11,13 +11,6 @@ create table if not exists ringside.unique_key (
 	at     timestamptz not null default now()
 );
 
--- On the home shard: the highest value that a column was given before its sequence had reached it.
-create table if not exists ringside.given_id (
-	sequence oid primary key,
-	highest  bigint not null
-);
-grant select on ringside.given_id to public; -- a sidecar may have another role than the one that upgrades the schema
-
 create or replace function ringside.in_share(key text, share record) returns boolean
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 begin
@@ -226,18 +219,6 @@ begin
 	raise exception 'rows of % keep changing under a probe', tbl using errcode = 'RS003', detail = '';
 end $$;
 
--- column_sequence(table, column) is the sequence that numbers a column, or null.
-create or replace function ringside.column_sequence(tbl regclass, col name) returns oid
-language plpgsql stable as $$
-begin
-	return coalesce((
-		select min(d.refobjid::int8) from pg_attribute a join pg_attrdef f on (f.adrelid, f.adnum) = (tbl, a.attnum)
-		join pg_depend d on (d.classid, d.objid) = (f.tableoid, f.oid) and d.refclassid = 'pg_class'::regclass
-		where a.attrelid = tbl and a.attname = col and d.refobjid <> tbl),
-		(select pg_get_serial_sequence(tbl::text, col)::regclass::oid::int8 from pg_attribute a
-			where a.attrelid = tbl and a.attname = col and a.attidentity <> ''));
-end $$;
-
 -- take_rows(request, share) returns the next batches of the rows that this transaction has noted, as they are now.
 --
 -- A row that the shard does not own is left out, since the guard will refuse it. One that it owns outside the share
@@ -288,12 +269,14 @@ begin
 		end if;
 		continue when taken is null;
 		answer := jsonb_insert(answer, '{batches,-1}', jsonb_build_object('table', noted.tbl::text, 'root', root::text,
-			'columns', columns, 'rows', taken, 'highest', (
+			'columns', columns, 'rows', taken, 'ids', jsonb_build_object('oid', root::oid::int8,
+			'names', (pg_identify_object_as_address('pg_class'::regclass, root, 0)).object_names, 'highest', (
 				select jsonb_object_agg(a.attname, (select max((r->>(array_position(columns, a.attname) - 1))::int8)
 					from jsonb_array_elements(taken) r))
 				from pg_attribute a where a.attrelid = root and a.attname = any (used.columns)
 					and a.atttypid = any ('{int2,int4,int8}'::regtype[]) and a.attgenerated = ''
-					and (a.atthasdef or a.attidentity <> ''))), true);
+					and (a.atthasdef or a.attidentity <> '') and ringside.column_sequence(root, a.attname) is not null))),
+			true);
 	end loop;
 	if request->'later' is null then
 		perform set_config('ringside.unique', 'over', true);
@@ -389,7 +372,7 @@ declare
 	blocks bigint := pg_relation_size(tbl) / current_setting('block_size')::int;
 	taken jsonb;
 begin
-	if columns is null or blocks = 0 then
+	if columns is null or blocks = 0 or (ringside.unique_obstacle(tbl, false)).what is not null then
 		return '{}';
 	elsif ringside.has_snapshot() then
 		raise feature_not_supported using hint = 'Run the migration at READ COMMITTED.', message = format(
@@ -401,45 +384,4 @@ begin
 	return jsonb_build_object('next', case when first_block + 32 < blocks then first_block + 32 end,
 		'batches', case when taken is not null then jsonb_build_array(jsonb_build_object('table', tbl::text,
 			'root', ringside.guard_root(tbl)::text, 'columns', columns, 'rows', taken)) end);
-end $$;
-
--- give_id(table, column, id) notes on the home shard that a column has a value which its sequence is yet to reach. It
--- returns the value up to which nothing more needs to be noted.
-create or replace function ringside.give_id(tbl regclass, col name, id bigint) returns bigint
-language plpgsql volatile as $$
-declare
-	numbering oid := ringside.column_sequence(tbl, col);
-	reached bigint;
-begin
-	if numbering is null or not has_sequence_privilege(numbering, 'usage') then
-		return 9223372036854775807; -- no sidecar draws its values
-	end if;
-	begin
-		perform set_config('lock_timeout', '5ms', true); -- the writer itself may have altered the sequence
-		reached := pg_sequence_last_value(numbering);
-		raise sqlstate 'RS104';
-	exception when sqlstate 'RS104' or lock_not_available then
-		reached := greatest(reached, (select g.highest from ringside.given_id g where g.sequence = numbering));
-	end;
-	if (id <= reached) is not true then
-		insert into ringside.given_id as g values (numbering, id)
-		on conflict (sequence) do update set highest = greatest(g.highest, excluded.highest);
-	end if;
-	return greatest(reached, id);
-end $$;
-
--- highest_id(table, column, at_home) is the value above which a sequence gives none that the column has here. There is
--- no such value if the sequence goes down or round, or if only clients can draw from it.
-create or replace function ringside.highest_id(tbl regclass, col name, at_home boolean) returns bigint
-language plpgsql volatile as $$
-declare
-	highest bigint;
-begin
-	if exists (select from pg_sequence q where q.seqrelid = ringside.column_sequence(tbl, col)
-		and (q.seqincrement < 0 or q.seqcycle or at_home and not has_sequence_privilege(q.seqrelid, 'usage'))) then
-		return 9223372036854775807;
-	elsif (ringside.unique_obstacle(tbl, false)).what is null then
-		execute format('select max(%I) from %s', col, tbl) into highest;
-	end if;
-	return highest;
 end $$;

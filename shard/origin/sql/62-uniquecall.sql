@@ -1,4 +1,4 @@
--- The one entry to the functions of 61-uniqueprobe.sql.
+-- The one entry to the functions of 61-uniqueprobe.sql and 63-uniqueids.sql that use a table's rows.
 
 -- unique_call(key, vnodes, request) answers a request. Both are JSON in UTF-8, and vnodes is the bitmap of the share.
 --
@@ -50,8 +50,10 @@ begin
 		when 'scan' then
 			answer := ringside.scan_rows(request, share);
 		when 'give' then
-			answer := jsonb_build_object('id',
-				ringside.give_id(to_regclass(request->>'name'), request->>'column', (request->'id')::bigint));
+			answer := jsonb_build_object('id', ringside.give_id(to_regclass(request->>'name'), request->>'column',
+				(request->'id')::bigint, coalesce((request->'ahead')::bigint, 0)));
+		when 'recall' then
+			perform ringside.recall_rows(request);
 		when 'highest' then
 			answer := jsonb_build_object('id',
 				ringside.highest_id(to_regclass(request->>'name'), request->>'column', request ? 'home'));

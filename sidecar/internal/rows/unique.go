@@ -139,13 +139,14 @@ func (u *uniqueWrite) next(ctx context.Context, err error) (bool, error) {
 }
 
 func (p *probing) Call(calls []unique.Call) ([][]byte, error) {
-	// The writer's own shard is asked in its transaction, since the pool may have no second session there.
+	// The writer's own shard is asked in its transaction, since the pool may have no second session there. That comes
+	// last, so that two writers which raise marks do not wait for each other's locks.
 	if i := slices.IndexFunc(calls, func(c unique.Call) bool { return c.Shard == p.shard }); i >= 0 && p.tx != nil {
-		own, err := p.tx.CallUnique(calls[i].UniqueCall)
+		others, err := p.Call(slices.Delete(slices.Clone(calls), i, i+1))
 		if err != nil {
 			return nil, err
 		}
-		others, err := p.Call(slices.Delete(slices.Clone(calls), i, i+1))
+		own, err := p.tx.CallUnique(calls[i].UniqueCall)
 		if err != nil {
 			return nil, err
 		}

@@ -70,6 +70,7 @@ func (x committer) commitIn(s *Session, chain bool) error {
 		defer early.end()
 		s.TakeRows()
 		backend.Query(s.Backend, undo+x.prepareSQL(s), backend.Collect) // behind the client's last statement
+		x.ids.ask(s)
 		if x.reliesOnReads(s) {
 			s.sendRecheck()
 		}
@@ -77,6 +78,9 @@ func (x committer) commitIn(s *Session, chain bool) error {
 	err := x.recheck(s)
 	if err == nil && mayHaveWritten {
 		err = s.report.Prepared(s.TakeLastRow())
+	}
+	if err == nil {
+		err = x.ids.check(x.Transaction)
 	}
 	if err != nil {
 		return x.explainRefusal(s, err)

@@ -130,6 +130,7 @@ func (x committer) commitAtOnce(s *Session, way commitWay) (stopped bool, err er
 	if way == throughGate {
 		s.Post(gateSavepointStatement, wire.NoArguments)
 		s.gate.from, s.gate.open = s.Next(), true
+		x.ids.joinGate(s)
 		s.Post(x.m.gates.statement(s.Shard(), x.m.deps.GateSQL(s.Shard())), x.gateArguments(running))
 		if gateEnd = s.Next(); x.reliesOnReads(s) {
 			s.sendRecheck()

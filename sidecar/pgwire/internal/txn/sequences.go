@@ -71,6 +71,7 @@ func (q *sequences) drawsInSession() bool {
 // drawInSession appends the values that are missing, from the transaction's session on the home shard.
 func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 	q.noteDrawn(r.Sequence)
+	q.c.tx.ids.inSession = true
 	home, err := q.c.tx.include(q.c.m.topology().Home())
 	switch {
 	case err != nil:

@@ -49,6 +49,7 @@ type Transaction struct {
 	modes          plan.Modes      // that the client has named
 	snapshot       commonSnapshot
 	setsSequence   bool
+	ids            drawnIDs
 	survey         survey
 	settings       settingsChange
 	ddl            schemaChange

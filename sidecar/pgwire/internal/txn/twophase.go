@@ -102,6 +102,7 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 		// A branch that was sent a write has the lock for which the shard would otherwise search all of pg_locks.
 		byID := s.effects.Has(bind.Opaque|bind.Alters) || s.hasReported() || s.effects.Has(bind.Writes) && !s.undone
 		s.TakeRows()
+		x.ids.ask(s)
 		backend.Query(s.Backend, origin.FenceBranchSQL(x.m.cfg.LockWait, byID), backend.Collect)
 		// The heartbeat goes on until all have answered, so the idle limit of a prepared branch does not strike before.
 		if prepared[i] = s.likelyWriter() && !x.effects.Has(bind.Alters); prepared[i] {
@@ -131,6 +132,9 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 		facts[i] = s.facts(x.m.topology(), state)
 	}
 	how, err := planCommit(facts)
+	if err == nil {
+		err = x.ids.check(x.Transaction)
+	}
 	if err != nil {
 		return nil, false, err
 	}

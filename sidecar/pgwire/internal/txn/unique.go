@@ -202,6 +202,7 @@ func (w *UniqueWatch) checkRows() error {
 	if !w.repeatable() {
 		w.check.Patience = copyPatience
 	}
+	w.check.Drawn = w.onlyDrawn()
 	return w.check.Run(takes, answers)
 }
 

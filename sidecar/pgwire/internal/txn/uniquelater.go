@@ -21,6 +21,9 @@ func (c *Client) ControlChecked(st *exec.Statement) error {
 		if err := tx.checkKept(true); err != nil {
 			return err
 		}
+		if err := tx.ids.checkNow(tx); err != nil { // and it may rename their table
+			return err
+		}
 	}
 	switch err := c.Control(st); {
 	case err != nil:

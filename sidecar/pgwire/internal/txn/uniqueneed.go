@@ -41,31 +41,52 @@ func (n *uniqueNeed) changes(index string) bool {
 
 func (n *uniqueNeed) enforced(index bind.UniqueIndex) bool { return !n.scope.Excepts(index.Root) }
 
-// fresh reports whether the inserted rows have values in an index that no other row has.
+// fresh reports whether the inserted rows have values in an index that no other row has. If these are drawn ids, the
+// commit confirms that.
 func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
-	return slices.ContainsFunc(n.filled, func(f filling) bool {
-		if f.sequence == 0 {
-			return slices.Contains(index.Distinguishes, f.column)
-		}
-		// By another index a shard could not find its highest id.
-		return index.Leads == f.column && slices.Contains(index.Distinguishes, f.column) && n.unused(index.Table, f)
-	})
+	if slices.ContainsFunc(n.filled, func(f filling) bool {
+		return f.sequence == 0 && slices.Contains(index.Distinguishes, f.column)
+	}) {
+		return true
+	}
+	drawn, ok := n.drawn(index)
+	if ok = ok && drawn.Unused(); ok {
+		n.tx.ids.note(drawn)
+	}
+	return ok
 }
 
-func (n *uniqueNeed) unused(table string, f filling) bool {
-	c, ids, column, scope := n.tx.c, &n.tx.m.uniques().IDs, unique.Column{Table: table, Name: f.column}, n.scope
-	if c.sequences.drawsInSession() {
-		return false
+// drawn returns the ids that tell the inserted rows apart in an index. They must be in its first column, by which a
+// shard finds its highest id.
+func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
+	c, ids, scope := n.tx.c, &n.tx.m.uniques().IDs, n.scope
+	i := slices.IndexFunc(n.filled, func(f filling) bool { return f.sequence != 0 && f.column == index.Leads })
+	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.sequences.drawsInSession() || n.tx.ids.inSession {
+		return d, false
 	}
-	unused, known, due := ids.Unused(scope, column, f.sequence, f.lowest)
+	f, column := n.filled[i], unique.Column{Table: index.Table, Name: index.Leads}
+	bound, known, due := ids.Bound(scope, column, f.sequence)
 	switch {
 	case !known:
 		c.task.Offload(func(ctx context.Context) { ids.Learn(ctx, scope, column) })
-		unused, _, _ = ids.Unused(scope, column, f.sequence, f.lowest)
+		bound, _, _ = ids.Bound(scope, column, f.sequence)
 	case due:
 		c.m.deps.Runner.Go(func(ctx context.Context) { ids.Learn(ctx, scope, column) })
 	}
-	return unused
+	return unique.Drawn{Column: column, Lowest: f.lowest, Bound: bound}, true
+}
+
+// onlyDrawn returns the columns in which the statement cannot have given an id.
+func (n *uniqueNeed) onlyDrawn() (all []unique.Drawn) {
+	for _, index := range n.writes.Inserted {
+		if n.hidden || !n.enforced(index) || n.changes(index.Root) {
+			continue
+		}
+		if drawn, ok := n.drawn(index); ok {
+			all = append(all, drawn)
+		}
+	}
+	return all
 }
 
 // argument returns that of origin.WatchUniqueSQL.
