@@ -37,7 +37,7 @@ type IDs struct {
 	highest map[Column]highest
 }
 
-// Column is a column that a sequence numbers. Table is quoted, and no partition.
+// Column is a column that a sequence numbers. Table has its schema, both in quotes, and is no partition.
 type Column struct {
 	Table string `json:"table"`
 	Name  string `json:"column"`

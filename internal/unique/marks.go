@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 )
 
 const (
@@ -95,7 +93,7 @@ func (m *marks) highestOf(batches []batch) map[Column]int64 {
 			if id == nil {
 				continue
 			}
-			c := Column{pgx.Identifier(b.IDs.Names).Sanitize(), name}
+			c := Column{b.IDs.Table, name}
 			if was, has := highest[c]; !has || *id > was {
 				highest[c] = *id
 			}

@@ -35,7 +35,7 @@ func TestMarksAreRaisedAheadOnlyWhileIDsAreGiven(t *testing.T) {
 		{id: 5, table: 1, after: 2 * marginLife, want: "s1 5, s2 5"},
 	} {
 		now = now.Add(step.after)
-		rows := batch{IDs: batchIDs{[]string{"public", "t"}, step.table, map[string]*int64{"id": &step.id}}}
+		rows := batch{IDs: batchIDs{column.Table, step.table, map[string]*int64{"id": &step.id}}}
 		var raised []string
 		for _, g := range m.gifts(scope, []batch{rows}, step.drawn, now) {
 			var r request

@@ -67,7 +67,7 @@ type batch struct {
 
 // batchIDs is what marks needs to know of a batch.
 type batchIDs struct {
-	Names   []string          `json:"names"` // of the root's schema, and of the root
+	Table   string            `json:"table"` // the root, as a Column has it
 	OID     uint32            `json:"oid"`
 	Highest map[string]*int64 `json:"highest"` // the greatest value of each column that a sequence numbers
 }

@@ -270,7 +270,9 @@ begin
 		continue when taken is null;
 		answer := jsonb_insert(answer, '{batches,-1}', jsonb_build_object('table', noted.tbl::text, 'root', root::text,
 			'columns', columns, 'rows', taken, 'ids', jsonb_build_object('oid', root::oid::int8,
-			'names', (pg_identify_object_as_address('pg_class'::regclass, root, 0)).object_names, 'highest', (
+			'table', (select string_agg(format('"%s"', replace(n, '"', '""')), '.')
+				from unnest((pg_identify_object_as_address('pg_class'::regclass, root, 0)).object_names) n),
+			'highest', (
 				select jsonb_object_agg(a.attname, (select max((r->>(array_position(columns, a.attname) - 1))::int8)
 					from jsonb_array_elements(taken) r))
 				from pg_attribute a where a.attrelid = root and a.attname = any (used.columns)
