@@ -47,8 +47,8 @@ var (
 		"a move cannot keep ALWAYS and REPLICA triggers from firing"}
 	largeObjects = cause{"large_objects", Fault, "large objects in",
 		"large objects do not move with the rows that refer to them"}
-	uniques = cause{"unique", Warning, "unique",
-		"a unique index without the shard key holds only within each shard"}
+	uniques = cause{"unique", Note, "unique",
+		"a unique index without the shard key makes each new value ask all shards"}
 	sequences = cause{"sequences", Warning, "sequence",
 		"sequences do not move, so shards would draw the same numbers"}
 	partitions = cause{"partitions", Note, "partitions:",

@@ -19,7 +19,7 @@ type Proposal struct {
 	Keyspaces []string `json:"keyspaces"`
 	// Links are foreign keys that hold only while each row has its parent's shard key.
 	Links []string `json:"links"`
-	// Unique are the unique indexes that would hold only within each shard.
+	// Unique are the unique indexes that would need a probe of all shards.
 	Unique   []string `json:"unique"`
 	Commands []string `json:"commands"` // of those that are not carried out yet
 }
@@ -142,7 +142,7 @@ func (p *page) proposal(x *Proposal) {
 	line("First give these the shard key as a NOT NULL column, or drop their foreign keys to sharded tables", x.Blocking)
 	line("First edit these keyspaces: set shard_by if the pattern has the shard key, and remove the others", x.Keyspaces)
 	line("These foreign keys are kept, but each row must have its parent's shard key", x.Links)
-	line("These unique indexes lack the shard key, and would hold only within each shard", x.Unique)
+	line("These unique indexes lack the shard key, so each new value would ask all shards", x.Unique)
 	if len(x.Commands) > 0 {
 		p.WriteString("Run, once a sidecar is up, and then add shards with ringside shard add --copy-schema:\n")
 		p.commands("    ", x.Commands, false)

@@ -106,8 +106,12 @@ func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, 
 				return p, refuse("the rows of table %s must go to several shards, and cannot: %s",
 					s.Name, strings.Join(obstacles[s.Name], "; "))
 			}
+			effect := "its rows cannot move yet: "
+			if !t.HomeOwnsAll() {
+				effect = "its rows cannot move yet, and writes can fail, until this is cured: "
+			}
 			for _, text := range obstacles[s.Name] {
-				p.Notes = append(p.Notes, "its rows cannot move yet: "+text)
+				p.Notes = append(p.Notes, effect+text)
 			}
 			return p, err
 		})
@@ -311,8 +315,8 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 			"are on the wrong shard", strings.Join(s.Elsewhere, ", ")))
 	}
 	if !t.HomeOwnsAll() {
-		p.Notes = append(p.Notes, "a direct connection to a shard will see only that shard's rows and use its sequences; "+
-			"unique indexes are enforced per shard")
+		p.Notes = append(p.Notes, "a direct connection to a shard will see only that shard's rows, use its sequences, "+
+			"and have unique values checked only there")
 	}
 	for _, ks := range keyspaces {
 		if ks.Home {
