@@ -22,6 +22,7 @@ type Code struct {
 	Local  bool   `json:"local"` // as of a function
 
 	Function     uint32   `json:"function"` // of a trigger
+	Before       bool     `json:"before"`
 	PerStatement bool     `json:"per_statement"`
 	Deferrable   bool     `json:"deferrable"`
 	Transitions  []string `json:"transitions"` // the names of a trigger's transition tables
@@ -65,7 +66,7 @@ converted (function, type) as (
 piece (rel, classid, objid, kind, name, events, more) as (
 	select t.tgrelid, t.tableoid, t.oid, 'trigger', t.tgname, t.tgtype & 28, jsonb_build_object(
 		'function', t.tgfoid::int8, 'per_statement', t.tgtype & 1 = 0, 'deferrable', t.tgdeferrable,
-		'transitions', array_remove(array[t.tgoldtable, t.tgnewtable], null))
+		'before', t.tgtype & 2 <> 0, 'transitions', array_remove(array[t.tgoldtable, t.tgnewtable], null))
 	from pg_trigger t where not t.tgisinternal and t.tgenabled in ('O', 'A') and t.tgname !~ '^ringside_'
 	union all
 	select w.ev_class, w.tableoid, w.oid, 'rule', w.rulename, case w.ev_type when '2' then 16 when '3' then 4 else 8 end,

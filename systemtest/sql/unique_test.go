@@ -297,6 +297,29 @@ func testUniqueRefusals(u uniqueCluster) {
 	c.wantError("0A000", u.sql(`insert into logins values (:b1, 'ANN') on conflict (name) do nothing`))
 	c.want(u.sql(":a1|a|0"), `select * from people`)
 
+	// Code that reads the proposed row's other rows would run on the shard of the conflict.
+	c.exec(u.sql(`insert into handles (k, name) values (:a1, 'ann'); insert into teams values (:b1, 'p')`))
+	for made, undo := range map[string]string{
+		rowTrigger("counts", "before insert on handles for each row",
+			`begin new.gone := not exists (select from teams where k = new.k); return new; end`): "drop function counts cascade",
+		`alter table handles enable row level security, force row level security; create policy teamless on handles
+			using (true) with check (not exists (select from teams t where t.k = handles.k))`: `drop policy teamless on handles;
+			alter table handles disable row level security, no force row level security`,
+	} {
+		c.exec(made)
+		e := c.wantError("0A000", u.sql(`insert into handles (k, name) values (:b1, 'ann') on conflict do nothing`))
+		if c.exec(undo); !strings.Contains(e.Message, "would miss the rows") {
+			u.Errorf("after %s: %s", made, e.Message)
+		}
+	}
+
+	// One server would let the code handle these violations.
+	c.exec(rowTrigger("tries", "after insert on teams for each row", `begin insert into people values (new.k, 'a');
+		return null; exception when unique_violation then return null; end`))
+	c.wantError("0A000", u.sql(`insert into teams values (:c1, 'p')`))
+	c.exec(u.sql(`drop function tries cascade; insert into teams values (:c1, 'p')`))
+	c.wantError("0A000", `do $$ begin create unique index on teams (code); exception when others then null; end $$`)
+
 	// The statement has parameters, and is prepared.
 	const upsert = `insert into people (k, email) values ($1, $2) on conflict (email) do update set n = $3 returning k, n`
 	for n, key := range []string{":b1", ":c1"} {

@@ -62,6 +62,8 @@ func (c Code) Cure() string {
 		return "Write one shard key at a time, or use a row trigger." + orVouch
 	case c.Need == NeedsHome:
 		return "Shard the tables that it writes by the same key, and make those that it reads reference tables." + orVouch
+	case c.Sharded && c.Kind != "trigger" && c.Kind != "function":
+		return "Do its work in a row trigger that keeps to the row's shard key." + orVouch
 	case c.Sharded:
 		return "Confine each of its statements to the row's shard key, without dynamic SQL." + orVouch
 	}
@@ -78,6 +80,8 @@ type CodeRun struct {
 	Dynamic bool
 	Defines bool    // it may run DDL or TRUNCATE
 	Effects Effects // of Notifies, ChangesSettings, LocalSettings and UnnamedSettings
+	// Catches says that it may handle a unique violation, which it cannot if the other row is on another shard.
+	Catches bool
 	// LocksCopy names a reference table whose rows the statement locks. Each shard's copy has its own locks.
 	LocksCopy string
 }
@@ -103,6 +107,8 @@ type conduct struct {
 	once                    string // what it does that is not a sum over the shard keys of its statement's rows
 	sequences               []string
 	defines                 bool
+	byKey                   bool // it may use sharded rows that have the key of its own row
+	catches                 bool // see CodeRun
 	effects                 Effects
 	changes                 []change
 }
@@ -259,6 +265,7 @@ func (w *codeWalk) add(did *conduct, needs []Code) {
 		}
 	}
 	w.Dynamic, w.Defines, w.Effects = w.Dynamic || did.dynamic != "", w.Defines || did.defines, w.Effects|did.effects
+	w.Catches = w.Catches || did.catches
 	for _, c := range did.changes {
 		w.change(c, false)
 	}

@@ -85,6 +85,12 @@ func (s *codeSearch) markRelation(o *object) {
 		s.relation(o)
 		r.dynamic = s.did.dynamic != ""
 	}
+	for _, p := range o.row.Policies {
+		s.begin(nil)
+		if s.uses(p.Uses); s.did.byKey || s.did.sharded != "" {
+			r.beforeInsert = "the policy " + p.Name
+		}
+	}
 	code := o.row.Code
 	for _, c := range o.row.Columns { // an identity column has no expression
 		if c.Identity != "" {
@@ -96,13 +102,30 @@ func (s *codeSearch) markRelation(o *object) {
 		if s.begin(nil); r.kind == shardedRelation {
 			s.own = r
 		}
-		if s.tableCode(o, &code[i]); s.did.trivial() {
+		s.tableCode(o, &code[i])
+		if c := &code[i]; s.did.byKey && c.Events&pgcatalog.OnInsert != 0 && (c.Kind != "trigger" || c.Before) {
+			r.beforeInsert = "the " + c.Kind + " " + c.Name
+		}
+		if s.did.trivial() {
 			continue
 		}
 		found := &tableCode{Code: &code[i], conduct: s.did}
 		r.code = append(r.code, found)
 		s.schema.notifies = s.schema.notifies || s.did.effects.Has(Notifies)
 	}
+}
+
+// CodeBeforeInsert names code or a policy of a sharded table that sees each row which an INSERT proposes, and that may
+// use other rows of that row's shard key. It is empty if there is none.
+func (s *Schema) CodeBeforeInsert(table *pgcatalog.Relation) (what string) {
+	r := s.relationByOID(table.OID)
+	if r == nil {
+		return ""
+	}
+	for _, child := range r.children {
+		what = cmp.Or(what, s.CodeBeforeInsert(child.row))
+	}
+	return cmp.Or(r.beforeInsert, what)
 }
 
 // listCode lists the needs of all tables, as a client's statements have them. It follows markCode.
@@ -124,6 +147,7 @@ func (b *schemaBuilder) listCode() {
 
 func (s *codeSearch) tableCode(table *object, c *pgcatalog.Code) {
 	if c.Local {
+		s.did.byKey = true
 		return
 	}
 	for _, oid := range c.Uses.Functions {
@@ -167,6 +191,7 @@ func (s *codeSearch) trigger(c *pgcatalog.Code) {
 	}
 	switch f := o.function.overloads[0]; {
 	case f.Local:
+		s.did.byKey = true
 	case isCompiled(f) && !slices.Contains(keepsToItsRow, f.Name):
 		s.did.dynamic = "any table, by the compiled function " + o.name.String()
 	case !isCompiled(f):
@@ -252,6 +277,7 @@ func (s *codeSearch) function(o *object, arguments []keyness) {
 	s.called[call{o, string(arguments)}] = true
 	switch f := o.function.overloads[0]; {
 	case f.Local:
+		s.did.byKey = true
 	case f.Language == "":
 		s.builtin(f.Name, nil, nil)
 	case isCompiled(f):
@@ -266,8 +292,13 @@ func (s *codeSearch) function(o *object, arguments []keyness) {
 var (
 	// definitionWords finds DDL, also inside the strings of dynamic SQL.
 	definitionWords = regexp.MustCompile(`\b(create|alter|drop|grant|revoke|truncate|refresh|reindex|cluster|reassign)\s|\bcomment\s+on\b`)
-	changeWords     = regexp.MustCompile(`\b(insert|update|delete|merge)\b`)
+	handlerWords    = regexp.MustCompile(`(?is)\bexception\b.*\b(when|or)\s+` +
+		`(others|sqlstate\s+'23(000|505|P01)'|(unique|exclusion|integrity_constraint)_violation)`)
+	changeWords = regexp.MustCompile(`\b(insert|update|delete|merge)\b`)
 )
+
+// CatchesViolations reports whether PL/pgSQL code may handle the error of a unique or exclusion constraint.
+func CatchesViolations(code string) bool { return handlerWords.MatchString(code) }
 
 func (s *codeSearch) body(o *object, in *frame) {
 	f := o.function.overloads[0]
@@ -280,6 +311,7 @@ func (s *codeSearch) body(o *object, in *frame) {
 		s.builtin(name, nil, nil)
 	}
 	s.did.defines = s.did.defines || definitionWords.MatchString(strings.ToLower(f.Source))
+	s.did.catches = s.did.catches || CatchesViolations(f.Source)
 	dynamic := "any table, by the dynamic SQL of " + o.name.String()
 	if f.Language != "sql" && f.Language != "plpgsql" {
 		if s.words(f.Source); dynamicSQL.MatchString(strings.ToLower(f.Source)) {

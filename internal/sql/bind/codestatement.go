@@ -81,6 +81,7 @@ func (s *codeSearch) mentions(tree *ast.Node, mentions []*ast.RangeVar, in *fram
 			s.relation(o)
 		}
 	}
+	s.did.byKey = s.did.byKey || len(sharded) > 0
 	if len(sharded) > 0 && !s.confined(tree, in) {
 		s.needAllRows(sharded[0].relation.table)
 	}

@@ -54,6 +54,8 @@ type relation struct {
 	keyed       []string // the columns that its unique indexes use
 	policies    []Policy // that a use of it may evaluate
 
+	beforeInsert string // see Schema.CodeBeforeInsert
+
 	code     []*tableCode
 	children []*relation // by partitioning or inheritance
 	dynamic  bool        // it is a view that may run dynamic SQL

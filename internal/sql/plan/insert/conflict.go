@@ -62,6 +62,7 @@ func (s *insert) direct(rows []Row) error {
 		return err
 	}
 	keys, err := s.Locate(p)
+	code := s.Schema.CodeBeforeInsert(s.relation.Relation)
 	for i, key := range keys {
 		own := rows[i].Key
 		if own.Text == nil || bytes.Equal(key, own.Text) {
@@ -75,6 +76,9 @@ func (s *insert) direct(rows []Row) error {
 		case rows[i].directed && mentions(s.Text, s.Backslashes, "select", "table") && s.hasSubquery():
 			return refuse("Read the value first.", "an INSERT whose ON CONFLICT meets a row of %s on another shard "+
 				"cannot have a subquery", s.relation.Root)
+		case rows[i].directed && code != "":
+			return refuse("Update the row by its own shard key, or use a plain INSERT.", "ON CONFLICT meets a row of %s on "+
+				"another shard, where %s would miss the rows of the new row's shard key", s.relation.Root, code)
 		}
 	}
 	return err

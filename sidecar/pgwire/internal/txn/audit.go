@@ -30,6 +30,7 @@ type audit struct {
 	// answer, and keeps the statement. Otherwise the shard raises the error by itself, in the statement's round trip.
 	defines bool
 	hidden  bool // DDL would be of code that has not shown any
+	catches bool // see bind.CodeRun
 	repeat  exec.Request
 }
 
@@ -88,6 +89,7 @@ func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (ex
 		return p, nil, nil
 	}
 	a.hidden = !st.Plan.ChangesCatalogs()
+	a.catches = route.Code.Catches || st.Plan.IsBlock() && bind.CatchesViolations(string(st.SQL))
 	return p, &a, nil
 }
 
@@ -188,6 +190,7 @@ func (tx *Transaction) repeatDefinitions(s *Session, a *audit, did deeds) error 
 	t := tx.m.topology()
 	tx.effects, s.effects, tx.pinned = tx.effects|bind.Alters, s.effects|bind.Alters, true
 	tx.ddl.noteHidden()
+	tx.ddl.catches = tx.ddl.catches || a.catches
 	switch {
 	case s.Shard() != t.Home():
 		return sqlerr.Refuse(sqlerr.NotSupported, "Send it without a shard key, or name the shard.",

@@ -26,6 +26,7 @@ type schemaChange struct {
 
 	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
 	hidden     bool // some of it was inside code
+	catches    bool // which may handle a unique violation
 	review     review
 }
 

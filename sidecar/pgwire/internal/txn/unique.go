@@ -73,6 +73,7 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
 		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
 	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
+	need.catches = route.Code.Catches
 	need.hidden = reaches && (unknown || route.Unique.Exist && (route.RunsTriggers || route.Unique.Cascades))
 	switch {
 	case scope.Alone() && p.Method == plan.NoMethod:
@@ -306,6 +307,9 @@ func errYielded(y *unique.Yield) error {
 
 // refuse undoes the statement at once, so that its rows hold up no other writer, and returns its error.
 func (w *UniqueWatch) refuse(v *unique.Violation) error {
+	if w.mayBeCaught(v) {
+		return cmp.Or(w.undo(), errUncaught(v))
+	}
 	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/unique"
 )
 
@@ -41,6 +42,12 @@ func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
 		e.Detail = fmt.Sprintf("Key (%s)=(%s) is duplicated.", v.Label, v.Values)
 	}
 	return e
+}
+
+// errUncaught is for a violation that one server might have raised inside an EXCEPTION block.
+func errUncaught(v *unique.Violation) error {
+	return sqlerr.Refuse(sqlerr.NotSupported, "Send the statement of that block yourself, and handle its error.",
+		"rows on two shards violate %s, and an EXCEPTION block cannot handle that", v.Index)
 }
 
 func violationError(v *unique.Violation, message string) *pgconn.PgError {

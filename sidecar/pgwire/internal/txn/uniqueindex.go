@@ -131,7 +131,9 @@ func (n *newIndexes) compare(index unique.Index) error {
 	var moves sqlerr.Retry
 	for {
 		found, err := n.scope.FindDuplicate(&n.caller, index)
-		if found != nil {
+		if found != nil && n.tx.ddl.catches {
+			return errUncaught(found.Violation)
+		} else if found != nil {
 			return buildError(found.Violation, n.tx.current.maySee(found.Violation))
 		}
 		moved, ok := errors.AsType[*unique.MovedError](err)

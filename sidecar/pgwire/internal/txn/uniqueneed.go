@@ -16,6 +16,7 @@ type uniqueNeed struct {
 	writes   bind.UniqueWrites
 	triggers bool // it may fire the application's
 	hidden   bool // server code may, or the action of a foreign key
+	catches  bool // such code may handle a violation
 	filled   []filling
 }
 
@@ -37,6 +38,12 @@ func (n *uniqueNeed) insertsAny() bool {
 // changes reports whether the statement assigns a column of an index.
 func (n *uniqueNeed) changes(index string) bool {
 	return slices.ContainsFunc(n.writes.Changed, func(changed bind.UniqueIndex) bool { return changed.Root == index })
+}
+
+// mayBeCaught reports whether a violation is of a row that server code has written, and that code may handle it.
+func (n *uniqueNeed) mayBeCaught(v *unique.Violation) bool {
+	violated := func(index bind.UniqueIndex) bool { return index.Root == v.Index }
+	return n.catches && !slices.ContainsFunc(n.writes.Inserted, violated) && !n.changes(v.Index)
 }
 
 func (n *uniqueNeed) enforced(index bind.UniqueIndex) bool { return !n.scope.Excepts(index.Root) }
