@@ -154,31 +154,39 @@ func (in *Inspector) Joining(
 		copied.Role.Quoted, copied.Role.MayMute = joining.server.Role, joining.server.MayMute
 		found = check.Copies(&copied, l)
 	} else {
-		found = misfits(home, joining, l, intent)
+		found = misfits(home, joining, l)
+		for _, f := range unlikeSharded(home, joining, l) {
+			// Migrations run on every shard, and would fail for a missing table. All else matters once rows move.
+			if f.Kind == check.OneSided && intent.SQLPort && !l.Lenient {
+				found = append(found, f)
+			} else if intent.SQLPort {
+				warnings = append(warnings, f.String())
+			}
+		}
 	}
 	return warnings, refusal(append(refused, on(name, found, check.Finding.Blocks)...))
 }
 
-// misfits returns what keeps a new shard from getting its copies of reference tables, which it does at once. With the
-// SQL port it must have the sharded tables too, since migrations run on every shard. Pure.
-func misfits(home, joining shardFacts, l check.Layout, intent check.Intent) []check.Finding {
+// misfits returns what keeps a new shard from getting its copies of reference tables, which it does at once. Pure.
+func misfits(home, joining shardFacts, l check.Layout) []check.Finding {
 	var copies check.Layout
 	for _, r := range l.Reference {
 		if t := home.Find(r.Table); t != nil {
 			copies.Reference = append(copies.Reference, check.Reference{Table: t.Plain(), Planned: true})
 		}
 	}
-	compared := copies
-	if intent.SQLPort {
-		compared.Sharded = l.Sharded
-	}
 	own := slices.DeleteFunc(check.Findings(joining.Definitions, copies), func(f check.Finding) bool {
 		return f.Kind == check.Missing || f.Other != "" // these show as differences
 	})
-	differing := slices.DeleteFunc(check.Differences(home.Shard, joining.Shard, compared), func(f check.Finding) bool {
+	return slices.Concat(own, check.Differences(home.Shard, joining.Shard, copies), check.Copies(joining.Definitions, copies))
+}
+
+// unlikeSharded returns how the sharded tables of a new shard differ from the home shard's. Pure.
+func unlikeSharded(home, joining shardFacts, l check.Layout) []check.Finding {
+	found := check.Differences(home.Shard, joining.Shard, check.Layout{Sharded: l.Sharded})
+	return slices.DeleteFunc(found, func(f check.Finding) bool {
 		return f.Kind == check.GuardsDiffer // table shard adds the guards once it has joined
 	})
-	return slices.Concat(own, differing, check.Copies(joining.Definitions, copies))
 }
 
 // Spreading returns what keeps rows of sharded tables from being on several shards, each with its cure. It
