@@ -313,6 +313,12 @@ func testUniqueRefusals(u uniqueCluster) {
 		}
 	}
 
+	// The probe would evaluate this check without the rows of the key.
+	c.exec(`create function in_team(bigint) returns bool language sql as 'select exists (select from teams where k = $1)';
+		comment on function in_team is 'ringside: local'; alter table handles add constraint member check (in_team(k)) not valid`)
+	c.wantError("0A000", u.sql(`insert into handles (k, name) values (:b1, 'bob')`))
+	c.exec(`drop function in_team cascade`)
+
 	// One server would let the code handle these violations.
 	c.exec(rowTrigger("tries", "after insert on teams for each row", `begin insert into people values (new.k, 'a');
 		return null; exception when unique_violation then return null; end`))

@@ -121,6 +121,10 @@ exception when sqlstate 'RS104' then
 when unique_violation or exclusion_violation then
 	get stacked diagnostics message = message_text, detail = pg_exception_detail, index_name = constraint_name;
 	return jsonb_build_object('constraint', index_name, 'message', message, 'detail', detail);
+when check_violation then -- the row has passed on its own shard, so the check reads rows that this one lacks
+	get stacked diagnostics index_name = constraint_name;
+	raise feature_not_supported using hint = 'Make that check in a trigger.', message = format(
+		'the constraint %I of %s reads other rows, so its unique values cannot be tried on all shards', index_name, tbl);
 end $$;
 
 -- describe_index(table, index) is what an error says of an index.
