@@ -113,6 +113,12 @@ func (w *write) watchAnswer(p *pipeline) error {
 // Taken returns the answer to UniqueWatch.Take, after Cascade.
 func (t *Tx) Taken() []byte { return t.taken }
 
+// Late reports whether so little of the write's time is left that its commit might look like a shard that is down.
+func (t *Tx) Late() bool {
+	deadline, limited := t.session.ctx.Deadline()
+	return limited && time.Until(deadline) < t.session.limit/4
+}
+
 // CallUnique runs a call in the transaction, after Cascade. After an error the caller must roll back.
 func (t *Tx) CallUnique(c UniqueCall) (answer []byte, err error) {
 	q := c.query()

@@ -102,8 +102,14 @@ func (u *uniqueWrite) check(ctx context.Context, tx *origin.Tx) error {
 	if p.tx = nil; p.Probed {
 		u.service.probed.note(u.kind)
 	}
+	if err == nil && p.Probed && tx.Late() {
+		return errOtherWriter
+	}
 	return err
 }
+
+// errOtherWriter ends a write that has waited too long for others.
+var errOtherWriter = fmt.Errorf("another transaction is writing the same value: %w", shard.ErrLocked)
 
 // errHoldsSession means that a probe got no session while its writer held another.
 var errHoldsSession = errors.New("writers on two shards wait for each other's sessions")
@@ -146,6 +152,9 @@ func (p *probing) Call(calls []unique.Call) ([][]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		if p.tx.Late() {
+			return nil, errOtherWriter
+		}
 		own, err := p.tx.CallUnique(calls[i].UniqueCall)
 		if err != nil {
 			return nil, err
@@ -177,8 +186,8 @@ func (p *probing) Sleep(d time.Duration) error {
 	if p.deadline.IsZero() {
 		p.deadline = time.Now().Add(p.service.Fleet.LockTimeout())
 	}
-	if time.Now().After(p.deadline) {
-		return fmt.Errorf("another transaction is writing the same value: %w", shard.ErrLocked)
+	if time.Now().After(p.deadline) || p.tx != nil && p.tx.Late() {
+		return errOtherWriter
 	}
 	return wait.Sleep(p.ctx, d)
 }
