@@ -20,14 +20,11 @@ import (
 // the sidecar's sessions still show the tables as they were. Package check has the rules; only what the migration has
 // added counts, so that a database with an old fault can be migrated, and repaired.
 
-const (
-	shardKeysSQL         = "select ringside.shard_keys()"
-	sharedDefinitionsSQL = "select ringside.shared_definitions()"
-)
+const sharedDefinitionsSQL = "select ringside.shared_definitions()"
 
 var (
 	definitionsStatement       = wire.Own(pgcatalog.DefinitionsSQL)
-	shardKeysStatement         = wire.Own(shardKeysSQL)
+	shardKeysStatement         = wire.Own("select ringside.shard_keys()")
 	sharedDefinitionsStatement = wire.Own(sharedDefinitionsSQL)
 	strayRowStatement          = wire.Own("select ringside.has_stray_row($1, $2)")
 	guardTableStatement        = wire.Own(`select ringside.guard_table(
@@ -215,21 +212,29 @@ func (tx *Transaction) uncommittedTables(sessions []*Session) ([]*check.Placed, 
 	all, t := make([]*check.Placed, len(sessions)), tx.m.topology()
 	tx.c.task.Offload(func(context.Context) {
 		for i := 0; i < len(all) && err == nil; i++ {
-			all[i], err = placedTables(t, sessions[i].Shard(), values[i][0], values[i][1])
+			var keys map[uint32]string
+			if err = json.Unmarshal(values[i][1], &keys); err == nil {
+				keyOf := func(table *pgcatalog.Table) string { return keys[table.OID] }
+				all[i], err = placedTables(t, sessions[i].Shard(), values[i][0], keyOf)
+			}
 		}
 	})
 	return all, err
 }
 
+// committedTables takes the shard keys from the schema. To ask the shard for a key that was renamed would wait for the
+// transaction's own lock.
 func (tx *Transaction) committedTables(shard string) (placed *check.Placed, err error) {
 	definitions, err := tx.readCommitted(shard, pgcatalog.DefinitionsSQL)
 	if err != nil {
 		return nil, err
 	}
-	keys, err := tx.readCommitted(shard, shardKeysSQL)
-	if t := tx.m.topology(); err == nil {
-		tx.c.task.Offload(func(context.Context) { placed, err = placedTables(t, shard, definitions, keys) })
+	t, schema := tx.m.topology(), tx.schema
+	keyOf := func(table *pgcatalog.Table) string {
+		r, _ := schema.Lookup(nil, table.Schema, table.Name)
+		return r.GuardedBy
 	}
+	tx.c.task.Offload(func(context.Context) { placed, err = placedTables(t, shard, definitions, keyOf) })
 	return placed, err
 }
 
@@ -244,21 +249,22 @@ func (tx *Transaction) readCommitted(shard, sql string) (value []byte, err error
 
 // placedTables joins a shard's tables with the cluster's records, as routing does: a guard makes a table sharded too,
 // and names its key.
-func placedTables(t *topology.Topology, shard string, definitions, shardKeys []byte) (*check.Placed, error) {
+func placedTables(
+	t *topology.Topology, shard string, definitions []byte, keyOf func(*pgcatalog.Table) string,
+) (*check.Placed, error) {
 	db, err := pgcatalog.Decode(definitions)
-	var keys map[uint32]string
-	if err = cmp.Or(err, json.Unmarshal(shardKeys, &keys)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	placed := &check.Placed{Shard: check.Shard{Name: shard, Definitions: db}}
 	for _, table := range db.Tables {
 		switch record := t.Table(table.Plain()); {
 		case record != nil && record.Kind == topology.ShardedTable && table.Root() == table:
-			placed.AddSharded(table, cmp.Or(keys[table.OID], record.Column))
+			placed.AddSharded(table, cmp.Or(keyOf(table), record.Column))
 		case record != nil && record.Kind == topology.ReferenceTable:
 			placed.Layout.Reference = append(placed.Layout.Reference, check.Reference{Table: record.Name})
 		case record == nil && table.HasGuard:
-			placed.AddSharded(table, keys[table.OID])
+			placed.AddSharded(table, keyOf(table))
 		}
 	}
 	return placed, nil
