@@ -297,6 +297,9 @@ var (
 	changeWords = regexp.MustCompile(`\b(insert|update|delete|merge)\b`)
 )
 
+// MayDefine reports whether code has DDL or TRUNCATE, also in its strings.
+func MayDefine(code string) bool { return definitionWords.MatchString(strings.ToLower(code)) }
+
 // CatchesViolations reports whether PL/pgSQL code may handle the error of a unique or exclusion constraint.
 func CatchesViolations(code string) bool { return handlerWords.MatchString(code) }
 
@@ -310,7 +313,7 @@ func (s *codeSearch) body(o *object, in *frame) {
 	for _, name := range f.Calls {
 		s.builtin(name, nil, nil)
 	}
-	s.did.defines = s.did.defines || definitionWords.MatchString(strings.ToLower(f.Source))
+	s.did.defines = s.did.defines || MayDefine(f.Source)
 	s.did.catches = s.did.catches || CatchesViolations(f.Source)
 	dynamic := "any table, by the dynamic SQL of " + o.name.String()
 	if f.Language != "sql" && f.Language != "plpgsql" {

@@ -61,6 +61,9 @@ func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (ex
 		return p, nil, nil
 	}
 	route.Code.Dynamic = route.Code.Dynamic || fetches
+	if route.Code.Dynamic && !route.Sharded && p.Method == plan.NoMethod { // the DDL may be in an argument
+		route.Code.Defines = route.Code.Defines || bind.MayDefine(string(st.SQL))
+	}
 	route.Effects |= route.Code.Effects
 	at := exec.CodeSite{
 		Home: s.Shard() == t.Home(), Method: p.Method, InBlock: tx.explicit || r.c.batch.Block,
