@@ -23,7 +23,8 @@ create table audit (what text, n int);
 create table blocked (id int);
 create sequence number;
 create function bump(k int, by int) returns void language sql as $$ update acct set bal = bal + by where id = k $$;
-create function from_home() returns int language plpgsql stable as $$ begin return (select count(*) from blocked); end $$;
+create function from_home() returns int language plpgsql stable set search_path from current as
+	$$ begin return (select count(*) from blocked); end $$;
 create function size_of(t text) returns bigint language plpgsql as $$
 	declare n bigint; begin execute format('select count(*) from %I', t) into n; return n; end $$;
 create function touch(t text) returns void language plpgsql as $$ begin

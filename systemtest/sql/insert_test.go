@@ -190,8 +190,6 @@ func insertRefusals(t *testing.T, c *cluster) {
 	app := connect(t, c.endpoint())
 	here, there := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
 	for _, refused := range [][2]string{
-		{"ON CONFLICT", `insert into tickets (seat) values (1), (2) on conflict (seat) do nothing`},
-		{"ON CONFLICT", `insert into tickets (seat) values (1) on conflict do nothing`},
 		{"may change id", `insert into people (name) values ('a') on conflict (id) do update set id = 0`},
 		{"notes", `insert into people (name) values ((select body from notes limit 1))`},
 		{"default", `insert into tags (label) values ('x')`},

@@ -354,11 +354,16 @@ func TestATriggerWritesNoHomeTableOnAnotherShard(t *testing.T) {
 	r := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: strings.NewReplacer()}
 	id := c.keysOn(1, 1, 1)[0]
 	r.exec("insert into accounts values ($1, 0)", id)
-	r.exec(`create table audit (aid int);
+	const trigger = `create table audit (aid int);
 create function audit() returns trigger language plpgsql as 'begin insert into audit values (new.aid); return new; end';
-create trigger audit after update on accounts for each row execute function audit()`)
+create trigger audit after update on accounts for each row execute function audit()`
+	r.refuses("the migration cannot commit", trigger)
+	for shard := range c.shards {
+		connect(t, c.direct(shard, "app")).exec(trigger)
+	}
+	r.exec("comment on table audit is null") // the sidecar reads the catalogs after any DDL
 	update := fmt.Sprintf("update accounts set balance = 1 where aid = %d", id)
-	r.refuses("uses the home table public.audit", update)
+	r.refuses("may use the home table public.audit", update)
 	r.exec("alter table accounts disable trigger audit")
 	r.exec(update)
 	r.shardsGive("0", "0", "select count(*) from audit")

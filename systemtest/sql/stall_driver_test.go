@@ -16,6 +16,7 @@ func TestAStalledDriverKeepsNoLocksOnHealthyShards(t *testing.T) {
 	c := start(t, plan{shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id"}, schema: `
 create function gate() returns bool language sql set lock_timeout = 0
 	as 'select pg_advisory_xact_lock_shared(7) is not null';
+comment on function gate is 'ringside: local';
 create table accounts (id bigint primary key);
 create table frozen (id bigint primary key check (gate()));
 create table silent (like frozen including all);
