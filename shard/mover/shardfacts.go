@@ -121,8 +121,9 @@ func askEach(
 	return tables, answers, err
 }
 
-// holding returns a table that holds rows of vnodes, but for those of keys that overrides place; empty: none does. It looks for some vnodes after the other, and rests in between: for all
-// at once the planner alone would take a processor for a tenth of a second.
+// holding returns a table that holds rows of vnodes, but for those of keys that overrides place; empty: none does. It
+// looks for a few vnodes at a time, and rests in between: for all at once the planner alone would take a processor for
+// a tenth of a second.
 func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint16) (name string, err error) {
 	tables, answers, err := askEach(ctx, conn, tables, func(t *table) string { return probeSQL("true", t.Name, "true") })
 	var filled []table
