@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"math"
-	"slices"
 	"sync"
 	"time"
 )
@@ -55,9 +54,9 @@ func (d Drawn) Unused() bool { return d.Lowest > d.Bound }
 
 // highest is what Learn has found.
 type highest struct {
-	id     int64
-	shards []string
-	at     time.Time
+	id    int64
+	scope *Scope
+	at    time.Time
 }
 
 // DropIDs forgets what IDs knows, because a sequence may have been set or replaced. c may be nil.
@@ -77,11 +76,12 @@ func (d *IDs) Bound(s *Scope, c Column, sequence uint32) (bound int64, known, du
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h, has := d.highest[c]
-	if !has || !slices.Equal(h.shards, s.Shards) { // a shard that has got its first rows lacks the mark
+	// Under another topology ids may have been given without a mark: on one shard, or in an index that was per shard.
+	if !has || h.scope != s {
 		return math.MaxInt64, false, false
 	}
 	if due = time.Since(h.at) > idsLife; due {
-		d.highest[c] = highest{h.id, h.shards, time.Now()} // so that one caller does
+		d.highest[c] = highest{h.id, s, time.Now()} // so that one caller does
 	}
 	return max(h.id, d.cluster.shards.IDBound(s.Topology.Home(), sequence)), true, due
 }
@@ -97,7 +97,7 @@ func (d *IDs) Learn(ctx context.Context, s *Scope, c Column) {
 	answers, _ := d.cluster.CallAside(ctx, calls, func(Call) time.Duration { return time.Second })
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	learnt := highest{math.MinInt64, s.Shards, time.Now()}
+	learnt := highest{math.MinInt64, s, time.Now()}
 	before, knew := d.highest[c]
 	for _, encoded := range answers {
 		var a answer
