@@ -298,7 +298,7 @@ func (c *moveVerifyCmd) Run(ctx context.Context, env *environment) error {
 		err = display.WriteTables(env.stdout, found, faults)
 	}
 	for _, index := range v.Unchecked {
-		printWarning(env, "there was no time to search all of "+index+" for duplicates")
+		printWarning(env, "not all of "+index+" was searched for duplicates, for lack of time or of a right that status names")
 	}
 	if err == nil && len(v.Faults) > 0 {
 		err = fmt.Errorf("the shards are not as the shard map says, or could not be looked at (faults: %d)", len(v.Faults))

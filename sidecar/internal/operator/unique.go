@@ -69,7 +69,7 @@ func (u *Uniques) verify(ctx context.Context, v *admin.MoveVerification) {
 		switch found, err := u.search(ctx, index); {
 		case found != "":
 			v.Faults = append(v.Faults, found)
-		case err != nil && ctx.Err() != nil:
+		case err != nil && ctx.Err() != nil, err == nil && index.Obstacle != "": // a shard passes over what it cannot read
 			v.Unchecked = append(v.Unchecked, index.Index)
 		case err != nil:
 			v.Faults = append(v.Faults, fmt.Sprintf("%s could not be searched for duplicates: %v", index.Index, err))
