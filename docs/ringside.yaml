@@ -14,6 +14,10 @@ redis:
   socket_mode: 600                # of a Unix socket, in octal. 660 also admits the socket's group
   password: "env:REDIS_PASSWORD"  # default: none
   max_clients: 10000              # further clients get an error and are closed. Needs as many file descriptors
+  users:                          # default: none. Logins by name: see docs/guides/redis.md
+    - name: reports               # example
+      password: "env:REPORTS_PASSWORD" # required
+      read_only: false            # true: commands that may write get NOPERM
 
 postgres:                         # the SQL port: see docs/guides/sql.md. Default: none. Needs shards
   listen: "127.0.0.1:6432"        # IP:port; beyond loopback only with tls. Or unix:/directory/, in which the
@@ -46,6 +50,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
 admin:
   listen: "127.0.0.1:6381"
   token: "env:RINGSIDE_TOKEN"     # default: none
+  metrics_token: "env:METRICS_TOKEN" # default: none. Opens /metrics, and nothing else, to other machines
   pprof: false                    # serve Go profiles at /debug/pprof/
 
 gossip:
@@ -78,6 +83,12 @@ caches:
     username: other               # default: from default_cache
     password: "env:C1_PASSWORD"   # default: from default_cache
     plain_keys: keep              # default: the top-level value
+  - name: c2                      # example
+    sentinel:                     # default: none. In place of addr: see docs/guides/cache-servers.md
+      master: mymaster            # example: the name in `sentinel monitor`
+      addrs: ["sentinel-1:26379"] # example: all of the Sentinels
+      username: ringside          # default: none. The login of the Sentinels, not that of the server
+      password: "env:SENTINEL_PASSWORD" # default: none
 
 # Whole databases, in the first topology only. Later: ringside database move. Not listed, database 0 is spread
 # over the ring, and another goes to the server that has keys in it, else to one picked by hash.
@@ -121,7 +132,7 @@ view_ttl: 1s
 
 # docs/design/consistency.md explains these three.
 when_shard_unreachable: serve     # serve or refuse
-when_cache_unreachable: error     # error or close: see docs/guides/redis.md
+when_cache_unreachable: auto      # auto, error or close: see docs/guides/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 

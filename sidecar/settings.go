@@ -7,6 +7,7 @@ import (
 
 	"ringside/cache"
 	"ringside/shard/origin"
+	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/pgwire"
 	"ringside/sidecar/proxy"
@@ -63,6 +64,11 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.NearMemory, c.NearNoWait = int(l.NearMemory), cfg.NearWrites == "nowait"
 	c.NearNamedScripts = cfg.NearScripts == "named"
 	return c
+}
+
+func adminConfig(cfg *config.Config) admin.Config {
+	a := cfg.Admin
+	return admin.Config{Listen: a.Listen, Token: string(a.Token), MetricsToken: string(a.MetricsToken), Pprof: a.Pprof}
 }
 
 // postgresConfig wants a configuration that has the section.

@@ -306,7 +306,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	report := s.reporter
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
 	askSamples := func(ctx context.Context) (map[string]admin.Sample, []string) { return samples.Ask(ctx, struct{}{}) }
-	s.admin, err = admin.New(admin.Config{Listen: cfg.Admin.Listen, Token: string(cfg.Admin.Token), Pprof: cfg.Admin.Pprof}, admin.Deps{
+	s.admin, err = admin.New(adminConfig(cfg), admin.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change,
 		Shards: constraints.Verifying(s.shards.Handlers()), Tables: constraints.Tables(cached.Handlers()),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,

@@ -18,6 +18,8 @@ type Config struct {
 	Listen string // IP:port; port 0 takes a free one
 	Token  string // empty: no changes, and no reads from beyond this machine
 	Pprof  bool   // serve /debug/pprof/
+	// MetricsToken opens /metrics, and nothing else, to other machines.
+	MetricsToken string
 }
 
 // Validate checks the configuration by itself. The error never contains the token.

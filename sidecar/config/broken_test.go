@@ -37,7 +37,7 @@ keyspaces:
 		// Keys.
 		{"unknown keys", "nmae: a\nredis: { port: 1, lissten: x }\nzzz: 1\n", []string{
 			`1:1: unknown key "nmae" (did you mean "name"?)`,
-			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients)`,
+			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients, users)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
 			`3:1: unknown key "zzz" (known: name, data_dir, redis, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
 				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, near_prefixes, ` +
@@ -55,7 +55,7 @@ keyspaces:
 		}},
 		{"a secret that lost its space", "redis: { password:hunter2 }\n", []string{`1:10: write a space after "password:" in redis`}},
 		{"a secret that lost its key", "redis: { hunter2 }\n",
-			[]string{"1:10: unknown key without a value in redis (known: listen, socket_mode, password, max_clients)"}},
+			[]string{"1:10: unknown key without a value in redis (known: listen, socket_mode, password, max_clients, users)"}},
 		{"a mapping as key", "? {a: b}\n: c\n", []string{"1:3: a key must be text, not a mapping"}},
 		{"no value", "name:\nredis:\ncaches:\n", []string{
 			"1:6: name has no value: give it one, or remove the key",

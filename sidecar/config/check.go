@@ -64,6 +64,8 @@ func (c *Config) check(d *decoder) {
 	if tokenHasSpace(c.Admin.Token) {
 		d.fault("admin.token", "admin.token must be printable ASCII without spaces")
 	}
+	c.checkMetricsToken(d)
+	c.checkRedisUsers(d)
 	if d.has("catalog") || c.Catalog.DSN != "" {
 		checkConnection(d, "catalog.dsn", c.Catalog.DSN)
 	}
@@ -75,7 +77,7 @@ func (c *Config) check(d *decoder) {
 	c.checkNear(d)
 
 	checkChoice(d, "when_shard_unreachable", c.WhenShardUnreachable, "serve", "refuse")
-	checkChoice(d, "when_cache_unreachable", c.WhenCacheUnreachable, "error", "close")
+	checkChoice(d, "when_cache_unreachable", c.WhenCacheUnreachable, "auto", "error", "close")
 	checkChoice(d, "plain_keys", c.PlainKeys, "auto", "keep", "disposable")
 	checkChoice(d, "consistency", c.Consistency, "bounded", "strict")
 	checkChoice(d, "invalidation", c.Invalidation, "wal", "off")
@@ -209,6 +211,15 @@ func (c *Config) checkGossip(d *decoder) {
 	}
 }
 
+func (c *Config) checkMetricsToken(d *decoder) {
+	switch path, token := "admin.metrics_token", c.Admin.MetricsToken; {
+	case tokenHasSpace(token):
+		d.fault(path, "%s must be printable ASCII without spaces", path)
+	case token != "" && token == c.Admin.Token:
+		d.fault(path, "%s is the same as admin.token, which can move rows: make another with openssl rand -hex 16", path)
+	}
+}
+
 func tokenHasSpace(token Secret) bool {
 	return strings.ContainsFunc(string(token), func(r rune) bool { return r <= ' ' || r > '~' })
 }
@@ -222,7 +233,9 @@ func (c *Config) checkCaches(d *decoder) {
 		path := fmt.Sprintf("caches[%d]", i)
 		checkName(d, path+".name", s.Name)
 		names.add(path+".name", s.Name, false)
-		if s.Addr == "" {
+		if s.Sentinel != nil {
+			s.checkSentinel(d, path)
+		} else if s.Addr == "" {
 			d.fault(path+".addr", "%s.addr is missing", path)
 		}
 		addrs.add(path+".addr", s.Addr, false)

@@ -37,7 +37,8 @@ type Config struct {
 	ViewTTL time.Duration `yaml:"view_ttl"`
 	// WhenShardUnreachable: "serve" what is cached for rows of a shard that cannot be asked, or "refuse". Default serve.
 	WhenShardUnreachable string `yaml:"when_shard_unreachable"`
-	// WhenCacheUnreachable is "error" or "close": what a client gets whose plain keys cannot be reached.
+	// WhenCacheUnreachable is what a client gets whose plain keys cannot be reached: "error", "close", or "auto", which
+	// closes where all of the client's plain keys are on one server. Default auto.
 	WhenCacheUnreachable string `yaml:"when_cache_unreachable"`
 	// Consistency: "strict" refuses a write whose cached copy cannot be put out of reach beforehand; "bounded" makes it, and acknowledges it when
 	// no sidecar can be using that copy, after 2 x ViewTTL at the latest. Default bounded.
@@ -71,6 +72,8 @@ type Redis struct {
 	SocketMode FileMode `yaml:"socket_mode"` // permissions of the Unix socket; default 0600
 	Password   Secret   `yaml:"password"`    // empty: none; needed when others than this machine can connect
 	MaxClients int      `yaml:"max_clients"` // default 10000
+	// Users log in by name, beside the default user. It is a pointer so that Redis stays comparable; see NamedUsers.
+	Users *[]RedisUser `yaml:"users"`
 }
 
 // Admin is the HTTP interface.
@@ -78,6 +81,8 @@ type Admin struct {
 	Listen string `yaml:"listen"` // IP:port; default 127.0.0.1:6381
 	Token  Secret `yaml:"token"`  // guards every change; empty: no changes
 	Pprof  bool   `yaml:"pprof"`  // serve /debug/pprof/: Go's profiles of this process
+	// MetricsToken opens /metrics, and nothing else, to other machines. Empty: only Token does.
+	MetricsToken Secret `yaml:"metrics_token"`
 }
 
 // Solitude is a warning if gossip.join is given and names this sidecar alone, so that it finds no other one; else it is empty.
@@ -128,6 +133,8 @@ type Cache struct {
 	TLS      *TLS   `yaml:"tls"` // nil: plain TCP
 	// PlainKeys goes before Config.PlainKeys, which is its default.
 	PlainKeys string `yaml:"plain_keys"`
+	// Sentinel names the Sentinels that know the server's address, in place of Addr.
+	Sentinel *Sentinel `yaml:"sentinel"`
 }
 
 // PlainKeysOf returns the mode of a cache server, which the file need not list.
@@ -242,7 +249,7 @@ func Default() *Config {
 		Gossip:               Gossip{Listen: "0.0.0.0:7946", Cluster: "ringside", Encryption: "require"},
 		PlainKeys:            "auto",
 		ViewTTL:              time.Second,
-		WhenCacheUnreachable: "error",
+		WhenCacheUnreachable: "auto",
 		WhenShardUnreachable: "serve",
 		Consistency:          "bounded",
 		Invalidation:         "wal",

@@ -243,7 +243,7 @@ keyspaces:
   - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true, sql_reads: shard, near: 0s}
 view_ttl: 2s
 when_shard_unreachable: serve
-when_cache_unreachable: error
+when_cache_unreachable: auto
 consistency: bounded
 invalidation: wal
 verify_rate: 1

@@ -2,6 +2,7 @@ package config
 
 import (
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -11,7 +12,7 @@ const reference = "../../docs/ringside.yaml"
 // withoutDefault are the settings for which the reference shows an example, because they have no default or depend on the machine.
 var withoutDefault = []string{
 	"name", "data_dir", "redis.password", "admin.token", "gossip.advertise", "gossip.join", "gossip.keys", "catalog", "default_cache", "caches", "shards", "keyspaces",
-	"databases", "postgres", "near_prefixes",
+	"databases", "postgres", "near_prefixes", "redis.users", "admin.metrics_token",
 }
 
 func loadReference(t *testing.T) *Config {
@@ -19,6 +20,7 @@ func loadReference(t *testing.T) *Config {
 	env := map[string]string{
 		"REDIS_PASSWORD": "a", "RINGSIDE_TOKEN": "b", "GOSSIP_KEY": "MDEyMzQ1Njc4OWFiY2RlZg==", "CACHE_PASSWORD": "c", "C1_PASSWORD": "d",
 		"APP_PASSWORD": "e", "S2_DSN": "postgres://ringside@pg-2:5432/app",
+		"REPORTS_PASSWORD": "f", "METRICS_TOKEN": "g", "SENTINEL_PASSWORD": "h",
 	}
 	c, err := Load(reference, func(name string) string { return env[name] })
 	if err != nil {
@@ -50,6 +52,8 @@ func TestReferenceHasEveryKey(t *testing.T) {
 				return
 			}
 		}
+		// An entry has either addr or sentinel, so the second one shows the latter.
+		path = strings.Replace(path, "caches[0].sentinel", "caches[1].sentinel", 1)
 		if _, ok := c.found[path]; !ok {
 			t.Errorf("%s does not show %s", reference, path)
 		}
