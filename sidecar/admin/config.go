@@ -22,12 +22,12 @@ type Config struct {
 	MetricsToken string
 }
 
-// Validate checks the configuration by itself. The error never contains the token.
+// Validate checks the configuration by itself. The error never contains a token.
 func (c Config) Validate() error {
 	if _, err := netip.ParseAddrPort(c.Listen); err != nil {
 		return fmt.Errorf("listen is %q: it must be an IP address and a port, such as 127.0.0.1:6381", c.Listen)
 	}
-	for _, b := range []byte(c.Token) {
+	for _, b := range []byte(c.Token + c.MetricsToken) {
 		if b <= ' ' || b > '~' {
 			return errors.New("token must be printable ASCII without spaces")
 		}

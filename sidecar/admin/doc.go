@@ -7,8 +7,9 @@
 //	I2  /ring as JSON and /topology are made of the topology alone, so they are the same on every sidecar, byte for byte (promise P1 as
 //	    far as it can be seen from outside).
 //	I3  Whoever may not read learns nothing, not even which paths there are. Reads are open to programs on this machine, and to whoever
-//	    has the token; web pages of others are neither, whatever name they reach this machine by. See admit.
-//	I4  No answer carries a secret: what the package is given has none but the token, and that goes nowhere.
+//	    has the token; web pages of others are neither, whatever name they reach this machine by. See admit. There are
+//	    two exceptions: the metrics token opens /metrics, and every client gets the status of /healthz and /readyz.
+//	I4  No answer carries a secret: what the package is given has none but the tokens, and they go nowhere.
 //	I5  Everything is bounded (promise P6): connections, headers, the time for a request and for an answer, scrapes at once. A
 //	    panic costs one answer.
 //	I6  Everything is a read but a POST, which needs the token, always and in its header, so that no web page can

@@ -15,17 +15,25 @@ type refusal struct {
 	reason string
 }
 
-// admit decides who may read. The token opens everything, from anywhere and by any name: no web page in anybody's browser knows it.
-// Without it a request must come from this machine, straight from the program that made it, and must not have been made by a web page of
-// somebody else, neither openly (Sec-Fetch-Site) nor under a name that was bound to 127.0.0.1 for the purpose (Host).
-func admit(r *http.Request, token string) *refusal {
+// tokens are the secrets of the admin port. An empty one opens nothing.
+type tokens struct{ admin, metrics string }
+
+// admit decides which requests may read. The admin token opens every path and the metrics token /metrics, from
+// anywhere and by any name, since no web page knows them. Any other request must come from this machine, straight from
+// the program that made it, and not from a foreign web page: neither openly (Sec-Fetch-Site) nor under a name that
+// was bound to 127.0.0.1 for the purpose (Host).
+func (t *tokens) admit(r *http.Request) *refusal {
 	given, hasToken := bearer(r.Header.Get("Authorization"))
+	carries := func(token string) bool { return token != "" && hasToken && sameToken(given, token) }
+	scrape := r.URL.Path == metricsPath
 	switch {
-	case token != "" && hasToken && sameToken(given, token):
+	case carries(t.admin), scrape && carries(t.metrics):
 		return nil
 	case !loopback(r.RemoteAddr) || forwarded(r.Header):
 		switch {
-		case token == "":
+		case carries(t.metrics):
+			return &refusal{http.StatusForbidden, "admin.metrics_token opens only " + metricsPath}
+		case t.admin == "" && (!scrape || t.metrics == ""):
 			return &refusal{http.StatusForbidden, "no admin.token is configured, so only this machine may read: connect to the loopback address"}
 		case !hasToken:
 			return &refusal{http.StatusUnauthorized, "requests from beyond this machine need the token (Authorization: Bearer TOKEN)"}
@@ -37,6 +45,12 @@ func admit(r *http.Request, token string) *refusal {
 		return &refusal{http.StatusForbidden, "other web pages may not read this: open it by its address"}
 	}
 	return nil
+}
+
+// isProbe reports whether r asks for liveness or readiness. The kubelet and load balancers do so without a token.
+func isProbe(r *http.Request) bool {
+	return (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
+		(r.URL.Path == healthPath || r.URL.Path == readyPath)
 }
 
 // bearer takes the token out of an Authorization header.

@@ -2,6 +2,8 @@ package admin
 
 import (
 	"net/http"
+	"strings"
+	"sync"
 	"testing"
 )
 
@@ -50,7 +52,7 @@ func TestAdmit(t *testing.T) {
 			r := request(http.MethodGet, "/ring", test.headers...)
 			r.RemoteAddr, r.Host = test.remote, test.host
 			got := 0
-			if no := admit(r, test.token); no != nil {
+			if no := (&tokens{admin: test.token}).admit(r); no != nil {
 				got = no.status
 			}
 			if got != test.want {
@@ -63,7 +65,7 @@ func TestAdmit(t *testing.T) {
 // TestEveryPathIsGuarded includes those that do not exist: whoever may not read learns nothing at all.
 func TestEveryPathIsGuarded(t *testing.T) {
 	s := newSetup(t, small(t))
-	s.cfg.Pprof = true
+	s.cfg.Pprof, s.cfg.MetricsToken = true, metricsToken
 	server := s.server(t)
 	paths := []string{"/nothing", "/debug/pprof/heap"}
 	for path := range server.routes {
@@ -72,7 +74,18 @@ func TestEveryPathIsGuarded(t *testing.T) {
 	for path := range server.verbs {
 		paths = append(paths, path)
 	}
+	for path := range server.orders {
+		paths = append(paths, path)
+	}
 	for _, path := range paths {
+		if path == healthPath || path == readyPath {
+			continue
+		}
+		for _, method := range []string{http.MethodGet, http.MethodPost} {
+			if code := fromAfar(server, method, path, metricsToken); (code == http.StatusForbidden) == (path == metricsPath) {
+				t.Errorf("%s %s with the metrics token: %d", method, path, code)
+			}
+		}
 		r := request(http.MethodGet, path)
 		r.RemoteAddr = there
 		w := answer(server, r)
@@ -83,6 +96,101 @@ func TestEveryPathIsGuarded(t *testing.T) {
 		r.RemoteAddr = there
 		if w = answer(server, r); w.Code == http.StatusUnauthorized {
 			t.Errorf("%s with the token: %d", path, w.Code)
+		}
+	}
+}
+
+const metricsToken = "scraper-token"
+
+// fromAfar returns the status that another machine gets with a token, or with none if it is empty.
+func fromAfar(h http.Handler, method, path, token string) int {
+	r := request(method, path)
+	if r.RemoteAddr = there; token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	return answer(h, r).Code
+}
+
+func TestMetricsToken(t *testing.T) {
+	for _, test := range []struct {
+		name, admin, metrics, given string
+		want                        int
+	}{
+		{"the metrics token", token, metricsToken, metricsToken, http.StatusOK},
+		{"the admin token", token, metricsToken, token, http.StatusOK},
+		{"no token", token, metricsToken, "", http.StatusUnauthorized},
+		{"a wrong token", token, metricsToken, "other", http.StatusUnauthorized},
+		{"the only token", "", metricsToken, metricsToken, http.StatusOK},
+		{"not the only token", "", metricsToken, "", http.StatusUnauthorized},
+		{"no metrics token is configured", token, "", " ", http.StatusUnauthorized},
+	} {
+		s := newSetup(t, small(t))
+		s.cfg.Token, s.cfg.MetricsToken = test.admin, test.metrics
+		if got := fromAfar(s.server(t), http.MethodGet, metricsPath, test.given); got != test.want {
+			t.Errorf("%s: got %d, want %d", test.name, got, test.want)
+		}
+	}
+
+	s := newSetup(t, small(t))
+	s.cfg.MetricsToken = metricsToken
+	w := post(s.server(t), "/caches/drain", `{"name":"c1"}`, "Authorization: Bearer "+metricsToken)
+	if w.Code != http.StatusUnauthorized {
+		t.Errorf("a change from this machine with the metrics token: %d %s", w.Code, w.Body)
+	}
+}
+
+// I3: a probe without a token gets the status, and no reason.
+func TestProbesNeedNoToken(t *testing.T) {
+	const notReady, withReason = `{"error":"not ready"}`, `{"error":"not ready: shard s1 has not answered yet"}`
+	for _, test := range []struct {
+		method, path, remote, host, token string
+		why                               error
+		code                              int
+		body                              string
+	}{
+		{"GET", healthPath, there, "10.0.0.9:6381", "", errStarting, 200, "ok"},
+		{"GET", readyPath, there, "10.0.0.9:6381", "", nil, 200, "ready"},
+		{"HEAD", readyPath, there, "ringside.svc", "", nil, 200, ""},
+		{"GET", readyPath, there, "10.0.0.9:6381", "", errStarting, 503, notReady},
+		{"GET", readyPath, there, "10.0.0.9:6381", metricsToken, errStarting, 503, notReady},
+		{"GET", readyPath, here, "other.example", "", errStarting, 503, notReady},
+		{"GET", readyPath, there, "10.0.0.9:6381", token, errStarting, 503, withReason},
+		{"GET", readyPath, here, "127.0.0.1", "", errStarting, 503, withReason},
+		{"POST", readyPath, there, "10.0.0.9:6381", "other", nil, 401, `{"error":"the token is wrong"}`},
+	} {
+		s := newSetup(t, small(t))
+		s.cfg.MetricsToken, s.deps.Ready = metricsToken, func() error { return test.why }
+		r := request(test.method, test.path)
+		if r.RemoteAddr, r.Host = test.remote, test.host; test.token != "" {
+			r.Header.Set("Authorization", "Bearer "+test.token)
+		}
+		if w := answer(s.server(t), r); w.Code != test.code || strings.TrimSpace(w.Body.String()) != test.body {
+			t.Errorf("%+v: got %d %s", test, w.Code, w.Body)
+		}
+	}
+}
+
+func TestSetTokens(t *testing.T) {
+	s := newSetup(t, small(t))
+	s.cfg.MetricsToken = metricsToken
+	server := s.server(t)
+	var reload sync.WaitGroup // concurrent, for the race detector
+	reload.Go(func() { server.SetTokens("new", "new-metrics") })
+	fromAfar(server, http.MethodGet, "/members", token)
+	reload.Wait()
+	for _, test := range []struct {
+		method, path, token string
+		want                int
+	}{
+		{"GET", "/members", token, http.StatusUnauthorized},
+		{"GET", "/members", "new", http.StatusOK},
+		{"GET", metricsPath, metricsToken, http.StatusUnauthorized},
+		{"GET", metricsPath, "new-metrics", http.StatusOK},
+		{"POST", "/caches/drain", token, http.StatusUnauthorized},
+		{"POST", "/caches/drain", "new", http.StatusBadRequest}, // admitted, and the body is missing
+	} {
+		if got := fromAfar(server, test.method, test.path, test.token); got != test.want {
+			t.Errorf("%+v: got %d", test, got)
 		}
 	}
 }

@@ -388,7 +388,7 @@ func (s *Server) mayChange(w http.ResponseWriter, r *http.Request) bool {
 		writeError(w, r, http.StatusMethodNotAllowed, "%s changes something: POST, not %q", r.URL.Path, r.Method)
 		return false
 	}
-	if no := admitChange(r, s.cfg.Token); no != nil {
+	if no := admitChange(r, s.tokens.Load().admin); no != nil {
 		s.refuse(w, r, no)
 		return false
 	}

@@ -65,7 +65,21 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	send(w, r, http.StatusOK, typeText, []byte("ok\n"))
 }
 
-// serveReady says whether the application beside this sidecar can use it.
+// serveProbe answers /healthz or /readyz to a client that may not read. It leaves out why the sidecar is not ready,
+// since that text may name servers.
+func (s *Server) serveProbe(w http.ResponseWriter, r *http.Request) {
+	switch {
+	case r.URL.Path == healthPath:
+		s.serveHealth(w, r)
+	case s.deps.Ready() != nil:
+		writeError(w, r, http.StatusServiceUnavailable, "not ready")
+	default:
+		send(w, r, http.StatusOK, typeText, []byte("ready\n"))
+	}
+}
+
+// serveReady says whether the sidecar takes clients. It must not depend on a shard, a cache server or the catalog: all
+// pods would leave their Service at once, although most of their requests could still be served.
 func (s *Server) serveReady(w http.ResponseWriter, r *http.Request) {
 	if err := s.deps.Ready(); err != nil {
 		writeError(w, r, http.StatusServiceUnavailable, "not ready: %v", err)

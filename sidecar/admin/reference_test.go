@@ -76,10 +76,11 @@ func problemKindRows(t *testing.T) string {
 }
 
 var getRoutes = map[string]struct{ fields, text string }{
-	"/":             {"", "Redirects to `/ring`."},
-	"/healthz":      {"", "Liveness, as text."},
-	"/readyz":       {"", "Readiness, as text."},
-	"/metrics":      {"", "[Prometheus metrics](metrics.md)."},
+	"/":        {"", "Redirects to `/ring`."},
+	"/healthz": {"", "Liveness, as text. Needs no token."},
+	"/readyz": {"", "Readiness, as text: 503 while the sidecar starts or stops, and 200 in between, whichever servers are " +
+		"down. Needs no token, but only a client that may read is told the reason of a 503."},
+	"/metrics":      {"", "[Prometheus metrics](metrics.md). Also accepts `admin.metrics_token`."},
 	"/debug/pprof/": {"", "Go profiles, if `admin.pprof` is set."},
 	"/topology":     {"", "The topology in its canonical, stored form."},
 	"/status": {refpage.Fields[Status](),

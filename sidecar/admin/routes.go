@@ -15,7 +15,12 @@ import (
 // routes maps exact paths to what answers them; a path that ends in a slash, other than the root, stands for all below it.
 type routes map[string]http.Handler
 
-const pprofPath = "/debug/pprof/"
+const (
+	metricsPath = "/metrics"
+	healthPath  = "/healthz"
+	readyPath   = "/readyz"
+	pprofPath   = "/debug/pprof/"
+)
 
 // newRoutes is all that can be read; what changes something is beside it, see verbs.
 func (s *Server) newRoutes() routes {
@@ -42,9 +47,9 @@ func (s *Server) newRoutes() routes {
 		statusPath:      http.HandlerFunc(s.serveStatus),
 		"/invalidation": http.HandlerFunc(s.serveInvalidation),
 		verifyPath:      http.HandlerFunc(s.serveVerify),
-		"/metrics":      s.metricsHandler(),
-		"/healthz":      http.HandlerFunc(s.serveHealth),
-		"/readyz":       http.HandlerFunc(s.serveReady),
+		metricsPath:     s.metricsHandler(),
+		healthPath:      http.HandlerFunc(s.serveHealth),
+		readyPath:       http.HandlerFunc(s.serveReady),
 	}
 	if s.cfg.Pprof {
 		r[pprofPath] = http.HandlerFunc(servePprof)
@@ -87,8 +92,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'")
 	h.Set("Cache-Control", "no-cache") // keep it, but ask each time: see the ETags
 
-	if no := admit(r, s.cfg.Token); no != nil {
-		s.refuse(w, r, no)
+	if no := s.tokens.Load().admit(r); no != nil {
+		if isProbe(r) {
+			s.serveProbe(w, r)
+		} else {
+			s.refuse(w, r, no)
+		}
 		return
 	}
 	if verb, ok := s.verbs[r.URL.Path]; ok {

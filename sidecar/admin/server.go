@@ -36,6 +36,7 @@ type Server struct {
 	orders map[string]order
 	page   *page
 	rings  ringCache
+	tokens atomic.Pointer[tokens] // those of cfg are only the first
 
 	recorder  recorder
 	previews  previews
@@ -60,6 +61,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 		return nil, fmt.Errorf("admin: %w", err)
 	}
 	s := &Server{cfg: cfg, deps: deps, log: deps.Log.With("component", "admin"), page: p, ready: make(chan struct{}), previews: newPreviews()}
+	s.SetTokens(cfg.Token, cfg.MetricsToken)
 	s.figures = newShared(s.askFigures, figuresWithin, figuresFresh, s.log)
 	s.statements = s.newStatementLists()
 	askMoves := func(ctx context.Context) ([]MovePart, error) { return deps.Shards.Moves(ctx, 0) }
@@ -71,6 +73,12 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	maps.Copy(s.orders, s.balancerOrders())
 	s.orders[nearPath] = s.nearOrder()
 	return s, nil
+}
+
+// SetTokens replaces Config.Token and Config.MetricsToken at once, for all later requests. An empty token opens
+// nothing. Safe for concurrent use.
+func (s *Server) SetTokens(token, metricsToken string) {
+	s.tokens.Store(&tokens{admin: token, metrics: metricsToken})
 }
 
 // Ready is closed when requests are taken.
@@ -96,8 +104,8 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	addr := l.Addr().String()
 	s.addr.Store(&addr)
-	if s.cfg.Token == "" && !loopback(addr) {
-		s.log.Warn("no admin.token is configured: requests from beyond this machine will be refused", "listen", addr)
+	if *s.tokens.Load() == (tokens{}) && !loopback(addr) {
+		s.log.Warn("no admin.token or admin.metrics_token is configured: other machines can only probe", "listen", addr)
 	}
 	srv := &http.Server{
 		Handler:           s,
