@@ -13,6 +13,8 @@ const (
 	// The pause between two attempts to get a ticket of one door lies between these, before jitter.
 	firstPause = 10 * time.Millisecond
 	lastPause  = 2 * time.Second
+	// crowdedPause is doubled for the shortest pause of a sidecar that opens a session for each attempt.
+	crowdedPause = 100 * time.Millisecond
 	// forgetAfter is how long after a pause has ended the next refusal counts as the first.
 	forgetAfter = 2 * lastPause
 )
@@ -43,13 +45,17 @@ type backoffs struct {
 	of map[string]backoff
 }
 
-func (s *backoffs) note(door string, success bool) {
+func (s *backoffs) note(door string, success, crowded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.of == nil {
 		s.of = map[string]backoff{}
 	}
-	s.of[door] = s.of[door].after(success, time.Now(), rand.Float64())
+	b, now := s.of[door], time.Now()
+	if crowded && (b.pause < crowdedPause || now.Sub(b.until) > forgetAfter) {
+		b = backoff{pause: crowdedPause, until: now}
+	}
+	s.of[door] = b.after(success, now, rand.Float64())
 }
 
 // await returns when the next attempt is due, or with the error of ctx.

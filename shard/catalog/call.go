@@ -15,6 +15,7 @@ func (c *Catalog) call(ctx context.Context, what string, repeatable bool, f func
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
+	defer c.idle.begin(ctx)()
 
 	err := f(ctx)
 	if err != nil && ctx.Err() == nil && c.connectionLost(err) && (repeatable || pgconn.SafeToRetry(err)) {
@@ -40,7 +41,7 @@ func (c *Catalog) connectionLost(err error) bool {
 	if errors.As(err, &refused) || !unavailable(err) {
 		return false
 	}
-	c.db.Reset()
+	c.idle.closeAll()
 	return true
 }
 

@@ -20,8 +20,8 @@ const (
 	// Timeout bounds every call, whatever its context allows.
 	Timeout = 5 * time.Second
 
-	// maxConns is how many sessions one sidecar holds at most. One would do; a second lets a call through while the first one's
-	// connection is being given up, and a third holds tickets (door.go).
+	// maxConns is how many sessions one sidecar uses at a time. One would do; a second lets a call through while the
+	// first one's connection is being given up, and a third holds tickets (door.go). At rest, see idlePolicy.
 	maxConns       = 3
 	connectTimeout = 2 * time.Second
 	closeTimeout   = 2 * time.Second
@@ -61,6 +61,7 @@ func (r Record) validate() error {
 // Catalog is a connection to the catalog's database. Its methods may be called by any goroutine.
 type Catalog struct {
 	db     *pgxpool.Pool
+	idle   *idlePolicy
 	log    *slog.Logger
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -85,10 +86,11 @@ func Open(ctx context.Context, dsn string, log *slog.Logger) (*Catalog, error) {
 	if err != nil {
 		return nil, fmt.Errorf("catalog: %w", err)
 	}
-	c := &Catalog{log: log.With("component", "catalog"), doors: doors{life: ticketLife}}
+	c := &Catalog{log: log.With("component", "catalog"), idle: newIdlePolicy(conf), doors: doors{life: ticketLife}}
 	if c.db, err = pgpool.NewUnbudgeted(conf, maxConns, &c.patience); err != nil {
 		return nil, fmt.Errorf("catalog: %w", err)
 	}
+	c.idle.db = c.db
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if err := c.call(ctx, "install", true, c.installRepeatedly); err != nil {
 		c.Close()

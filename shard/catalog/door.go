@@ -73,7 +73,7 @@ func (c *Catalog) Enter(ctx context.Context, door string, tickets int) (leave fu
 			if a.err != nil {
 				return nil, a.err
 			}
-			c.backoffs.note(door, a.key != 0)
+			c.backoffs.note(door, a.key != 0, c.idle.crowded())
 			if a.key != 0 {
 				return func() { c.giveBack(a.key) }, nil
 			}
@@ -128,13 +128,16 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	if d.conn == nil {
+		c.idle.hold()
 		conn, err := c.db.Acquire(call)
 		if err != nil {
+			c.idle.end()
 			c.shutDoors(err)
 			return 0, errors.Join(errNoDoor, err)
 		}
 		if pgpool.Shared(conn.Conn()) { // the pooler's other clients would inherit the lock
 			conn.Release()
+			c.idle.end()
 			c.shutDoors(nil)
 			return 0, errNoDoor
 		}
@@ -146,7 +149,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	err := d.conn.QueryRow(call, doorSQL, pgx.QueryExecModeExec, int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
 	if err != nil {
 		c.shutDoors(err)
-		d.drop(err)
+		c.drop(err)
 		return 0, errors.Join(errNoDoor, err)
 	}
 	if key > 0 {
@@ -155,7 +158,7 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 		}
 		d.held[key] = true
 	}
-	d.drop(nil)
+	c.drop(nil)
 	return key, nil
 }
 
@@ -175,7 +178,9 @@ func (c *Catalog) awaitAnswer() {
 			return
 		}
 		call, cancel := context.WithTimeout(c.ctx, doorCall)
+		c.idle.hold()
 		silent = errors.Is(c.db.Ping(call), context.DeadlineExceeded)
+		c.idle.end()
 		cancel()
 	}
 	c.doors.mu.Lock()
@@ -201,7 +206,7 @@ func (c *Catalog) renew(conn *pgxpool.Conn) {
 		c.shutDoors(err)
 	}
 	d.renewal.Reset(renewEvery)
-	d.drop(err)
+	c.drop(err)
 }
 
 func (c *Catalog) giveBack(key int32) {
@@ -222,11 +227,12 @@ func (c *Catalog) giveBack(key int32) {
 	if errors.Is(err, context.DeadlineExceeded) {
 		c.shutDoors(err)
 	}
-	d.drop(err)
+	c.drop(err)
 }
 
-// drop lets the session go when it failed, and all tickets with it, or when there are none. d.mu is held.
-func (d *doors) drop(err error) {
+// drop lets the session go when it failed, and all tickets with it, or when there are none. c.doors.mu is held.
+func (c *Catalog) drop(err error) {
+	d := &c.doors
 	if err != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), doorCall)
 		defer cancel()
@@ -236,6 +242,7 @@ func (d *doors) drop(err error) {
 	if len(d.held) == 0 {
 		d.renewal.Stop()
 		d.conn.Release()
+		c.idle.end()
 		d.conn = nil
 	}
 }

@@ -53,7 +53,7 @@ func TestTicketsAreTakenOnlyWhereSessionLocksWork(t *testing.T) {
 		db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 		c := open(t, realpgbouncer.Start(t, db.DSN, realpgbouncer.Options{Mode: mode}).DSN())
 		leave, err := c.Enter(t.Context(), "s1", 1)
-		locks := sql(t, db.DSN, `select count(*)::text from pg_locks where locktype = 'advisory'
+		locks := sql(t, db.DSN, `select count(*)::text from pg_locks where locktype = 'advisory' and objid::int > 0
 and database = (select oid from pg_database where datname = current_database())`)
 		if locks != want || errors.Is(err, errNoDoor) != (want == "0") {
 			t.Errorf("%s pooling: %s locks, %v", mode, locks, err)

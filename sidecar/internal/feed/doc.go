@@ -1,9 +1,9 @@
 // Package feed is where a sidecar's topologies come from, and the only way to change the cluster's topology.
 //
 // With a catalog, the catalog is the authority. A higher epoch heard by gossip or from a shard only makes the feed read
-// the catalog. A shard's own copy of the topology counts too, because the catalog held it once, so the cluster keeps
-// working while the catalog is down. Without a catalog, topologies arrive by gossip and the highest (epoch, digest)
-// wins.
+// the catalog; without such news, only three sidecars poll it. A shard's own copy of the topology counts too, because
+// the catalog held it once, so the cluster keeps working while the catalog is down. Without a catalog, topologies
+// arrive by gossip and the highest (epoch, digest) wins.
 //
 // Inbox collects news from gossip, shards and cache servers, and Notifier wakes the goroutines that wait for a change.
 // Neither depends on another component, so the wiring builds them first. Feed acts on the news. Any goroutine may

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,10 +21,18 @@ const (
 	// CommitTries is how often a caller of Commit should start over after a conflict.
 	CommitTries = 5
 
-	// pollInterval is how often the catalog is read without news, in case a hint was lost.
+	// pollers is how many sidecars poll the catalog, the first by name. The others hear of each change from gossip,
+	// shards and cache servers, and so need no session there.
+	pollers = 3
+	// pollInterval is how often a poller reads the catalog without news, in case a hint was lost.
 	pollInterval = 5 * time.Second
 	// retryInterval replaces it while the catalog fails, so that its return is soon known.
 	retryInterval = time.Second
+	// RareInterval is about how often any other sidecar reads the catalog without news.
+	RareInterval = 5 * time.Minute
+	// Those sidecars all hear of a change at once, and each opens a session to read it. So each waits staggerStep longer
+	// than the one before it, in a cycle of staggerSteps.
+	staggerStep, staggerSteps = 4 * time.Millisecond, 50
 	// suspectInterval limits the reads of the catalog that Inbox.Suspect causes.
 	suspectInterval = 50 * time.Millisecond
 	// debounce turns a burst of wake-ups into one step.
@@ -53,12 +62,25 @@ type Feed struct {
 
 	publishing  sync.Mutex                // held while a topology takes effect, so that none follows a newer one
 	polled      time.Time                 // only Run uses it
+	rare        time.Duration             // this sidecar's variation of RareInterval
 	warnedAt    atomic.Pointer[time.Time] // of a failure of the catalog
 	publishedAt atomic.Pointer[time.Time]
 }
 
 // New returns a Feed. It does no I/O.
-func New(deps Deps) *Feed { return &Feed{Inbox: deps.Inbox, deps: deps} }
+func New(deps Deps) *Feed {
+	return &Feed{Inbox: deps.Inbox, deps: deps, rare: RareInterval/2 + rand.N(RareInterval)}
+}
+
+// Polls reports whether this sidecar is one of the few that poll the catalog.
+func (f *Feed) Polls() bool { return f.rank() < pollers }
+
+func (f *Feed) rank() int {
+	if f.deps.Catalog == nil {
+		return 0 // a look at the news costs nothing
+	}
+	return f.deps.Peers.Rank()
+}
 
 // Catalog returns the cluster's catalog, or nil.
 func (f *Feed) Catalog() *Catalog { return f.deps.Catalog }
@@ -83,15 +105,19 @@ func (f *Feed) Run(ctx context.Context) error {
 
 // step acts on the news once, and returns the longest time until the next step.
 func (f *Feed) step(ctx context.Context) time.Duration {
-	next := f.interval()
+	rank := f.rank()
+	next := min(f.interval(rank), pollInterval) // the rank may change
 	suspected, pending := f.takeSuspicion(time.Since(f.polled) < suspectInterval)
 	if pending {
 		next = suspectInterval
 	}
-	if suspected || f.behind() || time.Since(f.polled) >= f.interval() {
+	if suspected || f.behind() || time.Since(f.polled) >= f.interval(rank) {
+		if rank >= pollers {
+			_ = wait.Sleep(ctx, time.Duration(rank%staggerSteps)*staggerStep)
+		}
 		f.polled = time.Now()
 		f.Refresh(ctx)
-		next = min(next, f.interval())
+		next = min(next, f.interval(rank))
 		if f.behind() {
 			next = min(next, 500*time.Millisecond) // the source of the later topology did not answer
 		}
@@ -103,11 +129,14 @@ func (f *Feed) step(ctx context.Context) time.Duration {
 }
 
 // interval returns the longest time between two reads of the catalog.
-func (f *Feed) interval() time.Duration {
-	if f.deps.Catalog != nil && f.deps.Catalog.Failure() != nil {
+func (f *Feed) interval(rank int) time.Duration {
+	switch failing := f.deps.Catalog != nil && f.deps.Catalog.Failure() != nil; {
+	case rank < pollers && failing:
 		return retryInterval
+	case rank < pollers || failing:
+		return pollInterval
 	}
-	return pollInterval
+	return f.rare
 }
 
 // Age returns how long this sidecar has had its topology.

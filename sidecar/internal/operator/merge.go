@@ -26,6 +26,8 @@ type sidecarReport struct {
 	Epoch    uint64        `json:"epoch"`             // 0: it is starting
 	EpochAge time.Duration `json:"epoch_age"`         // how long it has had that epoch
 	Outages  []outage      `json:"outages,omitempty"` // see Reporter.longOutages
+	// NoPolls says that the sidecar does not poll the catalog, and so would not notice that it is down.
+	NoPolls bool `json:"no_polls,omitempty"`
 }
 
 // outage names a problem that says that a server is down.
@@ -101,7 +103,10 @@ func (v clusterView) merged(list func(sidecarReport) []admin.Problem) []admin.Pr
 		}
 	}
 	for i := range all {
-		all[i] = v.attributed(all[i], len(names))
+		witnesses := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			return all[i].Kind == admin.CatalogDown && v.reports[name].NoPolls && !slices.Contains(all[i].SeenBy, name)
+		})
+		all[i] = v.attributed(all[i], len(witnesses))
 	}
 	return all
 }

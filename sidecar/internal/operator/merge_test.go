@@ -32,6 +32,8 @@ func TestTheStatusOfACluster(t *testing.T) {
 	}
 	cutOff := has(down)
 	cutOff.Outages = []outage{{admin.ShardDown, "s2"}}
+	poller, other := has(catalog), has()
+	poller.Outages, other.NoPolls = []outage{{Kind: admin.CatalogDown}}, true
 	for name, c := range map[string]struct {
 		a1, a2   sidecarReport
 		silent   []string
@@ -44,6 +46,7 @@ func TestTheStatusOfACluster(t *testing.T) {
 		"one has noticed first": {a1: has(), a2: has(down), headline: "s2 is down", problems: []string{"s2 is down"}},
 		"one is cut off": {a1: has(), a2: cutOff,
 			headline: "s2 is down for sidecar a2", problems: []string{"s2 is down for sidecar a2 (seen by a2)"}},
+		"only one polls the catalog": {a1: other, a2: poller, headline: "no catalog", problems: []string{"no catalog"}},
 		"consequences of a shard": {
 			a1: has(withCatalog, late("s1", "")), a2: has(catalog, late("s2", ""), stuck, late("s1", "")),
 			headline: "s2 is down; 1 more problem", problems: []string{withCatalog.Statement(), "s1 is late"}},

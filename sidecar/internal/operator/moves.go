@@ -222,6 +222,9 @@ func (s *Shards) moves(ctx context.Context, id int64) ([]admin.MovePart, error) 
 	}
 	parts, err := journal.Parts(ctx, movesShown, id)
 	s.mover.Explain(parts)
+	if !s.feed.Polls() && slices.ContainsFunc(parts, func(p catalog.Part) bool { return !p.State.Ended() }) {
+		s.mover.Wake()
+	}
 	out := make([]admin.MovePart, len(parts))
 	for i, p := range parts {
 		out[i] = admin.MovePart{

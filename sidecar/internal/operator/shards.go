@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
@@ -76,7 +77,8 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 		return all
 	}
 	var err error
-	s.mover, err = mover.New(mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL}, mover.Deps{
+	moving := mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL, Look: feed.RareInterval}
+	s.mover, err = mover.New(moving, mover.Deps{
 		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: ofKeyspaces,
 		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
 		Unmet:      func(ctx context.Context) []string { return s.inspector.Spreading(ctx, s.topology.Current()) },
@@ -131,8 +133,17 @@ func (s *Shards) Run(ctx context.Context) error {
 	group.Go(func() error { return s.mover.Run(ctx) })
 	group.Go(func() error { return s.tables.Run(ctx) })
 	group.Go(func() error { return s.tables.KeepCopies(ctx) })
+	for wait.Sleep(ctx, movesPoll) == nil {
+		if s.feed.Polls() {
+			s.mover.Wake()
+		}
+	}
 	return group.Wait()
 }
+
+// movesPoll is how often the sidecars that poll the catalog look for a move without a driver. Any other sidecar looks
+// when an operator asks it about moves.
+const movesPoll = 2 * time.Second
 
 // currentRing returns the mover's view of the current topology.
 func (s *Shards) currentRing() mover.Ring {

@@ -56,7 +56,7 @@ func (r *Reporter) ownReport() sidecarReport {
 	}
 	return sidecarReport{
 		findings: r.ownFindings(t, r.progress(t)), Epoch: t.Epoch, EpochAge: r.Feed.Age(),
-		Outages: r.longOutages(time.Now()),
+		Outages: r.longOutages(time.Now()), NoPolls: !r.Feed.Polls(),
 	}
 }
 
