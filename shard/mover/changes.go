@@ -78,85 +78,63 @@ func keyList(keys map[string]struct{}) string {
 	return "[" + strings.Join(list, ",") + "]"
 }
 
-// rowsOf is the condition for the part's rows with those keys, on either shard.
-func (p *part) rowsOf(t *table, keys map[string]struct{}) string {
-	return t.among(keyList(keys), p.scope.mine(t, p.spec.ID))
-}
-
-// remember adds changed rows to those that are to be compared in the block of writes. Of too many none are remembered, and all rows are compared again.
-func (p *part) remember(changed map[int]map[string]struct{}) {
-	if p.touched == nil {
-		return
-	}
-	for at, keys := range changed {
-		for k := range keys {
-			p.touched[touch{at, k}] = struct{}{}
-		}
-	}
-	if len(p.touched) > maxTouched {
-		p.touched, p.compared = nil, false
-	}
-}
-
 // applyChanges applies the oldest notes, at most limit, and strikes them (I2, I3). It returns how many there were.
-func (p *part) applyChanges(ctx context.Context, limit int, step shard.MoveStep) (int, error) {
-	n, err := readChanges(ctx, p.from, p.tables, limit)
+func (c *copier) applyChanges(ctx context.Context, limit int, step shard.MoveStep) (int, error) {
+	n, err := readChanges(ctx, c.from, c.rows.tables, limit)
 	if err != nil || len(n.seqs) == 0 {
 		return 0, err
 	}
-	if err := p.apply(ctx, n, step); err != nil {
+	if err := c.apply(ctx, n, step); err != nil {
 		return 0, err
 	}
-	err = p.from.transaction(ctx, p.limit(), func(ctx context.Context, tx pgx.Tx) error {
-		if err := p.from.leave(ctx, tx, shard.MoveWait); err != nil {
+	err = c.from.transaction(ctx, c.block.limit(), func(ctx context.Context, tx pgx.Tx) error {
+		if err := c.from.leave(ctx, tx, shard.MoveWait); err != nil {
 			return err
 		}
-		_, err := tx.Exec(ctx, `delete from ringside.change where part = $1 and seq = any($2)`, p.from.part, n.seqs)
+		_, err := tx.Exec(ctx, `delete from ringside.change where part = $1 and seq = any($2)`, c.from.part, n.seqs)
 		return err
 	})
 	return len(n.seqs), err
 }
 
 // apply brings the rows that were noted to the destination, as they are now.
-func (p *part) apply(ctx context.Context, n noted, step shard.MoveStep) error {
-	p.remember(n.keys)
-	err := p.to.transaction(ctx, p.limit(), func(ctx context.Context, tx pgx.Tx) error {
-		if err := p.to.leave(ctx, tx, step); err != nil {
+func (c *copier) apply(ctx context.Context, n noted, step shard.MoveStep) error {
+	c.changed(n.keys)
+	err := c.to.transaction(ctx, c.block.limit(), func(ctx context.Context, tx pgx.Tx) error {
+		if err := c.to.leave(ctx, tx, step); err != nil {
 			return err
 		}
 		// What is deleted goes first, of all tables: a value that must be unique may have gone from one row to another.
 		for at, keys := range n.keys {
-			t := &p.tables[at]
+			t := &c.rows.tables[at]
 			if t.muted() {
 				if _, err := tx.Exec(ctx, mute); err != nil {
 					return err
 				}
 			}
-			if _, err := tx.Exec(ctx, `delete from `+t.Name+` where `+p.rowsOf(t, keys)); err != nil {
+			if _, err := tx.Exec(ctx, `delete from `+t.Name+` where `+c.rows.rowsOf(t, keys)); err != nil {
 				return err
 			}
 		}
 		for at, keys := range n.keys {
-			t := &p.tables[at]
-			_, _, err := stream(ctx, p.from.conn.PgConn(), `copy (select `+t.columns()+` from `+t.Name+` where `+p.rowsOf(t, keys)+`) to stdout`,
-				tx.Conn().PgConn(), `copy `+t.Name+` (`+t.columns()+`) from stdin`)
-			if err != nil {
+			t := &c.rows.tables[at]
+			if _, _, err := t.rowsWhere(c.rows.rowsOf(t, keys)).copy(ctx, c.from.conn, tx.Conn(), t.Name); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	if err == nil {
-		p.count(func(g *gauge) { g.changes += int64(len(n.seqs)) })
+		c.count(func(g *gauge) { g.changes += int64(len(n.seqs)) })
 	}
 	return err
 }
 
 // catchUp applies notes until little is left, or it has gone on for a while.
-func (p *part) catchUp(ctx context.Context) error {
+func (c *copier) catchUp(ctx context.Context) error {
 	limit := changesAtOnce
 	for range 20 {
-		n, err := p.applyChanges(ctx, limit, shard.MoveCatchUp)
+		n, err := c.applyChanges(ctx, limit, shard.MoveCatchUp)
 		switch {
 		case collides(err) && limit < 1<<20:
 			limit *= 16 // a value that must be unique has wandered on; its next owner is further down
@@ -166,11 +144,11 @@ func (p *part) catchUp(ctx context.Context) error {
 		case n < changesAtOnce/4:
 			return nil
 		}
-		if err := p.breathe(ctx); err != nil {
+		if err := c.throttle.breathe(ctx); err != nil {
 			return err
 		}
 	}
-	p.holdUp(fmt.Sprintf("the rows change on shard %s about as fast as the changes are applied: "+
-		"lessen the writes, or %s and move fewer vnodes at a time", p.spec.From, p.cancelling()))
+	c.holdUp(fmt.Sprintf("the rows change on shard %s about as fast as the changes are applied: "+
+		"lessen the writes, or %s and move fewer vnodes at a time", c.spec.From, c.cancelling()))
 	return nil
 }

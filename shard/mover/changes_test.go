@@ -15,7 +15,7 @@ func TestTooManyChangedRowsAreNotRemembered(t *testing.T) {
 		}
 		return map[int]map[string]struct{}{0: keys}
 	}
-	p := &part{compared: true}
+	p := &comparer{compared: true}
 	p.remember(changed(0, 10))
 	if p.touched != nil || !p.compared {
 		t.Error("rows are remembered though nothing has been compared")

@@ -1,15 +1,12 @@
 package mover
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/shard"
 )
@@ -24,16 +21,105 @@ type copyNote struct {
 	Bytes int64 `json:"bytes,omitempty"`
 }
 
+// copier brings a part's rows to the destination: page by page, and then those that have changed (changes.go).
+type copier struct {
+	*job
+	rows     *selection
+	throttle *throttle
+	// changed is told the keys of changed rows, by table, before those rows are written to the destination.
+	changed func(map[int]map[string]struct{})
+
+	pages    *pager // nil: the destination's copyNote says where to go on
+	recalled bool   // the sums of that note
+	collided int    // attempts that have met a value that must be unique, since it last got on
+}
+
+// rewind makes the next page start where the destination says, since a page may have been lost there.
+func (c *copier) rewind() { c.pages = nil }
+
+// mostCollisions is the number of collisions in a row after which the value belongs to a row of the destination's own.
+const mostCollisions = 10
+
+// collides reports whether the destination has a value already that must be unique. It may be on its way from one row to another.
+func collides(err error) bool { return code(err) == "23505" || code(err) == "23P01" }
+
+// keepsColliding counts a step's error if it is a collision, and reports whether there have been too many.
+func (c *copier) keepsColliding(err error) bool {
+	if !collides(err) {
+		return false
+	}
+	c.collided++
+	return c.collided > mostCollisions
+}
+
+// advanced starts the count of collisions again.
+func (c *copier) advanced() { c.collided = 0 }
+
+// copy copies pages for a moment.
+func (c *copier) copy(ctx context.Context) error {
+	if c.pages == nil {
+		at, err := c.recall(ctx)
+		if err != nil {
+			return err
+		}
+		c.pages = c.throttle.pager(at, c.rows.tables, &c.rows.scope, copying)
+	}
+	for begun := time.Now(); time.Since(begun) < copyFor; {
+		if err := c.throttle.breathe(ctx); err != nil {
+			return err
+		}
+		begun := time.Now()
+		next, ok, err := c.pages.plan(ctx, c.from)
+		if err != nil {
+			return err
+		}
+		if !ok {
+			c.pages = nil
+			return c.to.step(ctx, shard.MoveCopied, stepTimeout, nil)
+		}
+		logged, err := c.throttle.meterLog(ctx)
+		if err != nil {
+			return err
+		}
+		rows, bytes, took, err := c.copyPage(ctx, next)
+		if collides(err) {
+			// A value that must be unique has gone from a row that was copied to one of this page: the change of the former is noted.
+			if err = c.catchUp(ctx); err == nil {
+				rows, bytes, took, err = c.copyPage(ctx, next)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		c.advanced()
+		c.pages.taken(next, took, c.throttle.page())
+		c.count(func(g *gauge) {
+			g.copied += rows
+			g.sent += bytes
+			g.why = ""
+		})
+		c.met.rows.Add(float64(rows))
+		c.met.bytes.Add(float64(bytes))
+		if err := logged(bytes); err != nil {
+			return err
+		}
+		if err := c.throttle.afterPage(ctx, copying, rows, time.Since(begun)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // recall reads the destination's note, and goes on from its sums. That of an older ringside has none.
-func (p *part) recall(ctx context.Context) (at cursor, err error) {
-	ctx, cancel := p.bounded(ctx)
+func (c *copier) recall(ctx context.Context) (at cursor, err error) {
+	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	var note copyNote
-	if err := p.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`, p.spec.ID).Scan(&note); err != nil {
+	if err := c.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`, c.spec.ID).Scan(&note); err != nil {
 		return cursor{}, err
 	}
-	p.recalled = true
-	p.count(func(g *gauge) {
+	c.recalled = true
+	c.count(func(g *gauge) {
 		if note.Rows > 0 {
 			g.ratedCopied += note.Rows - g.copied // these were not copied just now
 			g.copied, g.sent = note.Rows, note.Bytes
@@ -44,9 +130,9 @@ func (p *part) recall(ctx context.Context) (at cursor, err error) {
 
 // copyPage brings one page to the destination: it replaces what is there, and notes how far copying is, in one transaction (I2). took is how long the shards
 // were busy with its rows.
-func (p *part) copyPage(ctx context.Context, pg page) (rows, bytes int64, took time.Duration, err error) {
-	from, to, note := p.from, p.to, copyNote{cursor: pg.next}
-	p.count(func(g *gauge) { note.Rows, note.Bytes = g.copied, g.sent })
+func (c *copier) copyPage(ctx context.Context, pg page) (rows, bytes int64, took time.Duration, err error) {
+	from, to, note := c.from, c.to, copyNote{cursor: pg.next}
+	c.count(func(g *gauge) { note.Rows, note.Bytes = g.copied, g.sent })
 	err = to.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		if err := to.leave(ctx, tx, shard.MoveCopy); err != nil {
 			return err
@@ -61,8 +147,7 @@ func (p *part) copyPage(ctx context.Context, pg page) (rows, bytes int64, took t
 		if _, err := tx.Exec(ctx, prepare); err != nil {
 			return err
 		}
-		rows, bytes, err = stream(ctx, from.conn.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, pg.table.columns(), pg.table.Name, pg.where),
-			tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, pg.table.Name, pg.table.columns()))
+		rows, bytes, err = pg.table.rowsWhere(pg.where).copy(ctx, from.conn, tx.Conn(), pg.table.Name)
 		took = time.Since(start)
 		if err != nil {
 			return err
@@ -83,40 +168,3 @@ where id = $1`, to.part, string(text))
 
 // mute keeps triggers of others and foreign keys from firing in a transaction.
 const mute = `set local session_replication_role = replica`
-
-// streamBuffer is how many bytes of rows go to the destination together. The source hands them over one by one; passed on like that, each would cost a packet, and a
-// wake-up here and there.
-const streamBuffer = 32 << 10
-
-// stream connects the output of one COPY with the input of another.
-func stream(ctx context.Context, from *pgconn.PgConn, out string, to *pgconn.PgConn, in string) (rows, bytes int64, err error) {
-	r, w := io.Pipe()
-	counted := &counter{w: w}
-	read := make(chan error, 1)
-	go func() {
-		gathered := bufio.NewWriterSize(counted, streamBuffer)
-		_, err := from.CopyTo(ctx, gathered, out)
-		if err == nil {
-			err = gathered.Flush()
-		}
-		w.CloseWithError(err)
-		read <- err
-	}()
-	tag, err := to.CopyFrom(ctx, r, in)
-	r.CloseWithError(io.ErrClosedPipe) // if the destination has refused, the source is not to wait for it
-	if readErr := <-read; readErr != nil && (err == nil || code(readErr) != "") {
-		err = &sourceError{readErr}
-	}
-	return tag.RowsAffected(), counted.n, err
-}
-
-type counter struct {
-	w io.Writer
-	n int64
-}
-
-func (c *counter) Write(p []byte) (int, error) {
-	n, err := c.w.Write(p)
-	c.n += int64(n)
-	return n, err
-}

@@ -231,9 +231,8 @@ func (w *TableWork) begin(ctx context.Context, t *table, name string) (pgx.Tx, e
 
 // copyPortion copies a portion, and compares what this transaction has written with the home shard's rows.
 func (w *TableWork) copyPortion(ctx context.Context, t *table, p portion) (rows int64, err error) {
-	home, tx, where := w.conns[w.Home], w.copies[p.owner], p.rows.all(t)
-	rows, _, err = stream(ctx, home.PgConn(), fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, t.columns(), t.Name, where),
-		tx.Conn().PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, t.Name, t.columns()))
+	home, tx, set := w.conns[w.Home], w.copies[p.owner], t.rowsWhere(p.rows.all(t))
+	rows, _, err = set.copy(ctx, home, tx.Conn(), t.Name)
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && isPermanent(pg.Code) {
 		return 0, &TableError{Reason: strings.TrimSpace(fmt.Sprintf(
 			"shard %s does not take a row of table %s: %s. %s", p.owner, t.Name, pg.Message, pg.Detail))}
@@ -241,17 +240,12 @@ func (w *TableWork) copyPortion(ctx context.Context, t *table, p portion) (rows 
 	if err != nil {
 		return 0, fmt.Errorf("copying from shard %s to shard %s: %w", w.Home, p.owner, err)
 	}
-	type sum struct {
-		rows int64
-		hash string
-	}
-	var sent, got sum
-	sql := fmt.Sprintf(`select %s from %s where %s`, t.checksum(), t.Name, where)
-	if err := home.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&sent.rows, &sent.hash); err != nil {
+	sent, err := set.checksum(ctx, home)
+	if err != nil {
 		return 0, onShardError(w.Home, err)
 	}
-	sql += ` and xmin = pg_catalog.pg_current_xact_id()::xid`
-	if err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&got.rows, &got.hash); err != nil {
+	got, err := t.rowsWhere(set.where+` and xmin = pg_catalog.pg_current_xact_id()::xid`).checksum(ctx, tx)
+	if err != nil {
 		return 0, onShardError(p.owner, err)
 	}
 	if sent != got {

@@ -5,6 +5,10 @@
 // catalog's lease drives, and any other takes over. What really happened stands on the two shards, in ringside.part; what is done next is decided by
 // shard.NextMoveStep from there, and whether a shard lets it by shard.MoveRow.After, in the transaction that holds the part's row.
 //
+// A part gives its steps to types that own what they learn: a copier (copy.go), a comparer (compare.go), a cutOver
+// (cutover.go) and a publication (release.go). They share the sessions (job.go), the description of the rows
+// (selection.go) and a throttle. All copying and comparing, also of distributions and reference tables, is in rowset.go.
+//
 // # Invariants (promises P3 and P4)
 //
 //	I1  Every change on a shard is made in a transaction that holds the part's row, after MoveRow.After has agreed for this driver's token. A driver that was

@@ -148,15 +148,15 @@ type stepProof struct {
 
 // requireDurable returns shard.ErrMoveState, after a pause, until the prerequisites of a step are met.
 func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
-	need := prerequisitesOf(step, p.atHome(), p.published)
+	need := prerequisitesOf(step, p.atHome(), p.publication.published)
 	if need == (prerequisites{}) {
 		return nil
 	}
 	if step == shard.MoveClean && !p.deps.Ring().has(p.spec.NewPart) { // the catalog has lost the new map
-		p.published = false
+		p.publication.repeat()
 		return cmpErr(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
 	}
-	if sessions := p.from.sessions + p.to.sessions; p.pending.step != step || p.pending.sessions != sessions {
+	if sessions := p.sessions(); p.pending.step != step || p.pending.sessions != sessions {
 		p.pending = stepProof{proof: newProof(p.standbys), step: step, sessions: sessions}
 	}
 	why, err := p.pending.ofShard(ctx, p.spec.From, p.from.conn, need.from)
@@ -178,7 +178,7 @@ func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
 		p.holdUp("")
 	}
 	if step == shard.MoveHold {
-		p.sourceStandbys = p.pending.reached["shard "+p.spec.From]
+		p.cutOver.watchStandbys(p.pending.reached["shard "+p.spec.From])
 	}
 	p.pending = stepProof{}
 	return nil

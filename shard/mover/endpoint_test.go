@@ -223,7 +223,7 @@ revoke usage on schema ringside from %[2]s`, countersTable, db.Other, db.Owner))
 
 func TestPartsThatWereSetAsideTakeTurns(t *testing.T) {
 	parts := []catalog.Part{{ID: 1}, {ID: 2}, {ID: 3}, {ID: 4}}
-	aside := asideParts{{spec: parts[2]}, {spec: parts[0]}}
+	aside := asideParts{{job: &job{spec: parts[2]}}, {job: &job{spec: parts[0]}}}
 	var order []int64
 	for _, p := range aside.last(parts) {
 		order = append(order, p.ID)

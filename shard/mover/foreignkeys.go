@@ -245,20 +245,20 @@ func (r route) judgeLinks(ctx context.Context, tables []table) (found findings, 
 }
 
 // checkLinks probes as the plan has: clients have written since.
-func (p *part) checkLinks(ctx context.Context) error {
-	ctx, cancel := p.bounded(ctx)
+func (sel *selection) checkLinks(ctx context.Context) error {
+	ctx, cancel := sel.bounded(ctx)
 	defer cancel()
-	return route{from: p.from.conn, scope: &p.scope}.probeLinks(ctx, p.described[0])
+	return route{from: sel.from.conn, scope: &sel.scope}.probeLinks(ctx, sel.described[0])
 }
 
 // checkLinksOf looks on the source for pairs among the rows of a table that meet a condition.
-func (p *part) checkLinksOf(ctx context.Context, t *table, where string) error {
-	ctx, cancel := p.bounded(ctx)
+func (sel *selection) checkLinksOf(ctx context.Context, t *table, where string) error {
+	ctx, cancel := sel.bounded(ctx)
 	defer cancel()
-	for _, s := range t.searches(p.described[0]) {
+	for _, s := range t.searches(sel.described[0]) {
 		for _, s := range s.among(t, where) {
-			if err := s.run(ctx, p.from.conn, "set local statement_timeout = "+milliseconds(p.limit())); err != nil {
-				return p.from.blame(err)
+			if err := s.run(ctx, sel.from.conn, "set local statement_timeout = "+milliseconds(sel.block.limit())); err != nil {
+				return sel.from.blame(err)
 			}
 		}
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 // atHome reports whether the part only lets a key's override begin, or end, to name the shard that has it already.
-func (p *part) atHome() bool { return p.spec.From == p.spec.To }
+func (j *job) atHome() bool { return j.spec.From == j.spec.To }
 
 func (p *part) nextAtHome(ctx context.Context) (shard.MoveStep, error) {
 	row, err := p.from.look(ctx)
-	return shard.NextHomeStep(row, p.token, p.cancel.Load() || p.fault != nil, p.published), err
+	return shard.NextHomeStep(row, p.token, p.cancel.Load() || p.fault != nil, p.publication.published), err
 }
 
 func (p *part) actAtHome(ctx context.Context, step shard.MoveStep) error {
@@ -30,7 +30,7 @@ func (p *part) actAtHome(ctx context.Context, step shard.MoveStep) error {
 			return begins(ctx, tx)
 		})
 	case shard.MovePublish:
-		return p.publish(ctx)
+		return p.publication.publish(ctx)
 	case shard.MoveRestore:
 		return p.from.step(ctx, step, stepTimeout, func(ctx context.Context, tx pgx.Tx) error { return p.settleOwners(ctx, p.from, tx, shard.MoveForget) })
 	}

@@ -36,7 +36,7 @@ on conflict (shard_key) do update set state = $3, move_id = $4, moved_to = null`
 		err = p.markVnode(ctx, tx)
 	}
 	if err == nil && step == shard.MoveExpect {
-		err = p.empty(ctx, tx, p.scope)
+		err = p.rows.empty(ctx, tx, p.rows.scope)
 	}
 	return err
 }

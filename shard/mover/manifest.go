@@ -15,9 +15,9 @@ import (
 // It is nil before that, and for a part that an older ringside has worked on.
 type manifest [2][]int64
 
-func (p *part) writeManifest(ctx context.Context, tx pgx.Tx) error {
+func (sel *selection) writeManifest(ctx context.Context, tx pgx.Tx) error {
 	var m manifest
-	for i, tables := range p.described {
+	for i, tables := range sel.described {
 		for _, t := range tables {
 			m[i] = append(m[i], t.OID)
 		}
@@ -26,18 +26,18 @@ func (p *part) writeManifest(ctx context.Context, tx pgx.Tx) error {
 	if err == nil {
 		_, err = tx.Exec(ctx, `update ringside.part set copying = jsonb_build_object('tables', $2::text::jsonb)
 	where id = $1`,
-			p.spec.ID, string(text))
+			sel.spec.ID, string(text))
 	}
 	return err
 }
 
-func (p *part) readManifest(ctx context.Context) (*manifest, error) {
-	ctx, cancel := p.bounded(ctx)
+func (j *job) readManifest(ctx context.Context) (*manifest, error) {
+	ctx, cancel := j.bounded(ctx)
 	defer cancel()
 	var note struct{ Tables *manifest }
-	err := p.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`,
-		p.spec.ID).Scan(&note)
-	return note.Tables, p.to.blame(err)
+	err := j.to.conn.QueryRow(ctx, `select coalesce(copying, '{}') from ringside.part where id = $1`,
+		j.spec.ID).Scan(&note)
+	return note.Tables, j.to.blame(err)
 }
 
 // has reports whether the part moves a table of one of its shards.

@@ -220,7 +220,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				if spec.Pace > 0 && paces[spec.Move] == nil {
 					paces[spec.Move] = newPace(spec.Pace)
 				}
-				p.pace = paces[spec.Move]
+				p.throttle.pace = paces[spec.Move]
 				r := &running{p, make(chan error, 1)}
 				under[spec.ID] = r
 				go func() {
@@ -239,13 +239,13 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				} else if err != nil {
 					return err
 				}
-				state, progress := r.progress()
+				state, progress := r.report()
 				if err := journal.Report(ctx, token, id, state, progress); err != nil {
 					return err
 				}
 				delete(under, id)
 			default:
-				state, progress := r.progress()
+				state, progress := r.report()
 				if state != catalog.PartRunning {
 					continue // it is ending
 				}
@@ -272,17 +272,4 @@ func (m *Mover) unknown(p catalog.Part) string {
 		}
 	}
 	return ""
-}
-
-func (m *Mover) newPart(spec catalog.Part, token uint64, t *turn) *part {
-	p := &part{
-		cfg: m.cfg, deps: m.deps, spec: spec, scope: scope{vnodes: spec.Vnodes, key: spec.Key}, token: token, met: m.met, after: m.after, turn: t, toll: &m.toll,
-		log:  m.log.With("part", spec.ID, "from", spec.From, "to", spec.To),
-		from: &side{shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
-		to:   &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns},
-	}
-	p.standbys = &m.standbys
-	p.cancel.Store(spec.Cancel)
-	p.gauge = gauge{copied: spec.Copied, sent: spec.Sent, changes: spec.Changes, deleted: spec.Deleted, attempts: spec.Attempts, blocked: spec.Blocked}
-	return p
 }

@@ -67,20 +67,20 @@ func timeFor(rows int64, rate int) time.Duration {
 }
 
 // pager returns a pager whose pages suit the part's pace.
-func (p *part) pager(at cursor, tables []table, s *scope, w work) *pager {
+func (t *throttle) pager(at cursor, tables []table, s *scope, w work) *pager {
 	c := newPager(at, tables, s)
-	c.longest = p.cfg.Page
-	if p.pace != nil {
-		c.most = min(max(p.pace.of(w)/pagesPerSecond, 1), maxPage)
+	c.longest = t.cfg.Page
+	if t.pace != nil {
+		c.most = min(max(t.pace.of(w)/pagesPerSecond, 1), maxPage)
 		c.size = min(c.size, c.most)
 	}
 	return c
 }
 
 // afterPage waits after a page: for as long as the move's rate asks, or else as the shards' load does.
-func (p *part) afterPage(ctx context.Context, w work, rows int64, took time.Duration) error {
-	if p.pace == nil {
-		return p.rest(ctx, took)
+func (t *throttle) afterPage(ctx context.Context, w work, rows int64, took time.Duration) error {
+	if t.pace == nil {
+		return t.rest(ctx, took)
 	}
-	return wait.Sleep(ctx, p.pace.owe(w, rows, took, time.Now()))
+	return wait.Sleep(ctx, t.pace.owe(w, rows, took, time.Now()))
 }

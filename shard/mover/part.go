@@ -1,121 +1,59 @@
 package mover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/standby"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 )
 
-// part is one part of a move under way, driven by one goroutine. What it knows by itself dies with it; the rest is on the shards.
+// part is one part of a move under way, driven by one goroutine. It looks at the shards, has shard.NextMoveStep decide,
+// and gives the step to the type that makes it. What these know dies with the driver; the rest is on the shards.
 type part struct {
-	cfg      Config
-	deps     Deps
-	spec     catalog.Part
-	token    uint64
-	from, to *side
-	log      *slog.Logger
-	met      *metrics
-	after    func(step shard.MoveStep) error // tests: called after each step; an error ends the driver as a crash would
-	cancel   atomic.Bool                     // the operator has asked for it
-	turn     *turn
-	pace     *pace // nil: it adapts to the load
+	*job
+	rows        *selection
+	throttle    *throttle
+	copier      *copier
+	comparer    *comparer
+	cutOver     *cutOver
+	publication *publication
 
-	scope     scope
-	tables    []table     // as the source describes them, with the destination's triggers; nil: not looked at yet
-	described [2][]table  // as each shard describes them
-	stamped   [2]stamps   // before all rows were compared
-	sharded   []Placement // as the catalog last had them
-	copier    *pager
-	recalled  bool // the sums of the destination's copyNote
-	toll      *toll
-	looked    Use // how the shards had been used when that was last looked at
-	lookedAt  time.Time
-	collided  int // attempts that have met a value that must be unique, since it last got on
-	sessions  int // on both shards together, when what it knows of their rows was learned
-	compared  bool
-	touched   map[touch]struct{} // changed since it began to compare; nil: not remembered
-	doubtful  []page
-	held      bool
-	// loose: no shard can be keeping its view for this part, not even on behalf of a driver that died or was cut off between one shard and the other.
-	loose   bool
-	lone    bool // one shard cannot be asked, and the other one keeps its view no more
-	settled bool
-	frozen  time.Time // when writers began to be kept waiting; zero: they are not, by this driver
-	// committing: the commit was sent, so that it may have been made.
-	committing bool
-	published  bool      // by this driver: what it believes of the map may be old
-	next       time.Time // no attempt at a cut-over before that
-	pause      time.Duration
-	undone     error // why the freeze is to be undone, if not for lack of time
-	fault      error // why it is called off, besides the operator
-	release    release
-	aged       time.Time // when the grace period is over
-
-	// rowsKnown: the last step was one of the cut-over, and has left both sides' rows up to date.
-	rowsKnown      bool
-	standbys       *standby.Tracker
-	sightings      sightings
-	pending        stepProof
-	sourceStandbys []standby.Standby // just before the cut-over
-	closedAt       int64             // a position in the source's WAL after it was closed
-
-	mu    sync.Mutex
-	gauge gauge
+	turn      *turn
+	after     func(step shard.MoveStep) error // tests: called after each step; an error ends the driver as a crash would
+	fault     error                           // why it is called off, besides the operator
+	sightings sightings
+	pending   stepProof
 }
 
-// gauge is what is shown of a part.
-type gauge struct {
-	step         shard.MoveStep
-	why          string // what holds up this step
-	setback      string // why steps are being repeated; shown while there is no why
-	copied, sent int64
-	changes      int64
-	deleted      int64
-	attempts     int
-	blocked      time.Duration
-	rate         float64
-	rated        time.Time
-	ratedCopied  int64
-	finished     catalog.PartState
-}
-
-func (p *part) count(f func(g *gauge)) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f(&p.gauge)
-}
-
-// progress is what the journal is told.
-func (p *part) progress() (catalog.PartState, catalog.Progress) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	g := &p.gauge
-	if now := time.Now(); now.Sub(g.rated) >= time.Second {
-		if !g.rated.IsZero() {
-			g.rate = float64(g.copied-g.ratedCopied) / now.Sub(g.rated).Seconds()
-		}
-		g.rated, g.ratedCopied = now, g.copied
+func (m *Mover) newPart(spec catalog.Part, token uint64, t *turn) *part {
+	from := &side{
+		shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns,
 	}
-	state := catalog.PartRunning
-	if g.finished != "" {
-		state = g.finished
+	to := &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns}
+	j := &job{
+		cfg: m.cfg, deps: m.deps, spec: spec, token: token, from: from, to: to, standbys: &m.standbys, met: m.met,
+		log: m.log.With("part", spec.ID, "from", spec.From, "to", spec.To), block: writeBlock{most: m.cfg.Block},
 	}
-	return state, catalog.Progress{
-		Step: g.step.String(), Why: cmp.Or(g.why, g.setback), Copied: g.copied, Sent: g.sent, Changes: g.changes, Deleted: g.deleted, Rate: g.rate, Attempts: g.attempts, Blocked: g.blocked,
+	j.cancel.Store(spec.Cancel)
+	j.gauge = gauge{
+		copied: spec.Copied, sent: spec.Sent, changes: spec.Changes, deleted: spec.Deleted,
+		attempts: spec.Attempts, blocked: spec.Blocked,
 	}
+	p := &part{job: j, turn: t, after: m.after, publication: &publication{job: j}}
+	p.rows = &selection{job: j, scope: scope{vnodes: spec.Vnodes, key: spec.Key}}
+	p.throttle = &throttle{job: j, toll: &m.toll}
+	p.copier = &copier{job: j, rows: p.rows, throttle: p.throttle}
+	p.comparer = &comparer{job: j, rows: p.rows, throttle: p.throttle, copier: p.copier}
+	p.copier.changed = p.comparer.remember
+	p.cutOver = &cutOver{job: j, rows: p.rows, comparer: p.comparer}
+	return p
 }
 
 var (
@@ -157,45 +95,30 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 			if step == shard.MoveClean && code(err) == "55P03" {
 				return false, errAside
 			}
-			if p.late() && !p.committing {
+			if p.block.late() && !p.block.committing {
 				// The destination may be out of reach. This driver has not committed, and by its token nobody else can have.
-				if err := p.lookAndThaw(ctx); err == nil || p.frozen.IsZero() {
+				if err := p.cutOver.lookAndThaw(ctx); err == nil || !p.block.active() {
 					continue
 				}
 			}
 			pause := afterError
 			switch {
 			case errors.Is(err, errBusy): // each attempt keeps writers waiting
-				p.pause = wait.Backoff(p.pause, p.cfg.Retry, 16*p.cfg.Retry)
-				pause = p.pause
-			case !p.frozen.IsZero():
+				pause = p.cutOver.backOff()
+			case p.block.active():
 				pause = glance
 			}
 			_ = wait.Sleep(ctx, pause)
 		}
 	}
-	p.giveUp()
+	p.cutOver.giveUp()
 	return false, ctx.Err()
-}
-
-// giveUp thaws what this driver has frozen, before it leaves.
-func (p *part) giveUp() {
-	if p.frozen.IsZero() || p.committing {
-		return
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
-	if err := p.lookAndThaw(ctx); err != nil {
-		p.log.Warn("writes stay blocked until another driver takes over", "error", err)
-	}
 }
 
 // once looks, decides and makes one step.
 func (p *part) once(ctx context.Context) (shard.MoveStep, error) {
 	var s shard.MoveSight
-	if p.deps.Block != nil && p.frozen.IsZero() {
-		p.cfg.Block = p.deps.Block()
-	}
+	p.cutOver.renewLimit()
 	var step shard.MoveStep
 	var err error
 	if p.atHome() {
@@ -215,7 +138,7 @@ func (p *part) once(ctx context.Context) (shard.MoveStep, error) {
 		return step, err
 	}
 	if step == shard.MoveCatchUp || step == shard.MoveCompare {
-		p.collided = 0
+		p.copier.advanced()
 	}
 	if p.after != nil {
 		if err := p.after(step); err != nil {
@@ -230,16 +153,16 @@ var errStopped = errors.New("stopped")
 // see is what NextMoveStep is to decide by.
 func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	s = shard.MoveSight{
-		Token: p.token, Cancel: p.cancel.Load() || p.fault != nil, Compared: p.compared, Held: p.held, Settled: p.settled, Late: p.late(),
-		Released: p.release.done, Aged: !p.aged.IsZero() && time.Now().After(p.aged),
+		Token: p.token, Cancel: p.cancel.Load() || p.fault != nil, Compared: p.comparer.compared,
+		Held: p.cutOver.held, Settled: p.cutOver.settled, Late: p.block.late(),
+		Released: p.publication.release.done, Aged: p.publication.graceOver(),
 	}
-	if p.rowsKnown {
-		p.rowsKnown = false
+	if p.cutOver.takeKnownRows() {
 		s.From, s.To = p.from.row, p.to.row
 		return s, nil
 	}
 	var lost [2]error // why the source, and the destination, cannot be asked
-	rows, _ := onBoth(ctx, p, func(ctx context.Context, s *side) (row shard.MoveRow, _ error) {
+	rows, _ := onBoth(ctx, p.job, func(ctx context.Context, s *side) (row shard.MoveRow, _ error) {
 		at := 1
 		if s.source {
 			at = 0
@@ -249,41 +172,37 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	})
 	switch {
 	case lost[1] != nil:
-		p.loosen(ctx, p.from, rows[0])
+		p.cutOver.loosen(ctx, p.from, rows[0])
 		return s, lost[1]
 	case lost[0] != nil && rows[1].State != shard.MoveOwned:
-		p.loosen(ctx, p.to, rows[1])
+		p.cutOver.loosen(ctx, p.to, rows[1])
 		return s, lost[0]
 	case lost[0] != nil:
 		p.from.close() // it may be of no use
 		p.holdUp(fmt.Sprintf("the source cannot be asked: %v: the rows have moved; bring it back so that its copies can be deleted", lost[0]))
 		s.Lost = true
 	default:
-		p.lone = false
+		p.cutOver.bothAnswer()
 	}
-	if rows[1] != (shard.MoveRow{}) && !p.recalled { // a driver before this one may have copied
-		if _, err := p.recall(ctx); err != nil {
+	if rows[1] != (shard.MoveRow{}) && !p.copier.recalled { // a driver before this one may have copied
+		if _, err := p.copier.recall(ctx); err != nil {
 			return s, err
 		}
 	}
-	p.unlearn()
-	s.Compared, s.Settled = p.compared, p.settled
+	if p.comparer.reconnected() {
+		p.comparer.reset()
+		p.cutOver.unsettle()
+		p.copier.rewind()
+	}
+	s.Compared, s.Settled = p.comparer.compared, p.cutOver.settled
 	s.From, s.To = rows[0], rows[1]
 	if s.To.State != shard.MoveOwned && s.To.State != shard.MoveGone || s.To.Token > p.token {
-		// A failover, or a repair, may have undone a commit.
-		p.published, p.release, p.aged = false, release{}, time.Time{}
+		p.publication.reset()
 	}
-	s.Published = p.published
+	s.Published = p.publication.published
 	if s.From.State == shard.MoveOwned {
-		p.frozen, p.committing = time.Time{}, false
-		s.Ready = s.To.Copied && p.ready(p.deps.Ring())
-		// Views are held only for a freeze that comes next. Otherwise a change of the ring that has begun meanwhile would wait for the shards, and the cut-over for the change, for ever.
-		p.held = p.held && s.Ready && s.Compared && !s.Cancel
-		s.Held = p.held
-		if ours := s.From.Token == p.token && s.To.Token == p.token; ours && !p.held && !p.loose {
-			if err := p.unpin(ctx); err != nil {
-				return s, err
-			}
+		if err := p.cutOver.sourceServes(ctx, &s); err != nil {
+			return s, err
 		}
 	}
 	ctx, cancel := p.bounded(ctx)
@@ -295,94 +214,19 @@ func (p *part) see(ctx context.Context) (s shard.MoveSight, err error) {
 	switch {
 	case s.From.State == shard.MoveOwned && s.To.Copied:
 		err = p.from.conn.QueryRow(ctx, `select count(*) > $2 from (select from ringside.change where part = $1 limit $2 + 1) c`, p.spec.ID, changesAtOnce/4).Scan(&s.Behind)
-	case s.From.State == shard.MoveFrozen && p.frozen.IsZero():
+	case s.From.State == shard.MoveFrozen && !p.block.active():
 		s.Held = false // by a driver before this one
 	}
 	return s, err
 }
 
-// unlearn forgets what this driver believes of rows when a session was lost since it learned that: the shard may have restarted, or be another server by now, without the
-// last of what it had committed.
-func (p *part) unlearn() {
-	now := p.from.sessions + p.to.sessions
-	if now == p.sessions {
-		return
-	}
-	p.sessions = now
-	p.compared, p.settled, p.touched, p.doubtful, p.copier = false, false, nil, nil, nil
-}
-
-// ready reports whether a cut-over may be tried now.
-func (p *part) ready(r Ring) bool {
-	if time.Now().Before(p.next) {
-		return false
-	}
-	why := ""
-	for _, name := range []string{p.spec.To, p.spec.From} {
-		if v := p.viewOf(name); v.Epoch != r.Epoch || v.Phase != shard.Done {
-			why = behind(name, v.Epoch, r.Epoch)
-		}
-	}
-	if !r.Settled {
-		why = "the ring of cache servers is changing: if this lasts, look for a failing server in ringside nodes"
-	}
-	if why != "" {
-		p.holdUp(why)
-	}
-	return why == ""
-}
-
-// viewOf returns what a shard has confirmed lately.
-func (p *part) viewOf(name string) shard.View {
-	v, asked := p.deps.View(name)
-	if time.Since(asked) > 2*p.cfg.ViewTTL {
-		return shard.View{}
-	}
-	return v
-}
-
-func (p *part) holdUp(why string) {
-	p.count(func(g *gauge) { g.why = why })
-}
-
-// setBack says why the part repeats steps. Unlike holdUp it outlasts the step.
-func (p *part) setBack(why string) {
-	p.count(func(g *gauge) { g.why, g.setback = "", why })
-}
-
-// late reports whether writers have been kept waiting for as long as is allowed.
-func (p *part) late() bool { return !p.frozen.IsZero() && time.Since(p.frozen) >= p.cfg.Block }
-
-// limit is how long a statement may take now.
-func (p *part) limit() time.Duration {
-	if p.frozen.IsZero() {
-		return stepTimeout
-	}
-	return max(p.cfg.Block-time.Since(p.frozen), 10*time.Millisecond)
-}
-
-// patience is for how long an answer of a shard is waited for now.
-func (p *part) patience() time.Duration {
-	if p.committing { // only the destination knows
-		return stepTimeout + overdue
-	}
-	return p.limit() + overdue
-}
-
-// bounded is for questions that are asked outside of a transaction: each is given up when its answer has been waited for long enough.
-func (p *part) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, p.patience())
-}
-
 // trouble takes note of an error of a step. Some call the move off, the others are tried again.
 func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
-	if collides(err) {
-		p.collided++
-	}
+	colliding := p.copier.keepsColliding(err)
 	_, differ := errors.AsType[*differError](err)
 	_, separates := errors.AsType[*pairsError](err)
 	fatal := differ || separates || errors.Is(err, errTables) || errors.Is(err, errSequence) ||
-		errors.Is(err, errNotOwned) || hopeless(err) || collides(err) && p.collided > mostCollisions
+		errors.Is(err, errNotOwned) || hopeless(err) || colliding
 	switch {
 	case fatal && step <= shard.MoveCommit && p.fault == nil:
 		p.fault = detailed(err)
@@ -395,8 +239,8 @@ func (p *part) trouble(ctx context.Context, step shard.MoveStep, err error) {
 		p.holdUp(p.retrying(ctx, step, err))
 	}
 	p.log.Warn("a step of a move failed, it will be tried again", "step", step, "error", err)
-	p.rowsKnown = false
-	p.copier = nil // what it believes of the destination may be wrong
+	p.cutOver.forgetRows()
+	p.copier.rewind()
 	if _, answered := errors.AsType[*pgconn.PgError](err); !answered && !errors.Is(err, errBusy) {
 		p.from.close()
 		p.to.close()
@@ -412,20 +256,14 @@ func hopeless(err error) bool {
 	return strings.HasPrefix(code(err), "22") // a value that its type does not take
 }
 
-// collides reports whether the destination has a value already that must be unique. It may be on its way from one row to another.
-func collides(err error) bool { return code(err) == "23505" || code(err) == "23P01" }
-
-// mostCollisions is after how many attempts in a row it is not: a row of the destination's own has it.
-const mostCollisions = 10
-
 // finish tells how the part has ended.
 func (p *part) finish() {
 	p.count(func(g *gauge) {
 		g.step, g.setback = shard.MoveDone, ""
 		switch {
-		case p.fault != nil && !p.release.done:
+		case p.fault != nil && !p.publication.release.done:
 			g.finished, g.why = catalog.PartFailed, p.fault.Error()
-		case p.release.done || p.published || p.deps.Ring().has(p.spec.NewPart):
+		case p.publication.release.done || p.publication.published || p.deps.Ring().has(p.spec.NewPart):
 			g.finished, g.why = catalog.PartDone, ""
 		default:
 			g.finished, g.why = catalog.PartCancelled, ""

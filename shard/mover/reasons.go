@@ -62,10 +62,10 @@ func detailed(err error) error {
 	return fmt.Errorf("%w: %.*s", err, longestDetail, pg.Detail)
 }
 
-func (p *part) cancelling() string { return fmt.Sprintf("run ringside move cancel %d", p.spec.Move) }
+func (j *job) cancelling() string { return fmt.Sprintf("run ringside move cancel %d", j.spec.Move) }
 
 // retrying words an error after which a step is tried again.
-func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) string {
+func (j *job) retrying(ctx context.Context, step shard.MoveStep, err error) string {
 	at, named := errors.AsType[*shardError](err)
 	var cure string
 	switch c := code(err); {
@@ -73,8 +73,8 @@ func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) str
 		cure = "the rows have moved, but the catalog does not take the new shard map; the move goes on when it does"
 	case pgpool.NeedsDirectDSN(err):
 		cure = "the move goes on once the sidecars have that setting"
-	case named && (c == "55P03" || c == "57014") && p.frozen.IsZero():
-		cure = p.lockHolder(ctx, at.shard)
+	case named && (c == "55P03" || c == "57014") && !j.block.active():
+		cure = j.lockHolder(ctx, at.shard)
 	case named && c == "53100":
 		cure = "the move goes on when that shard has free disk space"
 	case named && c == "53300":
@@ -90,7 +90,7 @@ func (p *part) retrying(ctx context.Context, step shard.MoveStep, err error) str
 	case step > shard.MoveCommit:
 		cure = "correct that; the step is tried again until it succeeds"
 	default:
-		cure = "the step is tried again; correct that, or " + p.cancelling()
+		cure = "the step is tried again; correct that, or " + j.cancelling()
 	}
 	return fmt.Sprintf("%v: %s", detailed(err), cure)
 }
@@ -120,10 +120,10 @@ order by coalesce(x.prepared, a.xact_start) nulls first limit 1`
 
 // holder words which transaction on a shard has such a lock; empty: none is known. It asks over a session of its own,
 // since the part's may be lost or in a failed transaction.
-func (p *part) holder(ctx context.Context, name, lock string) (text string) {
+func (j *job) holder(ctx context.Context, name, lock string) (text string) {
 	ctx, cancel := context.WithTimeout(ctx, overdue)
 	defer cancel()
-	err := onShard(ctx, name, p.deps, func(ctx context.Context, conn *pgx.Conn) error {
+	err := onShard(ctx, name, j.deps, func(ctx context.Context, conn *pgx.Conn) error {
 		var who, end string
 		err := conn.QueryRow(ctx, fmt.Sprintf(holderSQL, lock)).Scan(&who, &end)
 		if err == nil {
@@ -133,39 +133,39 @@ func (p *part) holder(ctx context.Context, name, lock string) (text string) {
 		return err
 	})
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
-		p.log.Debug("the holder of a lock cannot be found", "error", err)
+		j.log.Debug("the holder of a lock cannot be found", "error", err)
 	}
 	return text
 }
 
 // lockHolder names the transaction that a statement has probably waited for: one that locks a whole table that the
 // mover uses, or else rows of one.
-func (p *part) lockHolder(ctx context.Context, name string) string {
+func (j *job) lockHolder(ctx context.Context, name string) string {
 	const used = `l.relation in (select tgrelid from pg_catalog.pg_trigger where tgname = 'ringside_guard'
 		union all select oid from pg_catalog.pg_class where relnamespace = 'ringside'::regnamespace)`
 	const whole = ` and l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')`
-	if text := p.holder(ctx, name, used+whole); text != "" {
+	if text := j.holder(ctx, name, used+whole); text != "" {
 		return text
 	}
-	return p.holder(ctx, name, used+` and l.mode in ('RowShareLock', 'RowExclusiveLock')`)
+	return j.holder(ctx, name, used+` and l.mode in ('RowShareLock', 'RowExclusiveLock')`)
 }
 
 // busy says which transaction holds the lock that the source's barrier waits for.
-func (p *part) busy(ctx context.Context) string {
+func (j *job) busy(ctx context.Context) string {
 	lock := fmt.Sprintf(`l.locktype = 'advisory' and l.classid = %d and l.objid = 0`, origin.LockGlobal)
-	if text := p.holder(ctx, p.spec.From, lock); text != "" {
+	if text := j.holder(ctx, j.spec.From, lock); text != "" {
 		return text
 	}
 	return fmt.Sprintf("shard %s always had an open transaction that writes for longer than %v: "+
 		"shorten such transactions",
-		p.spec.From, queuedTime)
+		j.spec.From, queuedTime)
 }
 
 // tooSlow is the reason for a freeze that ran out of time with nothing in particular to wait for.
-func (p *part) tooSlow() error {
+func (c *cutOver) tooSlow() error {
 	return fmt.Errorf("%w (%v) while the last %d changed rows were compared between shard %s and shard %s: "+
 		"raise limits.move_cutover if they are far away, or reduce their load, or %s and move fewer vnodes at a time",
-		errLate, p.cfg.Block, len(p.touched), p.spec.From, p.spec.To, p.cancelling())
+		errLate, c.block.most, len(c.comparer.touched), c.spec.From, c.spec.To, c.cancelling())
 }
 
 // viewFacts is what decides whether a shard's view can be held for a cut-over.
@@ -230,8 +230,8 @@ func behind(name string, at, epoch uint64) string {
 }
 
 // outboxReason words that rows of the part stand in the source's outbox.
-func (p *part) outboxReason(rows int64, oldest time.Duration) error {
+func (j *job) outboxReason(rows int64, oldest time.Duration) error {
 	return fmt.Errorf("%w: %d on shard %s, for %v; "+
 		"bring back or remove the cache server that ringside nodes shows as failing",
-		errOwed, rows, p.spec.From, oldest.Round(time.Second))
+		errOwed, rows, j.spec.From, oldest.Round(time.Second))
 }

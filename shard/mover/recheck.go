@@ -1,12 +1,10 @@
 package mover
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -86,25 +84,25 @@ func (before stamps) changed(now stamps) string {
 }
 
 // stampTables begins the time in which no table may be altered, and checks the tables as they are at its beginning.
-func (p *part) stampTables(ctx context.Context) (err error) {
-	p.stamped, err = onBoth(ctx, p, func(ctx context.Context, s *side) (stamps, error) { return s.stamps(ctx) })
+func (c *comparer) stampTables(ctx context.Context) (err error) {
+	c.stamped, err = onBoth(ctx, c.job, func(ctx context.Context, s *side) (stamps, error) { return s.stamps(ctx) })
 	if err != nil {
 		return err
 	}
-	return p.checkTables(ctx)
+	return c.rows.checkTables(ctx)
 }
 
 // checkStamps is the check of the tables that is cheap enough for the freeze. If one was altered since all rows were
 // compared, the cut-over is put off and they are compared again. Unless last is nil, the same round trip reads the
 // source's changes into it.
-func (p *part) checkStamps(ctx context.Context, last *noted) error {
-	placements := p.deps.withKeyspaces(p.sharded)
+func (c *comparer) checkStamps(ctx context.Context, last *noted) error {
+	placements := c.deps.withKeyspaces(c.rows.sharded)
 	type sight struct {
 		stamps   stamps
 		required []requirement
 	}
 	var unread error // an altered table explains it better
-	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) (x sight, err error) {
+	now, err := onBoth(ctx, c.job, func(ctx context.Context, s *side) (x sight, err error) {
 		// Locks come first: a transaction that ends between the two statements shows in the stamps.
 		var b pgx.Batch
 		var altering error // not returned to the batch, which would discard its prepared statements
@@ -127,7 +125,7 @@ func (p *part) checkStamps(ctx context.Context, last *noted) error {
 		})
 		if s.source && last != nil {
 			b.Queue(changesSQL, s.part, maxTouched).Query(func(rows pgx.Rows) error {
-				*last, unread = scanChanges(rows, s, p.tables)
+				*last, unread = scanChanges(rows, s, c.rows.tables)
 				return rows.Err()
 			})
 		}
@@ -139,105 +137,17 @@ func (p *part) checkStamps(ctx context.Context, last *noted) error {
 	if err != nil {
 		return err
 	}
-	for i, s := range []*side{p.from, p.to} {
-		if name := p.stamped[i].changed(now[i].stamps); name != "" {
-			p.compared = false
+	for i, s := range []*side{c.from, c.to} {
+		if name := c.stamped[i].changed(now[i].stamps); name != "" {
+			c.compared = false
 			return &putOff{fmt.Sprintf("table %s was altered on shard %s, so all rows are compared again: "+
 				"hold migrations back until the move is done", name, s.shard)}
 		}
 		for _, r := range now[i].required {
-			if why := r.unmet(p.described[i]); why != "" {
+			if why := r.unmet(c.rows.described[i]); why != "" {
 				return fmt.Errorf("%w: shard %s: %s", errTables, s.shard, why)
 			}
 		}
 	}
 	return unread
-}
-
-// checkTables describes the tables on both shards, and checks what the plan has checked of them, and that they are the
-// ones that were copied.
-func (p *part) checkTables(ctx context.Context) error {
-	placements := p.deps.withKeyspaces(p.sharded)
-	moved, err := p.readManifest(ctx)
-	if err != nil {
-		return err
-	}
-	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) (description, error) {
-		d, err := describeShard(ctx, s.conn, s.shard, withoutCode)
-		if err != nil {
-			return d, err
-		}
-		tables := d.tables
-		if i := slices.IndexFunc(tables, func(t table) bool { return !moved.has(s, &t) }); i >= 0 {
-			return d, fmt.Errorf("%w: table %s was sharded or replaced on shard %s meanwhile: start the move again",
-				errTables, tables[i].Name, s.shard)
-		}
-		required, err := resolve(ctx, s.conn, placements)
-		if why := unmovable(tables, required, d.findings(p.deps.keyspaceTables(), nil)); err == nil && len(why) > 0 {
-			err = fmt.Errorf("%w: shard %s: %s", errTables, s.shard, strings.Join(why, "; "))
-		}
-		return d, err
-	})
-	if err != nil {
-		return err
-	}
-	what := cmp.Or(differences(now[0], now[1], now[0].tables, now[1].tables)...)
-	if what == "" && p.tables != nil {
-		what = sinceCopied(p.tables, now[0].tables)
-	}
-	if what != "" {
-		return fmt.Errorf("%w: %s", errTables, what)
-	}
-	p.described, p.tables = [2][]table{now[0].tables, now[1].tables}, append([]table{}, now[0].tables...)
-	for i := range p.tables {
-		p.tables[i].Muted = p.described[1][i].Muted // it is there that they would fire
-	}
-	return nil
-}
-
-// sinceCopied says how tables are no longer those whose rows were copied; empty: they are. Pure.
-func sinceCopied(copied, now []table) string {
-	const again = ": start the move again"
-	for i := range now {
-		switch t, was := &now[i], tableNamed(copied, now[i].Name); {
-		case was == nil:
-			return "table " + t.Name + " was sharded meanwhile" + again
-		case was.OID != t.OID:
-			return "table " + t.Name + " was replaced" + again
-		case was.ShardBy != t.ShardBy || !slices.Equal(was.Columns, t.Columns) || !slices.Equal(was.Key, t.Key):
-			return "the columns or the keys of table " + t.Name + " were altered" + again
-		}
-	}
-	for i := range copied {
-		if tableNamed(now, copied[i].Name) == nil {
-			return "table " + copied[i].Name + " was detached, renamed or dropped" + again
-		}
-	}
-	return ""
-}
-
-// readSharded reads the sharded tables from the catalog, which must not happen while writes wait.
-func (p *part) readSharded(ctx context.Context) (err error) {
-	ctx, cancel := p.bounded(ctx)
-	defer cancel()
-	if p.sharded, err = p.deps.sharded(ctx); err != nil {
-		return &putOff{err.Error()}
-	}
-	return nil
-}
-
-// checkSequences judges the sequences as the plan has: the source has drawn values since.
-func (p *part) checkSequences(ctx context.Context) error {
-	now, err := onBoth(ctx, p, func(ctx context.Context, s *side) ([]table, error) { return describe(ctx, s.conn) })
-	if err != nil {
-		return err
-	}
-	ctx, cancel := p.bounded(ctx)
-	defer cancel()
-	r := route{from: p.from.conn, to: p.to.conn, source: p.spec.From, destination: p.spec.To, scope: &p.scope}
-	found, err := r.judgeSequences(ctx, now[0], now[1], p.deps)
-	if err == nil && len(found.refused) > 0 {
-		return fmt.Errorf("%w: %s", errSequence, found.refused[0])
-	}
-	return err
 }

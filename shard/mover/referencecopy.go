@@ -244,9 +244,7 @@ func (r replica) copyTable(ctx context.Context, t *reference) (deleted int64, er
 }
 
 func (r replica) stream(ctx context.Context, t *reference, into string) error {
-	_, _, err := stream(ctx, r.home.conn.PgConn(), fmt.Sprintf(`copy (select %s from %s) to stdout`, t.columns(), t.Name),
-		r.to.conn.PgConn(), fmt.Sprintf(`copy %s (%s) from stdin`, into, t.columns()))
-	if err != nil {
+	if _, _, err := t.allRows().copy(ctx, r.home.conn, r.to.conn, into); err != nil {
 		return fmt.Errorf("copying table %s from shard %s to shard %s: %w", t.Name, r.home.name, r.to.name, err)
 	}
 	return nil
@@ -263,8 +261,7 @@ func (r replica) merge(ctx context.Context, t *reference) (deleted int64, err er
 	if err := r.stream(ctx, t, staged); err != nil {
 		return 0, err
 	}
-	stored := slices.DeleteFunc(slices.Clone(t.Columns), func(c column) bool { return c.Generated })
-	same := rowText("have.", stored) + " = " + rowText("want.", stored)
+	same := rowText("have.", t.stored()) + " = " + rowText("want.", t.stored())
 	tag, err := r.to.conn.Exec(ctx, fmt.Sprintf(
 		`delete from %s have where not exists (select from %s want where %s)`, t.Name, staged, same))
 	if err != nil {

@@ -233,27 +233,27 @@ func (m *Mover) copyRefusals(ctx context.Context, destinations []string) (out []
 }
 
 // requireCopies returns a *putOff until the destination has its copies of the reference tables (R3).
-func (p *part) requireCopies(ctx context.Context) error {
-	ctx, cancel := p.bounded(ctx)
+func (j *job) requireCopies(ctx context.Context) error {
+	ctx, cancel := j.bounded(ctx)
 	defer cancel()
-	lacking, err := p.deps.missingCopies(ctx, p.spec.To)
+	lacking, err := j.deps.missingCopies(ctx, j.spec.To)
 	switch _, lasting := errors.AsType[*TableError](err); {
 	case lasting:
-		return fmt.Errorf("%w: shard %s needs the reference tables first: %v", errTables, p.spec.To, err)
+		return fmt.Errorf("%w: shard %s needs the reference tables first: %v", errTables, j.spec.To, err)
 	case err != nil:
-		return &putOff{fmt.Sprintf("it is not known whether shard %s has the reference tables: %v", p.spec.To, err)}
+		return &putOff{fmt.Sprintf("it is not known whether shard %s has the reference tables: %v", j.spec.To, err)}
 	case len(lacking) > 0:
 		return &putOff{fmt.Sprintf("shard %s has no copy of reference table %s yet: see ringside table list",
-			p.spec.To, strings.Join(lacking, ", "))}
+			j.spec.To, strings.Join(lacking, ", "))}
 	}
 	return nil
 }
 
 // awaitCopies is requireCopies for a part that has not begun. After a pause it has the driver look again.
-func (p *part) awaitCopies(ctx context.Context) error {
-	err := p.requireCopies(ctx)
+func (j *job) awaitCopies(ctx context.Context) error {
+	err := j.requireCopies(ctx)
 	if why, later := errors.AsType[*putOff](err); later {
-		p.holdUp(why.Error())
+		j.holdUp(why.Error())
 		return cmpErr(wait.Sleep(ctx, afterError), shard.ErrMoveState)
 	}
 	return err

@@ -26,37 +26,16 @@ const (
 	settleWithin = time.Second
 )
 
-// rowText is an expression for the text of some columns of a row.
-func rowText(prefix string, columns []column) string {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = prefix + c.Name
-	}
-	return "row(" + strings.Join(names, ", ") + ")::text"
-}
-
-// hash is an expression for the hash of a whole row. Generated columns count, since each shard computes its own.
-func (r *reference) hash() string {
-	return "pg_catalog.hashtextextended(" + rowText("", r.Columns) + ", 0)"
-}
-
-// tableSum stands for all rows of a table, in any order.
-type tableSum struct {
-	rows int64
-	hash string
-}
-
-func (s shardSession) checksum(ctx context.Context, t *reference) (sum tableSum, err error) {
-	sql := fmt.Sprintf(`select count(*), coalesce(sum(%s), 0)::text from %s`, t.hash(), t.Name)
-	err = s.conn.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&sum.rows, &sum.hash)
-	return sum, onShardError(s.name, err)
-}
-
-func (r replica) checksums(ctx context.Context, t *reference) (home, there tableSum, err error) {
+func (r replica) checksums(ctx context.Context, t *reference) (home, there checksum, err error) {
 	if home, err = r.home.checksum(ctx, t); err == nil {
 		there, err = r.to.checksum(ctx, t)
 	}
 	return home, there, err
+}
+
+func (s shardSession) checksum(ctx context.Context, t *reference) (checksum, error) {
+	sum, err := t.allRows().checksum(ctx, s.conn)
+	return sum, onShardError(s.name, err)
 }
 
 // keySample counts rows, and keeps the keys of the first ones.
@@ -120,8 +99,8 @@ func compareSorted(home, there func() *keyedHash) (d rowDifference) {
 
 // differing compares a table row by row, in constant memory.
 func (r replica) differing(ctx context.Context, t *reference) (rowDifference, error) {
-	sql := fmt.Sprintf(`select pg_catalog.convert_to(%s, 'UTF8'), %s from %s order by 1`,
-		rowText("", t.Key), t.hash(), t.Name)
+	all := t.allRows()
+	sql := all.selecting(`pg_catalog.convert_to(`+rowText("", t.Key)+`, 'UTF8'), `+all.hash()) + ` order by 1`
 	reader := func(rows pgx.Rows) func() *keyedHash {
 		return func() *keyedHash {
 			if row := new(keyedHash); rows.Next() && rows.Scan(&row.key, &row.hash) == nil {

@@ -2,13 +2,23 @@ package mover
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/wait"
 	"ringside/shard"
+	"ringside/shard/catalog"
 )
+
+// publication follows the commit: it publishes the new shard map, and lets the views of both shards go.
+type publication struct {
+	*job
+	published bool // by this driver: what it believes of the map may be old
+	release   release
+	aged      time.Time // when the grace period is over
+}
 
 // release is how far a part is with letting the views of its shards change again.
 type release struct {
@@ -19,11 +29,28 @@ type release struct {
 	done     bool
 }
 
+func (p *publication) publish(ctx context.Context) error {
+	err := p.deps.Publish(ctx, p.token, p.spec.NewPart)
+	if errors.Is(err, catalog.ErrDeposed) {
+		return shard.ErrMoveTaken
+	}
+	p.published = err == nil
+	return err
+}
+
+// repeat has the map published again, after the catalog has lost it.
+func (p *publication) repeat() { p.published = false }
+
+// reset forgets all that followed a commit which a failover, or a repair, may have undone.
+func (p *publication) reset() { p.published, p.release, p.aged = false, release{}, time.Time{} }
+
+// graceOver reports whether the source may delete its rows.
+func (p *publication) graceOver() bool { return !p.aged.IsZero() && time.Now().After(p.aged) }
+
 // letGo is one look at letting go: the source's view first; the destination's when nobody can be using the former map any more, because that was
 // longer ago than a view may be relied on. A source that is lost does not keep the destination's view where it is for longer than Config.Patience: while it is down its
 // word expires everywhere, so that the cache is used by the former map only where when_shard_unreachable is serve. It is let go itself when it is back.
-func (p *part) letGo(ctx context.Context, lost bool) error {
-	p.turn.leave(p)
+func (p *publication) letGo(ctx context.Context, lost bool) error {
 	r, current := &p.release, p.deps.Ring()
 	// A failover of the catalog can bring the former map back, until the source's view has a copy of the new one.
 	if !current.has(p.spec.NewPart) {
@@ -66,7 +93,7 @@ func (p *part) letGo(ctx context.Context, lost bool) error {
 
 // drop lets the view of one shard change again, the source's only to an epoch that has the new map: a keeper may have heard of a change of the ring during the cut-over, and of
 // nothing since.
-func (p *part) drop(ctx context.Context, s *side) error {
+func (p *publication) drop(ctx context.Context, s *side) error {
 	return s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		if err := s.leave(ctx, tx, shard.MoveRelease); err != nil {
 			return err
@@ -78,30 +105,4 @@ func (p *part) drop(ctx context.Context, s *side) error {
 		}
 		return s.unpin(ctx, tx)
 	})
-}
-
-// loosen lets the view of one shard change again while the other one cannot be asked, which may be for long: without both there is no cut-over. Nothing is committed then: the
-// destination, as row says, is to own the vnodes, or the source has them and serves. It is tried again with the next look.
-func (p *part) loosen(ctx context.Context, s *side, row shard.MoveRow) {
-	serves := shard.MoveIncoming
-	if s.source {
-		serves = shard.MoveOwned
-	}
-	if p.lone || row.State != serves || row.Token > p.token {
-		return
-	}
-	if row.Token < p.token && s.claim(ctx) != nil {
-		return
-	}
-	p.held = false
-	p.lone = s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
-		now, err := readRow(ctx, tx, s.part, "for share")
-		if err == nil {
-			err = now.Applied(s.token)
-		}
-		if err != nil || now.State != serves {
-			return err
-		}
-		return s.unpin(ctx, tx)
-	}) == nil
 }

@@ -70,7 +70,7 @@ func (p *partRepair) take(ctx context.Context, s *side) error {
 from (select vnode, null as key from ringside.owner where move_id = $1
 	union all select vnode, shard_key from ringside.override where move_id = $1) moved`,
 		s.part).Scan(&p.spec.Vnodes, &p.spec.Key)
-	p.scope = scope{vnodes: p.spec.Vnodes, key: p.spec.Key}
+	p.rows.scope = scope{vnodes: p.spec.Vnodes, key: p.spec.Key}
 	return s.blame(err)
 }
 
@@ -110,7 +110,7 @@ func (p *partRepair) undo(ctx context.Context) (outcome string, err error) {
 
 func (p *partRepair) wipeCopy(ctx context.Context, intact bool) error {
 	if !intact {
-		if err := p.within(ctx, p.copyBack); err != nil {
+		if err := p.rows.within(ctx, p.copyBack); err != nil {
 			return err
 		}
 	}
@@ -128,7 +128,7 @@ func (p *partRepair) wipeCopy(ctx context.Context, intact bool) error {
 func (p *partRepair) copyBack(ctx context.Context) error {
 	const staged = "pg_temp.ringside_staged"
 	return p.from.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
-		for _, t := range p.described[0] {
+		for _, t := range p.rows.described[0] {
 			prepare := fmt.Sprintf(`create table %s as select %s from %s with no data`, staged, t.columns(), t.Name)
 			if t.muted() {
 				prepare = mute + "; " + prepare
@@ -136,14 +136,13 @@ func (p *partRepair) copyBack(ctx context.Context) error {
 			if _, err := tx.Exec(ctx, prepare); err != nil {
 				return err
 			}
-			read := fmt.Sprintf(`copy (select %s from %s where %s) to stdout`, t.columns(), t.Name, p.scope.all(&t))
-			if _, _, err := stream(ctx, p.to.conn.PgConn(), read, tx.Conn().PgConn(), `copy `+staged+` from stdin`); err != nil {
+			if _, _, err := t.rowsWhere(p.rows.scope.all(&t)).copy(ctx, p.to.conn, tx.Conn(), staged); err != nil {
 				return err
 			}
 			// A row of another shard key with the same primary key makes this fail, so that neither is dropped.
 			_, err := tx.Exec(ctx, fmt.Sprintf(`insert into %[1]s (%[2]s) overriding system value select %[2]s from %[3]s
 where (%[4]s, %[5]s) in (select %[4]s, %[5]s from %[3]s except select %[4]s, %[5]s from %[1]s where %[6]s);
-drop table %[3]s`, t.Name, t.columns(), staged, t.key(), t.ShardBy, p.scope.all(&t)))
+drop table %[3]s`, t.Name, t.columns(), staged, t.key(), t.ShardBy, p.rows.scope.all(&t)))
 			if err != nil {
 				return err
 			}
@@ -166,7 +165,7 @@ func endingOf(source bool, state shard.MoveState, served bool) shard.MoveStep {
 }
 
 func (p *partRepair) end(ctx context.Context, s *side, ending shard.MoveStep) error {
-	p.frozen = time.Now() // writers wait, so settleOwners must not rest
+	p.block.since = time.Now() // writers wait, so settleOwners must not rest
 	return s.exclusively(ctx, func(ctx context.Context, tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `update ringside.part set state = 'gone', capture = false, changed_at = now() where id = $1`,
 			s.part)

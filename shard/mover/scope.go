@@ -71,19 +71,6 @@ func apart(ctx context.Context, q querier, vnodes []uint16) (keys []string, err 
 	return keys, err
 }
 
-// narrow finds out which shard keys do not go with the vnodes. From when the source has enlisted them until the part is gone this does not change.
-func (p *part) narrow(ctx context.Context) (err error) {
-	if p.spec.Key != "" || p.scope.known {
-		return nil
-	}
-	ctx, cancel := p.bounded(ctx)
-	defer cancel()
-	if p.scope.without, err = apart(ctx, p.from.conn, p.spec.Vnodes); err == nil {
-		p.scope.known = true
-	}
-	return err
-}
-
 // alone keeps others from beginning to move keys or vnodes on this shard before the transaction ends: a key's row and its vnode's are looked at together.
 func alone(ctx context.Context, tx pgx.Tx) error {
 	_, err := tx.Exec(ctx, `lock table ringside.override in share row exclusive mode`)
@@ -145,7 +132,7 @@ on conflict (shard_key) do update set moved_to = excluded.moved_to where o.state
 			return err
 		}
 	}
-	return p.empty(ctx, tx, scope{vnodes: p.spec.Vnodes, without: keys})
+	return p.rows.empty(ctx, tx, scope{vnodes: p.spec.Vnodes, without: keys})
 }
 
 // vnodesAtOnce is how many vnodes one statement changes what a shard keeps of: it takes some milliseconds.
@@ -158,7 +145,7 @@ func (p *part) piecemeal(ctx context.Context, tx pgx.Tx, vnodes []uint16, sql st
 		begun := time.Now()
 		tag, err := tx.Exec(ctx, sql, append([]any{numbersOf(some)}, args...)...)
 		if err == nil {
-			err = p.restUpTo(ctx, time.Since(begun), restLocked)
+			err = p.throttle.restUpTo(ctx, time.Since(begun), restLocked)
 		}
 		if err != nil {
 			return n, err
@@ -169,15 +156,15 @@ func (p *part) piecemeal(ctx context.Context, tx pgx.Tx, vnodes []uint16, sql st
 }
 
 // empty checks that the destination holds no rows of the part.
-func (p *part) empty(ctx context.Context, tx pgx.Tx, s scope) error {
-	for i := range p.tables {
-		t := &p.tables[i]
+func (sel *selection) empty(ctx context.Context, tx pgx.Tx, s scope) error {
+	for i := range sel.tables {
+		t := &sel.tables[i]
 		var rows bool
 		// In the order of the index, so that it is used: the planner would rather read the whole table, in which it expects to find such rows soon.
 		err := tx.QueryRow(ctx, fmt.Sprintf(`select count(*) > 0 from (select from %s where %s order by %s limit 1) x`,
 			t.Name, s.all(t), t.vnode())).Scan(&rows)
 		if err == nil && rows {
-			err = fmt.Errorf("%w: table %s on shard %s holds rows of them already", errNotOwned, t.Name, p.spec.To)
+			err = fmt.Errorf("%w: table %s on shard %s holds rows of them already", errNotOwned, t.Name, sel.spec.To)
 		}
 		if err != nil {
 			return err

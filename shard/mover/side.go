@@ -51,12 +51,7 @@ type side struct {
 	pid      int32         // of the last session's process
 	row      shard.MoveRow // as the driver has last read it, or written it in a batch
 	sessions int           // that it has had
-	measured time.Time     // when the lag of its standbys was last found small
-	served   uint64        // requests of this sidecar when they were last counted
-	counted  time.Time
-	alone    bool      // nobody else uses it, as far as that tells
-	noLSN    bool      // the server does not tell the position of its log
-	logPaid  time.Time // until then the log of the last page is more than its rate allows
+	noLSN    bool          // the server does not tell the position of its log
 }
 
 // dial opens a session whose texts mean the same on every shard. The error shows nothing of the connection string.

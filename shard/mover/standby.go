@@ -26,8 +26,8 @@ func unsupported(err error) bool {
 
 // lagging names a connected standby of the shard that is further behind than Config.LagLimit; empty: there is none.
 // Where the server does not tell the end of its log, what it has sent stands in for that.
-func (p *part) lagging(ctx context.Context, s *side) (why string, err error) {
-	all, _, err := p.standbys.List(ctx, s.conn, "shard "+s.shard)
+func (t *throttle) lagging(ctx context.Context, s *side) (why string, err error) {
+	all, _, err := t.standbys.List(ctx, s.conn, "shard "+s.shard)
 	if err != nil || len(all) == 0 {
 		return "", s.blame(err)
 	}
@@ -36,7 +36,7 @@ func (p *part) lagging(ctx context.Context, s *side) (why string, err error) {
 		end = max(end, x.Sent)
 	}
 	for _, x := range all {
-		if lag := end - x.Flushed; x.Connected && x.Flushed > 0 && lag > p.cfg.LagLimit {
+		if lag := end - x.Flushed; x.Connected && x.Flushed > 0 && lag > t.cfg.LagLimit {
 			return fmt.Sprintf("standby %s of shard %s lags by %s: if it does not catch up, repair or remove it",
 				x.Name, s.shard, size(lag)), err
 		}

@@ -1,13 +1,11 @@
 package mover
 
 import (
-	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/internal/pgcatalog"
-
-	"github.com/jackc/pgx/v5"
 )
 
 // table is a table as one shard describes it. Names are quoted.
@@ -56,13 +54,16 @@ func (t *table) searchable() bool {
 	return t.ShardBy != "" && (t.Stored || t.Indexed) && t.May
 }
 
-// columns lists what is copied: all that the database does not compute itself.
+// stored returns the columns that are copied: all that the database does not compute itself.
+func (t *table) stored() []column {
+	return slices.DeleteFunc(slices.Clone(t.Columns), func(c column) bool { return c.Generated })
+}
+
+// columns lists the stored columns.
 func (t *table) columns() string {
 	var names []string
-	for _, c := range t.Columns {
-		if !c.Generated {
-			names = append(names, c.Name)
-		}
+	for _, c := range t.stored() {
+		names = append(names, c.Name)
 	}
 	return strings.Join(names, ", ")
 }
@@ -111,28 +112,6 @@ func (t *table) among(keys, mine string) string {
 		parts[i] = fmt.Sprintf("(k.value ->> %d)::%s", i, c.Type)
 	}
 	return fmt.Sprintf(`(%s) in (select %s from pg_catalog.jsonb_array_elements(%s::jsonb) k) and %s`, t.key(), strings.Join(parts, ", "), quoteText(keys), mine)
-}
-
-// checksum is what two shards must agree on: how many rows, and a sum that does not depend on their order.
-func (t *table) checksum() string {
-	return fmt.Sprintf(`count(*), coalesce(sum(pg_catalog.hashtextextended(row(%s)::text, 0)), 0)::text`, t.columns())
-}
-
-// hashes returns a hash of each row that has one of those keys and meets another condition, by its key.
-func (t *table) hashes(ctx context.Context, conn *pgx.Conn, keys []string, mine string) (map[string]int64, error) {
-	rows, err := conn.Query(ctx, fmt.Sprintf(`select pg_catalog.jsonb_build_array(%s)::text, pg_catalog.hashtextextended(row(%s)::text, 0) from %s where `, t.keyTexts(), t.columns(), t.Name)+
-		t.among("["+strings.Join(keys, ",")+"]", mine), pgx.QueryExecModeExec)
-	if err != nil {
-		return nil, err
-	}
-	out := map[string]int64{}
-	var key string
-	var hash int64
-	_, err = pgx.ForEachRow(rows, []any{&key, &hash}, func() error {
-		out[key] = hash
-		return nil
-	})
-	return out, err
 }
 
 // muted reports whether triggers of others have to be kept from firing.

@@ -9,26 +9,46 @@ import (
 	"ringside/internal/wait"
 )
 
+// throttle keeps a part's work from harming the shards' other users: it sizes the pages, and waits between them.
+type throttle struct {
+	*job
+	pace *pace // nil: it adapts to the load
+	toll *toll
+
+	loads    [2]shardLoad // of the source and the destination
+	looked   Use          // how the shards had been used when that was last looked at
+	lookedAt time.Time
+	logPaid  time.Time // until then the destination's log of the last page is more than its rate allows
+}
+
+// shardLoad is what a throttle has measured of one shard.
+type shardLoad struct {
+	measured time.Time // when the lag of its standbys was last found small
+	served   uint64    // requests of this sidecar when they were last counted
+	counted  time.Time
+	alone    bool // no other client uses it, as far as that tells
+}
+
 // breathe waits while copying would harm: a standby lags, the log grows too fast, or requests wait for connections. It is no error however long it takes.
-func (p *part) breathe(ctx context.Context) error {
-	if !p.frozen.IsZero() {
+func (t *throttle) breathe(ctx context.Context) error {
+	if t.block.active() {
 		return nil
 	}
 	for waited := false; ; waited = true {
-		why, err := p.burden(ctx)
+		why, err := t.burden(ctx)
 		if err != nil || why == "" {
 			if waited {
-				p.holdUp("")
+				t.holdUp("")
 			}
 			return err
 		}
-		p.holdUp(why)
-		p.met.throttled.Inc()
-		if p.cancel.Load() {
+		t.holdUp(why)
+		t.met.throttled.Inc()
+		if t.cancel.Load() {
 			return nil
 		}
 		pause := 100 * time.Millisecond
-		if owed := time.Until(p.to.logPaid); owed > 0 {
+		if owed := time.Until(t.logPaid); owed > 0 {
 			pause = min(pause, owed) // pages may be much shorter than a pause
 		}
 		if err := wait.Sleep(ctx, pause); err != nil {
@@ -38,17 +58,17 @@ func (p *part) breathe(ctx context.Context) error {
 }
 
 // burden says what speaks against going on just now; empty: nothing.
-func (p *part) burden(ctx context.Context) (string, error) {
-	for _, s := range []*side{p.from, p.to} {
-		use := p.deps.Use(s.shard)
-		if use.OldestWait > p.cfg.QueueLimit {
+func (t *throttle) burden(ctx context.Context) (string, error) {
+	for i, s := range []*side{t.from, t.to} {
+		use := t.deps.Use(s.shard)
+		if use.OldestWait > t.cfg.QueueLimit {
 			return fmt.Sprintf("requests wait %v for a connection to shard %s: lessen its load, "+
 				"or run ringside shard set %[2]s --max-connections N", use.OldestWait.Round(time.Millisecond), s.shard), nil
 		}
-		if time.Now().Before(s.logPaid) {
-			return fmt.Sprintf("the log of shard %s may grow by %s a second (max_wal_rate)", s.shard, size(p.deps.MaxWALRate(s.shard))), nil
+		if !s.source && time.Now().Before(t.logPaid) {
+			return fmt.Sprintf("the log of shard %s may grow by %s a second (max_wal_rate)", s.shard, size(t.deps.MaxWALRate(s.shard))), nil
 		}
-		if time.Since(s.measured) < time.Second {
+		if time.Since(t.loads[i].measured) < time.Second {
 			continue
 		}
 		if err := s.open(ctx); err != nil {
@@ -56,28 +76,28 @@ func (p *part) burden(ctx context.Context) (string, error) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 		defer cancel()
-		if why, err := p.lagging(ctx, s); why != "" || err != nil {
+		if why, err := t.lagging(ctx, s); why != "" || err != nil {
 			return why, err
 		}
-		s.measured = time.Now()
+		t.loads[i].measured = time.Now()
 	}
 	return "", nil
 }
 
-// meterLog is called before a page is written to a shard, and what it returns after it: then the next one waits until the log has grown no faster than it may. Archives and
+// meterLog is called before a page is written to the destination, and what it returns after it: then the next one waits until the log has grown no faster than it may. Archives and
 // readers of the log have no lag that could be looked at. What others log counts only while the page is written, so they slow a move and never stop it.
-func (p *part) meterLog(ctx context.Context, s *side) (written func(bytes int64) error, err error) {
+func (t *throttle) meterLog(ctx context.Context) (written func(bytes int64) error, err error) {
 	var rate int64
-	if p.deps.MaxWALRate != nil {
-		rate = p.deps.MaxWALRate(s.shard)
+	if t.deps.MaxWALRate != nil {
+		rate = t.deps.MaxWALRate(t.to.shard)
 	}
 	if rate == 0 {
 		return func(int64) error { return nil }, nil
 	}
 	end := func() (int64, bool, error) {
-		ctx, cancel := p.bounded(ctx)
+		ctx, cancel := t.bounded(ctx)
 		defer cancel()
-		return s.position(ctx, "pg_current_wal_insert_lsn")
+		return t.to.position(ctx, "pg_current_wal_insert_lsn")
 	}
 	begun := time.Now()
 	before, _, err := end()
@@ -87,7 +107,7 @@ func (p *part) meterLog(ctx context.Context, s *side) (written func(bytes int64)
 			before, after = 0, logPerByte*bytes
 		}
 		if err == nil {
-			s.logPaid = begun.Add(time.Duration(float64(after-before) / float64(rate) * float64(time.Second)))
+			t.logPaid = begun.Add(time.Duration(float64(after-before) / float64(rate) * float64(time.Second)))
 		}
 		return err
 	}, err
@@ -100,7 +120,7 @@ const logPerByte = 4
 const usedFrom = 2
 
 // counts takes note of how many requests of this sidecar the shard has served by now. What others send it is believed to be alike.
-func (s *side) counts(served uint64, now time.Time) {
+func (s *shardLoad) counts(served uint64, now time.Time) {
 	if since := now.Sub(s.counted); !s.counted.IsZero() {
 		if since < time.Second { // too short to tell
 			return
@@ -112,50 +132,50 @@ func (s *side) counts(served uint64, now time.Time) {
 
 // gently reports whether others use one of the shards, or may: then a part of the time is theirs alone, in short turns.
 // An operator's rate overrules that.
-func (p *part) gently() bool { return p.pace == nil && (!p.from.alone || !p.to.alone) }
+func (t *throttle) gently() bool { return t.pace == nil && (!t.loads[0].alone || !t.loads[1].alone) }
 
 // page is about how long one page is to take: the more requests suffer, the less, since one that meets a page may wait for all of it.
-func (p *part) page() time.Duration {
-	if p.gently() {
-		return time.Duration(float64(p.cfg.Page) / min(8*p.toll.rest(), 32))
+func (t *throttle) page() time.Duration {
+	if t.gently() {
+		return time.Duration(float64(t.cfg.Page) / min(8*t.toll.rest(), 32))
 	}
-	return p.cfg.Page
+	return t.cfg.Page
 }
 
 // rest lets others have the shards after work that took so long.
-func (p *part) rest(ctx context.Context, took time.Duration) error {
-	return p.restUpTo(ctx, took, restMost)
+func (t *throttle) rest(ctx context.Context, took time.Duration) error {
+	return t.restUpTo(ctx, took, restMost)
 }
 
 // restUpTo is rest for at most so many times as long as the work took.
-func (p *part) restUpTo(ctx context.Context, took time.Duration, most float64) error {
-	if !p.frozen.IsZero() {
+func (t *throttle) restUpTo(ctx context.Context, took time.Duration, most float64) error {
+	if t.block.active() {
 		return nil
 	}
-	if time.Since(p.lookedAt) > 2*took {
-		p.looked = Use{} // something else went on since then, or nothing
+	if time.Since(t.lookedAt) > 2*took {
+		t.looked = Use{} // something else went on since then, or nothing
 	}
-	p.uses(p.toll.whileWorking)
+	t.uses(t.toll.whileWorking)
 	share := restAlone
-	if p.gently() {
-		share = min(p.toll.rest(), most)
+	if t.gently() {
+		share = min(t.toll.rest(), most)
 	}
-	err := wait.Sleep(ctx, p.toll.owe(time.Duration(share*float64(took)), time.Now()))
-	p.uses(p.toll.whileResting)
+	err := wait.Sleep(ctx, t.toll.owe(time.Duration(share*float64(took)), time.Now()))
+	t.uses(t.toll.whileResting)
 	return err
 }
 
 // uses tells then how the shards have been used since it last looked.
-func (p *part) uses(then func(since Use)) {
+func (t *throttle) uses(then func(since Use)) {
 	var now Use
-	for _, s := range []*side{p.from, p.to} {
-		of := p.deps.Use(s.shard)
-		s.counts(of.Served, time.Now())
+	for i, s := range []*side{t.from, t.to} {
+		of := t.deps.Use(s.shard)
+		t.loads[i].counts(of.Served, time.Now())
 		now.Served += of.Served
 		now.Held += of.Held
 	}
-	last := p.looked
-	p.looked, p.lookedAt = now, time.Now()
+	last := t.looked
+	t.looked, t.lookedAt = now, time.Now()
 	if last != (Use{}) && now.Served >= last.Served && now.Held >= last.Held { // else a pool is a new one
 		then(Use{Served: now.Served - last.Served, Held: now.Held - last.Held})
 	}

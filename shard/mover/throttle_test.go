@@ -14,7 +14,7 @@ import (
 
 // A shard that others use is left to them for a part of the time, also while it is not known whether they do.
 func TestAShardThatIsInUseIsTreatedGently(t *testing.T) {
-	p := &part{cfg: Config{Page: 100 * time.Millisecond}, from: &side{}, to: &side{}, toll: &toll{}}
+	p := &throttle{job: &job{cfg: Config{Page: 100 * time.Millisecond}}, toll: &toll{}}
 	now := time.Now()
 	for i, c := range []struct {
 		from, to uint64 // requests by then, a second later each
@@ -27,8 +27,8 @@ func TestAShardThatIsInUseIsTreatedGently(t *testing.T) {
 		{1001 + 3*usedFrom, 3*usedFrom + 1, false},
 		{0, 0, false}, // a new pool counts from 0
 	} {
-		p.from.counts(c.from, now.Add(time.Duration(i)*time.Second))
-		p.to.counts(c.to, now.Add(time.Duration(i)*time.Second))
+		p.loads[0].counts(c.from, now.Add(time.Duration(i)*time.Second))
+		p.loads[1].counts(c.to, now.Add(time.Duration(i)*time.Second))
 		if p.gently() != c.gently || (p.page() < p.cfg.Page) != c.gently {
 			t.Errorf("second %d: gently is %t, a page takes %v", i, p.gently(), p.page())
 		}
@@ -119,7 +119,8 @@ func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
 func TestWhateverRestsLearnsWhetherTheShardsAreUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var use Use
-		p := &part{deps: Deps{Use: func(string) Use { return use }}, toll: &toll{}, from: &side{}, to: &side{}}
+		j := &job{deps: Deps{Use: func(string) Use { return use }}, from: &side{}, to: &side{}}
+		p := &throttle{job: j, toll: &toll{}}
 		for _, served := range []uint64{0, 10, 0} {
 			for range 25 {
 				time.Sleep(100 * time.Millisecond)

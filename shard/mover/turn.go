@@ -58,20 +58,20 @@ func (p *part) takeTurn(ctx context.Context, step shard.MoveStep) bool {
 		return true
 	case step < shard.MoveExpect || step > shard.MoveCommit:
 		return true
-	case p.pace == nil:
+	case p.throttle.pace == nil:
 		return p.turn.take(ctx, p)
 	case step < shard.MoveCapture:
 		return true
 	case step <= shard.MoveCopied:
-		return p.pace.copier.take(ctx, p)
+		return p.throttle.pace.copier.take(ctx, p)
 	}
-	p.pace.copier.leave(p)
+	p.throttle.pace.copier.leave(p)
 	return p.turn.take(ctx, p)
 }
 
 func (p *part) leaveTurns() {
 	p.turn.leave(p)
-	if p.pace != nil {
-		p.pace.copier.leave(p)
+	if p.throttle.pace != nil {
+		p.throttle.pace.copier.leave(p)
 	}
 }
