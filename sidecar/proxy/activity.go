@@ -39,7 +39,8 @@ func (t totals) since(earlier totals) totals {
 }
 
 // totals returns the worker's since its start.
-func (w *worker) totals() totals {
+func (m *meter) totals() totals {
+	w := m.worker
 	t := totals{traffic: w.loop.Traffic(), rowHits: w.stats.hits, rowMisses: w.stats.misses}
 	for _, n := range w.stats.commands {
 		t.commands += n
@@ -61,6 +62,8 @@ type meter struct {
 	callsAtReset []uint64
 	atReset      totals
 	older, newer totalsAt // for rates
+
+	worker *worker // nil in a sum of stats
 }
 
 type totalsAt struct {
@@ -117,25 +120,25 @@ func fitsInfo(word []byte) bool {
 const rateEvery = time.Second
 
 // sampleRates notes the totals, and again after each rateEvery.
-func (w *worker) sampleRates() {
+func (m *meter) sampleRates() {
+	w := m.worker
 	w.loop.AfterFunc(rateEvery, func() {
 		w.turn()
-		m := &w.stats.meter
-		m.older, m.newer = m.newer, totalsAt{w.totals(), w.now}
-		w.sampleRates()
+		m.older, m.newer = m.newer, totalsAt{m.totals(), w.now}
+		m.sampleRates()
 	})
 }
 
-// resetActivity is a worker's part of CONFIG RESETSTAT.
-func (w *worker) resetActivity() struct{} {
+// reset is a worker's part of CONFIG RESETSTAT.
+func (m *meter) reset() struct{} {
+	w := m.worker
 	w.turn()
-	m := &w.stats.meter
 	clear(m.spent)
 	clear(m.rejected)
 	clear(m.failed)
 	clear(m.errorReplies)
 	copy(m.callsAtReset, w.stats.commands)
-	m.atReset = w.totals()
+	m.atReset = m.totals()
 	m.older = totalsAt{m.atReset, w.now}
 	m.newer = m.older
 	return struct{}{}
@@ -166,9 +169,10 @@ func (c commandActivity) plus(o commandActivity) commandActivity {
 	return commandActivity{c.calls + o.calls, c.rejected + o.rejected, c.failed + o.failed, c.spent + o.spent}
 }
 
-func (w *worker) activity() activity {
+func (m *meter) activity() activity {
+	w := m.worker
 	w.turn()
-	m, all := &w.stats.meter, w.totals()
+	all := m.totals()
 	recent := all.since(m.older.totals)
 	seconds := max(time.Duration(w.now-m.older.at), rateEvery).Seconds()
 	a := activity{
@@ -176,7 +180,7 @@ func (w *worker) activity() activity {
 		commandRate: float64(recent.commands) / seconds,
 		inRate:      float64(recent.traffic.In) / seconds,
 		outRate:     float64(recent.traffic.Out) / seconds,
-		clients:     len(w.clients),
+		clients:     len(w.roster.clients),
 		tracking:    w.tracker.counts(),
 	}
 	for i, n := range w.stats.commands[:w.stats.other] {
@@ -184,7 +188,7 @@ func (w *worker) activity() activity {
 			a.byCommand[i] = commandActivity{calls, m.rejected[i], m.failed[i], m.spent[i]}
 		}
 	}
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		if cl.isBlocked() {
 			a.blocked++
 		}
@@ -199,7 +203,7 @@ func (w *worker) activity() activity {
 // gatherActivity sums the activity of all workers, as gather does. Not to be called on a loop.
 func (s *Server) gatherActivity() *activity {
 	sum := &activity{byCommand: map[int]commandActivity{}, errorReplies: map[string]uint64{}}
-	for _, a := range collect(s, (*worker).activity) {
+	for _, a := range collect(s, func(w *worker) activity { return w.stats.meter.activity() }) {
 		sum.add(a.totals)
 		for i, c := range a.byCommand {
 			sum.byCommand[i] = sum.byCommand[i].plus(c)

@@ -82,7 +82,7 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 	case cl.inMulti() && c.inMulti != multiImmediate: // looked at when EXEC comes
 		return true, nil
 	case c.inMulti == multiByChannel:
-		return g.admitMessage(cl, g.worker.messageRoute(cl.db, cmd.Args))
+		return g.admitMessage(cl, g.worker.hub.messageRoute(cl.db, cmd.Args))
 	case c.info.Flags.Has(resp.FlagPubsub): // a shard channel is no key
 		return true, nil
 	case cl.db != 0 && !c.allDatabases:
@@ -126,7 +126,7 @@ func (g *gate) commandKeys(info *resp.CommandInfo, args [][]byte) bool {
 
 // carries reports whether a key may still be on a former owner that does not serve it any more.
 func (g *gate) carries(key []byte) bool {
-	from := g.worker.handoverOf(g.worker.route(key))
+	from := g.worker.change.handoverOf(g.worker.route(key))
 	return from != nil && from.step == topology.Handed && !g.copiesFirst()
 }
 
@@ -155,8 +155,8 @@ func (g *gate) admitWhole(cl *client, db int, call *ownCall) (bool, error) {
 	g.unsettled = g.unsettled[:0]
 	var wait, held bool
 	var err error
-	if to, whole := g.worker.wholeRoute(db); whole {
-		if from := g.worker.pendingHandover(to); from != nil {
+	if to, whole := g.worker.wholes.route(db); whole {
+		if from := g.worker.change.pendingHandover(to); from != nil {
 			wait, held, err = g.lookAtSource(cl, from)
 		}
 	}
@@ -222,9 +222,9 @@ func (g *gate) look(cl *client, keys [][]byte, h *hold) (wait, held bool, err er
 			continue
 		}
 		to := w.route(key)
-		from := w.handoverOf(to)
+		from := w.change.handoverOf(to)
 		if from == nil {
-			if i := w.finalOwner(to); w.now < w.lost.until && i != ring.None && t.Lost(to.vnode) {
+			if i := w.finalOwner(to); w.now < w.change.lost.until && i != ring.None && t.Lost(to.vnode) {
 				return false, false, &CacheDownError{Server: t.Caches[i].Name, Err: errKeysLost}
 			}
 			continue
@@ -263,17 +263,17 @@ func (g *gate) lookAtAll(cl *client) (wait, held bool, err error) {
 
 // forgetHold is for a client that has left.
 func (w *worker) forgetHold(cl *client) {
-	delete(w.callingOff, cl)
-	delete(w.opening, cl)
-	if w.gate != nil {
-		delete(w.gate.waiting, cl)
+	delete(w.change.callingOff, cl)
+	delete(w.openings.waiting, cl)
+	if w.change.gate != nil {
+		delete(w.change.gate.waiting, cl)
 	}
 }
 
 // turnAway refuses a command that could not be admitted. A transaction is over with it.
 func (w *worker) turnAway(cl *client, c *command, err error) {
 	if c.commits {
-		w.drop(cl)
+		w.multi.drop(cl)
 	} else if cl.inMulti() && c.inMulti != multiImmediate {
 		cl.session.tx.abort()
 	}
@@ -285,7 +285,7 @@ func (w *worker) waitOrTurnAway(cl *client, c *command, err error) bool {
 	if err == nil {
 		return false
 	}
-	delete(w.opening, cl)
+	delete(w.openings.waiting, cl)
 	w.turnAway(cl, c, err)
 	return true
 }

@@ -15,6 +15,12 @@ import (
 // is made in between reads an epoch that its worker has not heard of. It carries nothing then, and reads the marker again when the worker has
 // the newer topology.
 
+// openings are the clients of one worker whose next command waits for a handshake, or for a database's server.
+type openings struct {
+	worker  *worker
+	waiting map[*client]*opening
+}
+
 // opening is what one client's next command waits for: the end of a handshake.
 type opening struct {
 	since    int64     // worker.now when the command first waited for any
@@ -37,12 +43,13 @@ func (e *behindError) Error() string {
 }
 
 // await has a client's next command wait for the handshake of u. It returns what a handler does.
-func (w *worker) await(cl *client, c *command, u *upstream) bool {
-	o := w.opening[cl]
+func (op *openings) await(cl *client, c *command, u *upstream) bool {
+	w := op.worker
+	o := op.waiting[cl]
 	switch {
 	case o == nil:
 		o = &opening{since: w.now}
-		w.opening[cl] = o
+		op.waiting[cl] = o
 	case w.now-o.since >= int64(w.waits.settle):
 		cl.restOwn()
 		w.turnAway(cl, c, errOpening)
@@ -62,7 +69,7 @@ func whenOpen(servers func(w *worker, cl *client) ([]*upstream, error), run hand
 			return true
 		}
 		past := 0
-		if o := w.opening[cl]; o != nil {
+		if o := w.openings.waiting[cl]; o != nil {
 			past = o.past
 		}
 		for i := past; i < len(all); i++ {
@@ -70,10 +77,10 @@ func whenOpen(servers func(w *worker, cl *client) ([]*upstream, error), run hand
 			if u.room() != nil || u.ready {
 				continue
 			}
-			if w.await(cl, c, u) {
+			if w.openings.await(cl, c, u) {
 				return true
 			}
-			o := w.opening[cl]
+			o := w.openings.waiting[cl]
 			o.many, o.place = true, i
 			return false
 		}
@@ -89,26 +96,26 @@ func (cl *client) restOwn() {
 }
 
 // missed says why the next command of a client has waited in vain, and forgets the wait; nil: it has not.
-func (w *worker) missed(cl *client) error {
-	o := w.opening[cl]
+func (op *openings) missed(cl *client) error {
+	o := op.waiting[cl]
 	if o == nil || o.err == nil {
 		return nil
 	}
-	delete(w.opening, cl)
+	delete(op.waiting, cl)
 	cl.restOwn()
 	return o.err
 }
 
-// wakeOpening has the command of a client that waits looked at again.
-func (w *worker) wakeOpening(cl *client) {
-	if w.opening[cl] != nil {
+// wake has the command of a client that waits looked at again.
+func (op *openings) wake(cl *client) {
+	if op.waiting[cl] != nil {
 		cl.ordering = false
 		cl.goOn()
 	}
 }
 
 // opened wakes what waits for a handshake that is over; err: without success. owner is the client whose own connection it is; nil: all may use it.
-func (w *worker) opened(u *upstream, owner *client, err error) {
+func (op *openings) opened(u *upstream, owner *client, err error) {
 	wake := func(cl *client, o *opening) {
 		if o != nil && o.upstream == u {
 			o.upstream = nil
@@ -117,29 +124,29 @@ func (w *worker) opened(u *upstream, owner *client, err error) {
 			} else {
 				o.err = err
 			}
-			w.wakeOpening(cl)
+			op.wake(cl)
 		}
 	}
 	if owner != nil {
-		wake(owner, w.opening[owner])
+		wake(owner, op.waiting[owner])
 		return
 	}
-	for cl, o := range w.opening {
+	for cl, o := range op.waiting {
 		wake(cl, o)
 	}
 }
 
 // unsettle has no command wait for a connection any more: each looks for one anew when it is woken.
-func (w *worker) unsettle() {
-	for _, o := range w.opening {
+func (op *openings) unsettle() {
+	for _, o := range op.waiting {
 		o.upstream = nil
 	}
 }
 
 // reopen wakes what waits for any handshake.
-func (w *worker) reopen() {
-	for cl := range w.opening {
-		w.wakeOpening(cl)
+func (op *openings) reopen() {
+	for cl := range op.waiting {
+		op.wake(cl)
 	}
 }
 

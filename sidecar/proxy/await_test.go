@@ -25,7 +25,7 @@ func (m *motion) ahead(server string, change func(*topology.Topology) (*topology
 
 // waitsForConnections is how many clients wait for a handshake.
 func (m *motion) waitsForConnections() (n int) {
-	for _, one := range onLoops(m.server, func(w *worker) int { return len(w.opening) }) {
+	for _, one := range onLoops(m.server, func(w *worker) int { return len(w.openings.waiting) }) {
 		n += one
 	}
 	return n
@@ -34,7 +34,7 @@ func (m *motion) waitsForConnections() (n int) {
 // waitsForTopology is how many clients wait for a connection that has read a newer epoch than its worker's.
 func (m *motion) waitsForTopology() (n int) {
 	onLoops(m.server, func(w *worker) struct{} {
-		for _, o := range w.opening {
+		for _, o := range w.openings.waiting {
 			if o.upstream != nil && o.upstream.behind != nil {
 				n++
 			}

@@ -24,7 +24,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	}
 	s := cl.needSession()
 	if err == nil && s.watch != nil && s.watch.lost == nil {
-		err = w.besideWatch(s.watch, p)
+		err = w.multi.besideWatch(s.watch, p)
 	}
 	var u *upstream
 	if err == nil {
@@ -39,7 +39,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	if !u.ready {
-		return w.await(cl, c, u)
+		return w.openings.await(cl, c, u)
 	}
 	t := &ownCall{blocking: c, unit: to.unit}
 	for _, arg := range cmd.Args {

@@ -13,29 +13,29 @@ import (
 // off without losing what it may be about to give: it is asked to unblock the connection with an error, and what comes first counts.
 
 // callOff calls off what a client waits for. Where the server cannot be asked to, whatever the command has got is lost with its connection.
-func (w *worker) callOff(cl *client) {
+func (rc *ringChange) callOff(cl *client) {
 	t, u := cl.session.call, cl.session.own
 	switch {
 	case !t.sent, t.calledOff: // it is to be begun anew as it is
-	case !u.ready, !w.awaitsNames(u.name):
+	case !u.ready, !rc.awaitsNames(u.name):
 		u.end(errRingChanged)
 	default:
 		t.calledOff = true
-		w.callingOff[cl] = true
-		w.unblock(cl)
+		rc.callingOff[cl] = true
+		rc.unblock(cl)
 	}
 }
 
 // dismiss ends the wait of a client of a sidecar that stops. The server may have popped an element whose reply is on
 // its way, so the connection stays open until the server has answered the command, with data or as unblocked.
-func (w *worker) dismiss(cl *client) {
+func (rc *ringChange) dismiss(cl *client) {
 	t := cl.session.call
 	if !t.sent || !cl.session.own.ready {
 		t.hangUp()
 		return
 	}
 	t.calledOff = true
-	w.unblock(cl) // each look of Drain asks again
+	rc.unblock(cl) // each look of Drain asks again
 }
 
 // hangUp closes the client's connection without a reply, as a Redis server that shuts down does. Libraries reconnect
@@ -47,16 +47,16 @@ func (t *ownCall) hangUp() {
 
 // unblock asks the server to end the wait of a client that is being called off. It is asked again when it says that the client does not wait:
 // the command may not have come to it yet.
-func (w *worker) unblock(cl *client) {
+func (rc *ringChange) unblock(cl *client) {
 	s := cl.session
 	if s == nil || s.call == nil || !s.call.sent || !s.call.calledOff {
-		delete(w.callingOff, cl)
+		delete(rc.callingOff, cl)
 		return
 	}
 	if s.unblocking {
 		return
 	}
-	if u, err := w.upstreamOf(s.own.name, s.own.proto); err == nil {
+	if u, err := rc.worker.upstreamOf(s.own.name, s.own.proto); err == nil {
 		s.unblocking, s.unblocked = true, false
 		u.sendCommand(errand(&unblocking{s}), 0, []byte("CLIENT"), []byte("UNBLOCK"), strconv.AppendInt(nil, s.own.clientID, 10), []byte("ERROR"))
 	}
@@ -108,7 +108,7 @@ func (t *ownCall) again(w *worker) {
 		return
 	}
 	t.calledOff = false
-	delete(w.callingOff, cl)
+	delete(w.change.callingOff, cl)
 	u, err := t.reroute(w, cl)
 	switch {
 	case err != nil:
@@ -130,7 +130,7 @@ func (t *ownCall) reroute(w *worker, cl *client) (*upstream, error) {
 	if err != nil {
 		return nil, err
 	}
-	if ok, err := t.admit(w.gate, cl); !ok {
+	if ok, err := t.admit(w.change.gate, cl); !ok {
 		return nil, err
 	}
 	p, err := w.placeOf(to)

@@ -134,7 +134,7 @@ func (cl *client) OnClose(_ *evloop.Conn, _ error) {
 	cl.head, cl.tail = nil, nil
 	w.forgetHold(cl)
 	cl.endSession(errClientLeft)
-	delete(w.clients, cl.id)
+	delete(w.roster.clients, cl.id)
 	w.server.clients.Add(-1)
 }
 
@@ -282,7 +282,7 @@ func (cl *client) maybeClose() {
 func (cl *client) leave(patient bool) {
 	cl.leaving = !patient
 	if cl.leaving && cl.isBlocked() {
-		cl.worker.dismiss(cl)
+		cl.worker.change.dismiss(cl)
 	}
 	if !cl.stopped && time.Duration(cl.worker.now-cl.lastHeard()) >= drainLook {
 		cl.busy = false // nothing came

@@ -162,8 +162,9 @@ func listFilter(args [][]byte) (clientFilter, error) {
 	return f, err
 }
 
-// clientList is CLIENT LIST [TYPE type | ID id...], of this sidecar's clients.
-func (w *worker) clientList(cl *client, c *command, cmd resp.Command) bool {
+// list is CLIENT LIST [TYPE type | ID id...], of this sidecar's clients.
+func (ro *roster) list(cl *client, c *command, cmd resp.Command) bool {
+	w := ro.worker
 	f, err := listFilter(cmd.Args[2:])
 	if err != nil {
 		cl.refuse(w, err)
@@ -178,7 +179,7 @@ func (w *worker) clientList(cl *client, c *command, cmd resp.Command) bool {
 		}
 		var lines []line
 		for _, some := range collect(w.server, func(w *worker) (lines []line) {
-			for _, one := range w.clients {
+			for _, one := range w.roster.clients {
 				if one.conn != nil && f.matches(one) {
 					lines = append(lines, line{one.id, one.describe()})
 				}
@@ -245,8 +246,9 @@ func killFilter(args [][]byte) (clientFilter, error) {
 	return f, nil
 }
 
-// clientKill is CLIENT KILL addr:port and CLIENT KILL filter value... A client that ends itself has the reply first.
-func (w *worker) clientKill(cl *client, c *command, cmd resp.Command) bool {
+// kill is CLIENT KILL addr:port and CLIENT KILL filter value... A client that ends itself has the reply first.
+func (ro *roster) kill(cl *client, c *command, cmd resp.Command) bool {
+	w := ro.worker
 	old := len(cmd.Args) == 3
 	f := clientFilter{}
 	if old {
@@ -267,7 +269,7 @@ func (w *worker) clientKill(cl *client, c *command, cmd resp.Command) bool {
 		}
 		var all count
 		for _, n := range collect(w.server, func(w *worker) (n count) {
-			for _, one := range w.clients {
+			for _, one := range w.roster.clients {
 				switch {
 				case one.conn == nil || !f.matches(one):
 				case one.id != asker:

@@ -20,7 +20,7 @@ func describing(reply replier) command {
 func orByServer(reply replier, serverKnows func(listed *serverTable, args [][]byte) bool) command {
 	c := describing(reply)
 	c.run = func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		if !w.collecting && serverKnows(listedFor(cl), cmd.Args[2:]) {
+		if !w.multi.collecting && serverKnows(listedFor(cl), cmd.Args[2:]) {
 			return w.plainestServer(cl, c, cmd)
 		}
 		return answer(reply)(w, cl, c, cmd)

@@ -18,7 +18,10 @@ func commandTable() map[string]command {
 
 // generalCommands is the part of commandTable that belongs to no feature with a file of its own.
 func generalCommands() map[string]command {
-	flushAll := whenOpen((*worker).flushAllUpstreams, (*worker).flushAll)
+	flushed := func(w *worker, cl *client) ([]*upstream, error) { return w.wholes.flushAllUpstreams(cl) }
+	flushAll := whenOpen(flushed, ofSweeper((*sweeper).flushAll))
+	scan, watch := onOwners(ofSweeper((*sweeper).scan)), ofMulti((*transactor).watchKeys)
+	scriptLoad := inWhole(onServing((*worker).scriptLoad), ofWholes((*wholeDatabases).scriptLoad))
 	return map[string]command{
 		// Commands on one key that also apply to a row.
 		"get":     {row: reading(readGet), near: true},
@@ -74,18 +77,18 @@ func generalCommands() map[string]command {
 		"xreadgroup": {run: (*worker).readStreams, whole: (*worker).readStreams, timeout: blockOption},
 
 		// Commands about all keys.
-		"scan":      {run: onOwners((*worker).scan), whole: (*worker).scanWhole, allKeys: true, inMulti: multiIfWhole},
-		"keys":      {run: onOwners((*worker).keys), allKeys: true, inMulti: multiIfWhole},
-		"dbsize":    {run: onOwners((*worker).dbSize), allKeys: true, inMulti: multiIfWhole},
-		"randomkey": {run: onOwners((*worker).randomKey), allKeys: true, inMulti: multiIfWhole},
-		"flushdb":   {run: onReachable((*worker).flush), allKeys: true, inMulti: multiIfWhole},
+		"scan":      {run: scan, whole: ofWholes((*wholeDatabases).scan), allKeys: true, inMulti: multiIfWhole},
+		"keys":      {run: onOwners(ofSweeper((*sweeper).keys)), allKeys: true, inMulti: multiIfWhole},
+		"dbsize":    {run: onOwners(ofSweeper((*sweeper).dbSize)), allKeys: true, inMulti: multiIfWhole},
+		"randomkey": {run: onOwners(ofSweeper((*sweeper).randomKey)), allKeys: true, inMulti: multiIfWhole},
+		"flushdb":   {run: onReachable(ofSweeper((*sweeper).flush)), allKeys: true, inMulti: multiIfWhole},
 		"flushall":  {run: flushAll, whole: flushAll, allKeys: true, allDatabases: true},
 
 		// Transactions.
-		"multi":   {run: (*worker).multi, inMulti: multiImmediate},
-		"exec":    {run: (*worker).exec, inMulti: multiImmediate, commits: true},
-		"discard": {run: (*worker).discard, inMulti: multiImmediate},
-		"watch":   {run: (*worker).watchKeys, whole: (*worker).watchKeys, inMulti: multiImmediate},
+		"multi":   {run: ofMulti((*transactor).begin), inMulti: multiImmediate},
+		"exec":    {run: ofMulti((*transactor).exec), inMulti: multiImmediate, commits: true},
+		"discard": {run: ofMulti((*transactor).discard), inMulti: multiImmediate},
+		"watch":   {run: watch, whole: watch, inMulti: multiImmediate},
 		"unwatch": local(unwatch),
 
 		// Scripts and functions.
@@ -96,7 +99,7 @@ func generalCommands() map[string]command {
 		"fcall":            {teach: (*worker).teachFCall},
 		"fcall_ro":         {teach: (*worker).teachFCall},
 		"script":           refused(whyScriptDebug),
-		"script|load":      {run: inWhole(onServing((*worker).scriptLoad), (*worker).scriptLoadWhole), inMulti: multiIfWhole, teach: (*worker).teachLoad},
+		"script|load":      {run: scriptLoad, inMulti: multiIfWhole, teach: (*worker).teachLoad},
 		"script|exists":    {run: inWhole(onServing((*worker).scriptExists), (*worker).passWhole), inMulti: multiIfWhole, teach: (*worker).teachExists},
 		"script|flush":     {run: onReachable((*worker).scriptFlush)},
 		"script|kill":      {run: (*worker).killScript},
@@ -116,7 +119,7 @@ func generalCommands() map[string]command {
 		"hello":     {run: (*worker).hello, beforeAuth: true},
 		"quit":      {run: (*worker).quit, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
 		"reset":     {run: (*worker).reset, beforeAuth: true, inMulti: multiImmediate, subscribed: asUsual},
-		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: (*worker).pingSubscribed},
+		"ping":      {run: answer(ping), inMulti: multiLocal, subscribed: ofHub((*hub).pingSubscribed)},
 		"echo":      local(echo),
 		"readonly":  local(ok),
 		"readwrite": local(ok),
@@ -130,11 +133,11 @@ func generalCommands() map[string]command {
 		"client|capa":     local(ok), // the one capability, redirect, is of no use to a server that never redirects
 		"client|no-evict": local(clientSwitch),
 		"client|no-touch": local(clientSwitch),
-		"client|list":     {run: (*worker).clientList},
-		"client|kill":     {run: (*worker).clientKill},
-		"client|pause":    {run: (*worker).clientPause},
-		"client|unpause":  {run: (*worker).clientUnpause},
-		"client|unblock":  {run: (*worker).clientUnblock},
+		"client|list":     {run: ofRoster((*roster).list)},
+		"client|kill":     {run: ofRoster((*roster).kill)},
+		"client|pause":    {run: ofPause((*pause).clientPause)},
+		"client|unpause":  {run: ofPause((*pause).clientUnpause)},
+		"client|unblock":  {run: ofRoster((*roster).unblock)},
 		"client|reply":    {run: (*worker).clientReply},
 
 		// The sidecar as a server.
@@ -146,14 +149,14 @@ func generalCommands() map[string]command {
 		"acl|users":       {run: answer(aclUsers)},
 		"memory":          refused(whyOwnMemory),
 		"memory|usage":    {run: (*worker).single},
-		"slowlog|get":     {run: (*worker).slowlogGet},
-		"slowlog|len":     {run: (*worker).slowlogLen},
-		"slowlog|reset":   {run: (*worker).slowlogReset},
+		"slowlog|get":     {run: ofSlowlog((*slowlog).get)},
+		"slowlog|len":     {run: ofSlowlog((*slowlog).length)},
+		"slowlog|reset":   {run: ofSlowlog((*slowlog).reset)},
 		"latency":         refused(whyLatency),
-		"latency|latest":  {run: (*worker).latencyLatest},
-		"latency|history": {run: (*worker).latencyHistory},
-		"latency|reset":   {run: (*worker).latencyReset},
-		"latency|doctor":  {run: (*worker).latencyDoctor},
+		"latency|latest":  {run: ofSlowlog((*slowlog).latencyLatest)},
+		"latency|history": {run: ofSlowlog((*slowlog).latencyHistory)},
+		"latency|reset":   {run: ofSlowlog((*slowlog).latencyReset)},
+		"latency|doctor":  {run: ofSlowlog((*slowlog).latencyDoctor)},
 
 		"command":                 describing(commandAll),
 		"command|count":           describing(commandCount),

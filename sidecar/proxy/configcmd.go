@@ -17,18 +17,19 @@ import (
 )
 
 // ownSettings returns the settings that concern a client's connection, and so the sidecar.
-func (w *worker) ownSettings() map[string]string {
-	s, live := w.server, w.server.live()
+func (s *surveyor) ownSettings() map[string]string {
+	w := s.worker
+	server, live := w.server, w.server.live()
 	settings := map[string]string{
-		"port":                      strconv.Itoa(s.port()),
+		"port":                      strconv.Itoa(server.port()),
 		"timeout":                   strconv.Itoa(int(live.ClientIdle / time.Second)),
-		"maxclients":                strconv.Itoa(s.maxClients()),
+		"maxclients":                strconv.Itoa(server.maxClients()),
 		"proto-max-bulk-len":        strconv.Itoa(live.Limits.MaxBulk),
 		trackingKeysSetting:         strconv.Itoa(w.tracker.maxKeys),
 		"cluster-enabled":           "no",
 		"latency-monitor-threshold": strconv.FormatInt(live.SlowFrom.Milliseconds(), 10),
 		"slowlog-log-slower-than":   strconv.FormatInt(live.SlowFrom.Microseconds(), 10),
-		"slowlog-max-len":           strconv.Itoa(slowlogLength * len(s.workers)),
+		"slowlog-max-len":           strconv.Itoa(slowlogLength * len(server.workers)),
 	}
 	switch t := w.routes.topology; {
 	case t == nil:
@@ -61,8 +62,8 @@ func matchSettings(names []string, patterns [][]byte) map[string]string {
 }
 
 // configGet is CONFIG GET pattern [pattern...].
-func (w *worker) configGet(cl *client, c *command, cmd resp.Command) bool {
-	own := w.ownSettings()
+func (s *surveyor) configGet(cl *client, c *command, cmd resp.Command) bool {
+	own := s.ownSettings()
 	var ownFound []fleetinfo.Field
 	for name, spelling := range matchSettings(slices.Collect(maps.Keys(own)), cmd.Args[2:]) {
 		ownFound = append(ownFound, fleetinfo.Field{Name: spelling, Value: own[name]})
@@ -71,9 +72,9 @@ func (w *worker) configGet(cl *client, c *command, cmd resp.Command) bool {
 	proto, db := cl.proto, cl.db
 	if len(wanted) == 0 {
 		reply := func(_ *client, _ resp.Command, dst []byte) []byte { return appendSettings(dst, proto, ownFound) }
-		return answer(reply)(w, cl, c, cmd)
+		return answer(reply)(s.worker, cl, c, cmd)
 	}
-	return w.surveyor.ask(cl, c, question{needs: needInfo | needSettings, answer: func(dst []byte, r *report) []byte {
+	return s.ask(cl, c, question{needs: needInfo | needSettings, answer: func(dst []byte, r *report) []byte {
 		found := ownFound
 		for _, f := range fleetinfo.Settings(ofEach(r.holders(db), r.settings)) {
 			if spelling, ok := wanted[f.Name]; ok {
@@ -95,9 +96,9 @@ func appendSettings(dst []byte, proto int, settings []fleetinfo.Field) []byte {
 }
 
 // configResetStat is CONFIG RESETSTAT. The cache servers' counts stay, since other sidecars' clients read them too.
-func (w *worker) configResetStat(cl *client, c *command, _ resp.Command) bool {
-	return w.surveyor.ask(cl, c, question{answer: func(dst []byte, r *report) []byte {
-		collect(r.server, (*worker).resetActivity)
+func (s *surveyor) configResetStat(cl *client, c *command, _ resp.Command) bool {
+	return s.ask(cl, c, question{answer: func(dst []byte, r *report) []byte {
+		collect(r.server, func(w *worker) struct{} { return w.stats.meter.reset() })
 		r.gathered = nil
 		return resp.AppendSimple(dst, "OK")
 	}})
@@ -115,9 +116,10 @@ const (
 // configSet is CONFIG SET name value [name value...]. It takes the bound of this sidecar's tracking table, and
 // notify-keyspace-events, which libraries set for themselves. The servers judge that value: each version has more
 // flags.
-func (w *worker) configSet(cl *client, c *command, cmd resp.Command) bool {
+func (s *surveyor) configSet(cl *client, c *command, cmd resp.Command) bool {
+	w := s.worker
 	if len(cmd.Args) == 4 && bytes.EqualFold(cmd.Args[2], []byte(trackingKeysSetting)) {
-		return w.setTrackingKeys(cl, c, cmd.Args[3])
+		return w.tracker.setTrackingKeys(cl, c, cmd.Args[3])
 	}
 	if err := checkConfigSet(c, cmd.Args); err != nil {
 		cl.refuse(w, err)
@@ -128,7 +130,7 @@ func (w *worker) configSet(cl *client, c *command, cmd resp.Command) bool {
 	}
 	set := w.server.deps.SetKeyspaceEvents
 	if set == nil {
-		return onReachable((*worker).setOnServers)(w, cl, c, cmd)
+		return onReachable(ofSurveyor((*surveyor).setOnServers))(w, cl, c, cmd)
 	}
 	r, value := w.newRequest(cl, c.index, kindAway), string(cmd.Args[3])
 	w.away(r, func() func() {
@@ -176,7 +178,8 @@ func eventsError(err error) string {
 }
 
 // setOnServers is CONFIG SET in a Server that has nowhere to record the value.
-func (w *worker) setOnServers(cl *client, c *command, cmd resp.Command) bool {
+func (s *surveyor) setOnServers(cl *client, c *command, cmd resp.Command) bool {
+	w := s.worker
 	servers, err := w.reachable(cl)
 	if err != nil {
 		cl.refuse(w, err)

@@ -27,7 +27,7 @@ const (
 // databaseCommands is the part of commandTable for commands that name a database.
 func databaseCommands() map[string]command {
 	return map[string]command{
-		"select": {run: (*worker).selectDatabase, inMulti: multiImmediate},
+		"select": {run: ofWholes((*wholeDatabases).selectDatabase), inMulti: multiImmediate},
 		"copy":   {databases: copyDatabases},
 		"move":   {databases: moveDatabases},
 		"swapdb": {databases: swapDatabases, run: (*worker).together, inMulti: multiIfWhole},
@@ -35,8 +35,9 @@ func databaseCommands() map[string]command {
 }
 
 // selectDatabase is SELECT. It waits until nothing is owed, since what follows takes another connection.
-func (w *worker) selectDatabase(cl *client, c *command, cmd resp.Command) bool {
-	if cl.owed > 0 && !w.collecting {
+func (wd *wholeDatabases) selectDatabase(cl *client, c *command, cmd resp.Command) bool {
+	w := wd.worker
+	if cl.owed > 0 && !w.multi.collecting {
 		return false
 	}
 	db, err := parseDatabase(cmd.Args[1], w.routes.topology)
@@ -45,13 +46,13 @@ func (w *worker) selectDatabase(cl *client, c *command, cmd resp.Command) bool {
 	}
 	switch {
 	case cl.inMulti():
-		return w.queueSelect(cl, c, cmd)
-	case err != nil && w.collecting:
-		w.collected = resp.AppendError(w.collected, err.Error())
+		return w.multi.queueSelect(cl, c, cmd)
+	case err != nil && w.multi.collecting:
+		w.multi.collected = resp.AppendError(w.multi.collected, err.Error())
 	case err != nil:
 		cl.refuse(w, err)
 	default:
-		w.openSpare(db, cl.proto)
+		wd.openSpare(db, cl.proto)
 		return answer(ok)(w, cl, c, cmd)
 	}
 	return true
@@ -95,15 +96,15 @@ func copyDatabases(args [][]byte) (named [][]byte) {
 	return named
 }
 
-// databasesOf returns the databases that a call concerns, the selected one included. An argument that is no number is
+// named returns the databases that a call concerns, the selected one included. An argument that is no number is
 // left to the server, which has the right words for it.
-func (w *worker) databasesOf(db int, c *command, args [][]byte) (databaseSet, error) {
+func (wd *wholeDatabases) named(db int, c *command, args [][]byte) (databaseSet, error) {
 	all := databaseSet(0).with(db)
 	if c.databases == nil {
 		return all, nil
 	}
 	for _, arg := range c.databases(args) {
-		switch other, err := parseDatabase(arg, w.routes.topology); err {
+		switch other, err := parseDatabase(arg, wd.worker.routes.topology); err {
 		case nil:
 			all = all.with(other)
 		case errDatabase, errDatabaseFormat:
@@ -113,28 +114,28 @@ func (w *worker) databasesOf(db int, c *command, args [][]byte) (databaseSet, er
 	return all, nil
 }
 
-// enterDatabase is the first step of a command on data, for a client outside database 0 and for a command that names
+// enter is the first step of a command on data, for a client outside database 0 and for a command that names
 // another database. It reports whether the command may go on. If it may not and there is no error, the client waits.
-func (w *worker) enterDatabase(cl *client, c *command, args [][]byte) (bool, error) {
+func (wd *wholeDatabases) enter(cl *client, c *command, args [][]byte) (bool, error) {
 	if cl.db == noDatabase {
 		return false, errUnselected
 	}
-	all, err := w.databasesOf(cl.db, c, args)
+	all, err := wd.named(cl.db, c, args)
 	if err != nil {
 		return false, err
 	}
 	for db := 1; all>>db != 0; db++ {
-		if _, placed := w.wholeRoute(db); all.has(db) && !placed {
-			return false, w.awaitPlacement(cl, db)
+		if _, placed := wd.route(db); all.has(db) && !placed {
+			return false, wd.awaitPlacement(cl, db)
 		}
 	}
-	if len(w.opening) > 0 {
-		w.endPlacementWait(cl)
+	if len(wd.worker.openings.waiting) > 0 {
+		wd.endPlacementWait(cl)
 	}
 	if c.databases == nil {
 		return true, nil
 	}
-	err = w.checkAcross(cl.db, all, c, args)
+	err = wd.checkAcross(cl.db, all, c, args)
 	return err == nil, err
 }
 

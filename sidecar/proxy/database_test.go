@@ -272,7 +272,7 @@ func TestAMovingDatabaseIsHeld(t *testing.T) {
 			}
 			rig.Await(t, "all commands wait", func() bool {
 				waiting := 0
-				for _, n := range onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }) {
+				for _, n := range onLoops(m.server, func(w *worker) int { return len(w.change.gate.waiting) }) {
 					waiting += n
 				}
 				return waiting == len(held)+1
@@ -378,8 +378,8 @@ func TestABlockingCommandFindsItsConnectionOpen(t *testing.T) {
 	w := m.in(1)
 	rig.Await(t, "the spare connection is open", func() bool {
 		return slices.Contains(onLoops(m.server, func(w *worker) bool {
-			to, _ := w.wholeRoute(1)
-			u := w.upstreams[w.spareKey(to, 2)]
+			to, _ := w.wholes.route(1)
+			u := w.upstreams[w.wholes.spareKey(to, 2)]
 			return u != nil && u.ready
 		}), true)
 	})

@@ -22,32 +22,32 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 		cl.refuse(w, errNoAuth)
 		return true
 	}
-	if len(w.opening) > 0 {
-		if err := w.missed(cl); err != nil {
+	if len(w.openings.waiting) > 0 {
+		if err := w.openings.missed(cl); err != nil {
 			w.turnAway(cl, c, err)
 			return true
 		}
 	}
 	if (cl.db != 0 || c.databases != nil) && c.data && !cl.onlyListens() {
-		if ok, err := w.enterDatabase(cl, c, cmd.Args); !ok {
+		if ok, err := w.wholes.enter(cl, c, cmd.Args); !ok {
 			return w.waitOrTurnAway(cl, c, err)
 		}
 	}
-	if w.gate != nil {
-		if ok, err := w.gate.admit(cl, c, cmd); !ok {
+	if w.change.gate != nil {
+		if ok, err := w.change.gate.admit(cl, c, cmd); !ok {
 			return w.waitOrTurnAway(cl, c, err)
 		}
 	}
 	switch {
 	case w.near.prefixes != nil && w.near.mayBePlain(cl, c, cmd.Args):
-		begun = w.beginNear(cl, c, cmd)
+		begun = w.near.begin(cl, c, cmd)
 	case cl.session != nil: // run, written out: it is too large to be inlined
 		begun = w.inSession(cl, c, cmd)
 	default:
 		begun = c.handlerIn(cl.db)(w, cl, c, cmd)
 	}
-	if begun && len(w.opening) > 0 {
-		delete(w.opening, cl)
+	if begun && len(w.openings.waiting) > 0 {
+		delete(w.openings.waiting, cl)
 	}
 	return begun
 }
@@ -75,7 +75,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 
 	key := cmd.Args[c.info.First]
 	w.sample(key)
-	if w.near.rows && c.near && w.near.rowInitials.has(key) && w.getNear(cl, c, key) {
+	if w.near.rows && c.near && w.near.rowInitials.has(key) && w.near.getRow(cl, c, key) {
 		return true
 	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
@@ -96,7 +96,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	if !u.ready {
-		return w.await(cl, c, u)
+		return w.openings.await(cl, c, u)
 	}
 	w.pass(cl, c, cmd, u)
 	return true
@@ -134,7 +134,7 @@ func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) boo
 		return true
 	}
 	if !u.ready {
-		return w.await(cl, c, u)
+		return w.openings.await(cl, c, u)
 	}
 	if c.teach != nil {
 		if p := cl.lastPublishing(); p != nil && p.via != u {
@@ -172,7 +172,7 @@ func orServersError(run handler) handler {
 // row, which is in w.key. Keys of one vnode get its route in a whole database 0 too, so that a transaction or a blocked
 // command on them goes on when the database is spread.
 func (w *worker) routeKeys(db int, c *command, cmd resp.Command, onRow func(*worker, *command) error) (route, error) {
-	whole, isWhole := w.wholeRoute(db)
+	whole, isWhole := w.wholes.route(db)
 	if db != 0 {
 		return whole, nil
 	}

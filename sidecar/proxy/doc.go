@@ -14,15 +14,22 @@
 // (route.go). What the table lacks is learned from the servers' COMMAND (learner.go), judged command by command
 // (servertable.go), and offered where all servers of a database have it (offer.go, findcommand.go).
 //
-// Features with files of their own:
+// The worker dispatches and routes. Each further feature is a part of it with its own state (parts.go):
 //
-//	database.go, whole*.go  SELECT, and databases that live on one server
-//	publish.go, topic.go    pub/sub: subscribed on every server, published on one; tally.go has the counts
-//	notification.go         which keyspace notifications reach clients
-//	tracking*.go            CLIENT TRACKING
-//	near*.go                the near cache: hot keys from the loop's own memory
-//	reader.go               rows for the SQL endpoint, read on its loop
-//	survey.go, info.go      INFO and CONFIG GET, from one survey of the cache servers at a time
+//	wholeDatabases  database.go, whole*.go    SELECT, and databases that live on one server
+//	transactor      transaction.go, exec*.go  MULTI and WATCH
+//	sweeper         sweeper.go                commands about all keys
+//	hub             topic.go, publish.go      pub/sub: subscribed on every server, published on one
+//	tracker         track*.go                 CLIENT TRACKING
+//	near            near*.go                  the near cache: hot keys from the loop's own memory
+//	ringChange      handover.go               hand-overs of plain keys
+//	openings        await.go                  commands that wait for a handshake
+//	missing         missing.go                rows that the cache does not have
+//	surveyor        survey.go, info.go        INFO and CONFIG, from one survey of the cache servers at a time
+//	roster, pause   roster.go, pause.go       the clients, and the commands about them
+//	slowlog, meter  slowlog.go, activity.go   SLOWLOG, LATENCY, and the sidecar's own figures in INFO
+//
+// A Reader (reader.go) is a worker without clients, which reads rows for the SQL port on that port's loop.
 //
 // What it promises: replies come in the order of the requests, each to the connection that asked (a request holds its client, and
 // both outlive neither's connection); an upstream that timed out is closed and never reused, so no reply can be taken for another's;

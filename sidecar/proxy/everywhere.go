@@ -100,7 +100,7 @@ func (w *worker) reachable(cl *client) ([]*upstream, error) {
 // upstreamsOf returns a connection to each chosen server. To the server of the client's whole database it is the one
 // that carries the client's other commands, so that they keep their order.
 func (w *worker) upstreamsOf(cl *client, chosen func(server int) bool) ([]*upstream, error) {
-	own, _ := w.wholeRoute(cl.db)
+	own, _ := w.wholes.route(cl.db)
 	var all []*upstream
 	for i := range w.routes.upstreams {
 		switch {
@@ -127,7 +127,7 @@ func onReachable(run handler) handler { return whenOpen((*worker).reachable, run
 // anyOne passes a command on to one server, where all must give the same answer.
 func (w *worker) anyOne(cl *client, c *command, cmd resp.Command) bool {
 	all, err := w.owners(cl.proto)
-	if to, whole := w.wholeRoute(cl.db); whole {
+	if to, whole := w.wholes.route(cl.db); whole {
 		all = slices.Insert(all, 0, w.shared(to, cl.proto))
 	}
 	for _, u := range all {

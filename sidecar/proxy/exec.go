@@ -16,7 +16,8 @@ const (
 )
 
 // exec is EXEC.
-func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
+func (m *transactor) exec(cl *client, c *command, _ resp.Command) bool {
+	w := m.worker
 	if !cl.inMulti() {
 		cl.refuse(w, errNoMulti)
 		return true
@@ -28,34 +29,34 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 	}
 	tx, watched := s.tx, s.watch
 	if tx.aborted {
-		w.drop(cl)
+		m.drop(cl)
 		cl.refuse(w, errExecAbort)
 		return true
 	}
 	if tx.reads.apart {
-		return w.execReads(cl, c)
+		return m.execReads(cl, c)
 	}
 	if watched != nil && watched.moved {
 		// The keys were handed over, and whether anybody has changed them meanwhile nobody knows.
-		w.drop(cl)
+		m.drop(cl)
 		w.finish(w.newRequest(cl, c.index, kindAway), nullArray(cl.proto))
 		return true
 	}
-	u, err := w.execVia(cl)
+	u, err := m.execVia(cl)
 	if s.withoutKeys() {
 		var begun bool
-		if u, begun = w.publisher(cl, c, w.routeOf(publishVnode)); u == nil {
+		if u, begun = w.hub.publisher(cl, c, w.routeOf(publishVnode)); u == nil {
 			return begun
 		}
 	}
 	if err == nil && u != nil && !u.ready {
-		return w.await(cl, c, u)
+		return w.openings.await(cl, c, u)
 	}
 	if err == nil && u != nil && tx.scripts {
-		err = w.teachAll(u, tx)
+		err = m.teachAll(u, tx)
 	}
 	if err != nil {
-		w.drop(cl)
+		m.drop(cl)
 		cl.refuse(w, err)
 		return true
 	}
@@ -63,7 +64,7 @@ func (w *worker) exec(cl *client, c *command, _ resp.Command) bool {
 	r := w.begin(cl, c, tx)
 	tx.request, tx.alone = r, u != nil && (watched != nil || tx.selects)
 	if u == nil {
-		w.finishExec(tx, emptyArray)
+		m.finishExec(tx, emptyArray)
 		return true
 	}
 	if tx.alone {
@@ -95,7 +96,8 @@ func nullArray(proto int) []byte {
 }
 
 // execVia returns the connection for the transaction; nil when all of it is answered here. An error means that nothing has run.
-func (w *worker) execVia(cl *client) (*upstream, error) {
+func (m *transactor) execVia(cl *client) (*upstream, error) {
+	w := m.worker
 	s := cl.session
 	all, needed := s.execUnit()
 	if !needed {
@@ -103,7 +105,7 @@ func (w *worker) execVia(cl *client) (*upstream, error) {
 	}
 	to, err := w.routeAgain(all)
 	if err == nil {
-		err = w.sideBySide(s.tx.across)
+		err = w.wholes.sideBySide(s.tx.across)
 	}
 	switch {
 	case err != nil:
@@ -143,7 +145,7 @@ func (tx *transaction) replied(w *worker, u *upstream, part int32, frame []byte)
 		}
 		w.finish(r, frame)
 	default:
-		w.finishExec(tx, frame)
+		w.multi.finishExec(tx, frame)
 	}
 }
 
@@ -173,7 +175,8 @@ func (tx *transaction) refused(w *worker, part int32, err error) {
 
 // finishExec completes the request with the server's replies and, in their places, those that are made here. frame is an array or, if a watched key
 // was changed, a null.
-func (w *worker) finishExec(tx *transaction, frame []byte) {
+func (m *transactor) finishExec(tx *transaction, frame []byte) {
+	w := m.worker
 	r, cl := tx.request, tx.request.client
 	if cl == nil || len(tx.locals) == 0 && len(tx.hidden) == 0 || resp.IsNull(frame) {
 		w.finish(r, frame)
@@ -188,7 +191,7 @@ func (w *worker) finishExec(tx *transaction, frame []byte) {
 	locals := tx.locals
 	for i := range tx.n {
 		if len(locals) > 0 && locals[0].at == i {
-			out = w.collect(out, cl, locals[0].c, locals[0].args)
+			out = m.collect(out, cl, locals[0].c, locals[0].args)
 			locals = locals[1:]
 			continue
 		}
@@ -198,10 +201,10 @@ func (w *worker) finishExec(tx *transaction, frame []byte) {
 }
 
 // collect runs a command that is answered at once and appends its reply to dst.
-func (w *worker) collect(dst []byte, cl *client, c *command, args [][]byte) []byte {
-	w.collected, w.collecting = dst, true
-	c.run(w, cl, c, resp.Command{Args: args})
-	dst = w.collected
-	w.collected, w.collecting = nil, false
+func (m *transactor) collect(dst []byte, cl *client, c *command, args [][]byte) []byte {
+	m.collected, m.collecting = dst, true
+	c.run(m.worker, cl, c, resp.Command{Args: args})
+	dst = m.collected
+	m.collected, m.collecting = nil, false
 	return dst
 }

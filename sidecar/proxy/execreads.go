@@ -33,30 +33,31 @@ var rowReads = map[string]rowRead{
 
 // enqueueRead queues a command of a transaction that is apart, or becomes so by it. It reports false if the command is
 // left to enqueue.
-func (w *worker) enqueueRead(cl *client, c *command, cmd resp.Command) (bool, error) {
+func (m *transactor) enqueueRead(cl *client, c *command, cmd resp.Command) (bool, error) {
 	tx := cl.session.tx
 	shape := &tx.reads
 	if tx.aborted || shape.other {
 		return false, nil
 	}
-	shape.other = cl.db != 0 || cl.session.watch != nil || !w.addToShape(shape, c, cmd.Args)
+	shape.other = cl.db != 0 || cl.session.watch != nil || !m.addToShape(shape, c, cmd.Args)
 	fits := !shape.other && (!shape.manyKeys || shape.values <= 1 && cl.tracking() != nil)
 	switch {
 	case fits && shape.scattered:
 		shape.apart = true
 		tx.add(cmd)
 		tx.n++
-		return true, w.boundTransaction(tx)
+		return true, m.bound(tx)
 	case !shape.apart:
 		return false, nil
 	case shape.rowError != nil:
 		return true, shape.rowError
 	}
-	return true, w.crossSlot()
+	return true, m.worker.crossSlot()
 }
 
 // addToShape adds a command in database 0; false if it is no read of one key, nor an MGET.
-func (w *worker) addToShape(shape *readShape, c *command, args [][]byte) bool {
+func (m *transactor) addToShape(shape *readShape, c *command, args [][]byte) bool {
+	w := m.worker
 	name := c.info.Name
 	if !c.info.Flags.Has(resp.FlagReadonly) || c.timeout != nil || c.teach != nil || c.sorts {
 		return false
@@ -68,7 +69,7 @@ func (w *worker) addToShape(shape *readShape, c *command, args [][]byte) bool {
 	if name != "ttl" && name != "pttl" {
 		shape.values++
 	}
-	_, whole := w.wholeRoute(0)
+	_, whole := w.wholes.route(0)
 	for _, p := range positions {
 		key := args[p]
 		if shape.first == nil {
@@ -94,7 +95,8 @@ type queuedCommand struct {
 }
 
 // execReads is EXEC of a transaction that is apart.
-func (w *worker) execReads(cl *client, c *command) bool {
+func (m *transactor) execReads(cl *client, c *command) bool {
+	w := m.worker
 	tx := cl.session.tx
 	all, err := tx.commands(&w.server.live().Limits)
 	if err != nil {
@@ -121,15 +123,15 @@ func (w *worker) execReads(cl *client, c *command) bool {
 				w.turnAway(cl, c, err)
 				return true
 			} else if !u.ready {
-				return w.await(cl, c, u)
+				return w.openings.await(cl, c, u)
 			}
 		}
 	}
 	cl.session.tx = nil
 	if isRow, _ := w.server.keyspaces.Match(w.hasher, tx.reads.first, &w.key); isRow && !tx.reads.manyKeys {
-		w.execOnRow(cl, c, reads)
+		m.execOnRow(cl, c, reads)
 	} else {
-		w.execEach(cl, c, reads)
+		m.execEach(cl, c, reads)
 	}
 	return true
 }
@@ -141,7 +143,8 @@ type queuedRead struct {
 }
 
 // execOnRow reads the row in w.key once for all commands.
-func (w *worker) execOnRow(cl *client, c *command, all []queuedCommand) {
+func (m *transactor) execOnRow(cl *client, c *command, all []queuedCommand) {
+	w := m.worker
 	r := w.newRequest(cl, c.index, kindRow)
 	r.read = readQueued
 	for _, q := range all {
@@ -175,7 +178,8 @@ type replyArray struct {
 const errQueuedRead = resp.Refusal("TRYAGAIN the command could not be begun with the others of its transaction")
 
 // execEach begins each command as if it had come alone.
-func (w *worker) execEach(cl *client, c *command, all []queuedCommand) {
+func (m *transactor) execEach(cl *client, c *command, all []queuedCommand) {
+	w := m.worker
 	r := w.newRequest(cl, c.index, kindAway)
 	for _, q := range all {
 		if !q.c.run(w, cl, q.c, q.cmd) {

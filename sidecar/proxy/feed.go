@@ -84,7 +84,7 @@ func (f *feed) open() {
 	f.live = true
 	f.up.dial()
 	if f.delivers() {
-		f.owners = f.hub.worker.ownership()
+		f.owners = f.hub.worker.change.ownership()
 		// A call, unlike the other subscriptions, so that a server may refuse it.
 		f.up.sendCommand(nil, stepNone, []byte(subscribeWords[shardScope]), []byte(topology.SwitchChannel))
 	}

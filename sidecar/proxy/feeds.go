@@ -109,7 +109,8 @@ func (b *barrier) pass() {
 }
 
 // sidecarBarrier is a barrier on the feeds of all loops, to one server.
-func (w *worker) sidecarBarrier(server string, passed func()) {
+func (h *hub) sidecarBarrier(server string, passed func()) {
+	w := h.worker
 	missing := len(w.server.workers)
 	loopPassed := func(*barrier) {
 		w.loop.Submit(func() {
@@ -144,16 +145,16 @@ func (h *hub) departed() {
 
 // afterDepartures is caughtUp for a command that counts subscribers by u: it waits, once, if a departure is under way.
 // The rest of a pipeline does not, so that subscribers that come and go cost it little.
-func (w *worker) afterDepartures(cl *client, u *upstream) bool {
+func (h *hub) afterDepartures(cl *client, u *upstream) bool {
 	if cl.session == nil || cl.session.subs.catchUp == nil {
-		if cl.owed > 0 || w.server.departures.Load() == 0 {
+		if cl.owed > 0 || h.worker.server.departures.Load() == 0 {
 			return true
 		}
 		b := &barrier{missing: 1, passed: cl.resume}
 		cl.needSession().subs.catchUp = b
-		w.sidecarBarrier(u.name, b.pass)
+		h.sidecarBarrier(u.name, b.pass)
 	}
-	return w.caughtUp(cl)
+	return h.caughtUp(cl)
 }
 
 // ringChanged follows a new topology, or a step of a hand-over.
@@ -171,7 +172,7 @@ func (h *hub) ringChanged() {
 		switch {
 		case f.live && f.delivers():
 			// The messages that are under way were published before the change.
-			now := w.ownership()
+			now := w.change.ownership()
 			f.ping(func(error) { f.owners.advance(now) })
 		case !f.live && serves && !f.down():
 			f.after(0) // the server may be back
@@ -190,7 +191,7 @@ func (h *hub) nameFeeds() {
 	h.naming = true
 	h.barrier(func(b *barrier) {
 		h.naming = false
-		if b.err != nil && h.worker.gate != nil && len(h.wanted[0]) > 0 {
+		if b.err != nil && h.worker.change.gate != nil && len(h.wanted[0]) > 0 {
 			return
 		}
 		h.epoch = epoch

@@ -39,7 +39,7 @@ func (w *worker) findCommand(cl *client, cmd resp.Command) (c *command, begun bo
 		return nil, false
 	}
 	learned, err := o.find(cmd.Args)
-	if _, placed := w.wholeRoute(cl.db); cl.db > 0 && !placed {
+	if _, placed := w.wholes.route(cl.db); cl.db > 0 && !placed {
 		err = nil // the call has the database placed, and is dispatched again when its server is known
 	}
 	switch {
@@ -101,7 +101,7 @@ func (w *worker) notRedis(cl *client, cmd resp.Command) bool {
 func (w *worker) offerFor(cl *client) *offer {
 	l, t, db := w.server.commands.learner, w.routes.topology, max(cl.db, 0)
 	servers := w.routes.owners
-	if to, placed := w.wholeRoute(db); db > 0 && !placed {
+	if to, placed := w.wholes.route(db); db > 0 && !placed {
 		servers = w.routes.serving
 	} else if db > 0 {
 		servers = slices.Compact([]uint16{to.server, w.finalOwner(to)})

@@ -119,7 +119,7 @@ func (u *upstream) ask(step int32, args ...string) {
 // wait has a call wait for the end of the handshake.
 func (u *upstream) wait(c call) {
 	if u.waiting.len() == 0 && !u.bare {
-		u.waitsBy = u.worker.callerAt(u.name).Name()
+		u.waitsBy = u.worker.change.callerAt(u.name).Name()
 	}
 	u.waiting.push(c)
 }
@@ -140,7 +140,7 @@ func (u *upstream) rename() {
 	case u.conn == nil:
 		return
 	case !u.bare:
-		name = u.worker.callerAt(u.name).Name()
+		name = u.worker.change.callerAt(u.name).Name()
 	case u.feed != nil && u.worker.hub.epoch > 0 && (u.ready || u.lastErr == nil):
 		// One that was ended does not give the same name again: it may have been in the way because nobody told this sidecar of a change.
 		name = u.worker.hub.callerAt(u.name).Name()
@@ -148,8 +148,8 @@ func (u *upstream) rename() {
 	if name != u.called {
 		u.called = name
 		u.ask(stepName, "CLIENT", "SETNAME", name)
-		if u.ready && u.owner != nil && u.owner.isBlocked() && u.worker.awaitsNames(u.name) {
-			u.worker.callOff(u.owner) // the server takes the name when it waits no more
+		if u.ready && u.owner != nil && u.owner.isBlocked() && u.worker.change.awaitsNames(u.name) {
+			u.worker.change.callOff(u.owner) // the server takes the name when it waits no more
 		}
 	}
 }
@@ -209,7 +209,7 @@ func (u *upstream) shake(step int32, frame []byte) error {
 			u.worker.server.newerEpoch(m.Epoch)
 			return nil
 		}
-		if u.worker.heard(u.name, m); u.conn != nil && !u.ready {
+		if u.worker.change.heard(u.name, m); u.conn != nil && !u.ready {
 			u.selectOrBegin()
 		}
 		return nil
@@ -217,7 +217,7 @@ func (u *upstream) shake(step int32, frame []byte) error {
 		return refused("SELECT " + strconv.Itoa(u.db))
 	case step == stepSelect:
 		u.begin()
-		u.worker.reached(u.name)
+		u.worker.change.reached(u.name)
 	}
 	if step == stepInfo && u.bare {
 		u.begin()
@@ -230,7 +230,7 @@ func (u *upstream) selectOrBegin() {
 	switch {
 	case u.db == 0:
 		u.begin()
-		u.worker.reached(u.name)
+		u.worker.change.reached(u.name)
 	case !u.selecting:
 		u.selecting = true
 		u.ask(stepSelect, "SELECT", strconv.Itoa(u.db))
@@ -284,7 +284,7 @@ func (u *upstream) begin() {
 	if waiting.len() > 0 && !u.bare && u.waitsBy != u.called {
 		u.taught = taught{}
 		u.fail(&waiting, errRingChanged, false)
-		u.worker.opened(u, u.owner, nil)
+		u.worker.openings.opened(u, u.owner, nil)
 		return
 	}
 	if len(early) > 0 {
@@ -294,7 +294,7 @@ func (u *upstream) begin() {
 		u.calls.push(waiting.pop())
 	}
 	if !u.bare {
-		u.worker.opened(u, u.owner, nil)
+		u.worker.openings.opened(u, u.owner, nil)
 	}
 }
 

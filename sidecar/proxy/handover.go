@@ -22,6 +22,16 @@ import (
 // that is sent by what counted before is sent by connections whose name says so, and a name is changed only behind what was sent. So a
 // worker may take the marker that it has read last for true, however old that is.
 
+// ringChange follows the hand-overs of plain keys for one worker. Its state outlasts a gate, which belongs to one
+// topology.
+type ringChange struct {
+	gate       *gate // while plain keys are handed over; nil: none are
+	worker     *worker
+	lost       lost
+	settler    settler
+	callingOff map[*client]bool // commands that wait for data and are to be begun anew
+}
+
 // gate keeps plain keys where they belong while servers hand them over. A worker has one only while that is so: otherwise a request
 // pays for a look whether there is one.
 type gate struct {
@@ -59,17 +69,18 @@ type lost struct {
 
 // openGate gives the worker the gate that its topology calls for, and none when it calls for none. What waits at the old gate has to be woken
 // once all else knows of the topology.
-func (w *worker) openGate() {
-	t, old := w.routes.topology, w.gate
+func (rc *ringChange) openGate() {
+	w := rc.worker
+	t, old := w.routes.topology, rc.gate
 	if old != nil {
 		old.timer.Stop()
 	}
-	if losesKeys(w.lost.by, t) {
-		w.lost.until = w.now + int64(w.waits.lose)
+	if losesKeys(rc.lost.by, t) {
+		rc.lost.until = w.now + int64(w.waits.lose)
 	}
-	w.lost.by = t
-	if !w.needsGate() {
-		w.gate = nil
+	rc.lost.by = t
+	if !rc.needsGate() {
+		rc.gate = nil
 		return
 	}
 	g := &gate{worker: w, waiting: map[*client]*hold{}}
@@ -83,7 +94,7 @@ func (w *worker) openGate() {
 		}
 		g.handovers = append(g.handovers, mine)
 	}
-	w.gate = g
+	rc.gate = g
 	if old != nil {
 		// What waits is looked at anew, with what it has waited already.
 		for cl, h := range old.waiting {
@@ -95,14 +106,15 @@ func (w *worker) openGate() {
 
 // needsGate reports whether plain keys are changing servers. A change of a near prefix holds no command back, but it
 // needs the gate's timer to get the connections renamed.
-func (w *worker) needsGate() bool {
+func (rc *ringChange) needsGate() bool {
+	w := rc.worker
 	t := w.routes.topology
-	return len(t.Handovers) > 0 || w.lost.until > w.now || t.NearUnsettled(nearcache.Plain) != 0
+	return len(t.Handovers) > 0 || rc.lost.until > w.now || t.NearUnsettled(nearcache.Plain) != 0
 }
 
 // awaitsNames reports whether a change waits for the connections to a server to name the worker's topology.
-func (w *worker) awaitsNames(server string) bool {
-	return w.gate.handsOver(server) || w.gate != nil && w.routes.topology.NearUnsettled(nearcache.Plain) != 0
+func (rc *ringChange) awaitsNames(server string) bool {
+	return rc.gate.handsOver(server) || rc.gate != nil && rc.worker.routes.topology.NearUnsettled(nearcache.Plain) != 0
 }
 
 // losesKeys reports whether keys went down with their server by t that by the topology before, nil if there was none, had not. Where there is no catalog both may be of one epoch, and replace
@@ -160,7 +172,7 @@ func (g *gate) of(to route) *handover {
 	if g == nil || !g.copiesFirst() {
 		return nil
 	}
-	return g.worker.handoverOf(to)
+	return g.worker.change.handoverOf(to)
 }
 
 // steps sums up how far such hand-overs are, and reports whether one of them is held.
@@ -178,11 +190,11 @@ func (g *gate) steps() (sum int, held bool) {
 func (g *gate) tick() {
 	w := g.worker
 	w.turn()
-	if w.gate != g {
+	if w.change.gate != g {
 		return // turn has opened another one
 	}
-	if !w.needsGate() {
-		w.gate = nil
+	if !w.change.needsGate() {
+		w.change.gate = nil
 		g.wakeAll()
 		return
 	}
@@ -201,8 +213,8 @@ func (g *gate) tick() {
 			h.wake(cl)
 		}
 	}
-	for cl := range w.callingOff {
-		w.unblock(cl)
+	for cl := range w.change.callingOff {
+		w.change.unblock(cl)
 	}
 	w.hub.nameFeeds()
 	g.timer.Reset(lookOften)
@@ -228,15 +240,16 @@ func (g *gate) source(h *handover) (*upstream, error) {
 }
 
 // heard takes what a cache server's marker says. The process must be the one that the topology names.
-func (w *worker) heard(server string, m topology.Marker) {
+func (rc *ringChange) heard(server string, m topology.Marker) {
+	w := rc.worker
 	if m.Epoch > w.epoch() {
 		w.server.newerEpoch(m.Epoch)
 	}
-	if w.gate == nil {
+	if rc.gate == nil {
 		return
 	}
 	moved := false
-	for _, h := range w.gate.handovers {
+	for _, h := range rc.gate.handovers {
 		if step := m.Steps[h.Since]; h.From == server && step > h.step && h.step != topology.Handed {
 			h.step = step
 			moved = true
@@ -246,36 +259,36 @@ func (w *worker) heard(server string, m topology.Marker) {
 		return
 	}
 	w.routePlain()
-	w.renameAll(server)
+	rc.renameAll(server)
 	w.keysMoved()
-	w.reopen()
+	w.openings.reopen()
 	w.hub.ringChanged()
-	w.gate.wakeAll()
+	rc.gate.wakeAll()
 }
 
 // reached has what waits looked at again when a former owner can be asked now, or not any more.
-func (w *worker) reached(server string) {
-	if w.gate.handsOver(server) {
-		w.gate.wakeAll()
+func (rc *ringChange) reached(server string) {
+	if rc.gate.handsOver(server) {
+		rc.gate.wakeAll()
 	}
 }
 
 // routePlain works out anew which server each plain key is sent to, and who holds any.
 func (w *worker) routePlain() {
 	t := w.routes.topology
-	if w.gate == nil || len(w.gate.handovers) == 0 {
+	if w.change.gate == nil || len(w.change.gate.handovers) == 0 {
 		w.routes.placement = w.server.tablesOf(t).owners
 	} else {
-		owners := w.gate.owners(t)
+		owners := w.change.gate.owners(t)
 		w.routes.placement = vnodetable.Pack(func(v uint16) uint16 { return owners[v] })
 	}
 	w.routes.owners = nil
 	for i, n := range ring.Counts(t.PlainTable(), len(t.Caches)) {
-		if n > 0 || w.gate.handsOver(t.Caches[i].Name) {
+		if n > 0 || w.change.gate.handsOver(t.Caches[i].Name) {
 			w.routes.owners = append(w.routes.owners, uint16(i))
 		}
 	}
-	w.routeDatabases()
+	w.wholes.reroute()
 }
 
 // reviewAll brings all connections in line with a new topology.
@@ -283,7 +296,7 @@ func (w *worker) reviewAll() {
 	for _, u := range w.upstreams {
 		u.review()
 	}
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		if s := cl.session; s != nil && s.own != nil {
 			s.own.review()
 		}
@@ -291,10 +304,11 @@ func (w *worker) reviewAll() {
 }
 
 // callerAt is what the worker's connections to a server say of themselves.
-func (w *worker) callerAt(server string) topology.Caller {
+func (rc *ringChange) callerAt(server string) topology.Caller {
+	w := rc.worker
 	c := topology.Caller{Sidecar: w.server.cfg.Name, Epoch: w.epoch()}
-	if w.gate != nil {
-		for _, h := range w.gate.handovers {
+	if rc.gate != nil {
+		for _, h := range rc.gate.handovers {
 			if h.From == server && h.step >= topology.Held {
 				c.Held = append(c.Held, h.Since)
 			}
@@ -305,13 +319,14 @@ func (w *worker) callerAt(server string) topology.Caller {
 }
 
 // renameAll brings the names of all connections to a server up to date, those of single clients too.
-func (w *worker) renameAll(server string) {
+func (rc *ringChange) renameAll(server string) {
+	w := rc.worker
 	for key, u := range w.upstreams {
 		if key.name == server {
 			u.rename()
 		}
 	}
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		if s := cl.session; s != nil && s.own != nil && s.own.name == server {
 			s.own.rename()
 		}

@@ -52,7 +52,7 @@ func TestHandOverStepByStep(t *testing.T) {
 	}
 	next, err := topology.Finish(m.holder.Current(), []topology.Handover{m.h}, true)
 	m.follow(next, err)
-	for i, open := range onLoops(m.server, func(w *worker) bool { return w.gate != nil }) {
+	for i, open := range onLoops(m.server, func(w *worker) bool { return w.change.gate != nil }) {
 		if open {
 			t.Errorf("loop %d still has a gate", i)
 		}
@@ -129,7 +129,7 @@ func TestAClientLeavesWhileItsCommandWaits(t *testing.T) {
 	w := m.dial()
 	w.send("SET "+moving+" x", "SET "+moving+" y")
 	waiting := func() (n int) {
-		for _, one := range onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }) {
+		for _, one := range onLoops(m.server, func(w *worker) int { return len(w.change.gate.waiting) }) {
 			n += one
 		}
 		return n
@@ -258,7 +258,7 @@ func TestLostKeysBeginAnew(t *testing.T) {
 	}
 	w.want("SET "+lost+" 3", "+OK\r\n")
 	rig.Await(t, "there is no gate any more", func() bool {
-		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate != nil }), true)
+		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.change.gate != nil }), true)
 	})
 }
 

@@ -169,7 +169,7 @@ func TestMessagesFollowTheirChannel(t *testing.T) {
 	publish(0)
 	m.step(topology.Handed)
 	rig.Await(t, "publishers go to the new owner", func() bool {
-		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.gate.handovers[0].step != topology.Handed }), true)
+		return !slices.Contains(onLoops(m.server, func(w *worker) bool { return w.change.gate.handovers[0].step != topology.Handed }), true)
 	})
 	publish(1)
 	publish(0) // who has not heard of it yet

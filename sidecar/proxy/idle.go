@@ -32,7 +32,7 @@ func (w *worker) watchIdle() {
 func (w *worker) closeIdle() {
 	w.turn()
 	if limit := w.server.live().ClientIdle; limit > 0 {
-		for _, cl := range w.clients {
+		for _, cl := range w.roster.clients {
 			if cl.isIdle(limit) {
 				w.stats.atLimit.clientsIdle++
 				cl.noReply, cl.busy = true, false

@@ -21,12 +21,12 @@ import (
 // infoCommands is the part of commandTable for INFO and CONFIG.
 func infoCommands() map[string]command {
 	return map[string]command{
-		"info":             {run: (*worker).info, inMulti: multiLocal},
-		"lastsave":         {run: (*worker).lastSave, inMulti: multiLocal},
+		"info":             {run: ofSurveyor((*surveyor).info), inMulti: multiLocal},
+		"lastsave":         {run: ofSurveyor((*surveyor).lastSave), inMulti: multiLocal},
 		"config":           refused(whyConfigFile),
-		"config|get":       {run: (*worker).configGet, inMulti: multiLocal},
-		"config|set":       {run: (*worker).configSet, whyNot: whyConfigFile},
-		"config|resetstat": {run: (*worker).configResetStat, inMulti: multiLocal},
+		"config|get":       {run: ofSurveyor((*surveyor).configGet), inMulti: multiLocal},
+		"config|set":       {run: ofSurveyor((*surveyor).configSet), whyNot: whyConfigFile},
+		"config|resetstat": {run: ofSurveyor((*surveyor).configResetStat), inMulti: multiLocal},
 	}
 }
 
@@ -67,34 +67,34 @@ func (s *infoSection) selectedBy(args [][]byte) bool {
 }
 
 // info is INFO [section...].
-func (w *worker) info(cl *client, c *command, cmd resp.Command) bool {
+func (s *surveyor) info(cl *client, c *command, cmd resp.Command) bool {
 	var q question
 	var sections []*infoSection
 	for i := range infoSections {
-		if s := &infoSections[i]; s.selectedBy(cmd.Args[1:]) {
-			sections = append(sections, s)
-			q.needs |= s.needs
+		if section := &infoSections[i]; section.selectedBy(cmd.Args[1:]) {
+			sections = append(sections, section)
+			q.needs |= section.needs
 		}
 	}
 	proto, db, version := cl.proto, cl.db, cl.redisVersion()
 	q.answer = func(dst []byte, r *report) []byte {
 		text := infoText{report: r, db: db, version: version}
-		for i, s := range sections {
+		for i, section := range sections {
 			if i > 0 {
 				text.out.WriteString("\r\n")
 			}
-			fmt.Fprintf(&text.out, "# %s\r\n", s.heading)
-			s.write(&text)
+			fmt.Fprintf(&text.out, "# %s\r\n", section.heading)
+			section.write(&text)
 		}
 		return resp.AppendVerbatim(dst, proto, [3]byte{'t', 'x', 't'}, text.out.String())
 	}
-	return w.surveyor.ask(cl, c, q)
+	return s.ask(cl, c, q)
 }
 
 // lastSave is LASTSAVE: the oldest of the times at which the servers of the client's database have last saved.
-func (w *worker) lastSave(cl *client, c *command, _ resp.Command) bool {
+func (s *surveyor) lastSave(cl *client, c *command, _ resp.Command) bool {
 	db := cl.db
-	return w.surveyor.ask(cl, c, question{needs: needInfo, answer: func(dst []byte, r *report) []byte {
+	return s.ask(cl, c, question{needs: needInfo, answer: func(dst []byte, r *report) []byte {
 		for _, f := range fleetinfo.Persistence(ofEach(r.holders(db), r.info)) {
 			if at, err := strconv.ParseInt(f.Value, 10, 64); f.Name == "rdb_last_save_time" && err == nil {
 				return resp.AppendInt(dst, at)
@@ -112,11 +112,11 @@ func (cl *client) redisVersion() string {
 	if versionOf == nil {
 		return redisVersion
 	}
-	if server := w.wholeServerName(cl.db); server != "" && versionOf(server) != "" {
+	if server := w.wholes.serverName(cl.db); server != "" && versionOf(server) != "" {
 		return versionOf(server)
 	}
 	var versions []string
-	for _, server := range w.fleet() {
+	for _, server := range w.surveyor.fleet() {
 		versions = append(versions, versionOf(server))
 	}
 	return cmp.Or(fleetinfo.LowestVersion(versions), redisVersion)

@@ -227,7 +227,7 @@ func TestRatesAreOfTheLastSeconds(t *testing.T) {
 		w.turn()
 		w.stats.commands[0] = 1000
 		w.stats.meter.older = totalsAt{totals{commands: 700}, w.now - int64(2*time.Second)}
-		return w.activity()
+		return w.stats.meter.activity()
 	})[0]
 	if got.commandRate != 150 {
 		t.Errorf("%v commands a second, want 150", got.commandRate)

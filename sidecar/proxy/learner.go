@@ -79,7 +79,7 @@ func (l *learner) await(cl *client, k *knowledge) {
 func wakeForCommands(cl *client) {
 	w := cl.worker
 	w.loop.Submit(func() {
-		if w.turn(); w.clients[cl.id] == cl {
+		if w.turn(); w.roster.clients[cl.id] == cl {
 			cl.ordering = false
 			cl.goOn()
 		}

@@ -144,7 +144,7 @@ func TestLearnedCommandsInASpreadDatabase(t *testing.T) {
 			f.dial().want("TOY.GET "+one, bulk("1"))
 		}
 		onLoops(f.server, func(w *worker) bool {
-			for _, cl := range w.clients {
+			for _, cl := range w.roster.clients {
 				if cl.isBlocked() && cl.session.own.grace >= 0 {
 					t.Error("the wait is limited, although the proxy does not know the command's timeout")
 				}

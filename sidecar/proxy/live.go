@@ -33,8 +33,8 @@ func (s *Server) SetLimits(c Config) error {
 // obey has what was taken from the configuration before taken from c.
 func (w *worker) obey(c *Config) {
 	w.stats.slowFrom = c.SlowFrom
-	w.sizeNear()
-	for _, cl := range w.clients {
+	w.near.resize()
+	for _, cl := range w.roster.clients {
 		cl.parser.Limits = &c.Limits
 		cl.conn.SetWatermarks(c.OutputSoft/2, c.OutputSoft)
 		if cl.holds == 0 {

@@ -19,8 +19,8 @@ type replier func(cl *client, cmd resp.Command, dst []byte) []byte
 // answer makes a handler of a function that appends the reply at once.
 func answer(reply replier) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		if w.collecting {
-			w.collected = reply(cl, cmd, w.collected)
+		if w.multi.collecting {
+			w.multi.collected = reply(cl, cmd, w.multi.collected)
 			return true
 		}
 		r := w.newRequest(cl, c.index, kindAway)
@@ -183,7 +183,7 @@ func appendHello(cl *client, _ resp.Command, dst []byte) []byte {
 }
 
 func (w *worker) quit(cl *client, c *command, cmd resp.Command) bool {
-	if !w.unsubscribedAll(cl) {
+	if !w.hub.unsubscribedAll(cl) {
 		return false
 	}
 	answer(ok)(w, cl, c, cmd)
@@ -193,7 +193,7 @@ func (w *worker) quit(cl *client, c *command, cmd resp.Command) bool {
 
 // reset waits as hello does, because it changes the protocol too.
 func (w *worker) reset(cl *client, c *command, _ resp.Command) bool {
-	if cl.owed > 0 || !w.unsubscribedAll(cl) {
+	if cl.owed > 0 || !w.hub.unsubscribedAll(cl) {
 		return false
 	}
 	cl.endSession(errNotNeeded)

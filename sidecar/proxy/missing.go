@@ -15,6 +15,7 @@ import (
 //
 // Where several such reads are under way already, one more would only queue behind them: its rows are gathered until one of them has ended, or for missingWait.
 type missing struct {
+	worker *worker
 	groups []*missingGroup // those that have rows to ask for, or reads under way
 	queued bool            // they will be looked at in this turn
 	timed  bool            // all will be asked for within missingWait
@@ -40,7 +41,8 @@ const (
 )
 
 // add has a row asked for. key is that of r, and good as long as r is.
-func (m *missing) add(w *worker, r *request, key keyspace.Key) {
+func (m *missing) add(r *request, key keyspace.Key) {
+	w := m.worker
 	if w.server.rowOps.Add(1) > int64(w.server.live().RowOps) {
 		w.server.rowOps.Add(-1)
 		w.stats.atLimit.rowOps++
@@ -49,26 +51,26 @@ func (m *missing) add(w *worker, r *request, key keyspace.Key) {
 		return
 	}
 	r.left, r.back = w.now, 0
-	g := m.group(w, r, &key)
+	g := m.group(r, &key)
 	if g.requests == nil {
 		g.requests, g.keys = make([]*request, 0, g.last), make([]keyspace.Key, 0, g.last)
 	}
 	g.requests, g.keys = append(g.requests, r), append(g.keys, key)
 	if len(g.requests) == mostMissing {
-		w.readMissing(g)
+		m.read(g)
 	}
 	if !m.queued {
 		m.queued = true
-		w.loop.Submit(w.readAllMissing) // false: the loop has ended, and with it every client
+		w.loop.Submit(m.readAll) // false: the loop has ended, and with it every client
 	}
 }
 
-func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup {
+func (m *missing) group(r *request, key *keyspace.Key) *missingGroup {
 	server, owner := uint16(ring.None), uint16(ring.None)
 	if r.at.By != nil {
 		server = r.at.Copy.Server
 	}
-	if t := w.routes.topology; t != nil {
+	if t := m.worker.routes.topology; t != nil {
 		owner = t.RowShard(key)
 	}
 	for _, g := range m.groups {
@@ -80,31 +82,31 @@ func (m *missing) group(w *worker, r *request, key *keyspace.Key) *missingGroup 
 	return m.groups[len(m.groups)-1]
 }
 
-func (w *worker) readAllMissing() {
-	m := &w.missing
+func (m *missing) readAll() {
 	m.queued = false
 	for _, g := range m.groups {
 		switch {
 		case g.reads < missingReads:
-			w.readMissing(g)
+			m.read(g)
 		case len(g.requests) > 0 && !m.timed:
 			m.timed = true
-			w.loop.AfterFunc(missingWait, w.readGathered)
+			m.worker.loop.AfterFunc(missingWait, m.readGathered)
 		}
 	}
 	m.groups = slices.DeleteFunc(m.groups, func(g *missingGroup) bool { return g.reads == 0 })
 }
 
 // readGathered ends all waiting for other reads.
-func (w *worker) readGathered() {
-	w.missing.timed = false
-	for _, g := range w.missing.groups {
-		w.readMissing(g)
+func (m *missing) readGathered() {
+	m.timed = false
+	for _, g := range m.groups {
+		m.read(g)
 	}
 }
 
-// readMissing has a goroutine read the rows of a group, and empties it.
-func (w *worker) readMissing(g *missingGroup) {
+// read has a goroutine read the rows of a group, and empties it.
+func (m *missing) read(g *missingGroup) {
+	w := m.worker
 	if len(g.requests) == 0 {
 		return
 	}
@@ -121,12 +123,12 @@ func (w *worker) readMissing(g *missingGroup) {
 			w.loop.Submit(func() {
 				w.turn()
 				for _, i := range there {
-					w.missingRead(requests[i], &rows[i])
+					m.complete(requests[i], &rows[i])
 					requests[i] = nil
 				}
 				if left -= len(there); left == 0 {
 					if g.reads--; g.reads < missingReads {
-						w.readMissing(g)
+						m.read(g)
 					}
 				}
 			})
@@ -154,7 +156,8 @@ func failUnanswered(requests []*request, err error, deliver func(at []int, rows 
 	}
 }
 
-func (w *worker) missingRead(r *request, row *Row) {
+func (m *missing) complete(r *request, row *Row) {
+	w := m.worker
 	defer recovery{w}.endClient(r.client)
 	r.back = w.now
 	if row.Err != nil {

@@ -20,8 +20,10 @@ import (
 // Clients' requests never travel on a tracking connection. So they keep their order with the clients' writes, and a
 // read that finds no copy is an ordinary read, whatever has become of tracking.
 
-// near is one worker's near cache. The zero value is off.
+// near is one worker's near cache. It is off until a topology has something near.
 type near struct {
+	worker *worker
+
 	// Derived from the topology.
 	topologies uint32          // counts them
 	rows       bool            // readers keep the rows of some keyspace
@@ -50,9 +52,10 @@ func (s *initials) add(prefix string) {
 
 func (s *initials) has(key []byte) bool { return len(key) > 0 && s[key[0]] }
 
-// adoptNear takes the settings of the worker's topology.
-func (w *worker) adoptNear() {
-	n, t := &w.near, w.routes.topology
+// adopt takes the settings of the worker's topology.
+func (n *near) adopt() {
+	w := n.worker
+	t := w.routes.topology
 	var prefixes []topology.Near
 	n.topologies++
 	n.rows, n.rowInitials, n.plainInitials = false, initials{}, initials{}
@@ -74,7 +77,7 @@ func (w *worker) adoptNear() {
 		n.version++
 	}
 	n.prefixes, n.links = prefixes, make([]*nearLink, len(t.Caches))
-	w.sizeNear()
+	n.resize()
 }
 
 // readsNear reports whether readers keep anything near under t.
@@ -83,10 +86,11 @@ func readsNear(t *topology.Topology) bool {
 		slices.ContainsFunc(t.Near(), func(n topology.Near) bool { return n.Reads > 0 })
 }
 
-// sizeNear gives the worker a store with its share of Config.NearMemory. It drops all copies if that has changed.
+// resize gives the worker a store with its share of Config.NearMemory. It drops all copies if that has changed.
 // A Reader has a share only once it is used.
-func (w *worker) sizeNear() {
-	n, s := &w.near, w.server
+func (n *near) resize() {
+	w := n.worker
+	s := w.server
 	if limit := s.live().NearMemory / (s.cfg.Loops + int(s.usedReaders.Load())); n.store == nil || limit != n.limit {
 		if n.store != nil {
 			w.stats.near.evictions += n.store.Evictions()
@@ -101,22 +105,23 @@ func (w *worker) sizeNear() {
 //  1. The loop takes w.now, and its process is stopped.
 //  2. A write is acknowledged, and a client sends a read.
 //  3. The loop goes on, and finds that read in its input.
-func (w *worker) clock() time.Duration { return time.Since(w.server.started) }
+func (n *near) clock() time.Duration { return time.Since(n.worker.server.started) }
 
-// mayBePlain reports whether a call has to go through beginNear, if there are prefixes.
+// mayBePlain reports whether a call has to go through begin, if there are prefixes.
 func (n *near) mayBePlain(cl *client, c *command, args [][]byte) bool {
 	return cl.session != nil || cl.delayed > 0 || c.info.Class != resp.ClassSingle ||
 		n.plainInitials.has(args[c.info.First])
 }
 
-// readPlainNear answers GET of a key of database 0 from the near cache, and reports whether it has.
-func (w *worker) readPlainNear(cl *client, c *command, key []byte) bool {
-	lease := readLease(w.near.prefixes, key)
-	if lease == 0 || !w.isPlain(key) {
+// readPlain answers GET of a key of database 0 from the near cache, and reports whether it has.
+func (n *near) readPlain(cl *client, c *command, key []byte) bool {
+	w := n.worker
+	lease := readLease(n.prefixes, key)
+	if lease == 0 || !n.isPlain(key) {
 		return false
 	}
 	var found nearcache.Copy
-	servable := w.findPlain(key, lease, &found)
+	servable := n.findPlain(key, lease, &found)
 	// The read must not overtake the client's earlier commands, nor be older than its WATCH.
 	if s := cl.session; !servable || cl.owed > 0 || s != nil && (s.watch != nil || s.tracking != nil) {
 		w.stats.near.misses[nearcache.Plain]++
@@ -135,12 +140,12 @@ func (w *worker) readPlainNear(cl *client, c *command, key []byte) bool {
 }
 
 // findPlain fills c with a plain key's copy, and reports whether it may be served. If there is none, it may fetch one.
-func (w *worker) findPlain(key []byte, lease time.Duration, c *nearcache.Copy) bool {
-	to, store := w.route(key), w.near.store
+func (n *near) findPlain(key []byte, lease time.Duration, c *nearcache.Copy) bool {
+	to, store := n.worker.route(key), n.store
 	if to.server == ring.None {
 		return false
 	}
-	l, now := w.nearLink(int(to.server)), w.clock()
+	l, now := n.link(int(to.server)), n.clock()
 	if store.Get(key, c) && c.Source == l.source && now < c.Until {
 		return c.State != nearcache.Unfit && l.covers(now, lease)
 	}
@@ -151,7 +156,8 @@ func (w *worker) findPlain(key []byte, lease time.Duration, c *nearcache.Copy) b
 }
 
 // isPlain reports whether a name in database 0 is that of a plain key. It overwrites w.key.
-func (w *worker) isPlain(key []byte) bool {
+func (n *near) isPlain(key []byte) bool {
+	w := n.worker
 	isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
 	return !isRow && err == nil && !isOurs(key)
 }

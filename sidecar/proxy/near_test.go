@@ -271,7 +271,7 @@ func TestReadsGoOnWhereAServerRefusesTheNearCache(t *testing.T) {
 		m.wantNotNear(w, "GET flags:a", bulk("off"))
 
 		m.direct[0].want("ACL SETUSER default +@all", replyOK)
-		onLoops(m.server, func(w *worker) bool { w.nearLink(0).retryAt = 0; return true })
+		onLoops(m.server, func(w *worker) bool { w.near.link(0).retryAt = 0; return true })
 		m.awaitNear(w, "GET flags:a", bulk("off"))
 		rig.Await(t, "the refusal is forgotten", func() bool { return m.server.NearRefusal("c1") == "" })
 	}

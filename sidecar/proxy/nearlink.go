@@ -76,9 +76,10 @@ var (
 	renewalPing = resp.AppendCommandString(nil, "PING")
 )
 
-// nearLink returns the link to the cache server of an index. It does not open the connection.
-func (w *worker) nearLink(server int) *nearLink {
-	if l := w.near.links[server]; l != nil {
+// link returns the link to the cache server of an index. It does not open the connection.
+func (n *near) link(server int) *nearLink {
+	w := n.worker
+	if l := n.links[server]; l != nil {
 		return l
 	}
 	c := &w.routes.topology.Caches[server]
@@ -87,13 +88,13 @@ func (w *worker) nearLink(server int) *nearLink {
 		u.near = &nearLink{worker: w, up: u, seed: maphash.MakeSeed()}
 		u.near.request = errand(u.near)
 	}
-	w.near.links[server] = u.near
+	n.links[server] = u.near
 	return u.near
 }
 
 // fetch has the value of a name fetched, as the copy of a key. It does nothing if the link cannot take that now.
 func (l *nearLink) fetch(key, name []byte, place nearcache.Place) {
-	now := l.worker.clock()
+	now := l.worker.near.clock()
 	if now < l.retryAt || l.fetches.len() == maxFetches || l.fetchOf(key) != nil || l.up.room() != nil {
 		return
 	}
@@ -208,7 +209,7 @@ func (l *nearLink) started() {
 
 // refuse notes that the server does not offer what a link needs. Reads go on without the near cache.
 func (l *nearLink) refuse(reason string) {
-	s, now := l.worker.server, l.worker.clock()
+	s, now := l.worker.server, l.worker.near.clock()
 	if now < l.retryAt {
 		return // the first reason of an attempt is the cause
 	}
@@ -272,7 +273,7 @@ func (l *nearLink) resume() {
 		if p := l.parked.front(); !l.lease.Covers(p.at, p.lease) && l.renewing(time.Duration(l.worker.now)) {
 			return
 		}
-		l.worker.resumeNear(l.parked.pop())
+		l.worker.near.resumeRow(l.parked.pop())
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // missing there for later reads. The freshness rule has allowed all of them.
 func (l *resultLink) findNear() bool {
 	w, q := l.worker, l.lookup
-	at := w.clock() // after the confirmations: see nearRow
+	at := w.near.clock() // after the confirmations: see nearRow
 	found := at-time.Duration(w.now) <= w.server.rule.ViewTTL/2
 	for i := range q.Tokens {
 		found = l.stampNear(i, at) && found
@@ -36,7 +36,7 @@ func (l *resultLink) stampNear(i int, at time.Duration) bool {
 	if target.By != w.routes.topology {
 		return false // a link reaches only the process that the present topology names
 	}
-	link, generation := w.nearLink(int(target.Copy.Server)), target.Copy.Generation
+	link, generation := w.near.link(int(target.Copy.Server)), target.Copy.Generation
 	var c nearcache.Copy
 	if w.near.store.Get(token.Key.Text, &c) && c.Source == link.source && at < c.Until &&
 		c.Place.Topology == w.near.topologies && c.Place.Generation == generation {
@@ -57,6 +57,6 @@ func (l *resultLink) keepNear(entry []byte, expires time.Time) {
 	}
 	var c nearcache.Copy
 	if !w.near.store.Get(key, &c) || string(c.Value) != string(entry) { // it may be only the lease that had run out
-		w.near.store.Put(key, nearcache.Copy{Value: entry, Until: w.clock() + expires.Sub(w.loop.Now())})
+		w.near.store.Put(key, nearcache.Copy{Value: entry, Until: w.near.clock() + expires.Sub(w.loop.Now())})
 	}
 }

@@ -24,8 +24,9 @@ type nearRow struct {
 }
 
 // findRow reports whether there is such a copy, which may be Unfit. Whether the lease covers it is left to the caller.
-func (w *worker) findRow(key []byte, row *nearRow) bool {
-	n, now := &w.near, w.loop.Now()
+func (n *near) findRow(key []byte, row *nearRow) bool {
+	w := n.worker
+	now := w.loop.Now()
 	c, p := &row.copy, &row.copy.Place
 	if !n.store.Get(key, c) || !p.IsRow() || p.Topology != n.topologies {
 		return false
@@ -35,21 +36,22 @@ func (w *worker) findRow(key []byte, row *nearRow) bool {
 		!l.up.trust.Allows(p.Generation, now) {
 		return false
 	}
-	row.link, row.at = l, w.clock()
+	row.link, row.at = l, n.clock()
 	stalled := row.at-time.Duration(w.now) > w.server.rule.ViewTTL/2 // the rule has judged by the loop's time
 	return row.at < c.Until && !stalled
 }
 
 func (row *nearRow) covered() bool { return row.link.covers(row.at, row.copy.Place.Lease) }
 
-// lookNear is findRow for a copy that is fit to be served, of any keyspace. If there is none, it may fetch one.
-func (w *worker) lookNear(k *keyspace.Key, row *nearRow) bool {
+// lookForRow is findRow for a copy that is fit to be served, of any keyspace. If there is none, it may fetch one.
+func (n *near) lookForRow(k *keyspace.Key, row *nearRow) bool {
+	w := n.worker
 	record, _ := w.routes.topology.NearOf(nearcache.Keys{Keyspace: k.Keyspace.Name})
 	if record.Reads == 0 || w.tracker.call.by != nil { // a client that tracks needs the server to see its read
 		return false
 	}
-	if !w.findRow(k.Text, row) {
-		w.fetchRow(k, record.Reads)
+	if !n.findRow(k.Text, row) {
+		n.fetchRow(k, record.Reads)
 	} else if row.copy.State != nearcache.Unfit {
 		return true
 	}
@@ -58,9 +60,10 @@ func (w *worker) lookNear(k *keyspace.Key, row *nearRow) bool {
 }
 
 // fetchRow fetches a copy for later reads, if the store admits the key and the rule allows its entry.
-func (w *worker) fetchRow(k *keyspace.Key, lease time.Duration) {
+func (n *near) fetchRow(k *keyspace.Key, lease time.Duration) {
+	w := n.worker
 	var p rowroute.Place
-	if !w.near.store.Admit(k.Text) || !w.locate(k, &p) || p.Standing != shard.Current {
+	if !n.store.Admit(k.Text) || !w.locate(k, &p) || p.Standing != shard.Current {
 		return
 	}
 	t, server := w.routes.topology, int(p.Copy.Server)
@@ -71,18 +74,19 @@ func (w *worker) fetchRow(k *keyspace.Key, lease time.Duration) {
 		}
 	}
 	w.nameEntry(p.Copy.Generation, p.Flush, k.Text)
-	w.nearLink(server).fetch(k.Text, w.name, nearcache.Place{
-		Lease: lease, Topology: w.near.topologies, Server: uint16(server),
+	n.link(server).fetch(k.Text, w.name, nearcache.Place{
+		Lease: lease, Topology: n.topologies, Server: uint16(server),
 		Whole: k.Keyspace.Value == keyspace.WholeRow, Shard: w.routes.rows.Shard(k), Vnode: k.CacheVnode,
 		Epoch: p.View.Epoch, Phase: uint8(p.View.Phase), Generation: p.Copy.Generation,
 	})
 }
 
-// getNear answers GET at once if the key is a row with a copy, and reports whether it has. It is readNear for the most
+// getRow answers GET at once if the key is a row with a copy, and reports whether it has. It is readRow for the most
 // common case, and saves more than half of that: the key is not taken apart, and no request is made.
-func (w *worker) getNear(cl *client, c *command, key []byte) bool {
+func (n *near) getRow(cl *client, c *command, key []byte) bool {
+	w := n.worker
 	var row nearRow
-	if cl.owed > 0 || w.tracker.call.by != nil || !w.findRow(key, &row) ||
+	if cl.owed > 0 || w.tracker.call.by != nil || !n.findRow(key, &row) ||
 		!row.copy.Place.Whole || cache.Kind(row.copy.Value) != cache.KindValue || !row.covered() {
 		return false
 	}
@@ -94,13 +98,14 @@ func (w *worker) getNear(cl *client, c *command, key []byte) bool {
 	return true
 }
 
-// readNear answers r, a read of the row in w.key, from the near cache, or has it wait for the renewal of the lease. It
+// readRow answers r, a read of the row in w.key, from the near cache, or has it wait for the renewal of the lease. It
 // reports false if the cache server has to be asked. Waiting costs the server one PING for all readers, where asking
 // would cost it a GET for each.
-func (w *worker) readNear(r *request) bool {
+func (n *near) readRow(r *request) bool {
+	w := n.worker
 	var row nearRow
 	switch {
-	case !w.lookNear(&w.key, &row):
+	case !n.lookForRow(&w.key, &row):
 		return false
 	case row.covered():
 		w.stats.near.hits[nearcache.Rows]++
@@ -112,11 +117,12 @@ func (w *worker) readNear(r *request) bool {
 	return true
 }
 
-// resumeNear goes on with a read that has waited for a renewal. The client's later writes of the row have waited too.
-func (w *worker) resumeNear(parked parkedRead) {
+// resumeRow goes on with a read that has waited for a renewal. The client's later writes of the row have waited too.
+func (n *near) resumeRow(parked parkedRead) {
+	w := n.worker
 	var row nearRow
 	r := parked.request
-	if w.findRow(r.key, &row) && row.copy.State != nearcache.Unfit &&
+	if n.findRow(r.key, &row) && row.copy.State != nearcache.Unfit &&
 		row.link.lease.Covers(parked.at, row.copy.Place.Lease) {
 		w.stats.near.hits[nearcache.Rows]++
 		w.rowHit(r, row.copy.Value)
@@ -130,10 +136,11 @@ func (w *worker) resumeNear(parked parkedRead) {
 	}
 }
 
-// joinNear gives one row of an MGET its entry from the near cache, and reports whether it has.
-func (w *worker) joinNear(joined *joinRow) bool {
+// joinRow gives one row of an MGET its entry from the near cache, and reports whether it has.
+func (n *near) joinRow(joined *joinRow) bool {
+	w := n.worker
 	var row nearRow
-	if !w.lookNear(&joined.key, &row) {
+	if !n.lookForRow(&joined.key, &row) {
 		return false
 	}
 	if !row.covered() {

@@ -22,16 +22,17 @@ type queuedWait struct {
 	version uint64 // near.version at MULTI
 }
 
-// beginNear is worker.run while there are near prefixes.
-func (w *worker) beginNear(cl *client, c *command, cmd resp.Command) bool {
+// begin is worker.run while there are near prefixes.
+func (n *near) begin(cl *client, c *command, cmd resp.Command) bool {
+	w := n.worker
 	s := cl.session
-	if c.near && cl.db == 0 && !cl.inMulti() && !cl.isSubscribed() && w.readPlainNear(cl, c, cmd.Args[1]) {
+	if c.near && cl.db == 0 && !cl.inMulti() && !cl.isSubscribed() && n.readPlain(cl, c, cmd.Args[1]) {
 		return true
 	}
 	if w.server.live().NearNoWait {
 		return w.run(cl, c, cmd)
 	}
-	wait, onlyNear := w.waitOf(cl.db, c, cmd.Args)
+	wait, onlyNear := n.waitOf(cl.db, c, cmd.Args)
 	if cl.delayed > 0 && !onlyNear && (c.commits || !cl.inMulti() && (c.mayWrite() || c.publishes())) {
 		return false
 	}
@@ -39,10 +40,10 @@ func (w *worker) beginNear(cl *client, c *command, cmd resp.Command) bool {
 	case !cl.inMulti():
 	case !c.commits:
 		s.tx.near.wait, wait = max(s.tx.near.wait, wait), 0
-	case s.tx.near.version == w.near.version:
+	case s.tx.near.version == n.version:
 		wait = s.tx.near.wait
 	default: // its commands were judged by other prefixes
-		wait = longestWait(w.near.prefixes)
+		wait = longestWait(n.prefixes)
 	}
 	before := cl.tail
 	begun := w.run(cl, c, cmd)
@@ -52,7 +53,7 @@ func (w *worker) beginNear(cl *client, c *command, cmd resp.Command) bool {
 			r = before.next
 		}
 		if r != nil && !r.done { // else it was refused at once
-			w.delay(r, wait)
+			n.delay(r, wait)
 		}
 	}
 	return begun
@@ -66,32 +67,33 @@ func (c *command) publishes() bool { return c.inMulti == multiByChannel }
 
 // waitOf returns how long the reply to a call in a database is delayed, and whether the call is known to write near
 // plain keys and no others. It overwrites w.key.
-func (w *worker) waitOf(db int, c *command, args [][]byte) (wait time.Duration, onlyNear bool) {
+func (n *near) waitOf(db int, c *command, args [][]byte) (wait time.Duration, onlyNear bool) {
+	w := n.worker
 	switch script := c.teach != nil; {
 	case !c.mayWrite() || !c.data || db != 0 && c.databases == nil && !c.allDatabases:
 		return 0, false
 	case c.allKeys, script && !w.server.live().NearNamedScripts: // a script may write keys that it has not declared
-		return longestWait(w.near.prefixes), false
+		return longestWait(n.prefixes), false
 	case script:
 		for _, arg := range args[2:] {
-			wait = max(wait, writeWait(w.near.prefixes, arg))
+			wait = max(wait, writeWait(n.prefixes, arg))
 		}
 		return wait, false
 	case c.info.Class == resp.ClassSingle:
-		wait = w.waitOfKey(args[c.info.First])
+		wait = n.waitOfKey(args[c.info.First])
 		return wait, wait > 0 && c.databases == nil
 	}
 	w.positions, _ = c.info.Keys(args, w.positions[:0]) // without keys the call changes none
 	onlyNear = c.databases == nil
 	for _, p := range w.positions {
-		ofKey := w.waitOfKey(args[p])
+		ofKey := n.waitOfKey(args[p])
 		wait, onlyNear = max(wait, ofKey), onlyNear && ofKey > 0
 	}
 	return wait, onlyNear
 }
 
-func (w *worker) waitOfKey(key []byte) time.Duration {
-	if wait := writeWait(w.near.prefixes, key); wait > 0 && w.isPlain(key) {
+func (n *near) waitOfKey(key []byte) time.Duration {
+	if wait := writeWait(n.prefixes, key); wait > 0 && n.isPlain(key) {
 		return wait
 	}
 	return 0
@@ -115,27 +117,28 @@ func longestWait(prefixes []topology.Near) (wait time.Duration) {
 }
 
 // delay has the reply of r delayed, whatever it is: an error too may follow a change.
-func (w *worker) delay(r *request, wait time.Duration) {
-	if w.near.waits == nil {
-		w.near.waits = map[*request]time.Duration{}
+func (n *near) delay(r *request, wait time.Duration) {
+	if n.waits == nil {
+		n.waits = map[*request]time.Duration{}
 	}
 	if !r.delayed && r.client != nil {
 		r.client.delayed++
 	}
-	r.delayed, w.near.waits[r] = true, max(wait, w.near.waits[r])
+	r.delayed, n.waits[r] = true, max(wait, n.waits[r])
 }
 
 // delayFlush is delay for a flush that ends now. It may have begun before there was a prefix.
-func (w *worker) delayFlush(r *request) {
-	if w.near.prefixes != nil && !w.server.live().NearNoWait {
-		w.delay(r, longestWait(w.near.prefixes))
+func (n *near) delayFlush(r *request) {
+	if n.prefixes != nil && !n.worker.server.live().NearNoWait {
+		n.delay(r, longestWait(n.prefixes))
 	}
 }
 
 // finishLater is finish for a request that is delayed.
-func (w *worker) finishLater(r *request, reply []byte) {
-	wait := w.near.waits[r]
-	delete(w.near.waits, r)
+func (n *near) finishLater(r *request, reply []byte) {
+	w := n.worker
+	wait := n.waits[r]
+	delete(n.waits, r)
 	reply = bytes.Clone(reply)
 	// A timer counts from the start of the turn, and the server may have run the command since then.
 	w.loop.AfterFunc(wait+time.Since(w.loop.Now()), func() {

@@ -54,10 +54,10 @@ type ownership struct {
 }
 
 // ownership returns the one by which the worker routes.
-func (w *worker) ownership() ownership {
-	o := ownership{topology: w.routes.topology, ended: map[handoverID]topology.Step{}}
-	if w.gate != nil {
-		for _, h := range w.gate.handovers {
+func (rc *ringChange) ownership() ownership {
+	o := ownership{topology: rc.worker.routes.topology, ended: map[handoverID]topology.Step{}}
+	if rc.gate != nil {
+		for _, h := range rc.gate.handovers {
 			if h.step >= topology.Handed {
 				o.ended[handoverID{h.From, h.Since}] = h.step
 			}
@@ -122,7 +122,7 @@ func (f *feed) passes(channel, payload []byte) bool {
 		return server == owner || owner == "" || !copies
 	case !copies:
 		// A key is carried by RESTORE and UNLINK, from the hold on and amid clients' commands.
-		if h := w.handoverOf(to); server == moving.From {
+		if h := w.change.handoverOf(to); server == moving.From {
 			return string(n.event) != "del" || h != nil && h.step == topology.Open
 		}
 		return server == owner && string(n.event) != "restore"

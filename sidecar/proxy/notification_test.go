@@ -133,7 +133,7 @@ func TestWithoutAnAnnouncementNotificationsFollowTheMarker(t *testing.T) {
 // allHanded waits until all loops have heard that the keys are handed.
 func (m *motion) allHanded() {
 	rig.Await(m.t, "handed", func() bool {
-		for _, step := range onLoops(m.server, func(w *worker) topology.Step { return w.gate.handovers[0].step }) {
+		for _, step := range onLoops(m.server, func(w *worker) topology.Step { return w.change.gate.handovers[0].step }) {
 			if step != topology.Handed {
 				return false
 			}

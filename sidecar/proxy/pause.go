@@ -11,9 +11,10 @@ import (
 
 // pause is what CLIENT PAUSE has asked of one worker. It is about the clients of this sidecar; other sidecars go on.
 type pause struct {
-	until time.Time
-	all   bool // every command waits, not only those that write
-	timer *evloop.Timer
+	worker *worker
+	until  time.Time
+	all    bool // every command waits, not only those that write
+	timer  *evloop.Timer
 }
 
 // pausedCommands returns the command table of a pause of writes.
@@ -38,7 +39,8 @@ func paused(c *command) *command {
 
 // clientPause is CLIENT PAUSE timeout [WRITE|ALL]. A pause under way is never made shorter or milder. Clients that are paused are not
 // read, so CLIENT UNPAUSE can only end a pause of writes, as in Redis.
-func (w *worker) clientPause(cl *client, c *command, cmd resp.Command) bool {
+func (p *pause) clientPause(cl *client, c *command, cmd resp.Command) bool {
+	w := p.worker
 	ms, err := strconv.ParseInt(string(cmd.Args[2]), 10, 64)
 	all := true
 	switch {
@@ -58,14 +60,14 @@ func (w *worker) clientPause(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	until := w.loop.Now().Add(time.Duration(ms) * time.Millisecond)
-	w.onAllLoops(cl, c, func(w *worker) { w.beginPause(until, all) })
+	w.onAllLoops(cl, c, func(w *worker) { w.pause.begin(until, all) })
 	return true
 }
 
 const maxPause = 365 * 24 * time.Hour
 
-func (w *worker) clientUnpause(cl *client, c *command, _ resp.Command) bool {
-	w.onAllLoops(cl, c, (*worker).endPause)
+func (p *pause) clientUnpause(cl *client, c *command, _ resp.Command) bool {
+	p.worker.onAllLoops(cl, c, func(w *worker) { w.pause.end() })
 	return true
 }
 
@@ -81,9 +83,9 @@ func (w *worker) onAllLoops(cl *client, c *command, do func(w *worker)) {
 	})
 }
 
-// beginPause pauses this worker's clients, or lets a pause last longer.
-func (w *worker) beginPause(until time.Time, all bool) {
-	p := &w.pause
+// begin pauses this worker's clients, or lets a pause last longer.
+func (p *pause) begin(until time.Time, all bool) {
+	w := p.worker
 	if p.timer != nil {
 		p.timer.Stop()
 	}
@@ -93,25 +95,26 @@ func (w *worker) beginPause(until time.Time, all bool) {
 	w.commands = w.server.pausedCommands()
 	if all && !p.all {
 		p.all = true
-		for _, cl := range w.clients {
+		for _, cl := range w.roster.clients {
 			cl.hold()
 		}
 	}
-	p.timer = w.loop.AfterFunc(p.until.Sub(w.loop.Now()), w.endPause)
+	p.timer = w.loop.AfterFunc(p.until.Sub(w.loop.Now()), p.end)
 }
 
-func (w *worker) endPause() {
+func (p *pause) end() {
+	w := p.worker
 	w.turn()
-	p := w.pause
 	if p.timer == nil {
 		return
 	}
 	p.timer.Stop()
-	w.pause = pause{}
+	all := p.all
+	*p = pause{worker: w}
 	w.commands = w.server.commands
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		cl.ordering = false // what waits for an earlier command will wait again
-		if p.all {
+		if all {
 			cl.release()
 		} else {
 			cl.goOn()

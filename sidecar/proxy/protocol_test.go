@@ -16,8 +16,9 @@ import (
 // newWorkerForTest returns a worker without a loop: enough for decisions that send nothing.
 func newWorkerForTest(t testing.TB) *worker {
 	t.Helper()
-	w := &worker{server: &Server{keyspaces: testKeyspaces(t)}, hasher: ring.NewHasher()}
+	w := &worker{server: &Server{cfg: DefaultConfig(), keyspaces: testKeyspaces(t)}, hasher: ring.NewHasher()}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
+	w.initParts()
 	return w
 }
 

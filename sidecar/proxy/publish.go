@@ -15,21 +15,24 @@ import (
 const publishVnode = 0
 
 // publishesByChannel reports whether the channel decides where a message is published.
-func (w *worker) publishesByChannel() bool {
+func (h *hub) publishesByChannel() bool {
+	w := h.worker
 	return w.routes.topology == nil || w.routes.topology.Format() == topology.Format1
 }
 
 // publishRoute returns where the clients of a database publish, unless publishesByChannel.
-func (w *worker) publishRoute(db int) route {
-	if to, whole := w.wholeRoute(db); whole {
+func (h *hub) publishRoute(db int) route {
+	w := h.worker
+	if to, whole := w.wholes.route(db); whole {
 		return to
 	}
 	return w.routeOf(publishVnode)
 }
 
 // messageRoute returns where a PUBLISH or SPUBLISH goes.
-func (w *worker) messageRoute(db int, args [][]byte) route {
-	if w.publishesByChannel() {
+func (h *hub) messageRoute(db int, args [][]byte) route {
+	w := h.worker
+	if h.publishesByChannel() {
 		return w.route(args[1])
 	}
 	// Subscribers take what looks like a keyspace notification only from the server of its key.
@@ -38,19 +41,20 @@ func (w *worker) messageRoute(db int, args [][]byte) route {
 			return to
 		}
 	}
-	return w.publishRoute(db)
+	return h.publishRoute(db)
 }
 
 // publisher returns the connection on which to publish, or to count subscribers. Every server reaches all subscribers,
 // so another stands in for the server of the route while that cannot be reached: the first in the topology that can. If
 // there is no connection, the handler returns begun: the command has been refused, or waits for a handshake.
-func (w *worker) publisher(cl *client, c *command, to route) (u *upstream, begun bool) {
+func (h *hub) publisher(cl *client, c *command, to route) (u *upstream, begun bool) {
+	w := h.worker
 	var standIns []uint16
-	if !w.publishesByChannel() {
+	if !h.publishesByChannel() {
 		standIns = w.routes.serving
 	}
 	place, err := 0, w.noOwner()
-	if o := w.opening[cl]; o != nil {
+	if o := w.openings.waiting[cl]; o != nil {
 		place = o.past
 	}
 	for ; place <= len(standIns); place++ {
@@ -74,10 +78,10 @@ func (w *worker) publisher(cl *client, c *command, to route) (u *upstream, begun
 		case u.ready:
 			return u, false
 		case !spare || !u.doubted:
-			if w.await(cl, c, u) {
+			if w.openings.await(cl, c, u) {
 				return nil, true
 			}
-			w.opening[cl].many, w.opening[cl].place = spare, place
+			w.openings.waiting[cl].many, w.openings.waiting[cl].place = spare, place
 			return nil, false
 		}
 	}
@@ -100,15 +104,15 @@ func publish(sc scope) handler {
 			cl.refuse(w, errOurChannel)
 			return true
 		}
-		to := w.messageRoute(cl.db, cmd.Args)
-		u, begun := w.publisher(cl, c, to)
+		to := w.hub.messageRoute(cl.db, cmd.Args)
+		u, begun := w.hub.publisher(cl, c, to)
 		if u == nil {
 			return begun
 		}
-		if cl.owed > 0 && !w.staysBehind(cl, u) {
+		if cl.owed > 0 && !w.hub.staysBehind(cl, u) {
 			return false
 		}
-		if !w.afterDepartures(cl, u) {
+		if !w.hub.afterDepartures(cl, u) {
 			return false
 		}
 		p := &publishing{via: u, scope: sc, channel: string(cmd.Args[1])}
@@ -120,11 +124,12 @@ func publish(sc scope) handler {
 
 // staysBehind reports whether a message that is sent by u cannot overtake the requests that the client is owed. A
 // subscriber must find what was written before the message was published.
-func (w *worker) staysBehind(cl *client, u *upstream) bool {
+func (h *hub) staysBehind(cl *client, u *upstream) bool {
+	w := h.worker
 	if p := cl.lastPublishing(); p != nil {
 		return p.via == u // it has stayed behind the earlier ones
 	}
-	to, whole := w.wholeRoute(cl.db)
+	to, whole := w.wholes.route(cl.db)
 	return whole && u == w.shared(to, cl.proto) && cl.writes == 0
 }
 
@@ -151,9 +156,9 @@ func (p *publishing) replied(w *worker, u *upstream, _ int32, frame []byte) {
 // finish answers with the number of receivers.
 func (p *publishing) finish(w *worker, receivers int64) {
 	switch cl := p.request.client; {
-	case cl != nil && cl.ordering && cl.tail == p.request && w.publishesByChannel():
+	case cl != nil && cl.ordering && cl.tail == p.request && w.hub.publishesByChannel():
 		// The client's next command may publish on another server, whose feed could be read first.
-		w.sidecarBarrier(p.via.name, func() { p.answer(w, receivers) })
+		w.hub.sidecarBarrier(p.via.name, func() { p.answer(w, receivers) })
 	case cl != nil && cl.isSubscribed():
 		// A client that gets its own message gets it before the reply, as from Redis 7.0.
 		w.hub.barrier(func(*barrier) { p.answer(w, receivers) })

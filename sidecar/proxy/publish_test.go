@@ -290,7 +290,7 @@ func TestPublishersWaitForTheSwitch(t *testing.T) {
 	m.rollCall(topology.Handed)
 	w.send("PUBLISH news held")
 	rig.Await(t, "it waits", func() bool {
-		return slices.Contains(onLoops(m.server, func(w *worker) int { return len(w.gate.waiting) }), 1)
+		return slices.Contains(onLoops(m.server, func(w *worker) int { return len(w.change.gate.waiting) }), 1)
 	})
 	listener.expectOnly(event(2, "message", "news", "open"))
 	m.announce(owner, topology.Handed)

@@ -14,11 +14,11 @@ func pubsubCommands() map[string]command {
 	table := map[string]command{
 		"publish":              {run: publish(channelScope), inMulti: multiByChannel},
 		"spublish":             {run: publish(shardScope), inMulti: multiByChannel},
-		"pubsub|channels":      {run: (*worker).pubsub, inMulti: multiAnywhere},
-		"pubsub|shardchannels": {run: (*worker).pubsub, inMulti: multiAnywhere},
-		"pubsub|numpat":        {run: (*worker).pubsub, inMulti: multiAnywhere},
-		"pubsub|numsub":        {run: (*worker).pubsub, inMulti: multiAnywhere},
-		"pubsub|shardnumsub":   {run: (*worker).pubsub, inMulti: multiAnywhere},
+		"pubsub|channels":      {run: ofHub((*hub).pubsub), inMulti: multiAnywhere},
+		"pubsub|shardchannels": {run: ofHub((*hub).pubsub), inMulti: multiAnywhere},
+		"pubsub|numpat":        {run: ofHub((*hub).pubsub), inMulti: multiAnywhere},
+		"pubsub|numsub":        {run: ofHub((*hub).pubsub), inMulti: multiAnywhere},
+		"pubsub|shardnumsub":   {run: ofHub((*hub).pubsub), inMulti: multiAnywhere},
 		"pubsub|help":          {run: (*worker).anyOne, inMulti: multiAnywhere},
 	}
 	for sc := range scope(scopes) {
@@ -42,26 +42,28 @@ type pubsubCall struct {
 
 // pubsub is PUBSUB. It asks the server on which the client publishes, so that a subscriber that it counts gets the
 // client's next message. Where the channel decides that, it asks all owners.
-func (w *worker) pubsub(cl *client, c *command, cmd resp.Command) bool {
-	if w.publishesByChannel() {
-		return onOwners((*worker).pubsubOfOwners)(w, cl, c, cmd)
+func (h *hub) pubsub(cl *client, c *command, cmd resp.Command) bool {
+	if h.publishesByChannel() {
+		return onOwners(ofHub((*hub).pubsubOfOwners))(h.worker, cl, c, cmd)
 	}
-	u, begun := w.publisher(cl, c, w.publishRoute(cl.db))
+	u, begun := h.publisher(cl, c, h.publishRoute(cl.db))
 	if u == nil {
 		return begun
 	}
-	return w.afterDepartures(cl, u) && w.askPubSub(cl, c, cmd, []*upstream{u})
+	return h.afterDepartures(cl, u) && h.askPubSub(cl, c, cmd, []*upstream{u})
 }
 
-func (w *worker) pubsubOfOwners(cl *client, c *command, cmd resp.Command) bool {
+func (h *hub) pubsubOfOwners(cl *client, c *command, cmd resp.Command) bool {
+	w := h.worker
 	var servers []*upstream
 	for _, i := range w.routes.owners {
 		servers = append(servers, w.routes.upstreams[i][cl.proto-2])
 	}
-	return w.askPubSub(cl, c, cmd, servers)
+	return h.askPubSub(cl, c, cmd, servers)
 }
 
-func (w *worker) askPubSub(cl *client, c *command, cmd resp.Command, servers []*upstream) bool {
+func (h *hub) askPubSub(cl *client, c *command, cmd resp.Command, servers []*upstream) bool {
+	w := h.worker
 	t := &pubsubCall{servers: servers, replies: make([]resp.Value, len(servers)), waiting: len(servers)}
 	t.request, t.combine = w.begin(cl, c, t), combinerOf(c, cmd.Args)
 	for i, u := range servers {

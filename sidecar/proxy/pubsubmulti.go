@@ -16,11 +16,12 @@ type queuedPubSub struct {
 }
 
 // runsAnywhere reports whether a queued command leaves it to the others where its transaction runs.
-func (w *worker) runsAnywhere(db int, c *command, args [][]byte) bool {
-	if _, whole := w.wholeRoute(db); whole && db > 0 {
+func (m *transactor) runsAnywhere(db int, c *command, args [][]byte) bool {
+	w := m.worker
+	if _, whole := w.wholes.route(db); whole && db > 0 {
 		return false
 	}
-	return c.inMulti == multiAnywhere || c.inMulti == multiByChannel && !w.publishesByChannel() && !isOurs(args[1])
+	return c.inMulti == multiAnywhere || c.inMulti == multiByChannel && !w.hub.publishesByChannel() && !isOurs(args[1])
 }
 
 // notePubSub takes note of the command that was queued last, if it is about publish and subscribe.

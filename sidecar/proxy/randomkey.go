@@ -30,7 +30,8 @@ const (
 	drawRounds  = 4
 )
 
-func (w *worker) randomKey(cl *client, c *command, _ resp.Command) bool {
+func (sw *sweeper) randomKey(cl *client, c *command, _ resp.Command) bool {
+	w := sw.worker
 	t := w.routes.topology
 	if t == nil {
 		cl.refuse(w, errNoTopology)
@@ -44,10 +45,10 @@ func (w *worker) randomKey(cl *client, c *command, _ resp.Command) bool {
 		cl.refuse(w, errNoCacheServer)
 		return true
 	}
-	if !w.beginSweep(cl) {
+	if !sw.begin(cl) {
 		return true
 	}
-	k.deadline = w.sweepDeadline()
+	k.deadline = sw.deadline()
 	k.sizes = make([]int64, len(k.servers))
 	k.r = w.begin(cl, c, k)
 	k.waiting = 1
@@ -100,7 +101,7 @@ func (k *randomKeyTask) replied(w *worker, _ *upstream, part int32, frame []byte
 		k.sizes[part] = n
 	default:
 		server := w.routes.topology.CacheIndex(k.servers[k.draws[part]])
-		if name, ok := resp.BulkOf(frame); ok && w.shows(name, server) {
+		if name, ok := resp.BulkOf(frame); ok && w.sweeper.shows(name, server) {
 			k.found[part] = append([]byte(nil), name...)
 		}
 	}
@@ -114,7 +115,7 @@ func (k *randomKeyTask) came(w *worker) {
 	}
 	for _, name := range k.found {
 		if name != nil && k.err == nil {
-			w.endSweep(k.r, resp.AppendBulk(nil, name), nil)
+			w.sweeper.end(k.r, resp.AppendBulk(nil, name), nil)
 			return
 		}
 	}
@@ -124,9 +125,9 @@ func (k *randomKeyTask) came(w *worker) {
 	}
 	switch {
 	case k.err != nil:
-		w.endSweep(k.r, nil, k.err)
+		w.sweeper.end(k.r, nil, k.err)
 	case total == 0 || k.r.client == nil:
-		w.endSweep(k.r, resp.AppendNull(nil, k.proto), nil)
+		w.sweeper.end(k.r, resp.AppendNull(nil, k.proto), nil)
 	case k.round == drawRounds:
 		k.first = rand.IntN(len(k.servers))
 		k.scan(w, 0)
@@ -148,8 +149,8 @@ func (k *randomKeyTask) draw(w *worker, total int64) {
 }
 
 // shows reports whether a name that a server has is a plain key that it owns or still has to hand over.
-func (w *worker) shows(name []byte, server int) bool {
-	return w.lists(name, server, false) || w.gate != nil && w.lists(name, server, true)
+func (sw *sweeper) shows(name []byte, server int) bool {
+	return sw.lists(name, server, false) || sw.worker.change.gate != nil && sw.lists(name, server, true)
 }
 
 // drawn returns the place of the n-th of all names in the servers of these sizes.
@@ -169,15 +170,15 @@ func (k *randomKeyTask) scan(w *worker, cursor uint64) {
 	}
 	switch {
 	case k.scanning > len(k.servers):
-		w.endSweep(k.r, resp.AppendNull(nil, k.proto), nil)
+		w.sweeper.end(k.r, resp.AppendNull(nil, k.proto), nil)
 		return
 	case w.now > k.deadline:
-		w.endSweep(k.r, nil, tooLong(w.server.live().SweepTimeout, ": plain keys are rare among the names"))
+		w.sweeper.end(k.r, nil, tooLong(w.server.live().SweepTimeout, ": plain keys are rare among the names"))
 		return
 	}
 	k.ask(w, (k.first+k.scanning-1)%len(k.servers), 0, "SCAN", formatCursor(cursor), "COUNT", sliceCount)
 	if k.err != nil {
-		w.endSweep(k.r, nil, k.err)
+		w.sweeper.end(k.r, nil, k.err)
 	}
 }
 
@@ -186,7 +187,7 @@ func (k *randomKeyTask) page(w *worker, frame []byte) {
 	k.waiting--
 	cursor, names, ok := pageOf(frame)
 	if !ok {
-		w.endSweep(k.r, nil, errStrangeReply)
+		w.sweeper.end(k.r, nil, errStrangeReply)
 		return
 	}
 	server := w.routes.topology.CacheIndex(k.servers[(k.first+k.scanning-1)%len(k.servers)])
@@ -196,7 +197,7 @@ func (k *randomKeyTask) page(w *worker, frame []byte) {
 		if !more {
 			break
 		}
-		if name, ok := resp.BulkOf(element); ok && w.shows(name, server) {
+		if name, ok := resp.BulkOf(element); ok && w.sweeper.shows(name, server) {
 			if rand.IntN(n) == 0 {
 				chosen = name
 			}
@@ -205,9 +206,9 @@ func (k *randomKeyTask) page(w *worker, frame []byte) {
 	}
 	switch {
 	case chosen != nil:
-		w.endSweep(k.r, resp.AppendBulk(nil, chosen), nil)
+		w.sweeper.end(k.r, resp.AppendBulk(nil, chosen), nil)
 	case k.r.client == nil:
-		w.endSweep(k.r, nil, errGone)
+		w.sweeper.end(k.r, nil, errGone)
 	default:
 		k.scan(w, cursor)
 	}

@@ -48,7 +48,7 @@ func (r *Reader) use() {
 		r.used = true
 		s.usedReaders.Add(1)
 		for _, each := range s.allWorkers() {
-			each.loop.Submit(each.sizeNear)
+			each.loop.Submit(each.near.resize)
 		}
 	}
 }

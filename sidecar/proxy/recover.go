@@ -27,7 +27,7 @@ func (r recovery) onLoop(h evloop.Handler, recovered any) {
 	p := panics.From(recovered)
 	r.worker.server.panics.Report(p)
 	if _, ofClient := h.(*client); !ofClient {
-		for _, cl := range r.worker.clients {
+		for _, cl := range r.worker.roster.clients {
 			if cl.owed > 0 || cl.stopped || cl.session != nil {
 				cl.conn.Close(p)
 			}
@@ -44,7 +44,7 @@ func (r recovery) onLoop(h evloop.Handler, recovered any) {
 //  3. A's call takes B's reply, and B is given C's.
 func (r recovery) resetShared(cause error) {
 	w := r.worker
-	w.collected, w.collecting, w.delivering, w.tracker.call = nil, false, false, trackedCall{}
+	w.multi.collected, w.multi.collecting, w.delivering, w.tracker.call = nil, false, false, trackedCall{}
 	w.groups, w.prefix, w.spare = groups{}, prefix{}, spareParts{}
 	for _, u := range w.upstreams {
 		switch {

@@ -17,7 +17,8 @@ type layout struct {
 }
 
 // fleet returns the names of the servers that hold keys or copies of rows.
-func (w *worker) fleet() []string {
+func (s *surveyor) fleet() []string {
+	w := s.worker
 	t := w.routes.topology
 	if t == nil {
 		return nil
@@ -31,16 +32,17 @@ func (w *worker) fleet() []string {
 	return names
 }
 
-func (w *worker) layout() layout {
-	l := layout{topology: w.routes.topology, fleet: w.fleet()}
+func (s *surveyor) layout() layout {
+	w := s.worker
+	l := layout{topology: w.routes.topology, fleet: s.fleet()}
 	for _, i := range w.routes.owners {
 		l.spread = append(l.spread, l.topology.Caches[i].Name)
 	}
 	for db := range l.whole {
-		l.whole[db] = w.wholeServerName(db)
+		l.whole[db] = w.wholes.serverName(db)
 	}
-	if w.gate != nil {
-		for _, h := range w.gate.handovers {
+	if w.change.gate != nil {
+		for _, h := range w.change.gate.handovers {
 			if h.step == topology.Handed {
 				l.switched = append(l.switched, h.Handover)
 			}
@@ -49,9 +51,10 @@ func (w *worker) layout() layout {
 	return l
 }
 
-// wholeServerName returns the name of the server that serves a whole database; "" for any other database.
-func (w *worker) wholeServerName(db int) string {
-	to, whole := w.wholeRoute(db)
+// serverName returns the name of the server that serves a whole database; "" for any other database.
+func (wd *wholeDatabases) serverName(db int) string {
+	w := wd.worker
+	to, whole := wd.route(db)
 	if !whole || w.routes.topology == nil {
 		return ""
 	}

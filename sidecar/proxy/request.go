@@ -163,7 +163,7 @@ func (w *worker) finish(r *request, reply []byte) {
 		return
 	}
 	if r.delayed {
-		w.finishLater(r, reply)
+		w.near.finishLater(r, reply)
 		return
 	}
 	w.stats.observe(r, w.now)
@@ -206,7 +206,7 @@ func (w *worker) finishBulk(r *request, body []byte) {
 func (w *worker) fail(r *request, err error) {
 	code, text := errorReply(err)
 	w.stats.failed(code)
-	w.gotError(r.client)
+	w.tracker.gotError(r.client)
 	if w.server.cfg.CloseUnreachable {
 		closeIfUnreachable(r, err)
 	}

@@ -35,16 +35,16 @@ func (w *worker) routeIn(db int, key []byte) route {
 	if db == 0 {
 		return w.route(key)
 	}
-	to, _ := w.wholeRoute(db)
+	to, _ := w.wholes.route(db)
 	return to
 }
 
-// wholeRoute returns the route of all keys of a database. It reports false if the database is spread, has no server
+// route returns the route of all keys of a database. It reports false if the database is spread, has no server
 // yet, or is noDatabase.
-func (w *worker) wholeRoute(db int) (route, bool) {
+func (wd *wholeDatabases) route(db int) (route, bool) {
 	to := route{unit{db: int8(db), whole: true}, ring.None}
 	if db != noDatabase {
-		to.server = w.routes.databases[db].server
+		to.server = wd.routes[db].server
 	}
 	return to, to.server != ring.None
 }
@@ -54,7 +54,7 @@ func (w *worker) routeAgain(u unit) (route, error) {
 	if !u.whole {
 		return w.routeOf(u.vnode), nil
 	}
-	to, ok := w.wholeRoute(int(u.db))
+	to, ok := w.wholes.route(int(u.db))
 	if !ok && u.db == 0 {
 		return to, w.crossSlot()
 	}
@@ -83,7 +83,7 @@ func (w *worker) owner(to route, proto int) (*upstream, error) {
 // shared is owner for a route that has a server. It does not open the connection.
 func (w *worker) shared(to route, proto int) *upstream {
 	if to.db != 0 {
-		return w.routes.databases[to.db].upstreams[proto-2]
+		return w.wholes.routes[to.db].upstreams[proto-2]
 	}
 	return w.routes.upstreams[to.server][proto-2]
 }
@@ -97,9 +97,10 @@ func (w *worker) noOwner() error {
 }
 
 // handoverOf returns the hand-over that the keys of a route are part of, or nil. While database 0 is whole, vnode 0
-// stands for all of its vnodes: see wholeServer.
-func (w *worker) handoverOf(to route) *handover {
-	if w.gate == nil {
+// stands for all of its vnodes: see serverOfZero.
+func (rc *ringChange) handoverOf(to route) *handover {
+	w := rc.worker
+	if rc.gate == nil {
 		return nil
 	}
 	n := w.routes.topology.HandoverOf(to.vnode)
@@ -109,7 +110,7 @@ func (w *worker) handoverOf(to route) *handover {
 	if n < 0 {
 		return nil
 	}
-	return w.gate.handovers[n]
+	return rc.gate.handovers[n]
 }
 
 // finalOwner returns the index of the server that has the keys of a route once any hand-over is done, or ring.None.

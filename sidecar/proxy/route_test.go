@@ -39,7 +39,7 @@ func TestRouteFollowsAHandOver(t *testing.T) {
 			for _, got := range onLoops(m.server, func(w *worker) seen {
 				w.turn()
 				to, caches := w.route([]byte(key)), w.routes.topology.Caches
-				return seen{caches[to.server].Name, caches[w.finalOwner(to)].Name, w.handoverOf(to) != nil}
+				return seen{caches[to.server].Name, caches[w.finalOwner(to)].Name, w.change.handoverOf(to) != nil}
 			}) {
 				if got != want {
 					return false

@@ -46,7 +46,7 @@ func reading(read rowRead) rowHandler {
 // readRow reads the row in w.key and, withTTL, the life that its entry has left.
 func (w *worker) readRow(r *request, withTTL bool) {
 	r.keyspace, r.key = w.key.Keyspace, append(r.key[:0], w.key.Text...)
-	if !w.near.rows || withTTL || !w.near.rowInitials.has(r.key) || !w.readNear(r) {
+	if !w.near.rows || withTTL || !w.near.rowInitials.has(r.key) || !w.near.readRow(r) {
 		w.askForRow(r, withTTL)
 	}
 }
@@ -185,7 +185,7 @@ func (w *worker) rowMissed(r *request) {
 		w.failRow(r, err)
 		return
 	}
-	w.missing.add(w, r, key)
+	w.missing.add(r, key)
 }
 
 // write runs a write to the row in w.key, after the connection's earlier reads of that row; render makes its reply.

@@ -16,13 +16,14 @@ const maxScanCount = 10000
 
 // scan is SCAN cursor [MATCH pattern] [COUNT n] [TYPE type]: one page of one server. Its guarantee is Redis's for the keys that are
 // there from the first call to the last, also while they are handed over.
-func (w *worker) scan(cl *client, c *command, cmd resp.Command) bool {
+func (sw *sweeper) scan(cl *client, c *command, cmd resp.Command) bool {
+	w := sw.worker
 	cursor, ok := parseCursor(cmd.Args[1])
 	if !ok {
 		cl.refuse(w, errCursor)
 		return true
 	}
-	plan, err := w.scanPlan()
+	plan, err := sw.scanPlan()
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -52,29 +53,31 @@ func (w *worker) scan(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // scanPlan returns how the servers are scanned.
-func (w *worker) scanPlan() (*scanPlan, error) {
+func (sw *sweeper) scanPlan() (*scanPlan, error) {
+	w := sw.worker
 	t := w.routes.topology
 	if t == nil {
 		return nil, errNoTopology
 	}
-	if w.routes.scan == nil {
+	if sw.plan == nil {
 		p := &scanPlan{}
 		if since := lastChange(t); since > 0 {
 			p.change = changeOf(since)
 		}
 		owned := ring.Counts(t.PlainTable(), len(t.Caches))
-		p.passes[passFormer] = w.scanOrder(func(i int) bool { return w.gate.handsOver(t.Caches[i].Name) })
-		p.passes[passOwners] = w.scanOrder(func(i int) bool { return owned[i] > 0 })
-		w.routes.scan = p
+		p.passes[passFormer] = sw.scanOrder(func(i int) bool { return w.change.gate.handsOver(t.Caches[i].Name) })
+		p.passes[passOwners] = sw.scanOrder(func(i int) bool { return owned[i] > 0 })
+		sw.plan = p
 	}
-	if len(w.routes.scan.passes[passOwners]) == 0 {
+	if len(sw.plan.passes[passOwners]) == 0 {
 		return nil, errNoCacheServer
 	}
-	return w.routes.scan, nil
+	return sw.plan, nil
 }
 
 // scanOrder returns the order in which some of the servers are scanned.
-func (w *worker) scanOrder(which func(i int) bool) []scanServer {
+func (sw *sweeper) scanOrder(which func(i int) bool) []scanServer {
+	w := sw.worker
 	var names []string
 	var index []int
 	for i := range w.routes.topology.Caches {
@@ -102,20 +105,21 @@ func (w *worker) upstreamOf(name string, proto int) (*upstream, error) {
 
 // lists reports whether a name that a server has is a plain key that this server owns; as a former owner: that it still has to hand over. What
 // else a server may hold: entries of rows, what has been left behind by a change of the topology, and names that mean rows: nobody can read them there.
-func (w *worker) lists(name []byte, server int, asFormer bool) bool {
+func (sw *sweeper) lists(name []byte, server int, asFormer bool) bool {
+	w := sw.worker
 	if checkPlain(name) != nil {
 		return false
 	}
 	to := w.route(name)
 	if asFormer {
-		h := w.handoverOf(to)
+		h := w.change.handoverOf(to)
 		if h == nil || server < 0 || h.From != w.routes.topology.Caches[server].Name {
 			return false
 		}
 	} else if int(w.finalOwner(to)) != server {
 		return false
 	}
-	if !w.gate.counts(to, server) {
+	if !w.change.gate.counts(to, server) {
 		return false
 	}
 	isRow, err := w.server.keyspaces.Match(w.hasher, name, &w.key)
@@ -153,7 +157,7 @@ func (t *scanTask) replied(w *worker, _ *upstream, _ int32, frame []byte) {
 		if !more {
 			break
 		}
-		if name, ok := resp.BulkOf(element); ok && w.lists(name, index, t.at.pass == passFormer) {
+		if name, ok := resp.BulkOf(element); ok && w.sweeper.lists(name, index, t.at.pass == passFormer) {
 			kept = append(kept, name)
 		}
 	}

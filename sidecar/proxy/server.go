@@ -216,32 +216,9 @@ func (s *Server) accept(a *evloop.Accepted) {
 	}
 	w := s.workers[s.next]
 	s.next = (s.next + 1) % len(s.workers)
-	if !w.loop.Submit(func() { w.welcome(a) }) {
+	if !w.loop.Submit(func() { w.roster.welcome(a) }) {
 		s.clients.Add(-1)
 		a.Close()
-	}
-}
-
-// welcome makes an accepted connection, which is counted already, a client of this worker.
-func (w *worker) welcome(a *evloop.Accepted) {
-	s := w.server
-	if s.draining.Load() {
-		s.clients.Add(-1)
-		a.Close()
-		return
-	}
-	cl := &client{worker: w, id: s.lastID.Add(1), proto: 2, opened: w.loop.Now(), window: s.live().InFlight}
-	cl.heard = int64(cl.opened.Sub(s.started))
-	cl.parser.Limits = &s.live().Limits
-	cl.setAuthed(s.cfg.Password == "")
-	w.clients[cl.id] = cl
-	if w.pause.all {
-		cl.hold()
-	}
-	if _, err := w.loop.Adopt(a, cl); err != nil {
-		delete(w.clients, cl.id)
-		s.clients.Add(-1)
-		s.log.Warn("accepted client could not be served", "error", err)
 	}
 }
 
@@ -255,14 +232,14 @@ func (s *Server) Drain(ctx context.Context) error {
 	}
 	s.draining.Store(true)
 	for _, w := range s.workers {
-		w.loop.Submit(w.endPause) // nobody is kept from leaving
+		w.loop.Submit(w.pause.end) // nobody is kept from leaving
 	}
 	s.workers[0].loop.Submit(s.listener.Close)
 	ticker := time.NewTicker(drainLook)
 	defer ticker.Stop()
 	for look := 0; ; look++ {
 		for _, w := range s.workers {
-			w.loop.Submit(func() { w.sendAway(look < drainPatience) })
+			w.loop.Submit(func() { w.roster.sendAway(look < drainPatience) })
 		}
 		select {
 		case <-ctx.Done():
@@ -281,11 +258,3 @@ const (
 	drainLook     = 10 * time.Millisecond
 	drainPatience = 10
 )
-
-// sendAway closes the connections of the clients that can be closed.
-func (w *worker) sendAway(patient bool) {
-	w.turn()
-	for _, cl := range w.clients {
-		cl.leave(patient)
-	}
-}

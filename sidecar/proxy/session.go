@@ -61,10 +61,10 @@ func (w *worker) inSession(cl *client, c *command, cmd resp.Command) bool {
 		return false // it runs when the servers know of the client's subscriptions
 	}
 	if cl.onlyListens() {
-		return w.subscribed(cl, c, cmd)
+		return w.hub.subscribed(cl, c, cmd)
 	}
 	if cl.session.tx != nil && c.inMulti != multiImmediate {
-		return w.queue(cl, c, cmd)
+		return w.multi.queue(cl, c, cmd)
 	}
 	if t := cl.session.tracking; t != nil {
 		return w.tracker.run(t, c, cmd)
@@ -183,7 +183,7 @@ func (w *worker) placeOf(to route) (place, error) {
 
 // stillAt reports whether a unit lives at a place now.
 func (w *worker) stillAt(p place) bool {
-	if _, whole := w.wholeRoute(int(p.db)); p.whole && !whole {
+	if _, whole := w.wholes.route(int(p.db)); p.whole && !whole {
 		return false
 	}
 	to, _ := w.routeAgain(p.unit)
@@ -195,7 +195,7 @@ func (w *worker) stillAt(p place) bool {
 // for comes elsewhere.
 func (w *worker) keysMoved() {
 	w.tracker.keysMoved()
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		s := cl.session
 		if s == nil {
 			continue
@@ -204,7 +204,7 @@ func (w *worker) keysMoved() {
 			s.watch.moved = true
 		}
 		if s.blocked && !w.stillAt(s.place) {
-			w.callOff(cl)
+			w.change.callOff(cl)
 		}
 	}
 }
@@ -220,7 +220,7 @@ func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 			return u, u.room()
 		}
 		s.own = nil
-		if o := w.opening[cl]; o != nil {
+		if o := w.openings.waiting[cl]; o != nil {
 			o.upstream = nil // what has waited for it waits for the next one
 		}
 		u.end(errNotNeeded)
@@ -231,7 +231,7 @@ func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 		w.stats.privatesRefused++
 		return nil, fmt.Errorf("%w: this sidecar may have %d", errManyPrivate, limit)
 	}
-	s.own = w.takeSpare(to, cl.proto)
+	s.own = w.wholes.takeSpare(to, cl.proto)
 	s.own.owner = cl
 	return s.own, s.own.room()
 }
@@ -247,7 +247,7 @@ func (s *session) restOwn(w *worker) {
 		return
 	}
 	s.idle = w.loop.AfterFunc(idle, func() {
-		if u := s.own; u != nil && u.owes() == 0 && s.watch == nil && w.opening[u.owner] == nil {
+		if u := s.own; u != nil && u.owes() == 0 && s.watch == nil && w.openings.waiting[u.owner] == nil {
 			s.own = nil // the next command must not be sent to its end
 			u.end(errNotNeeded)
 		}

@@ -97,7 +97,7 @@ func (g *gate) settle(cl *client, h *hold) {
 		if s == nil {
 			s = &settling{from: one.from, key: append([]byte(nil), one.key...)}
 			one.from.settling[string(s.key)] = s
-			g.worker.settler.toAsk = append(g.worker.settler.toAsk, s)
+			g.worker.change.settler.toAsk = append(g.worker.change.settler.toAsk, s)
 		}
 		s.waiting = append(s.waiting, waiting{cl, h})
 		h.missing++
@@ -108,7 +108,7 @@ func (g *gate) settle(cl *client, h *hold) {
 
 // work begins what may be begun.
 func (g *gate) work() {
-	q := &g.worker.settler
+	q := &g.worker.change.settler
 	for q.asking < maxAsking && len(q.toAsk) > 0 {
 		s := q.toAsk[0]
 		q.toAsk = q.toAsk[1:]
@@ -144,14 +144,14 @@ func (s *settling) replied(w *worker, u *upstream, step int32, frame []byte) {
 		s.asked(w, &CacheDownError{Server: u.name, Err: errors.New(string(resp.ErrorText(frame)))})
 	case !ok:
 		s.asked(w, errStrangeReply)
-	case step == stepLease || w.gate == nil:
+	case step == stepLease || w.change.gate == nil:
 		s.asked(w, nil)
 	case n == 0:
-		w.gate.endLease(s)
+		w.change.gate.endLease(s)
 	default:
-		w.settler.asking--
-		w.settler.toCarry = append(w.settler.toCarry, s)
-		w.gate.work()
+		w.change.settler.asking--
+		w.change.settler.toCarry = append(w.change.settler.toCarry, s)
+		w.change.gate.work()
 	}
 }
 
@@ -160,8 +160,8 @@ func (s *settling) refused(w *worker, _ int32, err error) { s.asked(w, err) }
 
 // asked ends the questions about a key.
 func (s *settling) asked(w *worker, err error) {
-	w.settler.asking--
-	if g := w.gate; g != nil { // else all has been handed over, and what waited has gone on
+	w.change.settler.asking--
+	if g := w.change.gate; g != nil { // else all has been handed over, and what waited has gone on
 		g.settled(s, err)
 		g.work()
 	}
@@ -200,7 +200,7 @@ func (g *gate) carry(s *settling) {
 	w := g.worker
 	i, err := g.newOwner(s)
 	if err != nil {
-		w.settler.carrying--
+		w.change.settler.carrying--
 		g.settled(s, err)
 		return
 	}
@@ -219,8 +219,8 @@ func (g *gate) carry(s *settling) {
 		}
 		w.loop.Submit(func() {
 			w.turn()
-			w.settler.carrying--
-			g := w.gate
+			w.change.settler.carrying--
+			g := w.change.gate
 			if g == nil {
 				return
 			}

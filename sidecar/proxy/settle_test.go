@@ -288,7 +288,7 @@ func overtaken(t *testing.T, command string) string {
 		rig.Await(t, "the loops have heard of what is handed", func() bool {
 			return !slices.ContainsFunc(onLoops(m.server, func(w *worker) int {
 				n := 0
-				for _, h := range w.gate.handovers {
+				for _, h := range w.change.gate.handovers {
 					if h.step == topology.Handed {
 						n++
 					}
@@ -301,7 +301,7 @@ func overtaken(t *testing.T, command string) string {
 	handed(1)
 	w.send(fmt.Sprintf(command, a, b))
 	rig.Await(t, "a key is being carried", func() bool {
-		return slices.Contains(onLoops(m.server, func(w *worker) int { return w.settler.carrying }), 1)
+		return slices.Contains(onLoops(m.server, func(w *worker) int { return w.change.settler.carrying }), 1)
 	})
 	handOver("c2")
 	handed(2)

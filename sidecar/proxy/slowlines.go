@@ -42,22 +42,23 @@ func (l *slowLines) take(now int64) (leftOut int, ok bool) {
 	return leftOut, true
 }
 
-// logSlow writes a line about a slow request, on a goroutine, since whoever reads the log may be slow too; while one is at it no other is begun.
+// writeLine writes a line about a slow request, on a goroutine, since whoever reads the log may be slow too; while one is at it no other is begun.
 // The key, and all that follows from it, is known of rows only: see slowlog.
-func (w *worker) logSlow(r *request, e slowEntry) {
+func (l *slowlog) writeLine(r *request, e slowEntry) {
+	w := l.worker
 	how := w.server.live().SlowLines
 	if how == NoSlowLines {
 		return
 	}
-	leftOut, ok := w.slowLines.take(w.now)
+	leftOut, ok := l.lines.take(w.now)
 	if !ok || !w.server.writingSlow.CompareAndSwap(false, true) {
 		if ok {
-			w.slowLines.leftOut += leftOut + 1
+			l.lines.leftOut += leftOut + 1
 		}
 		return
 	}
 	attrs := []slog.Attr{slog.String("command", spoken(e.command.Name)), milliseconds("took_ms", int64(e.took)), slog.String("client", w.server.addressOfClient(e.addr))}
-	w.server.writeSlow("slow request", withLeftOut(append(attrs, w.rowAttrs(r, e, how)...), leftOut))
+	w.server.writeSlow("slow request", withLeftOut(append(attrs, l.rowAttrs(r, e, how)...), leftOut))
 }
 
 func withLeftOut(attrs []slog.Attr, leftOut int) []slog.Attr {
@@ -87,16 +88,17 @@ func (s *Server) shownKey(key []byte, how SlowLines) string {
 
 // rowAttrs say where the row of a request lives, and how long each stage took: cache until it was known that the cached copy does not answer, or, for a hit, until it
 // did; row the goroutine that asked the cache server and the shard, or wrote; reply from then on.
-func (w *worker) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
+func (l *slowlog) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
+	w := l.worker
 	if len(e.key) == 0 {
 		return nil
 	}
 	attrs := []slog.Attr{slog.String("key", w.server.shownKey(e.key, how))}
 	if t := w.routes.topology; t != nil {
-		if l, err := t.Locate(w.server.keyspaces, e.key); err == nil {
-			attrs = append(attrs, slog.String("keyspace", l.Keyspace), slog.Int("cache_vnode", int(l.CacheVnode)), slog.String("cache", l.Cache))
-			if l.Shard != nil {
-				attrs = append(attrs, slog.Int("shard_vnode", int(*l.ShardVnode)), slog.String("shard", *l.Shard))
+		if at, err := t.Locate(w.server.keyspaces, e.key); err == nil {
+			attrs = append(attrs, slog.String("keyspace", at.Keyspace), slog.Int("cache_vnode", int(at.CacheVnode)), slog.String("cache", at.Cache))
+			if at.Shard != nil {
+				attrs = append(attrs, slog.Int("shard_vnode", int(*at.ShardVnode)), slog.String("shard", *at.Shard))
 			}
 		}
 	}

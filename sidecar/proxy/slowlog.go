@@ -16,6 +16,8 @@ import (
 // request's arguments are gone by then, and keeping those of every request for the few slow ones would cost too much: what is
 // kept is the command, and the key when it is a row's. Commands that wait for data are left out.
 type slowlog struct {
+	worker  *worker
+	lines   slowLines
 	entries []slowEntry // a ring buffer once it is full
 	next    int
 }
@@ -47,14 +49,15 @@ func (e *slowEntry) words() []string {
 // slowlogLength is how many entries each loop keeps.
 const slowlogLength = 128
 
-// noteSlow records an answered request.
-func (w *worker) noteSlow(r *request, took time.Duration) {
+// note records an answered request.
+func (l *slowlog) note(r *request, took time.Duration) {
+	w := l.worker
 	info := w.server.commands.infoAt(int(r.metric))
 	if info == nil || info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 {
 		return
 	}
 	// Nothing is put into words yet, or allocated: when the machine is overloaded, every request is slow.
-	e := w.slowlog.place()
+	e := l.place()
 	key := e.key[:0]
 	if r.details != nil {
 		key = append(key, r.details.key...)
@@ -64,7 +67,7 @@ func (w *worker) noteSlow(r *request, took time.Duration) {
 		addr: r.client.conn.RemoteAddr(), name: r.client.name,
 	}
 	w.server.slowRequests.Add(1)
-	w.logSlow(r, *e)
+	l.writeLine(r, *e)
 }
 
 // place returns where the next entry goes. What is there is the oldest one, or nothing.
@@ -97,8 +100,9 @@ func (s *Server) slowEntries() []slowEntry {
 	return all
 }
 
-// fromSlowlog answers from what all loops have recorded.
-func (w *worker) fromSlowlog(cl *client, c *command, reply func(entries []slowEntry) []byte) bool {
+// answerFrom answers from what all loops have recorded.
+func (l *slowlog) answerFrom(cl *client, c *command, reply func(entries []slowEntry) []byte) bool {
+	w := l.worker
 	r := w.newRequest(cl, c.index, kindAway)
 	w.away(r, func() func() {
 		out := reply(w.server.slowEntries())
@@ -110,8 +114,9 @@ func (w *worker) fromSlowlog(cl *client, c *command, reply func(entries []slowEn
 	return true
 }
 
-// slowlogGet is SLOWLOG GET [count]: 10, or all with -1.
-func (w *worker) slowlogGet(cl *client, c *command, cmd resp.Command) bool {
+// get is SLOWLOG GET [count]: 10, or all with -1.
+func (l *slowlog) get(cl *client, c *command, cmd resp.Command) bool {
+	w := l.worker
 	count := int64(10)
 	if len(cmd.Args) > 2 {
 		var err error
@@ -120,7 +125,7 @@ func (w *worker) slowlogGet(cl *client, c *command, cmd resp.Command) bool {
 			return true
 		}
 	}
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte {
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte {
 		if count >= 0 {
 			entries = entries[:min(int(min(count, slowlogLength<<16)), len(entries))]
 		}
@@ -145,12 +150,12 @@ func (w *worker) slowlogGet(cl *client, c *command, cmd resp.Command) bool {
 	})
 }
 
-func (w *worker) slowlogLen(cl *client, c *command, _ resp.Command) bool {
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte { return resp.AppendInt(nil, int64(len(entries))) })
+func (l *slowlog) length(cl *client, c *command, _ resp.Command) bool {
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte { return resp.AppendInt(nil, int64(len(entries))) })
 }
 
-func (w *worker) slowlogReset(cl *client, c *command, _ resp.Command) bool {
-	w.onAllLoops(cl, c, func(w *worker) { w.slowlog = slowlog{} })
+func (l *slowlog) reset(cl *client, c *command, _ resp.Command) bool {
+	l.worker.onAllLoops(cl, c, func(w *worker) { w.slowlog.entries, w.slowlog.next = nil, 0 })
 	return true
 }
 
@@ -163,9 +168,9 @@ func (s *Server) sinceReset(entries []slowEntry) []slowEntry {
 	return slices.DeleteFunc(entries, func(e slowEntry) bool { return e.id < first })
 }
 
-func (w *worker) latencyLatest(cl *client, c *command, _ resp.Command) bool {
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte {
-		entries = w.server.sinceReset(entries)
+func (l *slowlog) latencyLatest(cl *client, c *command, _ resp.Command) bool {
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte {
+		entries = l.worker.server.sinceReset(entries)
 		if len(entries) == 0 {
 			return resp.AppendArray(nil, 0)
 		}
@@ -178,10 +183,10 @@ func (w *worker) latencyLatest(cl *client, c *command, _ resp.Command) bool {
 	})
 }
 
-func (w *worker) latencyHistory(cl *client, c *command, cmd resp.Command) bool {
+func (l *slowlog) latencyHistory(cl *client, c *command, cmd resp.Command) bool {
 	asked := bytes.EqualFold(cmd.Args[2], []byte(latencyEvent))
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte {
-		entries = w.server.sinceReset(entries)
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte {
+		entries = l.worker.server.sinceReset(entries)
 		if !asked {
 			entries = nil
 		}
@@ -195,12 +200,13 @@ func (w *worker) latencyHistory(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // latencyReset is LATENCY RESET [event...]; its reply is how many events had something.
-func (w *worker) latencyReset(cl *client, c *command, cmd resp.Command) bool {
+func (l *slowlog) latencyReset(cl *client, c *command, cmd resp.Command) bool {
+	w := l.worker
 	asked := len(cmd.Args) == 2
 	for _, a := range cmd.Args[2:] {
 		asked = asked || bytes.EqualFold(a, []byte(latencyEvent))
 	}
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte {
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte {
 		if !asked || len(w.server.sinceReset(entries)) == 0 {
 			return resp.AppendInt(nil, 0)
 		}
@@ -209,9 +215,10 @@ func (w *worker) latencyReset(cl *client, c *command, cmd resp.Command) bool {
 	})
 }
 
-func (w *worker) latencyDoctor(cl *client, c *command, _ resp.Command) bool {
+func (l *slowlog) latencyDoctor(cl *client, c *command, _ resp.Command) bool {
+	w := l.worker
 	proto := cl.proto
-	return w.fromSlowlog(cl, c, func(entries []slowEntry) []byte {
+	return l.answerFrom(cl, c, func(entries []slowEntry) []byte {
 		entries = w.server.sinceReset(entries)
 		text := fmt.Sprintf("No request has taken %v or longer.\n", w.server.live().SlowFrom)
 		if len(entries) > 0 {

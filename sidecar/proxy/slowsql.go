@@ -25,11 +25,11 @@ func (s *Server) NoteSlowSQL(statements []sqlstats.Slow) {
 				key: bytes.Clone(st.FirstKey()), addr: st.Client, name: st.Application,
 			}
 		}
-		s.logSlowSQL(statements, &w.slowLines, w.now)
+		s.logSlowSQL(statements, &w.slowlog.lines, w.now)
 	})
 }
 
-// logSlowSQL writes a line about each statement, within the limits of logSlow.
+// logSlowSQL writes a line about each statement, within the limits of slowlog.writeLine.
 func (s *Server) logSlowSQL(statements []sqlstats.Slow, limit *slowLines, now int64) {
 	how := s.live().SlowLines
 	if how == NoSlowLines {

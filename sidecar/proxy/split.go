@@ -135,7 +135,7 @@ func (w *worker) mget(cl *client, c *command, cmd resp.Command) bool {
 			}
 			rows = append(rows, joinRow{index: i, key: w.key.Clone()})
 			row := &rows[len(rows)-1]
-			if w.near.rows && w.near.rowInitials.has(key) && w.joinNear(row) {
+			if w.near.rows && w.near.rowInitials.has(key) && w.near.joinRow(row) {
 				g.of = append(g.of, rowKey)
 			} else if u, ok := w.entry(&w.key, cl.proto, &row.at); ok && !inVain {
 				g.of = append(g.of, g.add(u, bytes.Clone(w.name)))
@@ -152,7 +152,7 @@ func (w *worker) mget(cl *client, c *command, cmd resp.Command) bool {
 		}
 	}
 	if g.shut != nil {
-		return w.await(cl, c, g.shut)
+		return w.openings.await(cl, c, g.shut)
 	}
 	if len(rows) == 0 && len(g.each) == 1 {
 		w.pass(cl, c, cmd, g.each[0].upstream)
@@ -227,7 +227,7 @@ func (w *worker) mset(cl *client, c *command, cmd resp.Command) bool {
 		last.names = append(last.names, args[i+1])
 	}
 	if g.shut != nil {
-		return w.await(cl, c, g.shut)
+		return w.openings.await(cl, c, g.shut)
 	}
 	if len(g.each) == 1 {
 		w.pass(cl, c, cmd, g.each[0].upstream)
@@ -273,7 +273,7 @@ func (w *worker) countKeys(cl *client, c *command, cmd resp.Command, write bool)
 		}
 	}
 	if g.shut != nil {
-		return w.await(cl, c, g.shut)
+		return w.openings.await(cl, c, g.shut)
 	}
 	switch {
 	case len(rows) == 0 && len(g.each) == 1:

@@ -57,7 +57,7 @@ func (s *stats) observe(r *request, now int64) {
 	}
 	s.latency[i]++
 	if took >= s.slowFrom {
-		r.client.worker.noteSlow(r, took)
+		r.client.worker.slowlog.note(r, took)
 	}
 }
 
@@ -78,8 +78,8 @@ func (w *worker) copyStats() stats {
 	for c, n := range w.stats.errors {
 		s.errors[c] = n
 	}
-	s.clients = len(w.clients)
-	for _, cl := range w.clients {
+	s.clients = len(w.roster.clients)
+	for _, cl := range w.roster.clients {
 		if cl.isBlocked() {
 			s.blocked++
 		} else if cl.stopped {

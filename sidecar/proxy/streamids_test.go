@@ -58,7 +58,7 @@ func TestXREADFromNowMissesNothingOnAFreshConnection(t *testing.T) {
 }
 
 func anyBlocked(w *worker) bool {
-	for _, cl := range w.clients {
+	for _, cl := range w.roster.clients {
 		if cl.isBlocked() {
 			return true
 		}

@@ -40,10 +40,10 @@ func (s *subscriptions) told(sc scope) int64 {
 
 // caughtUp has the next command of a client with a session wait for a barrier. While it reports false, the handler must
 // return false; the command is begun again when the barrier is passed.
-func (w *worker) caughtUp(cl *client) bool {
+func (h *hub) caughtUp(cl *client) bool {
 	subs := &cl.session.subs
 	if subs.catchUp == nil {
-		subs.catchUp = w.hub.barrier(cl.resume)
+		subs.catchUp = h.barrier(cl.resume)
 	}
 	if subs.catchUp.missing > 0 {
 		return false
@@ -64,8 +64,8 @@ func (cl *client) resume(b *barrier) {
 // confirmed, so that what is published after it comes; it is an error only if no server has.
 func subscribe(sc scope) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		if w.collecting {
-			w.collected = cl.subscribeInMulti(sc, cmd.Args[1:], w.collected)
+		if w.multi.collecting {
+			w.multi.collected = cl.subscribeInMulti(sc, cmd.Args[1:], w.multi.collected)
 			return true
 		}
 		subs := &cl.needSession().subs
@@ -77,7 +77,7 @@ func subscribe(sc scope) handler {
 			t := w.hub.topics[sc][string(name)]
 			return t != nil && !t.has(cl)
 		}
-		if (subs.catchUp != nil || slices.ContainsFunc(cmd.Args[1:], shared)) && (cl.owed > 0 || !w.caughtUp(cl)) {
+		if (subs.catchUp != nil || slices.ContainsFunc(cmd.Args[1:], shared)) && (cl.owed > 0 || !w.hub.caughtUp(cl)) {
 			return false
 		}
 		reply, added, err := cl.addTopics(sc, cmd.Args[1:], nil)
@@ -192,16 +192,16 @@ func (cl *client) endSubscriptions(s *session) {
 }
 
 // unsubscribedAll is caughtUp for QUIT and RESET: once they are answered, no server counts the client.
-func (w *worker) unsubscribedAll(cl *client) bool {
+func (h *hub) unsubscribedAll(cl *client) bool {
 	if !cl.isSubscribed() {
 		return true
 	}
 	for _, topics := range cl.session.subs.topics {
 		for _, t := range topics {
-			w.hub.uncount(cl, t)
+			h.uncount(cl, t)
 		}
 	}
-	return w.caughtUp(cl)
+	return h.caughtUp(cl)
 }
 
 // unsubscribe returns the handler of UNSUBSCRIBE, PUNSUBSCRIBE or SUNSUBSCRIBE: of the names given, or of all. The
@@ -210,9 +210,9 @@ func unsubscribe(sc scope) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
 		subs := &cl.needSession().subs
 		var removed []*topic
-		if w.collecting {
+		if w.multi.collecting {
 			subs.changed = true
-			w.collected, removed = cl.leaveTopics(sc, cmd.Args[1:], w.collected)
+			w.multi.collected, removed = cl.leaveTopics(sc, cmd.Args[1:], w.multi.collected)
 			cl.removeTopics(removed)
 			return true
 		}
@@ -278,7 +278,8 @@ func appendSubscription(dst []byte, proto int, word string, name *string, count 
 
 // subscribed begins a request of a client that listens and speaks RESP2, in which it can do little else: a reply could
 // be taken for a message.
-func (w *worker) subscribed(cl *client, c *command, cmd resp.Command) bool {
+func (h *hub) subscribed(cl *client, c *command, cmd resp.Command) bool {
+	w := h.worker
 	if c.subscribed == nil {
 		w.reject(cl, c, resp.Refusal(fmt.Sprintf("ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / "+
 			"PING / QUIT / RESET are allowed in this context", c.info.Name)))
@@ -289,8 +290,8 @@ func (w *worker) subscribed(cl *client, c *command, cmd resp.Command) bool {
 
 // pingSubscribed is PING of a client that is subscribed and speaks RESP2. The reply has the form of a message, and
 // comes after the messages that were published before.
-func (w *worker) pingSubscribed(cl *client, c *command, cmd resp.Command) bool {
-	return w.caughtUp(cl) && answer(pong)(w, cl, c, cmd)
+func (h *hub) pingSubscribed(cl *client, c *command, cmd resp.Command) bool {
+	return h.caughtUp(cl) && answer(pong)(h.worker, cl, c, cmd)
 }
 
 func pong(_ *client, cmd resp.Command, dst []byte) []byte {

@@ -47,8 +47,8 @@ func newSurveyor(w *worker) *surveyor { return &surveyor{worker: w, late: map[st
 // waits for the earlier ones, and the later ones wait for it.
 func (s *surveyor) ask(cl *client, c *command, q question) bool {
 	w := s.worker
-	if w.collecting {
-		q.at = len(w.collected)
+	if w.multi.collecting {
+		q.at = len(w.multi.collected)
 		s.collected = append(s.collected, q)
 		return true
 	}
@@ -109,7 +109,7 @@ func (s *surveyor) begin() {
 	}
 	v.open = 1 // keeps the survey from ending before the last server was asked
 	if all != 0 {
-		for _, server := range w.fleet() {
+		for _, server := range s.fleet() {
 			if !s.late[server] {
 				v.poll(server, all)
 			}
@@ -141,7 +141,7 @@ func (v *survey) end() {
 			answers[p.server] = &p.answer
 		}
 	}
-	r := &report{server: w.server, layout: w.layout(), answers: answers}
+	r := &report{server: w.server, layout: w.surveyor.layout(), answers: answers}
 	limit := w.server.live().OutputHard
 	w.server.hands.do(func() {
 		replies := make([][]byte, len(v.inquiries))

@@ -53,7 +53,7 @@ const smallDatabase = "100"
 
 // poll asks one server, unless it is known to be away.
 func (v *survey) poll(server string, n needs) {
-	u := v.surveyor.worker.surveyUpstream(server)
+	u := v.surveyor.worker.surveyor.upstreamTo(server)
 	if u == nil {
 		return
 	}
@@ -106,9 +106,10 @@ func (s *surveyor) ledgersOn(server string) []ledger {
 	return s.ledgers[server]
 }
 
-// surveyUpstream returns a connection to a server's database 0, in whichever protocol is open already; nil if the
+// upstreamTo returns a connection to a server's database 0, in whichever protocol is open already; nil if the
 // server cannot be asked, or has not answered since it timed out.
-func (w *worker) surveyUpstream(server string) *upstream {
+func (s *surveyor) upstreamTo(server string) *upstream {
+	w := s.worker
 	both := &w.routes.upstreams[w.routes.topology.CacheIndex(server)]
 	u := both[0]
 	if !u.ready && both[1].ready {

@@ -73,12 +73,12 @@ const (
 	sweepSteps
 )
 
-func (w *worker) keys(cl *client, c *command, cmd resp.Command) bool {
-	return w.sweep(cl, c, &sweep{kind: sweepKeys, pattern: bytes.Clone(cmd.Args[1]), names: map[string]struct{}{}, reply: make([]byte, headerRoom)})
+func (sw *sweeper) keys(cl *client, c *command, cmd resp.Command) bool {
+	return sw.start(cl, c, &sweep{kind: sweepKeys, pattern: bytes.Clone(cmd.Args[1]), names: map[string]struct{}{}, reply: make([]byte, headerRoom)})
 }
 
-func (w *worker) dbSize(cl *client, c *command, _ resp.Command) bool {
-	return w.sweep(cl, c, &sweep{kind: sweepCount})
+func (sw *sweeper) dbSize(cl *client, c *command, _ resp.Command) bool {
+	return sw.start(cl, c, &sweep{kind: sweepCount})
 }
 
 // flush is FLUSHDB [ASYNC|SYNC] of database 0: it deletes all names but those of rows' entries, which are ringside's
@@ -86,33 +86,34 @@ func (w *worker) dbSize(cl *client, c *command, _ resp.Command) bool {
 // that are set meanwhile by others may or may not be deleted. While keys are handed over, their former owners come
 // first, then the leases of those who carry them, then all others: what a carrier has read on a former owner before it
 // was flushed is not put on a new one any more.
-func (w *worker) flush(cl *client, c *command, cmd resp.Command) bool {
-	return w.flushWith(cl, c, cmd, nil)
+func (sw *sweeper) flush(cl *client, c *command, cmd resp.Command) bool {
+	return sw.flushWith(cl, c, cmd, nil)
 }
 
 // flushAll is FLUSHALL: flush, and a FLUSHDB of each other database that has a server.
-func (w *worker) flushAll(cl *client, c *command, cmd resp.Command) bool {
-	return w.flushWith(cl, c, cmd, w.databaseUpstreams(cl.proto))
+func (sw *sweeper) flushAll(cl *client, c *command, cmd resp.Command) bool {
+	return sw.flushWith(cl, c, cmd, sw.worker.wholes.upstreams(cl.proto))
 }
 
-func (w *worker) flushWith(cl *client, c *command, cmd resp.Command, whole []*upstream) bool {
+func (sw *sweeper) flushWith(cl *client, c *command, cmd resp.Command, whole []*upstream) bool {
 	if len(cmd.Args) > 2 || len(cmd.Args) == 2 && !bytes.EqualFold(cmd.Args[1], []byte("async")) && !bytes.EqualFold(cmd.Args[1], []byte("sync")) {
-		cl.refuse(w, errSyntax)
+		cl.refuse(sw.worker, errSyntax)
 		return true
 	}
-	return w.sweep(cl, c, &sweep{kind: sweepFlush, whole: whole})
+	return sw.start(cl, c, &sweep{kind: sweepFlush, whole: whole})
 }
 
-func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
+func (sw *sweeper) start(cl *client, c *command, s *sweep) bool {
+	w := sw.worker
 	t := w.routes.topology
 	if t == nil {
 		cl.refuse(w, errNoTopology)
 		return true
 	}
-	if !w.beginSweep(cl) {
+	if !sw.begin(cl) {
 		return true
 	}
-	s.deadline = w.sweepDeadline()
+	s.deadline = sw.deadline()
 	s.r, s.proto = w.begin(cl, c, s), cl.proto
 	if len(w.routes.owners) == 0 {
 		s.fail(errNoCacheServer)
@@ -134,7 +135,7 @@ func (w *worker) sweep(cl *client, c *command, s *sweep) bool {
 // plan begins the sweep, or begins it anew because keys are being handed over that were not when it was begun.
 func (s *sweep) plan(w *worker) {
 	s.change, s.count = lastChange(w.routes.topology), 0
-	s.steps, _ = w.gate.steps()
+	s.steps, _ = w.change.gate.steps()
 	switch {
 	case s.change == 0:
 		s.rounds = []sweepRound{roundOwners}
@@ -170,7 +171,7 @@ func (s *sweep) start(w *worker) {
 		takesPart := owned[i] > 0
 		switch {
 		case s.rounds[0] == roundFormer:
-			takesPart = w.gate.handsOver(c.Name)
+			takesPart = w.change.gate.handsOver(c.Name)
 		case s.kind == sweepFlush:
 			// Only owners can show something, but what the others hold could come back with them. Those without a process that may be used are
 			// emptied before they own anything.
@@ -192,7 +193,7 @@ func (s *sweep) start(w *worker) {
 func (s *sweep) scan(w *worker, part int, cursor uint64) {
 	p := &s.parts[part]
 	u, err := w.upstreamOf(p.server, p.proto)
-	_, held := w.gate.steps()
+	_, held := w.change.gate.steps()
 	if err == nil && held && w.now > s.deadline {
 		err = s.late(w)
 	}
@@ -270,10 +271,10 @@ func (s *sweep) take(w *worker, u *upstream, part int, names resp.Elements) {
 		switch {
 		case !ok:
 		case s.kind == sweepFlush:
-			if s.dooms(name) && w.mayFlush(name, index) {
+			if s.dooms(name) && w.sweeper.mayFlush(name, index) {
 				doomed = append(doomed, name)
 			}
-		case !w.lists(name, index, s.rounds[0] == roundFormer):
+		case !w.sweeper.lists(name, index, s.rounds[0] == roundFormer):
 		case s.kind == sweepCount:
 			s.tally(name)
 		default:
@@ -301,13 +302,14 @@ func (s *sweep) dooms(name []byte) bool {
 
 // mayFlush keeps a flush away from the copies that a hand-over makes, and from keys that are held: their driver would
 // not learn of the deletion. It deletes the originals, and the driver follows. See outrun for what is left over.
-func (w *worker) mayFlush(name []byte, server int) bool {
-	if w.gate == nil {
+func (sw *sweeper) mayFlush(name []byte, server int) bool {
+	w := sw.worker
+	if w.change.gate == nil {
 		return true
 	}
 	to := w.route(name)
-	h := w.gate.of(to)
-	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.gate.counts(to, server)
+	h := w.change.gate.of(to)
+	return h == nil || h.step == topology.Handed || h.step != topology.Held && w.change.gate.counts(to, server)
 }
 
 // outrun reports whether a flush has to go through the servers again: keys were held, or have changed their owner under
@@ -316,7 +318,7 @@ func (s *sweep) outrun(w *worker) bool {
 	if s.kind != sweepFlush || len(s.rounds) > 1 {
 		return false
 	}
-	steps, held := w.gate.steps()
+	steps, held := w.change.gate.steps()
 	if !held && steps == s.steps && (s.change == 0 || w.routes.topology.Format() == topology.Format1 || lastChange(w.routes.topology) == s.change) {
 		return false
 	}
@@ -390,10 +392,10 @@ func (s *sweep) over(w *worker) {
 func (s *sweep) end(w *worker) {
 	if s.kind == sweepFlush {
 		w.server.flushTracking()
-		w.delayFlush(s.r)
+		w.near.delayFlush(s.r)
 	}
 	if s.err != nil {
-		w.endSweep(s.r, nil, s.err)
+		w.sweeper.end(s.r, nil, s.err)
 		return
 	}
 	var reply []byte
@@ -408,5 +410,5 @@ func (s *sweep) end(w *worker) {
 		reply = s.reply[headerRoom-len(header):]
 		copy(reply, header)
 	}
-	w.endSweep(s.r, reply, nil)
+	w.sweeper.end(s.r, reply, nil)
 }

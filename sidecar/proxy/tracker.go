@@ -104,7 +104,7 @@ func (k *tracker) activate() {
 		return
 	}
 	k.timer, k.beaten = w.loop.AfterFunc(trackerLook, k.look), w.now
-	k.placement, k.keyspaces, k.shards = w.placementNow(), w.server.keyspaces.Keyspaces(), w.shardStates()
+	k.placement, k.keyspaces, k.shards = k.placementNow(), w.server.keyspaces.Keyspaces(), k.shardStates()
 }
 
 // look is the tracker's periodic work.
@@ -204,10 +204,11 @@ type placement struct {
 	databases [topology.Databases]uint16
 }
 
-func (w *worker) placementNow() placement {
+func (k *tracker) placementNow() placement {
+	w := k.worker
 	p := placement{topology: w.routes.topology, vnodes: w.routes.placement}
 	for db := range p.databases {
-		to, _ := w.wholeRoute(db)
+		to, _ := w.wholes.route(db)
 		p.databases[db] = to.server
 	}
 	return p
@@ -239,7 +240,7 @@ func (k *tracker) keysMoved() {
 	if k.timer == nil {
 		return
 	}
-	next := k.worker.placementNow()
+	next := k.placementNow()
 	losers := k.placement.losers(&next)
 	k.placement = next
 	if len(losers) > 0 {

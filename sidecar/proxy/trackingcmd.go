@@ -13,7 +13,7 @@ import (
 // trackingCommands is the part of commandTable for client-side caching.
 func trackingCommands() map[string]command {
 	return map[string]command{
-		"client|tracking":     {run: (*worker).clientTracking},
+		"client|tracking":     {run: ofTracker((*tracker).clientTracking)},
 		"client|caching":      {run: answer(clientCaching)},
 		"client|trackinginfo": local(clientTrackingInfo),
 		"client|getredir":     local(clientGetRedir),
@@ -131,7 +131,8 @@ func overlap(a, b string) bool { return strings.HasPrefix(a, b) || strings.HasPr
 
 // clientTracking is CLIENT TRACKING. It waits until nothing is owed, and all that follows waits for it: each read is
 // tracked by one set of options.
-func (w *worker) clientTracking(cl *client, c *command, cmd resp.Command) bool {
+func (k *tracker) clientTracking(cl *client, c *command, cmd resp.Command) bool {
+	w := k.worker
 	if cl.owed > 0 {
 		return false
 	}
@@ -153,35 +154,18 @@ func (w *worker) clientTracking(cl *client, c *command, cmd resp.Command) bool {
 		case err != nil || r.client == nil:
 			done(err)
 		case on:
-			w.tracker.turnOn(cl, o, target, done)
+			k.turnOn(cl, o, target, done)
 		default:
-			w.tracker.turnOff(cl)
+			k.turnOff(cl)
 			done(nil)
 		}
 	}
 	if o.redirect == 0 {
 		apply(nil)
 	} else {
-		w.findClient(o.redirect, 0, apply)
+		w.roster.find(o.redirect, 0, apply)
 	}
 	return true
-}
-
-// findClient asks the loops, from the one of this index on, for a client. It calls found on w's loop with the client's
-// worker, or with nil.
-func (w *worker) findClient(id int64, from int, found func(*worker)) {
-	if from == len(w.server.workers) {
-		w.later(func() { found(nil) })
-		return
-	}
-	other := w.server.workers[from]
-	other.later(func() {
-		if other.listening(id) == nil {
-			w.findClient(id, from+1, found)
-			return
-		}
-		w.later(func() { found(other) })
-	})
 }
 
 // later has the worker's loop run do, unless the loop has ended, and with it every client. Any goroutine.
@@ -192,19 +176,12 @@ func (w *worker) later(do func()) {
 	})
 }
 
-// listening returns the client of an id unless its connection has ended or is about to.
-func (w *worker) listening(id int64) *client {
-	if cl := w.clients[id]; cl != nil && cl.conn != nil && !cl.noReply {
-		return cl
-	}
-	return nil
-}
-
 // trackingKeysSetting is the setting of CONFIG that bounds the number of tracked keys; 0: only their memory does.
 const trackingKeysSetting = "tracking-table-max-keys"
 
 // setTrackingKeys is CONFIG SET of trackingKeysSetting, for this sidecar until it stops.
-func (w *worker) setTrackingKeys(cl *client, c *command, value []byte) bool {
+func (k *tracker) setTrackingKeys(cl *client, c *command, value []byte) bool {
+	w := k.worker
 	const failed = "ERR CONFIG SET failed (possibly related to argument '" + trackingKeysSetting + "') - "
 	switch n, err := strconv.Atoi(string(value)); {
 	case err != nil:
@@ -212,7 +189,7 @@ func (w *worker) setTrackingKeys(cl *client, c *command, value []byte) bool {
 	case n < 0:
 		cl.refuse(w, resp.Refusal(failed+"argument must be between 0 and 9223372036854775807 inclusive"))
 	default:
-		w.tracker.maxKeys = n // for a CONFIG GET in the same pipeline
+		k.maxKeys = n // for a CONFIG GET in the same pipeline
 		w.onAllLoops(cl, c, func(w *worker) {
 			w.tracker.maxKeys = n
 			w.tracker.trim()

@@ -81,12 +81,12 @@ func (k *tracker) noteWrites(c *command, args [][]byte) {
 
 // gotError is told that a request is about to be answered with an error. If that may be a write that noteWrites has
 // counted on, its client is flushed. cl may be nil.
-func (w *worker) gotError(cl *client) {
+func (k *tracker) gotError(cl *client) {
 	if cl == nil {
 		return
 	}
 	if t := cl.tracking(); t != nil && t.own.pending {
-		w.tracker.flush(t)
+		k.flush(t)
 	}
 }
 
@@ -128,7 +128,7 @@ func (k *tracker) checksOwnWrite(t *tracking, key string) bool {
 		}
 	}
 	u, err := w.owner(w.routeIn(value.db, []byte(key)), t.client.proto)
-	if err != nil || !u.ready || w.gate != nil {
+	if err != nil || !u.ready || w.change.gate != nil {
 		return false
 	}
 	u.sendGet([]byte(key), errand(&valueCheck{by: t, key: key, digest: value.digest}), 0)

@@ -73,7 +73,7 @@ func (cl *client) releaseNotices(notices []notice) {
 func (t *tracking) forward(notices []notice) {
 	id, target := t.redirect, t.target
 	target.later(func() {
-		to := target.listening(id)
+		to := target.roster.listening(id)
 		for _, n := range notices {
 			switch {
 			case to == nil:

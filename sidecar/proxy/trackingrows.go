@@ -93,7 +93,8 @@ type shardState struct {
 	withheld *shard.Withheld // nil if its outbox is empty; otherwise new with each confirmation
 }
 
-func (w *worker) shardStates() map[string]shardState {
+func (k *tracker) shardStates() map[string]shardState {
+	w := k.worker
 	states := make(map[string]shardState, len(w.routes.confirmations))
 	for i, c := range w.routes.confirmations {
 		var s shardState
@@ -110,7 +111,7 @@ func (w *worker) shardStates() map[string]shardState {
 // name other entries: after a ring change, a move, a flush of a keyspace or a migration. An outbox lists entries that
 // their writers could not reach.
 func (k *tracker) lookAtShards() {
-	now := k.worker.shardStates()
+	now := k.shardStates()
 	if maps.Equal(now, k.shards) {
 		return
 	}

@@ -9,6 +9,13 @@ import (
 	"ringside/resp"
 )
 
+// transactor queues and runs the transactions of one worker's clients.
+type transactor struct {
+	worker     *worker
+	collecting bool   // replies made at once are elements of an EXEC's
+	collected  []byte // that one, in the making
+}
+
 // A transaction is queued here and sent as one piece, MULTI ... EXEC, when EXEC comes. So it needs no connection of its own: on a shared
 // one it lies between the requests of others as one command does, and a client that leaves before EXEC leaves nothing behind. With WATCH
 // it is sent on the connection that watches, which is the client's own. The price: an error that only the server can know (no memory
@@ -57,12 +64,12 @@ type watch struct {
 
 // besideWatch says why a command at p cannot go by the connection that watches, the only one of its own that a client
 // may have.
-func (w *worker) besideWatch(x *watch, p place) error {
+func (m *transactor) besideWatch(x *watch, p place) error {
 	if x.place.db != p.db {
 		return resp.Refusal(fmt.Sprintf("ERR keys of database %d are watched: UNWATCH before WATCH or a blocking command "+
 			"in another database", x.place.db))
 	}
-	if _, err := w.commonUnit(x.place.unit, p.unit); err != nil {
+	if _, err := m.worker.commonUnit(x.place.unit, p.unit); err != nil {
 		return err
 	}
 	p.unit = x.place.unit
@@ -94,14 +101,15 @@ func (w *worker) reject(cl *client, c *command, err resp.Refusal) {
 		cl.session.tx.abort()
 	}
 	if c != nil && c.commits {
-		w.drop(cl)
+		w.multi.drop(cl)
 		err = "EXECABORT Transaction discarded because of: " + err[len("ERR "):]
 	}
 	cl.refuse(w, err)
 }
 
-// multi is MULTI.
-func (w *worker) multi(cl *client, c *command, cmd resp.Command) bool {
+// begin is MULTI.
+func (m *transactor) begin(cl *client, c *command, cmd resp.Command) bool {
+	w := m.worker
 	if cl.inMulti() {
 		cl.refuse(w, errNested)
 		return true
@@ -111,17 +119,18 @@ func (w *worker) multi(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // discard is DISCARD.
-func (w *worker) discard(cl *client, c *command, cmd resp.Command) bool {
+func (m *transactor) discard(cl *client, c *command, cmd resp.Command) bool {
+	w := m.worker
 	if !cl.inMulti() {
 		cl.refuse(w, errNoDiscard)
 		return true
 	}
-	w.drop(cl)
+	m.drop(cl)
 	return answer(ok)(w, cl, c, cmd)
 }
 
 // drop forgets the transaction and what is watched.
-func (w *worker) drop(cl *client) {
+func (m *transactor) drop(cl *client) {
 	s := cl.session
 	if s == nil {
 		return
@@ -130,32 +139,33 @@ func (w *worker) drop(cl *client) {
 		cl.db = s.tx.began
 	}
 	s.tx = nil
-	w.unwatchOwn(s)
+	m.unwatchOwn(s)
 }
 
 // unwatchOwn forgets what is watched. The connection stays for the next use.
-func (w *worker) unwatchOwn(s *session) {
+func (m *transactor) unwatchOwn(s *session) {
 	if s.watch == nil {
 		return
 	}
 	s.watch = nil
 	if s.own != nil {
 		s.own.sendCommand(nil, stepNone, []byte("UNWATCH"))
-		s.restOwn(w)
+		s.restOwn(m.worker)
 	}
 }
 
 // unwatch is UNWATCH. Nothing has to be waited for: the connection that watches is also the one by which EXEC would come.
 func unwatch(cl *client, _ resp.Command, dst []byte) []byte {
 	if cl.session != nil {
-		cl.worker.unwatchOwn(cl.session)
+		cl.worker.multi.unwatchOwn(cl.session)
 	}
 	return resp.AppendSimple(dst, "OK")
 }
 
 // watchKeys is WATCH. It waits until nothing is owed, and all that follows waits for it: the reads after it, which go by a shared
 // connection, must see what is watched or something newer.
-func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
+func (m *transactor) watchKeys(cl *client, c *command, cmd resp.Command) bool {
+	w := m.worker
 	if cl.inMulti() {
 		cl.refuse(w, errWatchInMulti)
 		return true
@@ -173,7 +183,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 		p, err = w.placeOf(to)
 	}
 	if err == nil && s.watch != nil {
-		if err = w.besideWatch(s.watch, p); err == nil && s.watch.moved {
+		if err = m.besideWatch(s.watch, p); err == nil && s.watch.moved {
 			return answer(ok)(w, cl, c, cmd)
 		}
 	}
@@ -186,7 +196,7 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	if !u.ready {
-		return w.await(cl, c, u)
+		return w.openings.await(cl, c, u)
 	}
 	opens := s.watch == nil
 	if opens {
@@ -199,9 +209,10 @@ func (w *worker) watchKeys(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // queue puts a command into the transaction.
-func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
+func (m *transactor) queue(cl *client, c *command, cmd resp.Command) bool {
+	w := m.worker
 	s := cl.session
-	if err := w.enqueue(cl, c, cmd); err != nil {
+	if err := m.enqueue(cl, c, cmd); err != nil {
 		s.tx.abort()
 		cl.refuse(w, err)
 		return true
@@ -216,9 +227,9 @@ func (w *worker) queue(cl *client, c *command, cmd resp.Command) bool {
 
 var queuedReply = []byte("+QUEUED\r\n")
 
-func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
+func (m *transactor) enqueue(cl *client, c *command, cmd resp.Command) error {
 	tx := cl.session.tx
-	if done, err := w.enqueueRead(cl, c, cmd); done {
+	if done, err := m.enqueueRead(cl, c, cmd); done {
 		return err
 	}
 	switch {
@@ -233,17 +244,17 @@ func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
 			args[i] = bytes.Clone(a)
 		}
 		tx.locals = append(tx.locals, localCommand{at: tx.n, c: c, args: args})
-	case w.runsAnywhere(cl.db, c, cmd.Args), cl.db == 0 && w.serverRefuses(c, cmd.Args):
+	case m.runsAnywhere(cl.db, c, cmd.Args), cl.db == 0 && m.worker.serverRefuses(c, cmd.Args):
 		if tx.aborted {
 			return nil
 		}
 		tx.add(cmd)
 	default:
-		to, err := w.unitInMulti(cl.db, c, cmd)
+		to, err := m.unitOf(cl.db, c, cmd)
 		if err != nil || tx.aborted {
 			return err
 		}
-		if err := w.widen(cl, to, c, cmd.Args); err != nil {
+		if err := m.widen(cl, to, c, cmd.Args); err != nil {
 			return err
 		}
 		tx.selectOnServer(int(to.db))
@@ -253,7 +264,7 @@ func (w *worker) enqueue(cl *client, c *command, cmd resp.Command) error {
 		tx.add(cmd)
 	}
 	tx.n++
-	return w.boundTransaction(tx)
+	return m.bound(tx)
 }
 
 // add appends a command for the server.
@@ -288,7 +299,8 @@ func (tx *transaction) commands(limits *resp.Limits) ([]resp.Command, error) {
 var errStrangeTransaction = errors.New("a queued command cannot be read again")
 
 // teachAll makes sure that a server can run the scripts of a transaction that this sidecar knows.
-func (w *worker) teachAll(u *upstream, tx *transaction) error {
+func (m *transactor) teachAll(u *upstream, tx *transaction) error {
+	w := m.worker
 	all, err := tx.commands(&w.server.live().Limits)
 	for _, cmd := range all {
 		info, e := resp.Resolve(cmd.Args)
@@ -302,22 +314,23 @@ func (w *worker) teachAll(u *upstream, tx *transaction) error {
 	return err
 }
 
-// boundTransaction refuses what is more than one client may have queued.
-func (w *worker) boundTransaction(tx *transaction) error {
+// bound refuses what is more than one client may have queued.
+func (m *transactor) bound(tx *transaction) error {
 	size := len(tx.raw)
 	for i := range tx.locals {
 		size += commandSize(tx.locals[i].args)
 	}
-	cfg := &w.server.cfg
+	cfg := &m.worker.server.cfg
 	if tx.n > cfg.QueuedCommands || size > cfg.QueuedBytes {
 		return resp.Refusal(fmt.Sprintf("ERR the transaction is too large: at most %d commands and %d bytes may be queued", cfg.QueuedCommands, cfg.QueuedBytes))
 	}
 	return nil
 }
 
-// unitInMulti returns where a command of a transaction has to run.
-func (w *worker) unitInMulti(db int, c *command, cmd resp.Command) (unit, error) {
-	whole, isWhole := w.wholeRoute(db)
+// unitOf returns where a command of a transaction has to run.
+func (m *transactor) unitOf(db int, c *command, cmd resp.Command) (unit, error) {
+	w := m.worker
+	whole, isWhole := w.wholes.route(db)
 	switch {
 	case c.inMulti == multiByChannel && isOurs(cmd.Args[1]):
 		return unit{}, errOurChannel

@@ -7,9 +7,10 @@ import (
 	"ringside/resp"
 )
 
-// clientUnblock is CLIENT UNBLOCK id [TIMEOUT|ERROR]. The client waits on a cache server, by a connection of its own, and only that server
+// unblock is CLIENT UNBLOCK id [TIMEOUT|ERROR]. The client waits on a cache server, by a connection of its own, and only that server
 // can end the wait without losing what it may be about to hand over: it is asked to unblock that connection, by the number that it gave it.
-func (w *worker) clientUnblock(cl *client, c *command, cmd resp.Command) bool {
+func (ro *roster) unblock(cl *client, c *command, cmd resp.Command) bool {
+	w := ro.worker
 	id, err := strconv.ParseInt(string(cmd.Args[2]), 10, 64)
 	reason := "TIMEOUT"
 	switch {
@@ -34,7 +35,7 @@ func (w *worker) clientUnblock(cl *client, c *command, cmd resp.Command) bool {
 		}
 		var found wait
 		for _, one := range collect(w.server, func(w *worker) wait {
-			blocked := w.clients[id]
+			blocked := w.roster.clients[id]
 			if blocked == nil || !blocked.isBlocked() || blocked.session.own == nil || !blocked.session.call.sent {
 				return wait{}
 			}

@@ -355,10 +355,10 @@ func (u *upstream) lost(err error) {
 		u.feed.lost(err)
 	}
 	if !u.bare {
-		u.worker.opened(u, owner, &CacheDownError{Server: u.name, Err: err})
+		u.worker.openings.opened(u, owner, &CacheDownError{Server: u.name, Err: err})
 	}
 	if u.owner == nil && !u.bare {
-		u.worker.reached(u.name)
+		u.worker.change.reached(u.name)
 	}
 }
 

@@ -4,7 +4,7 @@ import "ringside/resp"
 
 // passWhole sends a command to the server of the client's database, which is whole and has one.
 func (w *worker) passWhole(cl *client, c *command, cmd resp.Command) bool {
-	to, _ := w.wholeRoute(cl.db)
+	to, _ := w.wholes.route(cl.db)
 	return w.forward(cl, c, cmd, to)
 }
 
@@ -12,17 +12,18 @@ func (w *worker) passWhole(cl *client, c *command, cmd resp.Command) bool {
 // another for a client of a whole one.
 func inWhole(spread, whole handler) handler {
 	return func(w *worker, cl *client, c *command, cmd resp.Command) bool {
-		if _, is := w.wholeRoute(cl.db); is {
+		if _, is := w.wholes.route(cl.db); is {
 			return whole(w, cl, c, cmd)
 		}
 		return spread(w, cl, c, cmd)
 	}
 }
 
-// scriptLoadWhole is SCRIPT LOAD in a whole database. Its server answers, so that the client depends on no other. The
+// scriptLoad is SCRIPT LOAD in a whole database. Its server answers, so that the client depends on no other. The
 // others get the script too, for clients of other sidecars and databases.
-func (w *worker) scriptLoadWhole(cl *client, c *command, cmd resp.Command) bool {
-	to, _ := w.wholeRoute(cl.db)
+func (wd *wholeDatabases) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
+	w := wd.worker
+	to, _ := wd.route(cl.db)
 	if !w.forward(cl, c, cmd, to) {
 		return false
 	}
@@ -45,14 +46,14 @@ func (w *worker) teachExists(u *upstream, args [][]byte) {
 }
 
 // flushAllUpstreams returns the connections that FLUSHALL needs.
-func (w *worker) flushAllUpstreams(cl *client) ([]*upstream, error) {
-	all, err := w.reachable(cl)
-	return append(all, w.databaseUpstreams(cl.proto)...), err
+func (wd *wholeDatabases) flushAllUpstreams(cl *client) ([]*upstream, error) {
+	all, err := wd.worker.reachable(cl)
+	return append(all, wd.upstreams(cl.proto)...), err
 }
 
-// databaseUpstreams returns the connections to those of the databases 1 to 15 that have a server.
-func (w *worker) databaseUpstreams(proto int) (all []*upstream) {
-	for _, d := range w.routes.databases[1:] {
+// upstreams returns the connections to those of the databases 1 to 15 that have a server.
+func (wd *wholeDatabases) upstreams(proto int) (all []*upstream) {
+	for _, d := range wd.routes[1:] {
 		if u := d.upstreams[proto-2]; u != nil {
 			all = append(all, u)
 		}

@@ -19,9 +19,9 @@ type selection struct {
 }
 
 // queueSelect queues a SELECT that has set client.db for the commands behind it.
-func (w *worker) queueSelect(cl *client, c *command, cmd resp.Command) bool {
+func (m *transactor) queueSelect(cl *client, c *command, cmd resp.Command) bool {
 	cl.session.tx.selects = true
-	return w.queue(cl, c, cmd)
+	return m.queue(cl, c, cmd)
 }
 
 // execUnit returns the unit on whose server the transaction runs; false: it needs no server.
@@ -33,13 +33,14 @@ func (s *session) execUnit() (unit, bool) {
 }
 
 // widen makes the transaction's unit one that has the keys of another command too, which are in to.
-func (w *worker) widen(cl *client, to unit, c *command, args [][]byte) error {
+func (m *transactor) widen(cl *client, to unit, c *command, args [][]byte) error {
+	w := m.worker
 	tx := cl.session.tx
 	base, ok := cl.session.execUnit()
 	if !ok {
 		base = to
 	}
-	named, err := w.databasesOf(int(to.db), c, args)
+	named, err := w.wholes.named(int(to.db), c, args)
 	if err != nil {
 		return err
 	}
@@ -49,7 +50,7 @@ func (w *worker) widen(cl *client, to unit, c *command, args [][]byte) error {
 	}
 	if tx.across != databaseSet(0).with(int(base.db)) {
 		tx.unit, tx.placed = unit{db: base.db, whole: true}, true
-		return w.sideBySide(tx.across)
+		return w.wholes.sideBySide(tx.across)
 	}
 	tx.unit, err = w.commonUnit(base, to)
 	tx.placed = true

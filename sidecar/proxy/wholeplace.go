@@ -13,7 +13,8 @@ import (
 // client's input meanwhile, as one does that waits for a handshake (await.go).
 
 // awaitPlacement has a client's next command wait until a database has a server. An error says that it cannot.
-func (w *worker) awaitPlacement(cl *client, db int) error {
+func (wd *wholeDatabases) awaitPlacement(cl *client, db int) error {
+	w := wd.worker
 	t, place := w.routes.topology, w.server.deps.PlaceDatabase
 	switch {
 	case t == nil:
@@ -23,18 +24,18 @@ func (w *worker) awaitPlacement(cl *client, db int) error {
 	case place == nil:
 		return errNoCacheServer
 	}
-	o := w.opening[cl]
+	o := w.openings.waiting[cl]
 	if o == nil || o.placing != db {
 		o = &opening{since: w.now, placing: db}
-		w.opening[cl] = o
+		w.openings.waiting[cl] = o
 	}
 	if w.now-o.since >= int64(w.waits.place) {
 		return unplaced(db, errors.New("it has got no cache server in time"))
 	}
-	if w.placing.has(db) {
+	if wd.placing.has(db) {
 		return nil
 	}
-	w.placing = w.placing.with(db)
+	wd.placing = wd.placing.with(db)
 	ctx, cancel := context.WithTimeout(w.server.ctx, w.waits.place)
 	w.server.goroutines.Go(func() {
 		defer cancel()
@@ -42,31 +43,33 @@ func (w *worker) awaitPlacement(cl *client, db int) error {
 		if p := w.server.panics.Run(func() { err = place(ctx, db) }); p != nil {
 			err = p
 		}
-		w.loop.Submit(func() { w.placed(db, err) })
+		w.loop.Submit(func() { wd.placed(db, err) })
 	})
 	return nil
 }
 
 // placed wakes the clients that wait for a database's server. err says why it has got none.
-func (w *worker) placed(db int, err error) {
+func (wd *wholeDatabases) placed(db int, err error) {
+	w := wd.worker
 	w.turn()
-	w.placing &^= databaseSet(0).with(db)
-	_, hasServer := w.wholeRoute(db) // another sidecar may have succeeded
-	for cl, o := range w.opening {
+	wd.placing &^= databaseSet(0).with(db)
+	_, hasServer := wd.route(db) // another sidecar may have succeeded
+	for cl, o := range w.openings.waiting {
 		if o.placing != db {
 			continue
 		}
 		if err != nil && !hasServer {
 			o.err = unplaced(db, err)
 		}
-		w.wakeOpening(cl)
+		w.openings.wake(cl)
 	}
 }
 
 // endPlacementWait forgets that a client has waited for a database's server, so that the handshake has its full time.
-func (w *worker) endPlacementWait(cl *client) {
-	if o := w.opening[cl]; o != nil && o.placing != 0 {
-		delete(w.opening, cl)
+func (wd *wholeDatabases) endPlacementWait(cl *client) {
+	w := wd.worker
+	if o := w.openings.waiting[cl]; o != nil && o.placing != 0 {
+		delete(w.openings.waiting, cl)
 	}
 }
 

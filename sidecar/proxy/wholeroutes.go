@@ -7,6 +7,13 @@ import (
 	"ringside/sidecar/topology"
 )
 
+// wholeDatabases is what one worker knows of the databases that live on one server.
+type wholeDatabases struct {
+	worker  *worker
+	routes  [topology.Databases]databaseRoute
+	placing databaseSet // for which this worker has asked for a server
+}
+
 // databaseRoute is where a worker sends the commands of one whole database.
 type databaseRoute struct {
 	server uint16 // ring.None: database 0 is spread, or another has no server yet
@@ -16,16 +23,18 @@ type databaseRoute struct {
 	upstreams [2]*upstream
 }
 
-// routeDatabases works out which server has each whole database now. It follows routePlain.
-func (w *worker) routeDatabases() {
+// reroute works out which server has each whole database now. It follows routePlain.
+func (wd *wholeDatabases) reroute() {
+	w := wd.worker
 	t, r := w.routes.topology, &w.routes
-	r.databases[0] = databaseRoute{server: w.wholeServer()}
+	wd.routes[0] = databaseRoute{server: wd.serverOfZero()}
 	r.serving = slices.Clone(r.owners)
 	for db := 1; db < topology.Databases; db++ {
 		d := databaseRoute{server: t.DatabaseOf(db)}
 		if d.server != ring.None {
 			r.serving = append(r.serving, d.server)
-			if h := w.handoverOf(route{unit: unit{db: int8(db), whole: true}}); h != nil && h.step != topology.Handed {
+			h := w.change.handoverOf(route{unit: unit{db: int8(db), whole: true}})
+			if h != nil && h.step != topology.Handed {
 				d.server = h.server
 			}
 			for p := range d.upstreams {
@@ -33,22 +42,24 @@ func (w *worker) routeDatabases() {
 				d.upstreams[p] = w.upstreamAt(upstreamKey{name: c.Name, addr: c.Addr, proto: p + 2, db: db})
 			}
 		}
-		r.databases[db] = d
+		wd.routes[db] = d
 	}
 	slices.Sort(r.serving)
 	r.serving = slices.Compact(r.serving)
 }
 
-// wholeServer returns the server of database 0 if any of its keys can be used together, and else ring.None. They can
+// serverOfZero returns the server of database 0 if any of its keys can be used together, and else ring.None. They can
 // once all vnodes are on one server, and will leave it at one instant if at all. A database that is being made whole
 // thus follows the rules of a spread one until the last source has handed over.
-func (w *worker) wholeServer() uint16 {
+func (wd *wholeDatabases) serverOfZero() uint16 {
+	w := wd.worker
 	if w.routes.topology.DatabaseOf(0) == ring.None {
 		return ring.None
 	}
 	first := w.routeOf(0)
-	for v := 1; v < ring.Vnodes && w.gate != nil; v++ {
-		if to := w.routeOf(uint16(v)); to.server != first.server || w.pendingHandover(to) != w.pendingHandover(first) {
+	for v := 1; v < ring.Vnodes && w.change.gate != nil; v++ {
+		to := w.routeOf(uint16(v))
+		if to.server != first.server || w.change.pendingHandover(to) != w.change.pendingHandover(first) {
 			return ring.None
 		}
 	}
@@ -56,8 +67,8 @@ func (w *worker) wholeServer() uint16 {
 }
 
 // pendingHandover returns the hand-over that may still switch the keys of a route, or nil.
-func (w *worker) pendingHandover(to route) *handover {
-	if h := w.handoverOf(to); h != nil && h.step < topology.Handed {
+func (rc *ringChange) pendingHandover(to route) *handover {
+	if h := rc.handoverOf(to); h != nil && h.step < topology.Handed {
 		return h
 	}
 	return nil

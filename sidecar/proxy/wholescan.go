@@ -33,9 +33,10 @@ func ownCursor(cursor, tag uint64) uint64 {
 	return 0
 }
 
-// scanWhole is SCAN in the databases 1 to 15.
-func (w *worker) scanWhole(cl *client, c *command, cmd resp.Command) bool {
-	to, _ := w.wholeRoute(cl.db)
+// scan is SCAN in the databases 1 to 15.
+func (wd *wholeDatabases) scan(cl *client, c *command, cmd resp.Command) bool {
+	w := wd.worker
+	to, _ := wd.route(cl.db)
 	u, err := w.owner(to, cl.proto)
 	cursor, isNumber := parseCursor(cmd.Args[1])
 	if err != nil || !u.ready || !isNumber {

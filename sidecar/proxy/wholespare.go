@@ -5,21 +5,23 @@ package proxy
 // each whole database that its clients use. It is among the shared ones, and is named and closed like those, until a
 // client takes it.
 
-func (w *worker) spareKey(to route, proto int) upstreamKey {
-	c := &w.routes.topology.Caches[to.server]
+func (wd *wholeDatabases) spareKey(to route, proto int) upstreamKey {
+	c := &wd.worker.routes.topology.Caches[to.server]
 	return upstreamKey{name: c.Name, addr: c.Addr, proto: proto, db: int(to.db), spare: true}
 }
 
 // openSpare makes sure that a database, if it is whole, has a spare connection in a protocol.
-func (w *worker) openSpare(db, proto int) {
-	if to, whole := w.wholeRoute(db); whole {
-		_ = w.upstreamAt(w.spareKey(to, proto)).room() // a failure is left to the command that needs the connection
+func (wd *wholeDatabases) openSpare(db, proto int) {
+	if to, whole := wd.route(db); whole {
+		// A failure is left to the command that needs the connection.
+		_ = wd.worker.upstreamAt(wd.spareKey(to, proto)).room()
 	}
 }
 
 // takeSpare returns a connection for one client to the server and database of a route: the spare one if it is open.
-func (w *worker) takeSpare(to route, proto int) *upstream {
-	key := w.spareKey(to, proto)
+func (wd *wholeDatabases) takeSpare(to route, proto int) *upstream {
+	w := wd.worker
+	key := wd.spareKey(to, proto)
 	u := w.upstreams[key]
 	if u != nil && u.conn != nil {
 		delete(w.upstreams, key)
@@ -27,6 +29,6 @@ func (w *worker) takeSpare(to route, proto int) *upstream {
 		u = w.newUpstream(key)
 	}
 	u.spare = false
-	w.openSpare(int(to.db), proto)
+	wd.openSpare(int(to.db), proto)
 	return u
 }

@@ -15,22 +15,22 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// worker is everything that belongs to one event loop.
+// worker is one event loop's share of the server. It dispatches commands, routes them and completes their requests.
+// Each feature beyond that is a part with its own state: see parts.go.
 type worker struct {
 	server *Server
 	loop   *evloop.Loop
 	// commands is the server's table, or that of a pause.
-	commands  *commands
-	pause     pause
-	slowlog   slowlog
-	slowLines slowLines
-	hot       sampler
-	hasher    *ring.Hasher
-	now       int64 // nanoseconds since the server was made, by the loop's clock; set by turn
+	commands *commands
+	pause    pause
+	slowlog  slowlog
+	hot      sampler
+	hasher   *ring.Hasher
+	now      int64 // nanoseconds since the server was made, by the loop's clock; set by turn
 
 	routes    routes
 	upstreams map[upstreamKey]*upstream
-	clients   map[int64]*client
+	roster    roster
 	stats     stats
 
 	free         freeRequests // without details
@@ -43,25 +43,22 @@ type worker struct {
 	groups       groups       // of its keys by server
 	spare        spareParts
 
-	waits      waits
-	gate       *gate // while plain keys are handed over; nil: none are
-	lost       lost
-	settler    settler
-	missing    missing
-	trend      trend
-	callingOff map[*client]bool // commands that wait for data and are to be begun anew
-	opening    map[*client]*opening
-	placing    databaseSet // for which this worker has asked for a server
-
-	near     near
-	tracker  tracker
-	surveyor *surveyor // answers INFO and CONFIG
+	waits waits
+	trend trend
 
 	delivering bool // a Reader's caller is being given a row
 
-	hub        *hub   // what clients listen to
-	collecting bool   // replies made at once are elements of an EXEC's
-	collected  []byte // that one, in the making
+	// The parts, each with its own state. Those that every command looks at are not behind a pointer.
+	openings openings
+	change   ringChange
+	wholes   wholeDatabases
+	multi    transactor
+	sweeper  sweeper
+	missing  missing
+	near     near
+	tracker  tracker
+	surveyor *surveyor
+	hub      *hub
 }
 
 // routes is what a worker needs of the topology, worked out once per topology.
@@ -76,13 +73,10 @@ type routes struct {
 	confirmations []*shard.Confirmation
 	// earlier are routes by topologies before it, for the rows of shards that are still at those.
 	earlier []earlierRoute
-	// scan is how SCAN goes through the servers; nil until somebody scans.
-	scan *scanPlan
 	// owners are the indexes of the cache servers that own anything, or still hold plain keys of others.
 	owners []uint16
 	// serving are those, and the servers that have a whole database or are about to get one.
-	serving   []uint16
-	databases [topology.Databases]databaseRoute
+	serving []uint16
 }
 
 type upstreamKey struct {
@@ -95,19 +89,13 @@ type upstreamKey struct {
 func newWorker(s *Server, loop *evloop.Loop) *worker {
 	w := &worker{
 		server: s, loop: loop, hot: newSampler(), commands: s.commands, hasher: ring.NewHasher(),
-		upstreams: map[upstreamKey]*upstream{}, clients: map[int64]*client{}, callingOff: map[*client]bool{}, opening: map[*client]*opening{}, stats: newStats(),
+		upstreams: map[upstreamKey]*upstream{}, stats: newStats(), waits: defaultWaits(),
 	}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
-	for db := range w.routes.databases {
-		w.routes.databases[db].server = ring.None
-	}
-	w.waits = defaultWaits()
 	w.stats.slowFrom = s.live().SlowFrom
-	w.hub = newHub(w)
-	w.tracker.init(w)
+	w.initParts()
 	w.watchIdle()
-	w.surveyor = newSurveyor(w)
-	w.sampleRates()
+	w.stats.meter.sampleRates()
 	return w
 }
 
@@ -122,7 +110,7 @@ func (w *worker) turn() {
 // adopt makes t the topology that this worker acts by. Connections to servers that stay are kept.
 func (w *worker) adopt(t *topology.Topology) {
 	defer panics.Fatal() // half of a topology would send keys to the wrong servers
-	w.unsettle()
+	w.openings.unsettle()
 	tables := w.server.tablesOf(t)
 	r := routes{
 		topology: t, rows: tables.rows,
@@ -142,16 +130,16 @@ func (w *worker) adopt(t *topology.Topology) {
 			u.retire()
 		}
 	}
-	w.routes = r
-	w.adoptNear()
-	before := w.gate
-	w.openGate()
+	w.routes, w.sweeper.plan = r, nil
+	w.near.adopt()
+	before := w.change.gate
+	w.change.openGate()
 	w.routePlain()
 	w.reviewAll()
 	w.hub.ringChanged()
 	w.hub.nameFeeds()
 	w.keysMoved()
-	w.reopen()
+	w.openings.reopen()
 	if before != nil {
 		// What waited at the gate before, at this one or no more.
 		for cl, h := range before.waiting {
@@ -192,7 +180,7 @@ func (w *worker) replied(u *upstream, c call, frame []byte) {
 	default:
 		if frame[0] == '-' {
 			w.stats.passedErrors++
-			w.gotError(r.client)
+			w.tracker.gotError(r.client)
 			if bytes.HasPrefix(frame, []byte("-NOSCRIPT")) {
 				u.taught = taught{} // somebody has flushed its scripts
 			}
