@@ -29,6 +29,7 @@ var (
 	errManyPrivate    = errors.New("too many clients need a connection of their own to a cache server, for WATCH or a blocking command")
 	errRingChanged    = errors.New("the ring has changed and another cache server owns the keys now")
 	errGone           = errors.New("the server has left the topology")
+	errMoved          = errors.New("has another address now")
 	errClientLeft     = errors.New("client has left")
 	errNotNeeded      = errors.New("not needed any more")
 	errClosing        = errors.New("the sidecar is stopping")

@@ -141,7 +141,7 @@ func (f *feed) beat() {
 	f.hub.worker.turn()
 	switch {
 	case f.leaving, len(f.hub.wanted[f.key.lane]) == 0:
-		f.close()
+		f.close(errNotNeeded)
 	case f.live:
 		f.check()
 		f.after(feedBeat)
@@ -151,15 +151,15 @@ func (f *feed) beat() {
 }
 
 // close ends the feed for good.
-func (f *feed) close() {
+func (f *feed) close(reason error) {
 	f.timer.Stop()
 	delete(f.hub.feeds, f.key)
 	f.up.feed, f.up.retired = nil, true
 	if f.up.conn != nil {
-		f.up.conn.Close(errNotNeeded)
+		f.up.conn.Close(reason)
 	}
-	f.up.lost(errNotNeeded)
-	f.fail(errNotNeeded)
+	f.up.lost(reason)
+	f.fail(reason)
 }
 
 // lost is told that the connection has ended.

@@ -161,6 +161,10 @@ func (h *hub) afterDepartures(cl *client, u *upstream) bool {
 func (h *hub) ringChanged() {
 	w := h.worker
 	for _, f := range h.feeds {
+		if f.up.moved() {
+			f.close(errMoved)
+			continue
+		}
 		serves := slices.ContainsFunc(w.routes.serving, func(i uint16) bool {
 			c := &w.routes.topology.Caches[i]
 			return c.Name == f.key.name && c.Addr == f.key.addr

@@ -298,9 +298,12 @@ func (u *upstream) begin() {
 	}
 }
 
-// review brings a connection in line with a new topology: it ends if the process at its other end is not the one named any more.
+// review brings a connection in line with a new topology: it ends if its address, or the process at its other end, is
+// not the one named any more.
 func (u *upstream) review() {
-	if u.conn != nil && u.runID != "" && !u.bare {
+	if u.moved() {
+		u.drop(errMoved)
+	} else if u.conn != nil && u.runID != "" && !u.bare {
 		if err := u.worker.names(u); err != nil {
 			u.giveUp(err)
 		}

@@ -57,9 +57,9 @@ func (k *tracker) reviewLinks() {
 		case !wanted[key]:
 			delete(k.links, key)
 			l.up.retired = true
-			l.close(errNotNeeded)
+			l.up.drop(errNotNeeded)
 		case l.ready && w.names(l.up) != nil:
-			l.close(errStranger)
+			l.up.drop(errStranger)
 		}
 	}
 	for key, want := range wanted {
@@ -73,14 +73,6 @@ func (k *tracker) reviewLinks() {
 			k.links[key] = l
 		}
 		l.open()
-	}
-}
-
-func (l *link) close(reason error) {
-	if l.up.conn != nil {
-		l.up.giveUp(reason)
-	} else if l.up.dialing {
-		l.up.lost(reason)
 	}
 }
 

@@ -377,11 +377,31 @@ func isTimeout(err error) bool {
 	return err == errReplyTimeout || ok && timeout.Timeout()
 }
 
-// retire lets go of a server that is no longer in the topology, after it has answered.
+// retire lets go of a connection that the topology has no use for, after it has answered. A former address of a server
+// is not waited for: after a failover it may never answer, or acknowledge writes that the new primary lacks.
 func (u *upstream) retire() {
 	u.retired = true
-	if u.conn != nil && u.calls.len() == 0 {
+	switch {
+	case u.moved():
+		u.drop(errMoved)
+	case u.conn != nil && u.calls.len() == 0:
 		u.conn.Close(errClosing)
+	}
+}
+
+// moved reports whether the worker's topology has the server at another address.
+func (u *upstream) moved() bool {
+	t := u.worker.routes.topology
+	i := t.CacheIndex(u.name)
+	return i >= 0 && t.Caches[i].Addr != u.addr
+}
+
+// drop ends the connection, or the attempt to make it, and fails what waits on it at once.
+func (u *upstream) drop(reason error) {
+	if u.conn != nil {
+		u.giveUp(reason)
+	} else if u.dialing {
+		u.lost(reason)
 	}
 }
 

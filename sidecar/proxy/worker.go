@@ -124,10 +124,11 @@ func (w *worker) adopt(t *topology.Topology) {
 	for i := range t.Shards {
 		r.confirmations[i] = w.server.deps.Shards.Confirmation(t.Shards[i].Name)
 	}
+	var unused []*upstream
 	for key, u := range w.upstreams {
 		if !key.usedIn(t) {
 			delete(w.upstreams, key)
-			u.retire()
+			unused = append(unused, u)
 		}
 	}
 	w.routes, w.sweeper.plan = r, nil
@@ -135,6 +136,9 @@ func (w *worker) adopt(t *topology.Topology) {
 	before := w.change.gate
 	w.change.openGate()
 	w.routePlain()
+	for _, u := range unused {
+		u.retire() // only now: what fails with it may send again at once, by the new routes
+	}
 	w.reviewAll()
 	w.hub.ringChanged()
 	w.hub.nameFeeds()
