@@ -65,7 +65,7 @@ test: test-setup ## what CI runs: real servers, the race detector, a short form 
 	@$(RUNNER) test $(PACKAGES) $(TESTFLAGS)
 
 soak: ## the rest: all kill points, large tables, other languages' libraries, the browser, packages
-	@scripts/setup race pooler clients queues sql drivers bench metrics page dist
+	@scripts/setup race pooler clients queues sql drivers bench metrics page dist deploy
 	@$(GO) -C examples/lint test -count=1 ./...
 	@$(RUNNER) soak $(PACKAGES) $(TESTFLAGS)
 

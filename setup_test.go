@@ -297,7 +297,7 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, sql, drivers, bench, page, metrics, pooler and dist`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, sql, drivers, bench, page, metrics, pooler, dist and deploy`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }

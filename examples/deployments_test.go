@@ -33,19 +33,30 @@ func TestEveryExampleIsExplained(t *testing.T) {
 	}
 }
 
-// checkConfigurations checks every configuration file of the examples as an operator would, with made-up values for what comes from the environment.
+// checkConfigurations checks every configuration file of the examples as an operator would, with made-up secrets.
 func checkConfigurations(t *testing.T, program string) {
 	t.Helper()
 	files, err := filepath.Glob("*/ringside.yaml")
 	if err != nil || !slices.Contains(files, "compose/ringside.yaml") || !slices.Contains(files, "kubernetes/ringside.yaml") || !slices.Contains(files, "systemd/ringside.yaml") {
 		t.Fatalf("%q, %v", files, err)
 	}
-	made := []string{"HOSTNAME=app-1", "STATE_DIRECTORY=" + t.TempDir(), "RINGSIDE_TOKEN=token", "CACHE_PASSWORD=password", "GOSSIP_KEY=cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE="}
-	for _, database := range []string{"CATALOG", "S1", "S2"} {
-		made = append(made, database+"_DSN=postgres://ringside:password@127.0.0.1/"+strings.ToLower(database))
+	secrets := map[string]string{
+		"RINGSIDE_TOKEN": "token", "ADMIN_TOKEN": "token", "METRICS_TOKEN": "other", "CACHE_PASSWORD": "password",
+		"APP_PASSWORD": "password", "GOSSIP_KEY": "cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE=",
 	}
-	for _, file := range files {
-		said(t, run(t, ".", made, program, "check-config", file), "keyspaces:")
+	for _, database := range []string{"CATALOG", "S1", "S2", "S1_DIRECT", "S2_DIRECT"} {
+		secrets[database+"_DSN"] = "postgres://ringside:password@127.0.0.1/" + strings.ToLower(database[:2])
+	}
+	dir := t.TempDir()
+	made := []string{"HOSTNAME=app-1", "STATE_DIRECTORY=" + dir}
+	for name, value := range secrets {
+		made = append(made, name+"="+value)
+		write(t, filepath.Join(dir, strings.ToLower(strings.ReplaceAll(name, "_", "-"))), value, 0o600)
+	}
+	for _, file := range append(files, "kubernetes/fleet/ringside.yaml") {
+		local := filepath.Join(dir, "ringside.yaml")
+		write(t, local, strings.ReplaceAll(read(t, file), "/run/secrets/ringside", dir), 0o600)
+		said(t, run(t, ".", made, program, "check-config", local), "keyspaces:")
 	}
 }
 

@@ -8,7 +8,8 @@ x-cache: &cache
 x-shard: &shard
   image: postgres:17
   # The sidecars read direct writes from the WAL. A stopped WAL reader must not fill the disk.
-  command: ["postgres", "-c", "wal_level=logical", "-c", "max_slot_wal_keep_size=1GB"]
+  # A SQL transaction that changes both shards is prepared on them.
+  command: ["postgres", "-c", "wal_level=logical", "-c", "max_slot_wal_keep_size=1GB", "-c", "max_prepared_transactions=100"]
   environment: { POSTGRES_USER: ringside, POSTGRES_PASSWORD: change-me, POSTGRES_DB: app }
   healthcheck: { test: ["CMD", "pg_isready", "-U", "ringside", "-d", "app", "-h", "127.0.0.1"], interval: 2s, timeout: 2s, retries: 30 }
   restart: unless-stopped
@@ -36,6 +37,7 @@ x-sidecar: &sidecar
   environment:
     RINGSIDE_TOKEN: change-me-too
     CACHE_PASSWORD: change-me
+    APP_PASSWORD: change-me # of the role in schema.sql
     # Base64 of 32 bytes: openssl rand -base64 32.
     GOSSIP_KEY: "cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE="
     CATALOG_DSN: postgres://ringside:change-me@s1/app?sslmode=disable
@@ -71,6 +73,13 @@ services:
     network_mode: "service:app-2"
     volumes: ["./ringside.yaml:/etc/ringside/ringside.yaml:ro", "state-2:/var/lib/ringside"]
     depends_on: { s1: { condition: service_healthy }, s2: { condition: service_healthy }, c1: { condition: service_started } }
+
+  # docker compose run --rm psql: the SQL port, as app-1 sees it.
+  psql:
+    image: postgres:17
+    profiles: [tools]
+    network_mode: "service:app-1"
+    entrypoint: ["psql", "postgres://app:change-me@127.0.0.1:6432/app"]
 
 volumes:
   s1:

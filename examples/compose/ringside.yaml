@@ -1,6 +1,7 @@
 # Both sidecars have this file. Their names are the host names of their applications' containers.
 admin:   { token: "env:RINGSIDE_TOKEN" }
 gossip:  { join: ["app-1:7946", "app-2:7946"], keys: ["env:GOSSIP_KEY"], cluster: compose }
+postgres: { listen: "127.0.0.1:6432", users: [{ name: app, password: "env:APP_PASSWORD" }] }
 catalog: { dsn: "env:CATALOG_DSN" }
 default_cache: { password: "env:CACHE_PASSWORD" }
 caches:

@@ -5,9 +5,10 @@ metadata:
   name: ringside
 type: Opaque
 stringData:
-  RINGSIDE_TOKEN: change-me
-  GOSSIP_KEY: cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE= # openssl rand -base64 32
-  CACHE_PASSWORD: change-me
-  CATALOG_DSN: postgres://ringside:change-me@pg-0.databases.svc/app?sslmode=require
-  S1_DSN: postgres://ringside:change-me@pg-1.databases.svc/app?sslmode=require
-  S2_DSN: postgres://ringside:change-me@pg-2.databases.svc/app?sslmode=require
+  admin-token: change-me-admin # openssl rand -hex 16
+  metrics-token: change-me-metrics
+  gossip-key: cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE= # openssl rand -base64 32
+  cache-password: change-me
+  app-password: change-me
+  s1-dsn: postgres://ringside:change-me@pg-1.databases.svc:5432/app?sslmode=require
+  s2-dsn: postgres://ringside:change-me@pg-2.databases.svc:5432/app?sslmode=require

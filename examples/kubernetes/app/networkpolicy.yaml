@@ -3,16 +3,16 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: ringside
+  name: app
 spec:
   podSelector:
-    matchLabels: { ringside.example/gossip: prod }
+    matchLabels: { app.kubernetes.io/name: app }
   policyTypes: [Ingress, Egress]
   ingress:
-    # Gossip: only from the other sidecars.
+    # Gossip: only from other ringside processes.
     - from:
         - podSelector:
-            matchLabels: { ringside.example/gossip: prod }
+            matchLabels: { ringside.example/gossip: "true" }
       ports:
         - { port: 7946, protocol: TCP }
         - { port: 7946, protocol: UDP }
@@ -22,14 +22,15 @@ spec:
             matchLabels: { kubernetes.io/metadata.name: monitoring }
       ports:
         - { port: 6381, protocol: TCP }
-    # Add what your application serves. The Redis port is on loopback and needs no rule.
+    # Add what your application serves. The Redis and SQL ports are on loopback and need no rule.
   egress:
     - to:
         - podSelector:
-            matchLabels: { ringside.example/gossip: prod }
+            matchLabels: { ringside.example/gossip: "true" }
       ports:
         - { port: 7946, protocol: TCP }
         - { port: 7946, protocol: UDP }
+        - { port: 6432, protocol: TCP } # the SQL Service, if there is one
     - to:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: caches }
@@ -40,6 +41,7 @@ spec:
             matchLabels: { kubernetes.io/metadata.name: databases }
       ports:
         - { port: 5432, protocol: TCP }
+        - { port: 6432, protocol: TCP } # PgBouncer
     - to:
         - namespaceSelector:
             matchLabels: { kubernetes.io/metadata.name: kube-system }

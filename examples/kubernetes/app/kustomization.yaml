@@ -1,0 +1,6 @@
+# Stands for your own manifests.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - deployment.yaml
+  - networkpolicy.yaml
