@@ -93,7 +93,7 @@ func TestTwoFirstSidecarsAgree(t *testing.T) {
 }
 
 // withoutTheCatalog is part of the test whose cluster it breaks: the catalog's shard is down. A sidecar that has kept a topology starts with a
-// warning and serves what it can; one that has none says so in one line. When the shard is back all is well without a restart.
+// warning and serves what it can; so does one that has none, with the other shard's. When the shard is back all is well without a restart.
 func withoutTheCatalog(t *testing.T, c *cluster) {
 	a1, a2 := c.Sidecars[0], c.Sidecars[1]
 	on := map[string]int{}
@@ -141,10 +141,15 @@ func withoutTheCatalog(t *testing.T, c *cluster) {
 	}
 
 	fresh := c.NewSidecar("a4", 4)
-	text := fresh.Config()
-	file := configFile(t, text)
-	line := 1 + strings.Count(text[:strings.Index(text, "catalog:")], "\n")
-	wantLine(t, refusalOf(t, file), file, line, "the catalog cannot be asked and no topology is kept")
+	if err := fresh.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := dial(t, fresh.Redis).do(t, "HGET", there, "name"); got != "written without the catalog" {
+		t.Errorf("a new sidecar reads %s", got)
+	}
+	if err := fresh.Stop(); err != nil {
+		t.Fatal(err)
+	}
 
 	begun = time.Now()
 	if err := c.Shards[0].Restart(t.Context()); err != nil {

@@ -2,6 +2,6 @@
 // sidecar runs.
 //
 // It says which credentials a cache server gets (Access) and which connection strings a shard has, opens single
-// connections to them, and reads the cluster's current topology. It writes nothing anywhere, and its errors show no
-// password.
+// connections to them, reads the cluster's current topology, and finds out which database a connection string leads to.
+// It writes nothing anywhere, and its errors show no password.
 package deployment

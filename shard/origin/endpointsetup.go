@@ -80,6 +80,9 @@ func (f *Fleet) EndpointNeeds(
 	ctx context.Context, name string, users []string, keyspaces []*keyspace.Keyspace,
 ) (needs []EndpointNeed, err error) {
 	p, err := f.pool(name)
+	if err == nil {
+		err = p.sessions.Refusal() // a start waits for this call, and a silent shard would take a whole timeout
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/peers"
-	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
@@ -20,21 +19,15 @@ func (s *Starter) AwaitCluster(ctx context.Context, first *topology.Topology) {
 }
 
 // awaitShards waits briefly for the shards to confirm their views, and for the first probes, so that the first reads
-// can be hits.
+// can be hits. It does not wait for a shard that is down.
 func (s *Starter) awaitShards(ctx context.Context) {
 	deadline := time.Now().Add(2 * time.Second)
-	for _, sh := range s.Topology.Current().Shards {
-		for {
-			changed := s.Feed.Changed()
-			if v, _ := s.Fleet.Confirmation(sh.Name).View(); v.Epoch != 0 || ctx.Err() != nil || time.Now().After(deadline) {
-				break
-			}
-			feed.Await(ctx, changed, reconcile.PhaseTimeout(s.Config.ViewTTL))
-		}
-	}
 	t := s.Topology.Current()
-	withheld := func(sh topology.Shard) bool { return s.Fleet.WithholdsAll(sh.Name) }
-	ready := func() bool { return s.Health.Probed(t) && !slices.ContainsFunc(t.Shards, withheld) }
+	pending := func(sh topology.Shard) bool {
+		v, _ := s.Fleet.Confirmation(sh.Name).View()
+		return s.Fleet.Down(sh.Name) == nil && (v.Epoch == 0 || s.Fleet.WithholdsAll(sh.Name))
+	}
+	ready := func() bool { return s.Health.Probed(t) && !slices.ContainsFunc(t.Shards, pending) }
 	for len(t.Shards) > 0 && !ready() && ctx.Err() == nil && time.Now().Before(deadline) {
 		time.Sleep(20 * time.Millisecond)
 	}

@@ -1,5 +1,6 @@
 // Package bootstrap is the start of a sidecar: it finds or makes the first topology, and sets the shards up.
 //
-// The first topology is the catalog's; failing that, the one saved by the last run; failing that, a new one, made from
-// the configuration and from what the servers show. Errors name the line of the configuration that causes them.
+// The first topology is the catalog's; failing that, the one saved by the last run; failing that, the shards' latest.
+// A new one is made from the configuration and from what the servers show, but never while a catalog cannot be asked.
+// Errors name the line of the configuration that causes them.
 package bootstrap

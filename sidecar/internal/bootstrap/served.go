@@ -43,7 +43,7 @@ func (s *Starter) recordServed(ctx context.Context, t *topology.Topology, keyspa
 	defer cancel()
 	var wg sync.WaitGroup
 	for _, sh := range t.Shards {
-		if s.Fleet.Down(sh.Name) != nil {
+		if s.Fleet.Down(sh.Name) != nil || !s.Fleet.Installed(sh.Name) {
 			continue
 		}
 		wg.Go(func() {

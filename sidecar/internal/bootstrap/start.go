@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -15,16 +16,20 @@ import (
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
 const (
-	// catalogWait is how long a sidecar without a saved topology retries a catalog that is reachable but slow: many
-	// sidecars may be starting at once, or PostgreSQL itself may be. An absent or refusing catalog fails at once.
-	catalogWait  = 30 * time.Second
-	catalogRetry = 500 * time.Millisecond
+	// catalogWait is how long a sidecar without a saved topology retries a catalog that is reachable but slow, if no
+	// shard gives it one: many sidecars may be starting at once, or PostgreSQL itself may be.
+	catalogWait = 30 * time.Second
+	// The pause between those attempts lies between these, before jitter.
+	firstCatalogRetry, lastCatalogRetry = 500 * time.Millisecond, 4 * time.Second
+	// startSpread is the time over which the sidecars of a fleet that start together spread their first sessions.
+	startSpread = 250 * time.Millisecond
 )
 
 // Starter runs the steps of a sidecar's start. Set the fields before use.
@@ -60,7 +65,8 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 }
 
 // firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, the one saved by the
-// last run; if none exists, a new one from the configuration, unless another sidecar creates one first.
+// last run, or else the shards'; if none exists, a new one from the configuration, unless another sidecar creates
+// one first.
 func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error) {
 	saved, err := topology.LoadFile(s.File)
 	if err != nil {
@@ -75,11 +81,25 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		}
 		return s.create(ctx, nil)
 	}
+	if peers.HasSeeds(s.Config) {
+		_ = wait.Sleep(ctx, rand.N(startSpread))
+	}
 	t, err := s.loadOrCreate(ctx, saved)
 	began := time.Now()
-	for err != nil && saved == nil && catalog.IsBusy(err) && time.Since(began) < catalogWait && ctx.Err() == nil {
+	for tries := 1; saved == nil && errors.Is(err, catalog.ErrUnavailable) && ctx.Err() == nil; tries++ {
+		copied, refusal := s.fromShards(ctx)
+		if refusal == nil {
+			s.Log.Warn("the catalog cannot be asked: starting with the topology of the shards",
+				"epoch", copied.Epoch, "error", err)
+			return copied, nil
+		}
+		if !catalog.IsBusy(err) || time.Since(began) >= catalogWait {
+			err = fmt.Errorf("%w; and %w", err, refusal)
+			break
+		}
 		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
-		_ = wait.Sleep(ctx, catalogRetry)
+		pause := wait.BackoffAfter(tries, firstCatalogRetry, lastCatalogRetry)
+		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
 		t, err = s.loadOrCreate(ctx, saved)
 	}
 	if err == nil {
