@@ -108,6 +108,11 @@ func decide(past history, now server, slot *slotInfo, seen LSN) (p plan, why str
 	return follow, ""
 }
 
+// outgrown reports whether the server has given a slot up to free its WAL. s may be nil.
+func (s *slotInfo) outgrown() bool {
+	return s != nil && s.walStatus == "lost" && (s.invalidated == "" || s.invalidated == "wal_removed")
+}
+
 // unusable says why a slot is not ours to touch; "" if it is, or if s is nil. Pure.
 func (s *slotInfo) unusable(database string) string {
 	switch {

@@ -55,6 +55,7 @@ type follower struct {
 	wellAt    time.Time // when the shard was last seen not to be degraded, or the follower was made
 	excusedAt time.Time // when it was last seen not to be complete; zero until it has been well once
 	lostAt    time.Time // when its slot was last seen to be gone
+	outgrown  bool      // see State.SlotOutgrown
 	complete  bool      // nothing is owed, and the follower knows our keyspaces
 	heard     sight
 	heardAt   time.Time // when heard was asked for
@@ -266,6 +267,9 @@ func (f *follower) hear(s sight, asked time.Time) {
 	case s.past.slot != "" && (s.slot == nil || s.slot.walStatus == "lost"):
 		f.trouble = "the replication slot is gone"
 		if s.past.slot == f.slot { // else the slot is getting another name
+			// The follower drops a slot that was given up, so the same loss is seen again without it.
+			sameLoss := asked.Sub(f.lostAt) < f.cfg.LagLimit
+			f.outgrown = s.slot.outgrown() || s.slot == nil && f.outgrown && sameLoss
 			f.lostAt = asked
 		}
 	case len(s.due.keyspaces) > 0:

@@ -180,6 +180,8 @@ type State struct {
 	Stalled time.Duration
 	// SlotLostAgo is how long ago this sidecar last saw that the slot was dropped or invalidated; 0: never.
 	SlotLostAgo time.Duration
+	// SlotOutgrown says that the server gave the slot up then, because it retained too much WAL.
+	SlotOutgrown bool
 	// Left are the keyspaces that cannot be followed, with the reason: their TTL is the bound.
 	Left map[string]string
 	// Unfollowed counts the keyspaces whose TTL is the bound: those that are Left, or all while the shard is Off.
@@ -268,7 +270,7 @@ func (f *follower) snapshot(now time.Time) State {
 		s.Stalled = now.Sub(later(f.asOf, f.excusedAt))
 	}
 	if !f.lostAt.IsZero() {
-		s.SlotLostAgo = max(1, now.Sub(f.lostAt))
+		s.SlotLostAgo, s.SlotOutgrown = max(1, now.Sub(f.lostAt)), f.outgrown
 	}
 	s.Reason = cmp.Or(s.Reason, f.hindrance, f.trouble)
 	switch {

@@ -50,6 +50,9 @@ type failoverSample struct {
 	Recovered   uint64 `json:"recovered"` // the timeline began here or earlier
 	Synchronous bool   `json:"synchronous"`
 	Waiter      string `json:"waiter"` // identifies the oldest commit that waits for a standby
+
+	Awaited string   `json:"awaited"` // synchronous_standby_names, if commits wait for them
+	Senders []string `json:"senders"` // the names of the standbys that are connected
 }
 
 // failoverTracker keeps the FailoverState of one shard.
@@ -82,6 +85,9 @@ func (t *failoverTracker) note(answer []byte, now time.Time) {
 	s.Losses, s.former = t.last.Losses, t.last.Before(s.Incarnation)
 	if s.Timeline > t.last.Timeline && s.Recovered < t.last.Flushed && !t.last.Synchronous {
 		s.Losses++
+	}
+	if s.Awaited != "" && lacksStandbys(s.Awaited, s.Senders) {
+		s.Waiter = "any commit"
 	}
 	if s.Waiter != t.last.Waiter {
 		t.waiterSince = now

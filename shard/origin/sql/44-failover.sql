@@ -40,20 +40,29 @@ language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
 	synchronous boolean := current_setting('synchronous_standby_names') <> '';
 	waiter text;
+	awaited text;
+	senders text[];
 	recorded record;
 begin
 	if pg_is_in_recovery() then
 		return '{}';
 	end if;
 	if synchronous then
-		select min(a.query_start) into waiter from pg_stat_get_activity(null) a where a.wait_event = 'SyncRep';
+		-- A role sees the waits of only its own sessions, but the names of all.
+		select min(a.query_start) filter (where a.wait_event = 'SyncRep'),
+			array_agg(a.application_name) filter (where a.pid in (select s.pid from pg_stat_get_wal_senders() s))
+		into waiter, senders from pg_stat_get_activity(null) a;
+		if current_setting('synchronous_commit') not in ('off', 'local') then
+			awaited := current_setting('synchronous_standby_names');
+		end if;
 	end if;
 	select * into recorded from ringside.wal_timeline;
 	return json_build_object(
 		'timeline', ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::bigint,
 		'flushed', pg_current_wal_flush_lsn() - '0/0',
 		'recovered', coalesce(pg_last_wal_replay_lsn(), pg_current_wal_flush_lsn()) - '0/0',
-		'synchronous', synchronous, 'waiter', waiter, 'sequences_behind', not ringside.sequences_raised(),
+		'synchronous', synchronous, 'waiter', waiter, 'awaited', awaited, 'senders', senders,
+		'sequences_behind', not ringside.sequences_raised(),
 		'recorded', recorded.timeline, 'changed_at', extract(epoch from recorded.changed_at)::bigint,
 		'lost', recorded.lost, 'incarnation', ringside.incarnation_id());
 exception when insufficient_privilege then

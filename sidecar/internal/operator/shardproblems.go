@@ -96,7 +96,7 @@ func withCatalogFailure(problems []admin.Problem, failure error, beside []string
 	}
 	return append(problems, admin.Problem{
 		Kind: admin.CatalogDown, What: "the catalog cannot be asked",
-		Detail: fmt.Sprintf("the ring cannot change, and no new sidecar can start: %v", failure),
+		Detail: fmt.Sprintf("the ring cannot change, and moves wait: %v", failure),
 		Cure:   "start its server, or correct catalog.dsn",
 	})
 }
@@ -154,11 +154,16 @@ func invalidationFindings(s cdc.State, silence time.Duration) (f findings) {
 		f.add(p)
 	}
 	if s.SlotLostAgo > 0 && s.SlotLostAgo < lately && !s.Degraded && s.Role != cdc.Off {
+		cure := "that is expected after a failover, a restore or pg_upgrade; otherwise see the WAL reader's log, " +
+			"and keep tools such as Patroni from dropping the slot"
+		if s.SlotOutgrown {
+			cure = "raise max_slot_wal_keep_size"
+		}
 		f.warn(admin.Problem{
 			Kind: admin.InvalidationSlotLost, Subject: s.Shard,
 			What:   "the replication slot on shard " + s.Shard + " was lost",
 			Detail: "invalidation was degraded until a new one was made, and the shard's cached rows were flushed",
-			Cure:   "unless it was dropped on purpose, raise max_slot_wal_keep_size",
+			Cure:   cure,
 		})
 	}
 	return f
