@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"ringside/cache"
@@ -15,6 +16,9 @@ import (
 type loadedConfig struct {
 	file   atomic.Pointer[config.Config]
 	access atomic.Pointer[deployment.Access]
+
+	reloading sync.Mutex // held during a reload
+	watch     fileWatch  // guarded by reloading
 }
 
 func newLoadedConfig(cfg *config.Config) (*loadedConfig, error) {
@@ -22,7 +26,7 @@ func newLoadedConfig(cfg *config.Config) (*loadedConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &loadedConfig{}
+	l := &loadedConfig{watch: fileWatch{read: cfg.Files()}}
 	l.store(cfg, a)
 	return l, nil
 }
@@ -45,7 +49,11 @@ func (l *loadedConfig) credentials(server string) proxy.Credentials {
 }
 
 func (l *loadedConfig) serverConfig(c topology.Cache) cache.ServerConfig {
-	cred := l.credentials(c.Name)
+	return serverConfig(l.access.Load(), c)
+}
+
+func serverConfig(a *deployment.Access, c topology.Cache) cache.ServerConfig {
+	cred := a.Of(c.Name)
 	return cache.ServerConfig{
 		Name: c.Name, Addr: c.Addr, Username: cred.Username, Password: cred.Password, TLS: cred.TLS, RunID: c.RunID,
 	}

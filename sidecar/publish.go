@@ -15,15 +15,7 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 	was := s.topology.Current()
 	s.reporter.Losses.Note(was, t, s.handover.Progress(), s.log)
 	reconcile.LimitTrust(s.servers.Trust, was, t)
-	servers := make([]cache.ServerConfig, len(t.Caches))
-	for i, c := range t.Caches {
-		servers[i] = s.loaded.serverConfig(c)
-		servers[i].Cluster = feed.WatcherID(t)
-	}
-	if err := s.servers.Apply(servers); err != nil {
-		s.log.Error("connections to cache servers", "error", err)
-	}
-	s.applyShards(t)
+	s.applyServers(t)
 	s.peers.ShareBudget(t)
 	s.budgetDescriptors(t)
 	s.proxy.Prepare(t)
@@ -37,15 +29,31 @@ func (s *Sidecar) afterPublish() {
 	}
 }
 
-// applyShards gives the shards of t, with this sidecar's passwords, to the components that connect to them. With nil
-// it gives them the last shards again, after a reload.
-func (s *Sidecar) applyShards(t *topology.Topology) {
+// applyServers gives the servers of t, with this sidecar's passwords, to the components that connect to them. With nil
+// it gives them the last servers again, after a reload.
+func (s *Sidecar) applyServers(t *topology.Topology) {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if t = cmp.Or(t, s.applied); t == nil {
 		return
 	}
 	s.applied = t
+	s.applyCaches(t)
+	s.applyShards(t)
+}
+
+func (s *Sidecar) applyCaches(t *topology.Topology) {
+	servers := make([]cache.ServerConfig, len(t.Caches))
+	for i, c := range t.Caches {
+		servers[i] = s.loaded.serverConfig(c)
+		servers[i].Cluster = feed.WatcherID(t)
+	}
+	if err := s.servers.Apply(servers); err != nil {
+		s.log.Error("connections to cache servers", "error", err)
+	}
+}
+
+func (s *Sidecar) applyShards(t *topology.Topology) {
 	shards := make([]origin.ShardConfig, len(t.Shards))
 	for i, sh := range t.Shards {
 		shards[i] = origin.ShardConfig{

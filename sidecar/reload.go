@@ -2,15 +2,19 @@ package sidecar
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
+	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 )
@@ -48,31 +52,106 @@ func (m *reloadMetrics) lastError() error { return *m.last.Load() }
 
 // Reload reads a configuration, takes over what can be changed while the sidecar runs, and returns the configuration and the paths of what was changed: see
 // config.Config.Changed. No client is disconnected. All of it or nothing is taken over; the error, which may be that of read, names what stands in the way, and where. The metrics
-// tell how it ended. Any goroutine; one call at a time.
+// tell how it ended. Any goroutine.
 func (s *Sidecar) Reload(ctx context.Context, read func() (*config.Config, error)) (*config.Config, []string, error) {
-	next, err := read()
-	var changed []string
-	if err == nil {
-		changed, err = s.takeOver(ctx, next)
-	}
+	s.loaded.reloading.Lock()
+	defer s.loaded.reloading.Unlock()
+	next, changed, err := s.reload(ctx, read, true)
 	if err == nil && s.postgres != nil {
 		s.postgres.RenewSessions()
 	}
-	s.reloads.note(err)
 	return next, changed, err
 }
 
-func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, error) {
-	before, cluster := s.loaded.current(), s.clusterServers()
-	changed, err := before.ChangedIn(cluster, next)
+// Watch reloads whenever the files of the configuration have changed, and repeats a reload that was rejected, until ctx
+// ends. It gives done the results of Reload, unless nothing has changed or the error is the same as before. Without the
+// signal of an operator, it renews SQL sessions only for changed users, and does not take redis.password away.
+func (s *Sidecar) Watch(ctx context.Context, read func() (*config.Config, error), done func(*config.Config, []string, error)) {
+	for wait.Sleep(ctx, watchInterval) == nil {
+		s.reloadIfDue(ctx, read, done)
+	}
+}
+
+func (s *Sidecar) reloadIfDue(
+	ctx context.Context, read func() (*config.Config, error), done func(*config.Config, []string, error),
+) {
+	s.loaded.reloading.Lock()
+	defer s.loaded.reloading.Unlock()
+	due, asked := s.loaded.watch.due(time.Now())
+	if !due {
+		return
+	}
+	before := s.reloads.lastError()
+	next, changed, err := s.reload(ctx, read, asked)
+	if err == nil && s.postgres != nil && touches(changed, "postgres.users") {
+		s.postgres.RenewSessions()
+	}
+	if ctx.Err() == nil && (len(changed) > 0 || outcome(err) != outcome(before)) {
+		done(next, changed, err)
+	}
+}
+
+// outcome returns what is the same for two reloads that have ended alike. A server's error has local port numbers.
+func outcome(err error) string {
+	if err == nil {
+		return ""
+	}
+	text, _, _ := strings.Cut(err.Error(), serverSays)
+	return text
+}
+
+// reload is the part that Reload and Watch share. asked says that an operator has asked for these files.
+func (s *Sidecar) reload(
+	ctx context.Context, read func() (*config.Config, error), asked bool,
+) (next *config.Config, changed []string, err error) {
+	files := s.loaded.watch.look()
+	if next, err = read(); err == nil {
+		files = next.Files()
+		changed, err = s.takeOver(ctx, next, asked)
+	}
+	s.loaded.watch.tried(files, err != nil, asked, time.Now())
+	if err != nil && !asked {
+		s.reloads.note(operator.UnaskedReloadError{Err: err})
+	} else {
+		s.reloads.note(err)
+	}
+	return next, changed, err
+}
+
+// touches reports whether one of the paths begins with one of the prefixes.
+func touches(paths []string, prefixes ...string) bool {
+	return slices.ContainsFunc(paths, func(path string) bool {
+		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
+	})
+}
+
+var errPasswordGone = errors.New("the Redis port's password is gone, as from a file that is cut off: " +
+	"if that is meant, send SIGHUP")
+
+// losesLogin reports whether next may let clients in without a password that before has asked for.
+func losesLogin(before, next config.Redis) bool {
+	return next.Password == "" && (before.Password != "" || len(before.NamedUsers()) > 0 && len(next.NamedUsers()) == 0)
+}
+
+func (s *Sidecar) takeOver(ctx context.Context, next *config.Config, asked bool) ([]string, error) {
+	before := s.loaded.current()
+	changed, err := before.ChangedIn(s.clusterServers(), next)
 	if err != nil || len(changed) == 0 {
 		return nil, err
 	}
-	access := s.loaded.access.Load()
-	if slices.ContainsFunc(changed, func(path string) bool { return strings.HasPrefix(path, "caches") }) {
-		if access, err = access.Reloaded(next, cluster.Caches); err != nil {
-			return nil, err
-		}
+	if !asked && losesLogin(before.Redis, next.Redis) {
+		return nil, next.At("redis", errPasswordGone)
+	}
+	access, err := s.loaded.access.Load().Reloaded(next)
+	if err != nil {
+		return nil, err
+	}
+	check := connectionCheck{
+		before: before, next: next, changed: changed, formerAccess: s.loaded.access.Load(), access: access,
+		topology: s.topology.Current(), servers: s.servers,
+	}
+	if err := check.run(ctx); err != nil {
+		return nil, err
 	}
 	known := s.cfg.Set()
 	var added []*keyspace.Keyspace
@@ -102,12 +181,17 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config) ([]string, 
 	known.Replace(next.Set())
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	s.loaded.store(next, access)
-	s.applyShards(nil)
+	s.admin.SetTokens(string(next.Admin.Token), string(next.Admin.MetricsToken))
+	if touches(changed, "catalog.dsn") {
+		s.catalog.SetDSN(string(next.Catalog.DSN))
+		s.feed.Suspect()
+	}
+	s.applyServers(nil)
 	s.starter.RefreshProblems(ctx, added)
 	if s.postgres != nil {
 		s.supplier.Now(ctx) // for new users and keyspaces
 	}
-	if slices.ContainsFunc(changed, func(path string) bool { return strings.HasPrefix(path, "postgres.cached_tables") }) {
+	if touches(changed, "postgres.cached_tables") {
 		s.log.Info("postgres.cached_tables counts only in a new cluster: use `ringside table cache` and `table uncache`")
 	}
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {

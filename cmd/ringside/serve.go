@@ -16,7 +16,8 @@ import (
 )
 
 type serveCmd struct {
-	Config string `short:"c" placeholder:"FILE" help:"Configuration file. Without one, --redis runs a proxy for plain keys." type:"path"`
+	Config  string `short:"c" placeholder:"FILE" help:"Configuration file. Without one, --redis runs a proxy for plain keys." type:"path"`
+	NoWatch bool   `help:"Reload the file only at SIGHUP, and not whenever it or the files that it names change."`
 	sidecarFlags
 }
 
@@ -47,9 +48,9 @@ func (c *serveCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	ended := make(chan struct{})
-	defer close(ended)
-	go c.reload(ctx, s, env, log, level, hangups, ended)
+	reloading, stop := context.WithCancel(ctx)
+	defer stop()
+	go c.reload(reloading, s, env, log, level, hangups)
 	return s.Run(ctx)
 }
 
@@ -72,11 +73,28 @@ func (c *serveCmd) configure(ctx context.Context, env *environment) (cfg *config
 	return cfg, warnings, blameInput(err)
 }
 
-// reload reads the file again whenever the process is told to (SIGHUP), and takes over what can be changed without a restart.
-func (c *serveCmd) reload(ctx context.Context, s *sidecar.Sidecar, env *environment, log *slog.Logger, level *slog.LevelVar, hangups <-chan os.Signal, ended <-chan struct{}) {
+// reload takes over what can be changed without a restart, at SIGHUP and when the files change, until ctx ends.
+func (c *serveCmd) reload(
+	ctx context.Context, s *sidecar.Sidecar, env *environment, log *slog.Logger, level *slog.LevelVar,
+	hangups <-chan os.Signal,
+) {
+	read := func() (*config.Config, error) { return config.Load(c.Config, env.getenv) }
+	done := func(cfg *config.Config, changed []string, err error) {
+		if err != nil {
+			log.Error("reload failed; keeping the previous configuration", "error", err)
+			return
+		}
+		if err := setLevel(level, cfg.Log); err != nil {
+			log.Error("the level of the log stays as it was", "error", err)
+		}
+		log.Info("configuration reloaded", "changed", changed)
+	}
+	if c.Config != "" && !c.NoWatch {
+		go s.Watch(ctx, read, done)
+	}
 	for {
 		select {
-		case <-ended:
+		case <-ctx.Done():
 			return
 		case <-hangups:
 		}
@@ -84,15 +102,7 @@ func (c *serveCmd) reload(ctx context.Context, s *sidecar.Sidecar, env *environm
 			log.Info("SIGHUP changes nothing: the sidecar has no configuration file")
 			continue
 		}
-		cfg, changed, err := s.Reload(ctx, func() (*config.Config, error) { return config.Load(c.Config, env.getenv) })
-		if err != nil {
-			log.Error("reload failed; keeping the previous configuration", "error", err)
-			continue
-		}
-		if err := setLevel(level, cfg.Log); err != nil {
-			log.Error("the level of the log stays as it was", "error", err)
-		}
-		log.Info("configuration reloaded", "changed", changed)
+		done(s.Reload(ctx, read))
 	}
 }
 

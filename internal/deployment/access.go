@@ -1,6 +1,8 @@
 package deployment
 
 import (
+	"cmp"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -21,40 +23,32 @@ type Credentials struct {
 type Access struct {
 	common Credentials // for the servers that the configuration does not list
 	own    map[string]Credentials
+	tls    map[tlsKey]*tls.Config
 }
 
 // NewAccess reads the certificates. The error points to the line of the configuration that names an unusable file.
-func NewAccess(cfg *config.Config) (*Access, error) {
-	l := tlsLoader{cfg: cfg, loaded: map[config.TLS]*tls.Config{}}
+func NewAccess(cfg *config.Config) (*Access, error) { return (&Access{}).Reloaded(cfg) }
+
+// Reloaded returns the Access for a reloaded configuration. It keeps each *tls.Config whose settings and files are the
+// same, since a new one replaces a server's connections.
+func (a *Access) Reloaded(cfg *config.Config) (*Access, error) {
+	l := tlsLoader{cfg: cfg, files: cfg.Files(), former: a.tls, loaded: map[tlsKey]*tls.Config{}}
 	d := &cfg.DefaultCache
-	a := &Access{
+	next := &Access{
 		common: Credentials{Username: d.Username, Password: string(d.Password), TLS: l.load("default_cache.tls", d.TLS)},
 		own:    map[string]Credentials{},
+		tls:    l.loaded,
 	}
 	for i := range cfg.Caches {
 		c := &cfg.Caches[i]
-		cred := a.common
+		cred := next.common
 		if c.Username != "" || c.Password != "" {
 			cred.Username, cred.Password = c.Username, string(c.Password)
 		}
 		cred.TLS = l.load(fmt.Sprintf("caches[%d].tls", i), c.TLS)
-		a.own[c.Name] = cred
+		next.own[c.Name] = cred
 	}
-	return a, config.Join(l.errs...)
-}
-
-// Reloaded returns the Access for a reloaded configuration. The servers of the cluster keep their credentials: a new
-// *tls.Config would replace their connections.
-func (a *Access) Reloaded(cfg *config.Config, inCluster []string) (*Access, error) {
-	next, err := NewAccess(cfg)
-	if err != nil {
-		return nil, err
-	}
-	next.common = a.common
-	for _, name := range inCluster {
-		next.own[name] = a.Of(name)
-	}
-	return next, nil
+	return next, config.Join(l.errs...)
 }
 
 // Of returns the credentials of the cache server of that name, which the configuration need not list.
@@ -67,21 +61,30 @@ func (a *Access) Of(server string) Credentials {
 
 // tlsLoader makes one tls.Config of each different setting.
 type tlsLoader struct {
-	cfg    *config.Config
-	loaded map[config.TLS]*tls.Config
-	errs   []error
+	cfg            *config.Config
+	files          map[string][sha256.Size]byte
+	former, loaded map[tlsKey]*tls.Config
+	errs           []error
+}
+
+// tlsKey is a setting, with the digests of its files.
+type tlsKey struct {
+	config.TLS
+	ca, cert, key [sha256.Size]byte
 }
 
 func (l *tlsLoader) load(path string, t *config.TLS) *tls.Config {
 	if t == nil {
 		return nil
 	}
-	if c, ok := l.loaded[*t]; ok {
+	key := tlsKey{*t, l.files[t.CA], l.files[t.Cert], l.files[t.Key]}
+	if c := cmp.Or(l.loaded[key], l.former[key]); c != nil {
+		l.loaded[key] = c
 		return c
 	}
 	// Reconnecting is common (idle connections are closed), and a resumed session spares the server the costly part of it.
 	c := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: t.ServerName, ClientSessionCache: tls.NewLRUClientSessionCache(0)}
-	l.loaded[*t] = c
+	l.loaded[key] = c
 	if t.CA != "" {
 		pool, err := authorities(t.CA)
 		if err != nil {

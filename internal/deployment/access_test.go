@@ -114,7 +114,7 @@ caches:
 	}
 }
 
-func TestAReloadKeepsTheCredentialsOfTheClustersServers(t *testing.T) {
+func TestAReloadKeepsTheCredentialsThatHaveNotChanged(t *testing.T) {
 	const file = "default_cache: { tls: {} }\ncaches:\n  - { name: c1, addr: \"127.0.0.1:1\" }\n"
 	dir := t.TempDir()
 	before, err := NewAccess(load(t, dir, file))
@@ -122,7 +122,7 @@ func TestAReloadKeepsTheCredentialsOfTheClustersServers(t *testing.T) {
 		t.Fatal(err)
 	}
 	next := load(t, dir, file+`  - { name: c2, addr: "127.0.0.1:2", password: two }`)
-	after, err := before.Reloaded(next, []string{"c1"})
+	after, err := before.Reloaded(next)
 	if err != nil {
 		t.Fatal(err)
 	}

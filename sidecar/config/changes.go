@@ -15,28 +15,35 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // sidecar runs: the paths of its values, such as "limits.pipeline". The error names what cannot be changed so, at its
 // place in next; it is one line, and nothing of next may be used then.
 //
-// What can be changed are limits, but for those of the shards' queues; redis.max_clients; gossip.keys; log.level and
-// log.slow_requests; of postgres the users, max_clients and the certificate, which counts as changed if its file
-// holds another; the entries of servers, as changedShards and changedCaches say; and of the keyspaces ttl,
-// negative_ttl, sql_reads, near and sharded; near_prefixes, near_writes and near_scripts. The caller must check
-// sharded against the cluster's tables.
+// What can be changed are limits, but for those of the shards' queues; of redis the logins and max_clients; the admin
+// port's tokens; gossip.keys; catalog.dsn; default_cache; log.level and log.slow_requests; of postgres the users,
+// max_clients and the certificate; the entries of servers, as changedShards and changedCaches say; and of the keyspaces
+// ttl, negative_ttl, sql_reads, near and sharded; near_prefixes, near_writes and near_scripts. A value that names a
+// certificate counts as changed if that file holds another. The caller must check sharded against the cluster's tables,
+// and connection strings against its databases.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	var all, refused []string
 	differences("", reflect.ValueOf(*c), reflect.ValueOf(*next), &all)
 	all = slices.DeleteFunc(all, isInNamedList)
 	encrypted := len(c.Gossip.Keys) > 0 && len(next.Gossip.Keys) > 0 // keys can be changed, but not be begun or ended with
+	cataloged := c.Catalog.DSN != "" && next.Catalog.DSN != ""       // likewise
 	for _, path := range all {
-		if !changeable(path) || strings.HasPrefix(path, "gossip.keys") && !encrypted {
+		if !changeable(path) || strings.HasPrefix(path, "gossip.keys") && !encrypted || path == "catalog.dsn" && !cataloged {
 			refused = append(refused, path)
 		}
 	}
 	add := func(changed, bad []string) { all, refused = append(all, changed...), append(refused, bad...) }
-	add(changedCaches(c, next, cluster.Caches))
+	add(changedCaches(c.Caches, next.Caches, cluster.Caches))
 	add(changedShards(c.Shards, next.Shards, cluster.Shards))
 	add(changedKeyspaces(c.Keyspaces, next.Keyspaces))
 	if certificateRenewed(c.Postgres, next.Postgres) && !slices.Contains(all, "postgres.tls.cert") {
 		all = append(all, "postgres.tls.cert")
+	}
+	for _, path := range next.sources.renewedSince(c.sources) {
+		if !slices.Contains(all, path) {
+			all = append(all, path)
+		}
 	}
 	if len(refused) == 0 {
 		return all, nil
@@ -62,11 +69,13 @@ func changeable(path string) bool {
 		"limits.shard_lock_timeout":
 		return false
 	case "redis.max_clients", "log.level", "log.slow_requests", "postgres.max_clients", "postgres.tls.cert",
-		"postgres.tls.key", "near_writes", "near_scripts":
+		"postgres.tls.key", "near_writes", "near_scripts", "redis.password", "admin.token", "admin.metrics_token",
+		"catalog.dsn":
 		return true
 	}
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
 		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes") ||
+		strings.HasPrefix(path, "redis.users") || strings.HasPrefix(path, "default_cache.") ||
 		strings.HasPrefix(path, "postgres.cached_tables") // which counts only in a new cluster
 }
 

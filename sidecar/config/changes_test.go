@@ -52,12 +52,14 @@ func TestChanged(t *testing.T) {
 		"a pattern":              {[]string{"user:{id:int}", "u:{id:int}", "pipeline: 8", "pipeline: 9"}, "", "f.yaml:13:28: keyspaces[0].pattern" + stays},
 		"a table":                {[]string{"table: items", "table: things"}, "", "f.yaml:14:52: keyspaces[1].table" + stays},
 		"a keyspace less":        {[]string{"  - { name: item, pattern: \"item:{id:int}\", table: items, ttl: 1m }\n", ""}, "", "f.yaml:13:3: keyspaces (item is missing)" + stays},
-		"an address, a token":    {[]string{"127.0.0.1:1", "127.0.0.1:2", "token: t", "token: secret"}, "", "f.yaml:3:18: redis.listen, admin.token" + stays},
-		"a shard":                {[]string{"postgres://u@h/a", "postgres://u@i/a"}, "", "f.yaml:11:22: shards[0].dsn" + stays},
+		"an address, a token":    {[]string{"127.0.0.1:1", "127.0.0.1:2", "token: t", "token: secret"}, "", "f.yaml:3:18: redis.listen" + stays},
+		"a shard":                {[]string{"postgres://u@h/a", "postgres://u@i/a"}, "shards[0].dsn", ""},
 		"a queue of the shards":  {[]string{"shard_queue: 5", "shard_queue: 6"}, "", "f.yaml:15:37: limits.shard_queue" + stays},
 		"one server more":        {[]string{"  - { name: c1", "  - { name: c0, addr: \"i:1\" }\n  - { name: c1"}, "caches[0]", ""},
-		"tls":                    {[]string{"tls: {}", "tls: { server_name: x }"}, "", "f.yaml:7:38: default_cache.tls.server_name, caches[0].tls.server_name" + stays},
-		"no tls any more":        {[]string{"default_cache: { tls: {} }", "default_cache: {}"}, "", "f.yaml:7:16: default_cache.tls, caches[0].tls" + stays},
+		"tls":                    {[]string{"tls: {}", "tls: { server_name: x }"}, "caches[0].tls.server_name default_cache.tls.server_name", ""},
+		"no tls any more":        {[]string{"default_cache: { tls: {} }", "default_cache: {}"}, "caches[0].tls default_cache.tls", ""},
+		"logins": {[]string{"token: t", "token: u, metrics_token: m", "max_clients: 10", "max_clients: 10, password: p, users: [{name: a, password: b}]"},
+			"admin.metrics_token admin.token redis.password redis.users", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			changed, err := load(reloadable).Changed(load(strings.NewReplacer(test.replace...).Replace(reloadable)))

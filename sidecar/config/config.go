@@ -29,7 +29,7 @@ type Config struct {
 	DefaultCache DefaultCache `yaml:"default_cache"`
 	Caches       []Cache      `yaml:"caches"`    // first start only; the topology counts afterwards
 	Databases    []Database   `yaml:"databases"` // likewise
-	Shards       []Shard      `yaml:"shards"`    // likewise, but for the connection strings' passwords
+	Shards       []Shard      `yaml:"shards"`    // likewise, but for the connection strings
 	Keyspaces    []Keyspace   `yaml:"keyspaces"`
 
 	// ViewTTL is how long a shard's word about its view holds: how long a row may be served without asking. 100 ms to 1 min,
@@ -64,6 +64,7 @@ type Config struct {
 	file     string
 	found    map[string]position // where each value stood in the file
 	warnings Errors
+	sources  sources
 }
 
 // Redis is what the application connects to.
@@ -295,7 +296,11 @@ func Load(path string, getenv func(string) string) (*Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
-	return Parse(path, text, getenv)
+	c, err := Parse(path, text, getenv)
+	if err == nil {
+		c.sources.note(path, text)
+	}
+	return c, err
 }
 
 // Read is Load for a stream. See Parse for its name.
@@ -349,6 +354,8 @@ func parse(path string, text []byte, m machine) (*Config, error) {
 		}
 		return nil, d.errs.sorted()
 	}
+	c.sources = d.sources
+	c.noteCertificates()
 	for at, doubt := range d.doubts {
 		p := d.found[at]
 		c.warnings = append(c.warnings, Error{File: path, Line: p.line, Col: p.col, Msg: at + ": " + doubt})

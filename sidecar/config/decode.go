@@ -21,6 +21,8 @@ type position struct{ line, col int }
 // come afterwards. (The library's own decoding prints values, secrets included, and forgets positions.) A path such as
 // "caches[1].weight" names a value.
 type decoder struct {
+	sources sources
+
 	file    string
 	machine machine
 	errs    Errors

@@ -45,6 +45,22 @@ func (d DSN) Bare() string {
 	return u.String()
 }
 
+// setting returns the value of a keyword, or of a URI's parameter; empty if there is none.
+func (d DSN) setting(key string) (value string) {
+	if uriScheme.MatchString(string(d)) {
+		if u, err := parseURI(string(d)); err == nil {
+			value = u.Query().Get(key)
+		}
+		return value
+	}
+	for _, m := range keyValue.FindAllStringSubmatch(string(d), -1) {
+		if m[1] == key {
+			value = strings.Trim(m[2], "'")
+		}
+	}
+	return value
+}
+
 // maskDSN masks passwords. Of a text that it does not understand, it shows nothing.
 func maskDSN(dsn string) string {
 	switch {

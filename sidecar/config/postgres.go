@@ -112,20 +112,15 @@ func (c *Config) completePostgres(d *decoder) {
 }
 
 // databaseOf returns the database that a connection string names, or "".
-func databaseOf(dsn DSN) (database string) {
+func databaseOf(dsn DSN) string {
 	if uriScheme.MatchString(string(dsn)) {
 		u, err := parseURI(string(dsn))
 		if err != nil || isAmbiguous(dsn) { // its path may be the end of the password
 			return ""
 		}
-		return cmp.Or(u.Query().Get("dbname"), strings.TrimPrefix(u.Path, "/"))
+		return cmp.Or(dsn.setting("dbname"), strings.TrimPrefix(u.Path, "/"))
 	}
-	for _, m := range keyValue.FindAllStringSubmatch(string(dsn), -1) {
-		if m[1] == "dbname" {
-			database = strings.Trim(m[2], "'")
-		}
-	}
-	return database
+	return dsn.setting("dbname")
 }
 
 // checkPostgres runs after checkListens, which makes the address numeric.
@@ -255,6 +250,7 @@ func (t *ServerTLS) load(d *decoder, path string) {
 		if err != nil {
 			d.fault(at, "%s: %v", at, err)
 		}
+		d.sources.note(file, pem)
 		return pem
 	}
 	cert, key := read("cert", t.Cert), read("key", t.Key)

@@ -83,6 +83,7 @@ func (d *decoder) fromFile(written string) (string, error) {
 		}
 		return "", fmt.Errorf("refers to the file %s: %w", Redact(written), err)
 	}
+	d.sources.note(d.relative(path), content)
 	// Editors and echo add a byte order mark and a last newline, which are not meant to be part of the value.
 	value := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(string(content), "\ufeff"), "\n"), "\r")
 	if value == "" {

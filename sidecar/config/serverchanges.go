@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -25,8 +24,7 @@ func (c *Config) Servers() Servers {
 }
 
 // changedShards compares the entries by name. Those of shards outside the cluster may change in any way, since no
-// connection uses them. A shard of the cluster may get an entry, other passwords and other limits for moves. Another
-// address needs a restart, so that one wrong file cannot take a shard away from all sidecars at once.
+// connection uses them. A shard of the cluster may get an entry, other connection strings and other limits for moves.
 func changedShards(before, next []Shard, inCluster []string) (changed, refused []string) {
 	for i, s := range next {
 		path := fmt.Sprintf("shards[%d]", i)
@@ -50,37 +48,27 @@ func changedShards(before, next []Shard, inCluster []string) (changed, refused [
 
 // fixedPart returns the part of an entry that a reload cannot change.
 func fixedPart(s Shard) Shard {
-	s.MaxSize, s.MaxWALRate = 0, 0
-	s.DSN, s.DirectDSN = DSN(s.DSN.Bare()), DSN(s.DirectDSN.Bare())
-	s.Replicas = slices.Clone(s.Replicas)
-	for i, dsn := range s.Replicas {
-		s.Replicas[i] = DSN(dsn.Bare())
-	}
-	return s
+	return Shard{Weight: s.Weight, MaxConnections: s.MaxConnections}
 }
 
 // changedCaches compares the entries by name. Those of servers outside the cluster may change in any way. A server of
-// the cluster may only get an entry that logs in as default_cache does, since its connections stay open.
-func changedCaches(before, next *Config, inCluster []string) (changed, refused []string) {
-	for i, s := range next.Caches {
+// the cluster may get an entry, and another login, address or Sentinel.
+func changedCaches(before, next []Cache, inCluster []string) (changed, refused []string) {
+	fixed := func(c Cache) reflect.Value { return reflect.ValueOf(Cache{Weight: c.Weight, PlainKeys: c.PlainKeys}) }
+	for i, s := range next {
 		path := fmt.Sprintf("caches[%d]", i)
-		at := slices.IndexFunc(before.Caches, func(b Cache) bool { return b.Name == s.Name })
-		var paths []string
+		at := slices.IndexFunc(before, func(b Cache) bool { return b.Name == s.Name })
 		if at < 0 {
 			changed = append(changed, path)
-			d := before.DefaultCache
-			own := DefaultCache{Username: cmp.Or(s.Username, d.Username), Password: cmp.Or(s.Password, d.Password), TLS: s.TLS}
-			differences(path, reflect.ValueOf(d), reflect.ValueOf(own), &paths)
-		} else {
-			differences(path, reflect.ValueOf(before.Caches[at]), reflect.ValueOf(s), &paths)
-			changed = append(changed, paths...)
+			continue
 		}
+		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(s), &changed)
 		if slices.Contains(inCluster, s.Name) {
-			refused = append(refused, paths...)
+			differences(path, fixed(before[at]), fixed(s), &refused)
 		}
 	}
-	for _, b := range before.Caches {
-		if !slices.ContainsFunc(next.Caches, func(s Cache) bool { return s.Name == b.Name }) {
+	for _, b := range before {
+		if !slices.ContainsFunc(next, func(s Cache) bool { return s.Name == b.Name }) {
 			changed, refused = noteMissing("caches", b.Name, inCluster, changed, refused)
 		}
 	}

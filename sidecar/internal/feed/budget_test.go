@@ -87,7 +87,7 @@ func newBudgetCluster(t *testing.T, budget int) *budgetCluster {
 
 // newSide makes a sidecar that has connected to the catalog, as a real one does first.
 func (c *budgetCluster) newSide() *budgetSide {
-	s := &budgetSide{catalog: &Catalog{dsn: c.catalog, log: slog.New(slog.DiscardHandler)}, ended: make(chan error, 1)}
+	s := &budgetSide{catalog: NewCatalog(c.catalog, slog.New(slog.DiscardHandler)), ended: make(chan error, 1)}
 	if _, err := s.catalog.Get(c.t.Context()); err != nil {
 		c.t.Error(err)
 	}

@@ -15,14 +15,18 @@ import (
 // Catalog reads and writes topologies in the cluster's catalog. It connects on first use, because the catalog may be
 // down when the sidecar starts. Safe for concurrent use.
 type Catalog struct {
-	dsn string
 	log *slog.Logger
 
-	mu      sync.Mutex
-	open    *catalog.Catalog                // guarded by mu; nil until connected
-	opened  atomic.Pointer[catalog.Catalog] // a copy of open, for callers that must not wait for mu
-	foreign atomic.Pointer[error]           // set while the catalog holds another cluster's topology
-	failed  atomic.Pointer[failure]         // set while the last read of the topology has failed
+	connecting chan struct{}                   // holds a value while a caller connects
+	opened     atomic.Pointer[catalog.Catalog] // nil until connected; written under mu
+
+	mu      sync.Mutex // guards the following
+	dsn     string
+	version int                              // rises when a connection under way is of no use any more
+	retired map[*catalog.Catalog]*time.Timer // of earlier DSNs, until their calls have ended
+
+	foreign atomic.Pointer[error]   // set while the catalog holds another cluster's topology
+	failed  atomic.Pointer[failure] // set while the last read of the topology has failed
 
 	wentBack atomic.Bool // see WentBack
 }
@@ -34,7 +38,34 @@ type failure struct {
 }
 
 // NewCatalog returns a Catalog that connects on first use.
-func NewCatalog(dsn string, log *slog.Logger) *Catalog { return &Catalog{dsn: dsn, log: log} }
+func NewCatalog(dsn string, log *slog.Logger) *Catalog {
+	return &Catalog{
+		dsn: dsn, log: log, connecting: make(chan struct{}, 1), retired: map[*catalog.Catalog]*time.Timer{},
+	}
+}
+
+// DSN returns the connection string in use.
+func (c *Catalog) DSN() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dsn
+}
+
+// SetDSN makes later calls connect by dsn. What Get has returned before stays usable for the time of one call.
+func (c *Catalog) SetDSN(dsn string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dsn = dsn
+	c.version++
+	if old := c.opened.Swap(nil); old != nil {
+		c.retired[old] = time.AfterFunc(catalog.Timeout, func() {
+			old.Close()
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			delete(c.retired, old)
+		})
+	}
+}
 
 // Failure returns why this sidecar's last read of the catalog has failed, or nil.
 func (c *Catalog) Failure() error {
@@ -69,18 +100,33 @@ func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
 }
 
 func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.open != nil {
-		return c.open, nil
+	if db := c.opened.Load(); db != nil {
+		return db, nil
 	}
-	db, err := catalog.Open(ctx, c.dsn, c.log)
-	if err != nil {
-		return nil, err
+	select {
+	case c.connecting <- struct{}{}:
+		defer func() { <-c.connecting }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("catalog: connect: %w: %w", catalog.ErrUnavailable, ctx.Err())
 	}
-	c.open = db
-	c.opened.Store(db)
-	return db, nil
+	for {
+		if db := c.opened.Load(); db != nil {
+			return db, nil
+		}
+		c.mu.Lock()
+		dsn, version := c.dsn, c.version
+		c.mu.Unlock()
+		db, err := catalog.Open(ctx, dsn, c.log)
+		if err != nil {
+			return nil, err
+		}
+		c.mu.Lock()
+		wanted := version == c.version && c.opened.CompareAndSwap(nil, db)
+		c.mu.Unlock()
+		if !wanted {
+			db.Close()
+		}
+	}
 }
 
 // Admit implements origin.Door, the cluster-wide connect semaphore, with locks in the catalog. It gives no permit, and
@@ -99,10 +145,12 @@ func (c *Catalog) Admit(ctx context.Context, name string, width int) (release fu
 func (c *Catalog) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open != nil {
-		c.opened.Store(nil)
-		c.open.Close()
-		c.open = nil
+	if db := c.opened.Swap(nil); db != nil {
+		db.Close()
+	}
+	for old, timer := range c.retired {
+		timer.Stop()
+		old.Close()
 	}
 }
 

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,6 +63,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 		f.add(problemOf(admin.CacheLacks, text))
 	}
 	f.add(r.sidecarProblems()...)
+	f.include(reloadFindings(r.Config.Name, r.ReloadError()))
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
 	f.warn(r.nearWarnings(t)...)
@@ -83,7 +85,7 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 	var beside []string
 	failure := r.Catalog.Failure()
 	if failure != nil {
-		beside = r.Fleet.OnServerOf(string(r.Config.Catalog.DSN))
+		beside = r.Fleet.OnServerOf(r.Catalog.DSN())
 	}
 	for _, pool := range r.Fleet.Pools() {
 		silent := isSilent(r.silenceOf(pool.Name, now), r.Config.ViewTTL, slices.Contains(beside, pool.Name))
@@ -141,7 +143,7 @@ func (r *Reporter) longOutages(now time.Time) []outage {
 	return all
 }
 
-// sidecarProblems reports this sidecar's configuration, and the peers that do not fit it.
+// sidecarProblems reports the peers that do not fit this sidecar.
 func (r *Reporter) sidecarProblems() []admin.Problem {
 	var all []admin.Problem
 	self := r.Config.Name
@@ -154,13 +156,31 @@ func (r *Reporter) sidecarProblems() []admin.Problem {
 	if others := r.Peers.KeyspacesDiffer(); len(others) > 0 {
 		all = append(all, keyspacesProblem(self, others))
 	}
-	if err := r.ReloadError(); err != nil {
-		all = append(all, admin.Problem{
-			Kind: admin.SidecarReloadFailed, Subject: self, What: "sidecar " + self + " has not applied its configuration",
-			Detail: err.Error(), Cure: "correct the file and send SIGHUP again, or restart the sidecar",
-		})
-	}
 	return all
+}
+
+// UnaskedReloadError is why a sidecar has not taken over files that have changed, although no operator has asked it to.
+type UnaskedReloadError struct{ Err error }
+
+func (e UnaskedReloadError) Error() string { return e.Err.Error() }
+
+// reloadFindings reports how the last reload of sidecar self has failed. A file may have been written for the next
+// restart, which a problem would hold up, so without a signal that is a warning.
+func reloadFindings(self string, err error) (f findings) {
+	if err == nil {
+		return f
+	}
+	p := admin.Problem{
+		Kind: admin.SidecarReloadFailed, Subject: self, What: "sidecar " + self + " has not applied its configuration",
+		Detail: err.Error(), Cure: "correct the file and send SIGHUP again, or restart the sidecar",
+	}
+	if _, unasked := errors.AsType[UnaskedReloadError](err); !unasked {
+		f.add(p)
+		return f
+	}
+	p.Cure = "correct the file or the server, which the sidecar notices, or restart the sidecar"
+	f.warn(p)
+	return f
 }
 
 // keyspacesProblem reports the sidecars whose keyspaces differ from those of self.
