@@ -71,6 +71,68 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses SQL clients because postgres.max_clients is reached."
           runbook: docs/operate/runbook.md#ringsidesqlclientsrefused
+      - alert: RingsideSQLRefused
+        expr: sum(increase(ringside_sql_errors_total{code="0A000"}[10m])) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Applications keep sending SQL statements that are refused."
+          runbook: docs/operate/runbook.md#ringsidesqlrefused
+      - alert: RingsideSQLErrors
+        expr: |
+          sum(rate(ringside_sql_statement_errors_total[5m]))
+            / sum(rate(ringside_sql_statement_duration_seconds_count[5m])) > 0.05
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the SQL statements fail."
+          runbook: docs/operate/runbook.md#ringsidesqlerrors
+      - alert: RingsideSQLSlow
+        expr: histogram_quantile(0.99, sum by (route, le) (rate(ringside_sql_statement_duration_seconds_bucket[5m]))) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One in a hundred SQL statements of the route {{ $labels.route }} takes over a second."
+          runbook: docs/operate/runbook.md#ringsidesqlslow
+      - alert: RingsideSQLWaiting
+        expr: max by (shard) (avg_over_time(ringside_sql_queue_oldest_seconds[5m])) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "SQL clients wait {{ $value | humanizeDuration }} for a session of the shard {{ $labels.shard }}."
+          runbook: docs/operate/runbook.md#ringsidesqlwaiting
+      - alert: RingsideStaleResults
+        expr: sum(increase(ringside_sql_results_stale_total[15m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Cached results differ from the answers of the shards."
+          runbook: docs/operate/runbook.md#ringsidestaleresults
+      - alert: RingsideResultHitRatioLow
+        expr: |
+          sum(rate(ringside_sql_result_hits_total[15m]))
+            / (sum(rate(ringside_sql_result_hits_total[15m])) + sum(rate(ringside_sql_result_misses_total[15m]))) < 0.5
+            and sum(rate(ringside_sql_result_misses_total[15m])) > 50
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the cacheable queries are answered from the cache."
+          runbook: docs/operate/runbook.md#ringsideresulthitratiolow
+      - alert: RingsideTwoPhaseFailures
+        expr: |
+          sum(rate(ringside_twophase_commits_total{outcome!="committed"}[5m]))
+            / sum(rate(ringside_twophase_commits_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the commits across shards fail."
+          runbook: docs/operate/runbook.md#ringsidetwophasefailures
+      - alert: RingsideTwoPhaseUnresolved
+        expr: max(ringside_twophase_unresolved) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A prepared transaction cannot be finished, and keeps its rows locked."
+          runbook: docs/operate/runbook.md#ringsidetwophaseunresolved
 
       # Sidecars.
       - alert: RingsideSidecarDown

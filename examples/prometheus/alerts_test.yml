@@ -149,3 +149,118 @@ tests:
             exp_annotations:
               summary: a refuses SQL statements because no session is free.
               runbook: docs/operate/runbook.md#ringsidesqloverloaded
+  - name: one refused statement raises no alert, but one every minute does
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_errors_total{code="0A000"}', values: "0x3 1x30 1+1x30" }
+    alert_rule_test:
+      - { eval_time: 12m, alertname: RingsideSQLRefused, exp_alerts: [] }
+      - { eval_time: 20m, alertname: RingsideSQLRefused, exp_alerts: [] }
+      - eval_time: 60m
+        alertname: RingsideSQLRefused
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "Applications keep sending SQL statements that are refused."
+              runbook: docs/operate/runbook.md#ringsidesqlrefused
+  - name: failed statements count by their share
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_statement_duration_seconds_count{route="shard"}', values: "0+1000x40" }
+      - { series: 'ringside_sql_statement_errors_total', values: "0+10x20 300+100x19" }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RingsideSQLErrors, exp_alerts: [] }
+      - eval_time: 39m
+        alertname: RingsideSQLErrors
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "10% of the SQL statements fail."
+              runbook: docs/operate/runbook.md#ringsidesqlerrors
+  - name: a slow route shows beside a busy and fast one
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="shard",le="1"}', values: "0+9000x20" }
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="shard",le="5"}', values: "0+9000x20" }
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="shard",le="+Inf"}', values: "0+9000x20" }
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="gathered",le="1"}', values: "0+5x20" }
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="gathered",le="5"}', values: "0+10x20" }
+      - { series: 'ringside_sql_statement_duration_seconds_bucket{route="gathered",le="+Inf"}', values: "0+10x20" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: RingsideSQLSlow, exp_alerts: [] }
+      - eval_time: 19m
+        alertname: RingsideSQLSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, route: gathered }
+            exp_annotations:
+              summary: "One in a hundred SQL statements of the route gathered takes over a second."
+              runbook: docs/operate/runbook.md#ringsidesqlslow
+  - name: lasting waits for a session count, short ones do not
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_queue_oldest_seconds{instance="a",shard="s1"}', values: "0.5x20" }
+      - { series: 'ringside_sql_queue_oldest_seconds{instance="b",shard="s1"}', values: "0x20" }
+      - { series: 'ringside_sql_queue_oldest_seconds{instance="a",shard="s2"}', values: "0.01x20" }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RingsideSQLWaiting
+        exp_alerts:
+          - exp_labels: { severity: warning, shard: s1 }
+            exp_annotations:
+              summary: "SQL clients wait 500ms for a session of the shard s1."
+              runbook: docs/operate/runbook.md#ringsidesqlwaiting
+  - name: one stale result is enough
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_results_stale_total', values: "0x5 1x10" }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: RingsideStaleResults, exp_alerts: [] }
+      - eval_time: 8m
+        alertname: RingsideStaleResults
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Cached results differ from the answers of the shards."
+              runbook: docs/operate/runbook.md#ringsidestaleresults
+  - name: a low hit ratio of results counts only with many misses
+    interval: 1m
+    input_series:
+      - { series: 'ringside_sql_result_hits_total', values: "0+20x60 3200+2000x60" }
+      - { series: 'ringside_sql_result_misses_total', values: "0+60x60 9600+6000x60" }
+    alert_rule_test:
+      - { eval_time: 59m, alertname: RingsideResultHitRatioLow, exp_alerts: [] }
+      - eval_time: 119m
+        alertname: RingsideResultHitRatioLow
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "Only 25% of the cacheable queries are answered from the cache."
+              runbook: docs/operate/runbook.md#ringsideresulthitratiolow
+  - name: commits across shards count by the share that fails
+    interval: 1m
+    input_series:
+      - { series: 'ringside_twophase_commits_total{outcome="committed"}', values: "0+300x50" }
+      - { series: 'ringside_twophase_commits_total{outcome="aborted"}', values: "0+1x20 120+100x29" }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: RingsideTwoPhaseFailures, exp_alerts: [] }
+      - eval_time: 49m
+        alertname: RingsideTwoPhaseFailures
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "25% of the commits across shards fail."
+              runbook: docs/operate/runbook.md#ringsidetwophasefailures
+  - name: an orphan that two sidecars see raises one alert, unless it is soon finished
+    interval: 1m
+    input_series:
+      - { series: 'ringside_twophase_unresolved{instance="a"}', values: "0 1 0x5 1x10" }
+      - { series: 'ringside_twophase_unresolved{instance="b"}', values: "0x7 1x10" }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: RingsideTwoPhaseUnresolved, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: RingsideTwoPhaseUnresolved
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "A prepared transaction cannot be finished, and keeps its rows locked."
+              runbook: docs/operate/runbook.md#ringsidetwophaseunresolved
