@@ -4,6 +4,8 @@ package pgcatalog
 type Snapshot struct {
 	Relations []Relation `json:"relations"`
 	Functions []Function `json:"functions"`
+	// Identifiers is nil unless ShardSQL has given the description.
+	Identifiers *Identifiers `json:"identifiers"`
 }
 
 // Relation is a row of pg_class.

@@ -101,14 +101,16 @@ const columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type',
 	where r.relkind in ('r', 'p', 'v', 'm', 'f') and a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped`
 
 // ShardSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
-const ShardSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table), ` + describeSQL
+const ShardSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table),
+identifiers (described) as (` + identifiersSQL + `), ` + describeSQL
 
-// ClientSQL gives the description of ShardSQL as a bytea in UTF-8, without the guards. Any role may run it,
-// with pg_catalog alone in its search path.
+// ClientSQL gives the description of ShardSQL as a bytea in UTF-8, without the guards and the identifiers. Any role
+// may run it, with pg_catalog alone in its search path.
 const ClientSQL = `select convert_to(described::text, 'UTF8') from (
-	with recursive guarded (tbl, shard_by) as (select 0::oid, ''), ` + describeSQL + `) c (stamp, described)`
+	with recursive guarded (tbl, shard_by) as (select 0::oid, ''), identifiers (described) as (select null::json),
+	` + describeSQL + `) c (stamp, described)`
 
-// describeSQL continues a WITH clause that defines guarded.
+// describeSQL continues a WITH clause that defines guarded and identifiers.
 const describeSQL = `relation as (` + userRelationsSQL + `),
 vouched as (` + vouchedSQL + `),
 policies as materialized (` + policiesSQL + `),
@@ -189,4 +191,4 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,
 		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset))
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
-) functions (described)))`
+) functions (described)), 'identifiers', (select described from identifiers))`

@@ -1,6 +1,10 @@
 package origin
 
-import "context"
+import (
+	"context"
+
+	"ringside/internal/pgcatalog"
+)
 
 // UserType is a type that is not built in, so that each shard has its own OID for it.
 type UserType struct {
@@ -13,14 +17,8 @@ type UserType struct {
 	Inner uint32 `json:"inner"`
 }
 
-const userTypesSQL = `select coalesce(json_agg(json_build_object('oid', t.oid::int8, 'name', format_type(t.oid, null),
-	'kind', case when t.typtype = 'b' and t.typsend = 'array_send'::regproc then 'a' else t.typtype::text end,
-	'inner', coalesce(r.rngsubtype, m.rngtypid, t.typbasetype)::int8)), '[]')
-from pg_type t left join pg_range r on r.rngtypid = t.oid left join pg_range m on m.rngmultitypid = t.oid
-where t.oid >= 16384`
-
 // UserTypes lists the committed types of a shard's database that are not built in.
 func (f *Fleet) UserTypes(ctx context.Context, name string) (types []UserType, err error) {
-	err = f.readCatalogs(ctx, name, userTypesSQL, &types)
+	err = f.readCatalogs(ctx, name, pgcatalog.UserTypesSQL, &types)
 	return types, err
 }

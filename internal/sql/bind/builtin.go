@@ -71,6 +71,12 @@ func BuiltinOf(f Name) Builtin {
 	return unlisted
 }
 
+// Signals reports whether a built-in function acts on the server process whose id it is given.
+func Signals(function string) bool {
+	return function == "pg_cancel_backend" || function == "pg_terminate_backend" ||
+		function == "pg_log_backend_memory_contexts"
+}
+
 // HomeCatalog returns why a relation of pg_catalog must be read on the home shard, or nothing.
 func HomeCatalog(name string) string {
 	switch name {

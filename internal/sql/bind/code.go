@@ -84,6 +84,8 @@ type CodeRun struct {
 	Catches bool
 	// LocksCopy names a reference table whose rows the statement locks. Each shard's copy has its own locks.
 	LocksCopy string
+	// Signals says that a function which the statement calls by name may signal a server process.
+	Signals bool
 }
 
 // Empty reports whether the code gives no reason to look at the statement again.
@@ -108,7 +110,7 @@ type conduct struct {
 	sequences               []string
 	defines                 bool
 	byKey                   bool // it may use sharded rows that have the key of its own row
-	catches                 bool // see CodeRun
+	catches, signals        bool // see CodeRun
 	effects                 Effects
 	changes                 []change
 }
@@ -198,6 +200,7 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 		for _, overload := range f.overloads {
 			if did := s.conducts[overload]; did != nil {
 				w.add(did, did.needs(Code{Kind: "function", Name: overload.Name, Sharded: true}))
+				w.Signals = w.Signals || did.signals
 			}
 		}
 	}

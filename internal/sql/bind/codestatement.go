@@ -145,6 +145,8 @@ func (s *codeSearch) builtin(name string, arguments []*ast.Node, in *frame) {
 	switch b := BuiltinOf(Name{Name: name}); {
 	case name == "pg_notify":
 		s.did.effects |= Notifies
+	case Signals(name):
+		s.did.signals = true
 	case name == "nextval" && constant && s.sequenceNamed(first, in) != nil:
 		s.draw(s.sequenceNamed(first, in).name.String())
 	case b.SetsConfig():

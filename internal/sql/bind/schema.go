@@ -18,7 +18,8 @@ type Schema struct {
 	words     map[string]*Table // see Mentioned
 	settings  []string          // see Settings
 
-	uniques uniqueReach
+	uniques     uniqueReach
+	identifiers *pgcatalog.Identifiers
 
 	nextvalWords []string // see markNextval
 
@@ -34,6 +35,9 @@ type Schema struct {
 
 // Serial tells the schema from all others of the process. What outlasts a schema keeps this in place of a pointer.
 func (s *Schema) Serial() uint64 { return s.serial }
+
+// Identifiers returns those of the shard that the schema was read from, or nil.
+func (s *Schema) Identifiers() *pgcatalog.Identifiers { return s.identifiers }
 
 // Name is the name of a relation or function. Schema is empty if it is not qualified.
 type Name struct{ Schema, Name string }

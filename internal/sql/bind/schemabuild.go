@@ -16,9 +16,10 @@ var lastSerial atomic.Uint64
 // home table or a function, and the catalog may be empty. It then proves no function harmless.
 func NewSchema(c pgcatalog.Snapshot, sharded []ShardedTable, references ...ReferenceTable) *Schema {
 	if len(sharded) == 0 && len(references) == 0 {
-		return &Schema{serial: lastSerial.Add(1), behavior: newBehavior(c)}
+		return &Schema{serial: lastSerial.Add(1), behavior: newBehavior(c), identifiers: c.Identifiers}
 	}
 	b := newSchemaBuilder(c)
+	b.schema.identifiers = c.Identifiers
 	b.markSharded(sharded)
 	b.markIndexes()
 	b.markDependents()

@@ -75,6 +75,10 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 			"there is no shard %q", named)
 	case named != "":
 		return Placement{Shard: named, Reason: "the client names the shard"}, nil
+	case r.Signals && len(t.Shards) > 1:
+		return Placement{}, sqlerr.Refuse(sqlerr.NotSupported,
+			"Name the shard with /* ringside: shard=NAME */, here and where you read pg_stat_activity.",
+			"the statement may signal a server process, whose id can be another client's on each shard")
 	case r.Target == plan.EveryShard:
 		return Placement{Shard: t.Home(), Every: len(t.Shards) > 1}, nil
 	case r.Method == plan.Reference && (r.Target == plan.Home || t.HomeOwnsAll()):

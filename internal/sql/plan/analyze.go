@@ -48,6 +48,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.method, a.Point = Scatter, syntax.PointOf(tree.GetSelectStmt(), a.text)
 		if a.query(tree); tree.GetSelectStmt() != nil {
 			a.Select = cacheable.Of(tree, a.text)
+			a.noteSelect(tree)
 		}
 	case *ast.Node_InsertStmt:
 		a.method = Insert
@@ -111,7 +112,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
 		a.BlocksWriters = n.LockStmt.Mode >= shareLock
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
-		a.Effects, a.home = bind.SessionState, bind.HomeNotifications
+		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeNotifications, tree.GetUnlistenStmt() != nil
 	case *ast.Node_NotifyStmt:
 		a.home = bind.HomeNotifications
 	case *ast.Node_LoadStmt:
@@ -223,9 +224,9 @@ func (a *analyzer) discard(what ast.DiscardMode) {
 	case ast.DiscardMode_DISCARD_ALL:
 		a.Kind, a.Tag, a.Effects = DiscardAll, "DISCARD ALL", bind.NoTransaction
 	case ast.DiscardMode_DISCARD_TEMP:
-		a.Effects, a.home = bind.SessionState, bind.HomeTemporaryObjects
+		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeTemporaryObjects, true
 	case ast.DiscardMode_DISCARD_SEQUENCES:
-		a.home = bind.HomeSequences
+		a.home, a.releases = bind.HomeSequences, true
 	}
 }
 
@@ -285,7 +286,7 @@ func (s *Statement) search(code string) {
 		case "listen", "unlisten", "temp", "temporary", "pg_temp", "prepare", "hold":
 			s.Effects |= bind.SessionState
 		default:
-			if strings.Contains(word, "_advisory_") {
+			if s.signals = s.signals || bind.Signals(word); strings.Contains(word, "_advisory_") {
 				s.Effects |= bind.BuiltinOf(bind.Name{Name: word}).Effects & (bind.SessionState | bind.Unlocks)
 			}
 		}

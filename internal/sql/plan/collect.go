@@ -15,6 +15,7 @@ func (a *analyzer) collect(tree syntax.Message, o *bind.Outliner) {
 	called := map[bind.Name]bool{}
 	syntax.Walk(tree, func(node syntax.Message) bool {
 		a.names.NoteChange(node)
+		a.shardTraits.note(node)
 		switch n := node.(type) {
 		case *ast.RangeVar:
 			a.names.Relations = o.Mention(a.names.Relations, n)
@@ -68,6 +69,7 @@ func (a *analyzer) write(target *ast.RangeVar) {
 func (a *analyzer) call(name bind.Name, args []*ast.Node) {
 	f := bind.BuiltinOf(name)
 	if f.Unlisted() {
+		a.signals = a.signals || bind.Signals(name.Name)
 		a.Effects |= callsUnlisted
 		return
 	}

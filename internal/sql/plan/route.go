@@ -44,7 +44,9 @@ type Route struct {
 	Settings  []string      // the settings that it changes, in lower case; AnySetting if it may change others
 	Policies  []bind.Policy // that it may evaluate, whatever the target; shared
 	Code      bind.CodeRun  // likewise
+	Signals   bool          // it may signal a server process, by an id that means another one on each shard
 
+	Portability Portability // of a statement whose target is Anywhere or Home
 	Reach
 
 	reader bind.KeyReader
@@ -61,6 +63,7 @@ func (s *Statement) Route(
 	r.Target, r.Reason, r.Hint, r.Reach = p.target, p.Reason, p.Hint, p.reach
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
+	r.Portability, r.Signals = p.portable, s.Kind != DDL && (s.signals || p.code.Signals)
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)

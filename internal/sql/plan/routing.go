@@ -14,8 +14,9 @@ type routing struct {
 	serial uint64 // of the schema; with a pointer, each shape that is no longer used would keep another one in memory
 	path   []string
 
-	target Target
-	method Method
+	target   Target
+	method   Method
+	portable Portability
 	bind.Verdict
 	unknown, sharded, switching, catalog, copies bool
 
@@ -37,6 +38,9 @@ type planner struct {
 	copied   string       // the first reference table
 	function string       // the first function that may use home tables
 	userCode string       // the first function that runs on any shard, but is taken to the home shard if no key is given
+
+	homeRelation bool // it names a relation that only the home shard is sure to have
+	ownCatalog   bool // it names a system catalog that differs from shard to shard
 }
 
 func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
@@ -68,6 +72,7 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	p.policies, p.code = s.Policies(schema, path), s.Code(schema, path)
 	p.decide(s)
 	p.chooseMethod(s)
+	p.portable = p.portability(s)
 	if s.explains && p.target == AllRows {
 		p.Hint = "EXPLAIN shows the plan of one shard: name it with /* ringside: shard=NAME */." +
 			" EXPLAIN (ROUTE) says how the statement itself is run."
@@ -123,6 +128,7 @@ func (p *planner) relation(s *Statement, name bind.Name) *bind.Table {
 		p.copied = cmp.Or(p.copied, name.String())
 	case r.Placement == bind.PlacedCatalog:
 		p.home, p.catalog = cmp.Or(p.home, bind.HomeCatalog(name.Name)), true
+		p.ownCatalog = p.ownCatalog || !isAlike(name.Name)
 	default:
 		p.needHome(name, " is on the home shard")
 	}
@@ -130,7 +136,7 @@ func (p *planner) relation(s *Statement, name bind.Name) *bind.Table {
 }
 
 func (p *planner) needHome(name bind.Name, why string) {
-	if p.home == "" {
+	if p.homeRelation = true; p.home == "" {
 		p.home = name.String() + why
 	}
 }

@@ -83,6 +83,8 @@ type Statement struct {
 	refreshes    bool           // REFRESH MATERIALIZED VIEW
 	settings     []string       // those that it changes, as far as no operand names them
 	settingNames []bind.Operand // the first arguments of set_config
+	signals      bool           // it names a function that signals a server process
+	shardTraits
 
 	plan *routing // for the schema and the search path of the last call of Route
 }

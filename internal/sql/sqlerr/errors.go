@@ -24,6 +24,7 @@ const (
 	NoTransaction       = "25P01"
 	FailedTransaction   = "25P02"
 	IdleTimeout         = "25P03"
+	TransactionTimeout  = "25P04"
 	NoStatement         = "26000"
 	CommitInside        = "2D000"
 	NoPortal            = "34000"
@@ -45,6 +46,7 @@ const (
 	LockNotAvailable    = "55P03"
 	Cancelled           = "57014"
 	Shutdown            = "57P01"
+	IdleSessionTimeout  = "57P05"
 	SystemError         = "58000"
 
 	// By these a shard says that it does not serve a row: see package origin.
@@ -94,11 +96,16 @@ func StateOf(err error) string {
 	return ""
 }
 
+// IsOutage reports whether err says that a shard, or a session on it, was lost or cannot be reached.
+func IsOutage(err error) bool {
+	_, down := errors.AsType[*shard.DownError](err)
+	return down
+}
+
 // ForClient decides what a client is told of err. The result may be shared.
 func ForClient(err error) *pgconn.PgError {
 	pg, fromServer := errors.AsType[*pgconn.PgError](err)
 	routing, fromRouting := errors.AsType[*syntax.Error](err)
-	_, down := errors.AsType[*shard.DownError](err)
 	switch {
 	case errors.Is(err, shard.ErrOutcomeUnknown):
 		return Refuse(OutcomeUnknown, "Check whether it is committed before you repeat it.",
@@ -108,7 +115,7 @@ func ForClient(err error) *pgconn.PgError {
 			"could not serialize access due to a change of the cluster: %v", err)
 	case errors.Is(err, shard.ErrOverloaded):
 		return Refuse(NoSession, "", "%v", err)
-	case down:
+	case IsOutage(err):
 		return Refuse(ConnectionFailure, "", "%v", err)
 	case fromServer:
 		return pg
