@@ -38,7 +38,8 @@ type client struct {
 	notifications []byte
 	worker        *worker // nil while the client is idle
 
-	timer                *evloop.Timer // of the idle limit; after EOF, of the grace
+	timer                *evloop.Timer   // of the idle limit; after EOF, of the grace
+	ownLimit             *pgconn.PgError // the error of the idle limit that runs, if that is a setting of the client's
 	connected, requested time.Time
 
 	skip   int  // bytes of a refused message that are still to come
@@ -205,16 +206,31 @@ func (c *client) TransactionEnded()            { c.portals = portals{} }
 // limitIdleness starts the time that the client may keep its transaction's session waiting, by not sending or by not
 // reading.
 func (c *client) limitIdleness() {
-	limit := c.engine.cfg.IdleTransaction
+	if c.Session() != nil {
+		c.startTimer(c.engine.cfg.IdleTransaction, nil)
+	}
+}
+
+// awaitQuery is limitIdleness after ReadyForQuery, from which a server measures the client's own limits too.
+func (c *client) awaitQuery() {
+	own, reason := c.IdleLimit()
+	if sidecars := c.engine.cfg.IdleTransaction; own > 0 && (c.Session() == nil || sidecars == 0 || own <= sidecars) {
+		c.startTimer(own, reason)
+	} else {
+		c.limitIdleness()
+	}
+}
+
+func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	switch {
-	case limit == 0 || c.timing || c.eof || c.gone() || c.Session() == nil:
+	case limit == 0 || c.timing || c.eof || c.gone():
 		return
 	case c.timer == nil:
 		c.timer = c.engine.runner.AfterFunc(limit, c.idleTooLong)
 	default:
 		c.timer.Reset(limit)
 	}
-	c.timing = true
+	c.timing, c.ownLimit = true, ownLimit
 }
 
 func (c *client) stopTimer() {
@@ -225,7 +241,11 @@ func (c *client) stopTimer() {
 }
 
 func (c *client) idleTooLong() {
-	if c.timing = false; c.Session() == nil {
+	if c.timing = false; c.ownLimit != nil {
+		c.Disconnect(c.ownLimit)
+		return
+	}
+	if c.Session() == nil {
 		return // the sidecar has ended the transaction meanwhile
 	}
 	c.engine.counts.IdleTimeouts++

@@ -141,5 +141,6 @@ type Shards interface {
 	sqlpool.Shards
 	schemas.Shards
 	Confirmation(name string) *shard.Confirmation
+	Down(name string) error
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
 }

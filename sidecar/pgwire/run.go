@@ -29,6 +29,9 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 		params, arguments = &b.Params, b.Arguments
 	}
 	s, p, err := router.Choose(st, params)
+	if err == nil {
+		st, err = router.WithHomeRows(s, st, p)
+	}
 	if err != nil {
 		return portal{}, err
 	}

@@ -94,7 +94,7 @@ func (w *worker) serve() {
 			c.Disconnect(nil)
 		default:
 			c.conn.ResumeRead()
-			c.limitIdleness()
+			c.awaitQuery()
 			return
 		}
 	}

@@ -217,14 +217,18 @@ func twoPhaseStatements(b *bank) {
 
 func twoPhaseRefusals(b *bank) {
 	c := connect(b, b.endpoint())
-	refused := func(sql, cure string) {
+	refusedAs := func(code, sql, cure string) {
 		b.Helper()
 		c.exec(sql)
-		err := c.wantError("0A000", `commit`)
+		err := c.wantError(code, `commit`)
 		if !strings.Contains(err.Hint, cure) {
 			b.Errorf("%s: the hint is %q", sql, err.Hint)
 		}
 		b.audit(err)
+	}
+	refused := func(sql, cure string) {
+		b.Helper()
+		refusedAs("0A000", sql, cure)
 	}
 	touch := fmt.Sprintf(`update accounts set balance = balance where id = %d; `, b.accounts[1])
 	read := fmt.Sprintf(`select from accounts where id = %d`, b.accounts[2])
@@ -243,7 +247,7 @@ func twoPhaseRefusals(b *bank) {
 	for i := range 4 {
 		b.admin(2, fmt.Sprintf(`begin; prepare transaction 'filler %d'`, i))
 	}
-	refused(`begin; `+b.transferSQL(), "max_prepared_transactions")
+	refusedAs("53200", `begin; `+b.transferSQL(), "max_prepared_transactions")
 	// Locks, sequences and statements that change no row need no second phase, and DDL does without.
 	c.exec(`begin; select nextval('tickets'); ` + read + ` for update; ` + touch + `commit`)
 	c.exec(`begin; ` + touch + `update accounts set balance = 1 where balance > 1000; commit`)

@@ -100,6 +100,8 @@ func (r *receiver) receive(m wire.Message) {
 		if r.client != nil {
 			r.listener.Receive(m)
 		}
+	case kind == wire.Ready && r.pings > 0 && r.backend().Answering() == r.pingedAt:
+		r.pings--
 	case r.replies.len() == 0:
 		r.backend().End(fmt.Errorf("the server sent a message of type %q unasked", kind))
 	case kind == wire.Ready:

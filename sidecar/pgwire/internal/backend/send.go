@@ -77,6 +77,18 @@ func (be *Backend) Sync() {
 	be.expect(reply{to: wire.Sync, use: Discard})
 }
 
+// KeepAlive restarts the server's idle timers, if it may be waiting for a query. The answer is not among those that it
+// owes, so the session's user does not notice.
+func (be *Backend) KeepAlive() {
+	finished := !be.Busy() || be.paused // the server may have sent all of a paused cursor's rows
+	if be.lost != nil || !finished || be.unsynced || be.skipping || be.copying ||
+		be.pings > 0 && be.pingedAt != be.Next() {
+		return
+	}
+	be.sendEmpty(wire.Sync)
+	be.pings, be.pingedAt = be.pings+1, be.Next()
+}
+
 // Submit sends Sync if extended messages lack one, so that the server answers them.
 func (be *Backend) Submit() {
 	if be.unsynced && !be.copying {

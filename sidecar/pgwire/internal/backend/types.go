@@ -3,12 +3,16 @@ package backend
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"ringside/internal/panics"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/topology"
@@ -23,11 +27,15 @@ const (
 	typesExpire = 10
 )
 
+// downPoll is how often a read of the home shard's types looks whether it waits in vain.
+const downPoll = 100 * time.Millisecond
+
 const cureOfTypes = "Create the type on every shard under one name, and commit that before you use it."
 
 // TypeReader lists the types of a shard that are not built in.
 type TypeReader interface {
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
+	Down(shard string) error
 }
 
 // Types relates the OIDs of the types that are not built in, of which every shard has its own, to the home shard's.
@@ -36,6 +44,7 @@ type Types struct {
 	runner   *task.Runner
 	topology *topology.Holder
 	reader   TypeReader
+	lastSeen func() *pgcatalog.Identifiers
 	panics   *panics.Reporter
 	byShard  map[string]*shardTypes
 }
@@ -50,9 +59,15 @@ type shardTypes struct {
 	waiting []func(error) // for a read that has not begun
 }
 
-// NewTypes returns Types that has read none.
-func NewTypes(r *task.Runner, t *topology.Holder, reader TypeReader, reporter *panics.Reporter) *Types {
-	return &Types{runner: r, topology: t, reader: reader, panics: reporter, byShard: map[string]*shardTypes{}}
+// NewTypes returns Types that has read none. lastSeen stands for the home shard while that cannot be read. It may
+// return nil, and is called off the loop.
+func NewTypes(
+	r *task.Runner, t *topology.Holder, reader TypeReader, lastSeen func() *pgcatalog.Identifiers,
+	reporter *panics.Reporter,
+) *Types {
+	return &Types{
+		runner: r, topology: t, reader: reader, lastSeen: lastSeen, panics: reporter, byShard: map[string]*shardTypes{},
+	}
 }
 
 // of returns the map of a shard, which is empty if it is missing or has expired.
@@ -70,8 +85,8 @@ func (t *Types) of(shard string) typeMap {
 	return s.typeMap
 }
 
-// read calls done, on the loop, after a read that has begun later than this call. If that fails the map stays, so that
-// a shard serves its rows while the home shard is down.
+// read calls done, on the loop, after a read that has begun later than this call. With an error the map may still
+// have more types than before: those that the home shard had when it was last seen.
 func (t *Types) read(shard string, done func(error)) {
 	if t.byShard[shard] == nil {
 		t.byShard[shard] = &shardTypes{fresh: typesFresh}
@@ -86,15 +101,16 @@ func (t *Types) beginReading(shard string, s *shardTypes) {
 	waiting, home, began := s.waiting, t.topology.Current().Home(), t.runner.Now()
 	s.waiting, s.reading = nil, true
 	t.runner.Go(func(ctx context.Context) {
-		ofHome, homeErr := t.reader.UserTypes(ctx, home)
+		ofHome, homeErr := t.readHome(ctx, home)
 		ofShard, shardErr := t.reader.UserTypes(ctx, shard)
 		var types typeMap
 		err := cmp.Or(homeErr, shardErr, t.panics.Run(func() { types = newTypeMap(ofHome, ofShard) }))
+		usable := types.toHome != nil && shardErr == nil && (homeErr == nil || ofHome != nil)
 		t.runner.Submit(func() {
 			if t.runner.Abandoned() {
 				return
 			}
-			if s.read = t.runner.Now(); err == nil {
+			if s.read = t.runner.Now(); usable {
 				s.typeMap, s.home = types, home
 				s.fresh = min(max(typesRest*s.read.Sub(began), typesFresh), typesExpire*typesFresh)
 			}
@@ -106,6 +122,33 @@ func (t *Types) beginReading(shard string, s *shardTypes) {
 			}
 		})
 	})
+}
+
+// readHome returns the types of the home shard. With an error they are those of lastSeen, or nil. It is called off the
+// loop, and returns as soon as the shard is known to be down.
+func (t *Types) readHome(ctx context.Context, home string) (types []origin.UserType, err error) {
+	if err = t.reader.Down(home); err == nil {
+		ctx, cancel := context.WithCancel(ctx)
+		var watch sync.WaitGroup
+		watch.Go(func() {
+			for wait.Sleep(ctx, downPoll) == nil && t.reader.Down(home) == nil {
+			}
+			cancel()
+		})
+		types, err = t.reader.UserTypes(ctx, home)
+		cancel()
+		if watch.Wait(); err == nil {
+			return types, nil
+		}
+	}
+	types = nil
+	if seen := t.lastSeen(); seen != nil {
+		for _, known := range seen.Types {
+			types = append(types, origin.UserType(known))
+		}
+	}
+	return types, fmt.Errorf("clients see the home shard's OIDs of types, which cannot be read: %w",
+		cmp.Or(t.reader.Down(home), err))
 }
 
 // on returns the OIDs that a session has for its client's types. It waits only if it has to read the shard's types.

@@ -67,7 +67,7 @@ const longestPatience = time.Minute
 const noProfile = "its role's settings are being read"
 
 // profileOf returns the profile of a client, or why there is none. It may ask the home shard, and then fails as the
-// statement would if that cannot be done.
+// statement would if that is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot) (*profile, string, error) {
 	key := profileKey{client.Role(), client.Parsing()}
 	entry := snap.profiles[key]
@@ -100,6 +100,8 @@ func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry 
 	answer, err := client.AskHome(profileStatement)
 	if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && pg.Routine != "" && pg.Code != sqlerr.Cancelled {
 		return nil // by the server, which may still take the statement
+	} else if sqlerr.IsOutage(err) {
+		return nil // the statement may need only other shards
 	} else if err != nil {
 		return err
 	}

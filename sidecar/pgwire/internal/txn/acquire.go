@@ -44,7 +44,7 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 		return s, nil
 	}
 	recent := onShard(c.recent, shard)
-	s, ok := c.m.Pools.TryAcquire(shard, c.User, recent, func(s *Session) bool {
+	s, ok := c.tryAcquire(shard, recent, func(s *Session) bool {
 		return s.has(wanted) && !s.foreign && (!s.dirty || s == recent && s.owner == c.ID)
 	})
 	if !ok {
@@ -57,12 +57,24 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 	return s, nil
 }
 
+// tryAcquire is Pools.TryAcquire, but closes the sessions that idle_session_timeout might end under the next statement.
+func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
+	for {
+		s, ok := c.m.Pools.TryAcquire(shard, c.User, prefer, fits)
+		if !ok || s.idleLimit == 0 || c.m.now().Sub(s.Used) < s.idleLimit/2 {
+			return s, ok
+		}
+		s.Close()
+	}
+}
+
 func (c *Client) hold(s *Session) {
 	// A client's own traces mislead it too, once it has worked in another session: lastval would be an older one.
 	s.foreign = s.foreign || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
 	s.client, s.owner, s.Used = c, c.ID, c.m.now()
 	s.Lend((*borrower)(c))
 	c.held = append(c.held, s)
+	c.watchdog.arm()
 }
 
 // queue waits for the pool, at most for query_wait.
@@ -75,6 +87,9 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 	})
 	for !done && c.task.Interrupted() == nil {
 		c.task.Suspend()
+	}
+	if err != nil {
+		c.noteRefusal(shard, err)
 	}
 	c.m.deps.Counts.WaitTime += c.m.now().Sub(c.WaitingSince)
 	c.WaitingSince = time.Time{}
@@ -94,7 +109,7 @@ func (c *Client) Release(s *Session) {
 		return
 	}
 	c.recent = append(slices.DeleteFunc(c.recent, func(old *Session) bool { return old.Shard() == s.Shard() }), s)
-	s.Used = c.m.now()
+	s.Used, s.idleLimit = c.m.now(), c.watchdog.pooledLimit()
 	s.ResumeRead()
 	c.m.Pools.Release(s)
 }

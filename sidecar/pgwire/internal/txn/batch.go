@@ -28,6 +28,7 @@ type Batch struct {
 	drawn   []filling    // by the last WithIDs
 	// resetFailed says that a session has failed a reset that was not waited for, so the next attempt waits.
 	resetFailed bool
+	outage      outage
 }
 
 // mark is the point from which a batch can be repeated, on another shard if need be. It is valid while the client has
@@ -41,7 +42,7 @@ type mark struct {
 // Begin starts the next batch.
 func (b *Batch) Begin() {
 	b.Synced, b.Block, b.Rewritten, b.retry, b.checked = false, false, false, sqlerr.Retry{}, time.Time{}
-	b.Last, b.resetFailed, b.c.task.Cancelled = false, false, false
+	b.Last, b.resetFailed, b.outage, b.c.task.Cancelled = false, false, outage{}, false
 }
 
 // Recycle prepares b for any client. large says that it has worked on a large message, whose memory it must not keep.
@@ -50,6 +51,7 @@ func (b *Batch) Recycle(large bool) {
 		b.router = Router{}
 	}
 	b.c, b.router.c, b.router.scratch = nil, nil, wire.Spare(b.router.scratch)
+	b.outage = outage{}
 	b.Out.Reset(nil, nil)
 }
 
@@ -101,11 +103,11 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 			}
 		}
 	}
-	if !sqlerr.IsConflict(err) {
-		return 0, err
+	pause, again := time.Duration(0), b.avoidHome(err)
+	if sqlerr.IsConflict(err) {
+		c.m.deps.Suspect()
+		pause, again = b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)
 	}
-	c.m.deps.Suspect()
-	pause, again := b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)
 	if !again || !b.Repeatable() {
 		return 0, err
 	}

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -81,6 +80,7 @@ func (tx *Transaction) AttachAnywhere() (*Session, error) {
 		return tx.Attach(tx.current.Shard())
 	}
 	if unused := tx.snapshot.unused; len(unused) > 0 {
+		tx.standsIn = unused[0].Shard() != tx.m.topology().Home()
 		return tx.Attach(unused[0].Shard())
 	}
 	return tx.attachFor(plan.Anywhere)
@@ -93,7 +93,10 @@ func (tx *Transaction) attachFor(target plan.Target) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return tx.Attach(cmp.Or(p.Shard, t.Home()))
+	if p.Shard == "" {
+		return tx.attachDefault()
+	}
+	return tx.Attach(p.Shard)
 }
 
 // Other returns the transaction's session on a shard, unless it has none or that is the current one.

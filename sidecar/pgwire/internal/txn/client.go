@@ -62,6 +62,7 @@ type Client struct {
 	dialect   dialect
 	cursors   map[string]string // the shard of each cursor, by name
 	sequences sequences
+	watchdog  watchdog
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
 
@@ -74,7 +75,7 @@ type Client struct {
 // NewClient returns a client that is idle. The caller calls Remove once it has left.
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
-	c.Login.Settings, c.sequences.c, c.Memory = nil, c, m.Memory.Account(&c.task)
+	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.Memory.Account(&c.task)
 	m.clients[c] = struct{}{}
 	return c
 }
@@ -83,6 +84,7 @@ func (m *Manager) NewClient(l Login, front Frontend) *Client {
 func (c *Client) Remove() {
 	delete(c.m.clients, c)
 	delete(c.m.relays.listeners, c) // the next poll follows
+	c.watchdog.stop()
 	c.Memory.Close()
 }
 
@@ -108,6 +110,7 @@ func (c *Client) Transaction() *Transaction {
 			c.tx = &Transaction{}
 		}
 		c.tx.m, c.tx.c, c.tx.began = c.m, c, c.m.now()
+		c.watchdog.begin()
 	}
 	return c.tx
 }
@@ -187,6 +190,7 @@ func (c *Client) Recover(cause error) {
 		c.sequences.dropBlocks()
 		c.m.deps.Altered()
 		c.tx = nil
+		c.watchdog.end()
 	}
 }
 

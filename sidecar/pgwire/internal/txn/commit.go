@@ -45,7 +45,7 @@ func (x committer) commit(chain bool) error {
 
 // commitIn is commit for the one session that may have changed rows.
 func (x committer) commitIn(s *Session, chain bool) error {
-	if !s.Busy() && x.checkIsOld() {
+	if s.committing = true; !s.Busy() && x.checkIsOld() {
 		if err := x.recheck(s); err != nil {
 			return x.explainRefusal(s, err)
 		}

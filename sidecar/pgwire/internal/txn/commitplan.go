@@ -71,7 +71,7 @@ func planCommit(branches []branchFacts) (commitPlan, error) {
 		switch f := branches[i]; {
 		case n == 0:
 		case !f.HasRoom:
-			err = errNoRoomToPrepare(f.shard)
+			err = noRoomError{f.shard}
 		case f.LackingGrant != "":
 			err = sqlerr.Refuse(sqlerr.NotSupported, fmt.Sprintf(`Run "%s" on every shard.`, f.LackingGrant),
 				"the transaction has changed several shards, and after a failure no sidecar would be allowed to finish "+
@@ -85,9 +85,20 @@ func planCommit(branches []branchFacts) (commitPlan, error) {
 	return plan, nil
 }
 
-func errNoRoomToPrepare(shard string) error {
-	return sqlerr.Refuse(sqlerr.NotSupported,
-		"Set max_prepared_transactions to max_connections on every shard, and restart it.",
-		"the transaction has changed several shards and needs a two-phase commit, but max_prepared_transactions "+
-			"is 0 or used up on %s", shard)
+// noRoomError says that a shard cannot prepare another transaction.
+type noRoomError struct{ shard string }
+
+func (e noRoomError) Error() string {
+	return "the transaction has changed several shards and needs a two-phase commit, which " +
+		e.shard + " cannot prepare"
+}
+
+// forClient tells a passing lack from a setting that allows no prepared transaction at all.
+func (e noRoomError) forClient(disabled bool) error {
+	const cure = "Set max_prepared_transactions to max_connections on every shard, and restart it."
+	if disabled {
+		return sqlerr.Refuse(sqlerr.NotSupported, cure, "%v: max_prepared_transactions is 0", e)
+	}
+	return sqlerr.Refuse(sqlerr.OutOfMemory, "Repeat the transaction. "+cure,
+		"%v: maximum number of prepared transactions reached", e)
 }

@@ -37,12 +37,12 @@ func TestPlanCommit(t *testing.T) {
 		{"unless it has not written", "h w w", "[1 2] false"},
 		{"or another has a held cursor", "wh wc", "[1 0] false"},
 		{"the deciding shard needs no room", "wh0g w", "[0 1] false"},
-		{"no room", "wh w w0", "0A000"},
+		{"no room", "wh w w0", "no room"},
 		{"no right to finish", "wh wg", "0A000"},
 		{"DDL in two phases", "d dh", "[1 0] false"},
 		{"DDL without room", "d0 d dh", "[2 0 1] true"},
 		{"a migration that records itself", "dwh dg", "[0 1] true"},
-		{"a migration that changes sharded rows", "dh dw0", "0A000"},
+		{"a migration that changes sharded rows", "dh dw0", "no room"},
 		{"serializable readers", "hs s", "[] false"},
 		{"a serializable writer that has read elsewhere", "whs s", "0A000"},
 		{"serializable DDL", "dhs ds", "[0 1] false"},
@@ -53,7 +53,9 @@ func TestPlanCommit(t *testing.T) {
 		}
 		plan, err := planCommit(branches)
 		got := fmt.Sprint(plan.writers, plan.oneByOne)
-		if err != nil {
+		if _, noRoom := err.(noRoomError); noRoom {
+			got = "no room"
+		} else if err != nil {
 			got = sqlerr.StateOf(err)
 		}
 		if got != c.want {

@@ -129,6 +129,7 @@ func (x controller) rollbackTo() error {
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.ddl.forget()
+	x.c.watchdog.note(nil)
 	return nil
 }
 

@@ -21,5 +21,7 @@
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it.
 //   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.
+//   - P11: while the home shard is down, another one stands in for it where it gives the same answer (standin.go).
+//   - The client's idle and transaction timeouts are measured for the client, not for each session (timeouts.go).
 //   - DISCARD ALL never reaches a shard, and a session that has lost its slot of the budget is closed.
 package txn

@@ -28,7 +28,11 @@ type greeting struct {
 // Greet ends the client's start-up, so that it has settings.
 func (c *Client) Greet() error {
 	err := c.learnStartupSettings()
+	if c.batch.avoidHome(err) {
+		err = c.learnStartupSettings()
+	}
 	if err == nil {
+		c.watchdog.setDefaults(c.startup.defaults)
 		c.adoptStartupSettings()
 	}
 	return err
@@ -63,7 +67,12 @@ func (c *Client) Parameters() map[string]string {
 }
 
 // loginShard is the shard whose defaults the client is told.
-func (c *Client) loginShard() string { return cmp.Or(c.Shard, c.m.topology().Home()) }
+func (c *Client) loginShard() string {
+	if c.Shard != "" {
+		return c.Shard
+	}
+	return c.defaultShard()
+}
 
 // validGreeting returns a greeting, unless the shard has refused its user or changed the user's defaults since.
 func (m *Manager) validGreeting(key greetingKey, shard string) (greeting, bool) {
@@ -86,19 +95,21 @@ func (c *Client) awaitLoginCheck(shard string) {
 // session has the new ones, and the router must resolve names by the same search path. After a failure the next batch
 // tries again.
 func (c *Client) FollowDefaults() {
-	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(c.loginShard(), c.User, c.settings.dialect.asOf) {
+	shard := cmp.Or(c.Shard, c.m.topology().Home())
+	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(shard, c.User, c.settings.dialect.asOf) {
 		return
 	}
 	c.task.Cancelled = false // that was for the last batch
-	s, err := c.acquireWith(c.loginShard(), c.settings, false)
+	s, err := c.acquireWith(shard, c.settings, false)
 	if err != nil {
 		return
 	}
 	defer c.Release(s)
 	next := *c.settings
-	if next.dialect, err = s.fetchDialect(); err != nil {
+	if next.dialect, next.defaults, err = s.fetchDefaults(); err != nil {
 		return
 	}
+	c.watchdog.setDefaults(next.defaults)
 	if next.reported = s.parameters(); c.startup == c.settings {
 		c.startup = &next
 	}
@@ -118,7 +129,7 @@ func (c *Client) learnStartupSettings() error {
 	}
 	known, ok := m.validGreeting(key, shard)
 	if ok && m.now().Sub(known.learnt) >= greetingLife {
-		if s, idle := m.Pools.TryAcquire(shard, c.User, nil, nil); idle {
+		if s, idle := c.tryAcquire(shard, nil, nil); idle {
 			c.hold(s)
 			ok = false
 		}
@@ -132,11 +143,13 @@ func (c *Client) learnStartupSettings() error {
 		return err
 	}
 	defer c.Release(s)
+	defer func() { c.watchdog.setDefaults(c.startup.defaults) }() // before Release, which goes by them
+
 	if known, ok := m.validGreeting(key, shard); ok && m.now().Sub(known.learnt) < greetingLife { // during the wait
 		c.startup = known.settings
 		return nil
 	}
-	if c.startup.dialect, err = s.fetchDialect(); err != nil {
+	if c.startup.dialect, c.startup.defaults, err = s.fetchDefaults(); err != nil {
 		return err
 	}
 	c.startup.reported = s.parameters()

@@ -25,6 +25,9 @@ type heartbeat struct {
 // startHeartbeat takes ownership of the slice. The caller must stop the heartbeat before it releases a session.
 func startHeartbeat(m *Manager, sessions []*Session) *heartbeat {
 	h := &heartbeat{sessions: sessions, every: min(cmp.Or(m.cfg.WriteTimeout/3, slowestHeartbeat), slowestHeartbeat)}
+	for _, s := range sessions {
+		s.committing = true
+	}
 	h.timer = m.deps.Runner.AfterFunc(h.every, h.beat)
 	return h
 }
@@ -46,9 +49,12 @@ func (h *heartbeat) beat() {
 // stranded reports whether all writers have ended, one of them on a silent shard. The row service may go on trying to
 // reach that shard, and the branches that have only read must not keep their locks for so long.
 func (h *heartbeat) stranded() bool {
-	return slices.ContainsFunc(h.writers, func(s *Session) bool { return errors.Is(s.Lost(), sqlpool.ErrSilent) }) &&
+	return slices.ContainsFunc(h.writers, (*Session).isSilent) &&
 		!slices.ContainsFunc(h.writers, func(s *Session) bool { return !s.isIdle() })
 }
+
+// isSilent reports whether the session was given up because its shard does not answer.
+func (s *Session) isSilent() bool { return errors.Is(s.Lost(), sqlpool.ErrSilent) }
 
 // exclude is for a branch whose rows are about to be poisoned. Its idle limit must run, or it could commit after the
 // poison has expired.

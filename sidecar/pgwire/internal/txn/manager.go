@@ -100,10 +100,10 @@ func NewManager(cfg Config, deps Deps) *Manager {
 	m := &Manager{
 		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
 		Schemas: schemas.New(deps.Topology, deps.Shards, deps.Panics, deps.Log),
-		types:   backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, deps.Panics),
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
+	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
 	m.Memory = memory.NewBudget(cfg.MaxMemory, cfg.QueryWait, func(fn func()) { deps.Runner.Submit(fn) })
 	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}
 	m.Fences = &Fences{m: m, words: map[string][]string{}}

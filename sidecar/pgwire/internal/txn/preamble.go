@@ -98,6 +98,9 @@ func (r *Router) noteEffects() error {
 	tx := r.c.tx
 	tx.effects |= r.route.Effects
 	tx.runsTriggers = tx.runsTriggers || r.route.RunsTriggers
+	if len(r.route.Settings) > 0 {
+		r.c.watchdog.note(r.route.Settings)
+	}
 	return tx.settings.note(r.route.Settings, r.route.Effects.Has(bind.ChangesSettings), r.c.settings)
 }
 

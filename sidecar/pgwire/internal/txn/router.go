@@ -66,6 +66,9 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.ran {
 				return r.place(t, schema, st)
 			}
+			if m.deps.Shards.Down(t.Home()) != nil {
+				return exec.Placement{}, r.errHomeDown("it has a name that ringside does not know")
+			}
 		}
 		if err := errors.Join(c.task.Interrupted(), c.reloadSchema()); err != nil {
 			return exec.Placement{}, err
@@ -129,16 +132,21 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 		err = tx.confirmChanges()
 	}
 	var s *Session
-	switch home := tx.m.topology().Home(); {
+	switch {
 	case err != nil:
 	case r.route.Switching && r.route.Effects.Has(bind.Writes):
 		err = sqlerr.Conflict(p.Shard, "the table's rows are being distributed")
-	case p.Shard == "" && (r.route.Catalog || tx.Other(home) != nil) && !st.Plan.Effects.Has(bind.UsesCursor):
-		s, err = tx.Attach(home) // whose OIDs and clock the client has seen
-	case p.Shard == "":
+	case p.Shard == "" && st.Plan.Effects.Has(bind.UsesCursor):
 		s, err = tx.AttachAnywhere()
+	case p.Shard == "":
+		s, err = r.attachUnplaced(st)
+	case p.Check == exec.CheckHome:
+		s, p, err = r.attachForHome(st, p)
+	case p.Method != plan.NoMethod:
+		s, err = r.attachHome("it draws ids, or runs on several shards")
 	default:
 		s, err = tx.Attach(p.Shard)
+		tx.standsIn = false
 	}
 	if err == nil {
 		err = r.c.task.Interrupted()
@@ -158,6 +166,14 @@ func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, er
 	case st.Plan.Effects.Has(bind.UsesCursor):
 	case own.Shard != "" && t.ShardIndex(own.Shard) >= 0:
 		return tx.Attach(own.Shard)
+	case standing.Shard == "" && r.c.defaultShard() != t.Home():
+		_, schema, err := executor{tx}.Layout()
+		if err != nil {
+			return nil, err
+		}
+		if st.Plan.Portability(schema, &r.c.dialect.Session) == plan.NeedsHome {
+			return nil, r.errHomeDown("it names a home table, or what ringside does not know")
+		}
 	case away && own.Key == nil && standing.Shard == "":
 		schema := tx.m.Schemas.Current(t)
 		if schema == nil {
@@ -196,6 +212,9 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 func (r *Router) invalidOr(st *exec.Statement, err error) error {
 	// An error with a routine is a server's, for an earlier statement of the pipeline.
 	if e := sqlerr.ForClient(err); e.Code != sqlerr.NotSupported || e.Routine != "" || !st.Is(plan.Query) {
+		return err
+	}
+	if r.c.defaultShard() != r.c.m.topology().Home() {
 		return err
 	}
 	home, failed := r.c.tx.Attach(r.c.m.topology().Home())

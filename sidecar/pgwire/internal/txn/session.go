@@ -40,6 +40,9 @@ type Session struct {
 	reset            resetRun
 	sequencesChecked bool // see sequences.Check
 
+	watched   backend.Position // Next at the last tick of its client's watchdog
+	idleLimit time.Duration    // after which the server may end it in the pool; 0: none
+
 	branch
 }
 
@@ -53,6 +56,7 @@ type branch struct {
 	limited     bool         // the sidecar has limited its waits for locks
 	undone      bool         // the client has rolled back to a savepoint, and perhaps all writes with it
 	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
+	committing  bool         // the idle limits of the commit must run, see heartbeat.exclude
 	gate        gateRun
 	decision    earlyDecision
 	later       *wire.Statement // see PostLater

@@ -46,6 +46,7 @@ type settings struct {
 
 	dialect  dialect           // of a session with these settings
 	reported map[string]string // what such a session reports by ParameterStatus
+	defaults timeouts          // of the role; only in start-up settings
 }
 
 var (

@@ -205,12 +205,13 @@ func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 	return values, s.Exec(newSettings(values).sql)
 }
 
-func (s *Session) fetchDialect() (dialect, error) {
-	rows, err := s.Fetch(searchPathStatement)
-	if err != nil {
-		return dialect{}, err
+// fetchDefaults finds no timeouts if an operator has revoked the right to read the catalogs.
+func (s *Session) fetchDefaults() (dialect, timeouts, error) {
+	path, limits := s.Ask(searchPathStatement), s.Ask(defaultTimeoutsStatement, []byte(s.User))
+	if err := s.Settle(); err != nil && (!path.Done || sqlerr.StateOf(err) != sqlerr.NoPrivilege) {
+		return dialect{}, timeouts{}, err
 	}
-	return s.dialectOf(rows[0]), nil
+	return s.dialectOf(path.Rows[0]), defaultTimeouts(limits.Rows, &s.m.cfg), nil
 }
 
 // dialectOf takes the row of searchPathStatement.

@@ -122,7 +122,39 @@ func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []st
 			v.drop(tx)
 		}
 	}()
+	if err := v.begin(c, shards); err != nil {
+		return err
+	}
+	for len(v.unused) > 0 {
+		failed, err := newReadBarrier(c, v.unused).close()
+		if err == nil {
+			return v.takeBehindBarrier(tx)
+		}
+		if c.task.Interrupted() != nil || failed.Lost() == nil && sqlerr.StateOf(err) != sqlerr.Serialization {
+			return err
+		}
+		if i := slices.IndexFunc(v.unused, (*Session).isSilent); i >= 0 {
+			// The other servers may have ended their sessions, which held the barrier during the wait for that shard.
+			v.missing[v.unused[i].Shard()] = v.unused[i].Lost()
+			tx.releaseUnused(v.unused)
+			v.unused = nil
+			if err := v.begin(c, shards); err != nil {
+				return err
+			}
+			continue
+		}
+		v.missing[failed.Shard()] = err
+		tx.releaseUnused([]*Session{v.use(failed.Shard())})
+	}
+	return nil
+}
+
+// begin takes a session on each of the shards that is not missing.
+func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	for _, name := range shards {
+		if v.missing[name] != nil {
+			continue
+		}
 		s, err := c.acquireWith(name, c.settings, false)
 		if interrupted := c.task.Interrupted(); err != nil && interrupted != nil {
 			return interrupted
@@ -133,17 +165,6 @@ func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []st
 		s.branch = branch{claims: s.claims}
 		s.Post(beginBarrierStatement, wire.NoArguments)
 		v.unused = append(v.unused, s)
-	}
-	for len(v.unused) > 0 {
-		failed, err := newReadBarrier(c, v.unused).close()
-		if err == nil {
-			return v.takeBehindBarrier(tx)
-		}
-		if c.task.Interrupted() != nil || failed.Lost() == nil && sqlerr.StateOf(err) != sqlerr.Serialization {
-			return err
-		}
-		v.missing[failed.Shard()] = err
-		tx.releaseUnused([]*Session{v.use(failed.Shard())})
 	}
 	return nil
 }

@@ -33,6 +33,7 @@ type Transaction struct {
 
 	current  *Session   // of the last statement; it has run all of the prelude
 	others   []*Session // the other shards' sessions, which owe no answer between statements
+	standsIn bool       // current is there only because the home shard is down
 	pinned   bool
 	prelude  prelude
 	override exec.Override // by a comment on BEGIN
@@ -111,6 +112,11 @@ func (tx *Transaction) Conclude() (err error) {
 	case tx.current == nil:
 	case tx.wrapped && !tx.explicit:
 		err = committer{tx}.commit(false)
+	case tx.explicit && !tx.failed:
+		limits := tx.c.watchdog.ask(tx.current)
+		if err = tx.recheck(tx.current); err == nil {
+			tx.c.watchdog.take(limits)
+		}
 	default:
 		err = tx.recheck(tx.current)
 	}
@@ -170,6 +176,7 @@ func (tx *Transaction) detach() {
 		tx.giveBack(tx.current)
 	}
 	tx.current, tx.others, tx.survey, tx.c.batch.checked = nil, nil, survey{}, time.Time{}
+	tx.standsIn = false
 }
 
 func (tx *Transaction) giveBack(s *Session) {
@@ -211,6 +218,7 @@ func (tx *Transaction) end() (err error) {
 		c.forgetSessionState()
 	}
 	c.dialect, c.tx = c.settings.dialect, nil
+	c.watchdog.end()
 	c.front.TransactionEnded()
 	ack := tx.ack
 	clear(tx.routed.statements)

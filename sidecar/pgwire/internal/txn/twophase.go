@@ -11,6 +11,7 @@ import (
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -132,6 +133,9 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 		facts[i] = s.facts(x.m.topology(), state)
 	}
 	how, err := planCommit(facts)
+	if noRoom, ok := errors.AsType[noRoomError](err); ok {
+		err = explainNoRoom(onShard(sessions, noRoom.shard))
+	}
 	if err == nil {
 		err = x.ids.check(x.Transaction)
 	}
@@ -162,6 +166,16 @@ func (x committer) fenceBranches(beat *heartbeat) (writers []*Session, oneByOne 
 		}
 	}
 	return writers, how.oneByOne, err
+}
+
+var maxPreparedStatement = wire.Own("show max_prepared_transactions")
+
+func explainNoRoom(s *Session) error {
+	rows, err := s.Fetch(maxPreparedStatement)
+	if err != nil {
+		return err
+	}
+	return noRoomError{s.Shard()}.forClient(string(rows[0][0]) == "0")
 }
 
 func (x committer) sendPrepareAfterFence(s *Session) {
@@ -251,7 +265,7 @@ func explainUnprepared(shard string, err error) error {
 	switch {
 	case !ok:
 	case pg.Routine == "MarkAsPreparing" && (pg.Code == sqlerr.OutOfMemory || pg.Code == sqlerr.WrongState):
-		return errNoRoomToPrepare(shard)
+		return noRoomError{shard}.forClient(pg.Code == sqlerr.WrongState)
 	case pg.Code == sqlerr.NotSupported:
 		return sqlerr.Refuse(sqlerr.NotSupported, "Do that on the home shard only, or in a transaction of its own.",
 			"the transaction has changed several shards and needs a two-phase commit, but on %s: %s", shard, pg.Message)
