@@ -139,7 +139,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login", "sidecar/pgwire/internal/schemas",
 			"sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task", "sidecar/pgwire/internal/txn",
 		}, bound...), narrow},
-		"sidecar/internal/peers": {3, []string{"membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
+		"sidecar/internal/peers": {3, []string{"internal/pgpool", "membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
@@ -273,7 +273,7 @@ func outsides() []outside {
 		{[]string{"net/http/..."}, []string{"sidecar/admin", "internal/adminclient", "internal/localcluster", "internal/rig", "cmd/...", "loadtest", "loadtest/...", "examples/..."}, true, "HTTP is served by the admin part alone, and asked by programs"},
 		{[]string{"net", "net/url/...", "os/...", "log/...", "syscall", "database/sql/..."}, everybodyButPure, true, "pure packages touch nothing outside the process"},
 		{[]string{"github.com/alecthomas/kong/..."}, []string{"cmd/...", "loadtest/..."}, false, "flags are parsed only by programs"},
-		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "internal/propose", "loadtest"}, false, "one package reads the configuration file, one twemproxy's, and one the scenarios of load tests"},
+		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "internal/propose", "loadtest", "examples"}, false, "one package reads the configuration file, one twemproxy's, one the scenarios of load tests, and one rendered manifests"},
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},

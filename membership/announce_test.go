@@ -21,16 +21,20 @@ func TestMetaExtendsTheReleasedLayout(t *testing.T) {
 	if err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
 		t.Fatalf("%q, %v", b, err)
 	}
-	withoutDigest, digestAt := m, len(b)-2
+	withoutDigest, digestAt := m, len(b)-3
 	m.Keyspaces = otherID
 	withoutRevision := m
 	m.Revision = 1
+	withoutSQL := m
+	m.SQL = true
 	if b, err = m.encode(); err != nil || !bytes.HasPrefix(b, []byte(released)) || decodeMeta(b) != m {
 		t.Fatalf("%q, %v", b, err)
 	}
 	for n := len(released); n < len(b); n++ {
 		want := old
 		if n == len(b)-1 {
+			want = withoutSQL
+		} else if n == len(b)-2 {
 			want = withoutRevision
 		} else if n >= digestAt {
 			want = withoutDigest

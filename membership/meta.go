@@ -8,7 +8,7 @@ import (
 
 // Sizes. memberlist panics on node meta above 512 bytes, and meta lies in every alive message.
 const (
-	maxMeta      = 256 // up to the admin address; what follows takes 37 more at most
+	maxMeta      = 256 // up to the admin address; what follows takes 38 more at most
 	maxClusterID = 16
 	maxKeyspaces = 16
 	maxName      = 128
@@ -38,6 +38,8 @@ type Meta struct {
 	Keyspaces string
 	// Revision tells builds apart that know the same formats and act differently; 0 for a build that sends none.
 	Revision uint8
+	// SQL says that the sidecar has the SQL port. A build that sends no Revision does not tell.
+	SQL bool
 }
 
 // Layout of node meta (version 1):
@@ -48,7 +50,7 @@ type Meta struct {
 //	..     length and bytes of: version, redis, admin
 //	..     length and bytes of the cluster id, then format and newest format, 1 byte each; older builds omit all three
 //	..     length and bytes of the digest of the keyspaces; older builds omit it
-//	..     revision, 1 byte; older builds omit it
+//	..     revision, 1 byte, and 1 if it has the SQL port, 1 byte; older builds omit both
 //
 // Later versions append fields or change what follows boot; boot stays first in every version, since records are matched by it.
 const metaVersion = 1
@@ -79,7 +81,11 @@ func (m Meta) encode() ([]byte, error) {
 		return nil, fmt.Errorf("gossip: digest of the keyspaces %q is longer than %d bytes", m.Keyspaces, maxKeyspaces)
 	}
 	b = append(appendString(b, m.Cluster), m.Format, m.NewestFormat)
-	return append(appendString(b, m.Keyspaces), m.Revision), nil
+	var sql byte
+	if m.SQL {
+		sql = 1
+	}
+	return append(appendString(b, m.Keyspaces), m.Revision, sql), nil
 }
 
 // decodeMeta reads what it can: of a version that it does not know it takes the boot id alone, of garbage nothing.
@@ -115,5 +121,6 @@ func decodeMeta(b []byte) Meta {
 	if revision := r.byte(); !r.bad {
 		m.Revision = revision
 	}
+	m.SQL = r.byte() == 1 && !r.bad
 	return m
 }

@@ -56,7 +56,13 @@ func (v View) String() string { return fmt.Sprintf("%d/%s", v.Epoch, v.Phase) }
 
 // Confirmation is the last word of one shard about its view. It is written by whoever heard from the shard and read by every
 // event loop on every hit, so reading is one atomic load. The zero value confirms nothing.
-type Confirmation struct{ last atomic.Pointer[confirmed] }
+type Confirmation struct {
+	last     atomic.Pointer[confirmed]
+	distrust atomic.Bool // see DistrustExpired
+}
+
+// DistrustExpired makes Trust return Unheard in place of Expired, or ends that. Safe for concurrent use.
+func (c *Confirmation) DistrustExpired(on bool) { c.distrust.Store(on) }
 
 type confirmed struct {
 	view     View
@@ -138,8 +144,10 @@ func (c *Confirmation) Trust(now time.Time, ttl time.Duration, vnode uint16) (Vi
 		return l.view, Unheard
 	case l.withheld.Has(vnode):
 		return l.view, Avoided
-	case now.Sub(l.asked) > ttl:
-		return l.view, Expired
+	case now.Sub(l.asked) <= ttl:
+		return l.view, Current
+	case c.distrust.Load():
+		return l.view, Unheard
 	}
-	return l.view, Current
+	return l.view, Expired
 }

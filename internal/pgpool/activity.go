@@ -61,9 +61,9 @@ from (
 	order by pid in (select pid from blockers) desc, age desc nulls first limit 1
 ) b on true`
 
-// SampleActivity updates Stats.Activity over conn, at most once per second, and only while the pool is congested or
-// after NoteLockTimeout. waitingUpstream counts the requests in the caller's own queues. A failure keeps the previous
-// sample.
+// SampleActivity updates Stats.Activity over conn, at most once per second, and only while the pool is congested, SQL
+// clients are stalled, or after NoteLockTimeout. waitingUpstream counts the requests in the caller's own queues. A
+// failure keeps the previous sample.
 func (m *Monitor) SampleActivity(ctx context.Context, conn *pgx.Conn, waitingUpstream int) {
 	p, now := m.pool, time.Now()
 	previous, lockTimeout := p.activity.get()
@@ -71,7 +71,8 @@ func (m *Monitor) SampleActivity(ctx context.Context, conn *pgx.Conn, waitingUps
 		return
 	}
 	queue := p.admission.stats(now)
-	if !congested(queue.Waiting+waitingUpstream, queue.LastShed, now) && now.Sub(lockTimeout) >= recent {
+	if !congested(queue.Waiting+waitingUpstream, queue.LastShed, now) && now.Sub(lockTimeout) >= recent &&
+		now.Sub(p.clients.lastStall()) >= recent {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)

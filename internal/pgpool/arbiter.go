@@ -1,148 +1,161 @@
 package pgpool
 
 import (
-	"cmp"
 	"context"
-	"maps"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 )
 
-const (
-	// starvingMemory is how long a starving sidecar counts after its signal was last seen. Sidecars that take turns at
-	// too few slots raise the signal only now and then.
-	starvingMemory = 10 * time.Second
-	// evictionGrace is how long client sessions may keep slots that a starving sidecar needs. Most transactions end in
-	// that time.
-	evictionGrace = 2 * time.Second
-	// holderMemory is how long a process is remembered after a census last saw it in a slot.
-	holderMemory = 2 * time.Second
-	// staleAfter is how long a claim must have stayed the same, its age too, for its sidecar to count as paused.
-	staleAfter = 2 * time.Second
-)
+// auditEvery is how often a sidecar checks that its client sessions still have their locks.
+const auditEvery = 2 * time.Second
 
-// arbiter is what a Monitor remembers from one census to the next.
-type arbiter struct {
-	active       bool  // some sidecar had SQL clients
-	published    Usage // by this sidecar
-	starvingAt   time.Time
-	withStarving int // the number of sidecars then
-	crowdedSince time.Time
-	holders      map[uint32]time.Time // when each process was last seen in a slot
-	claims       map[claim]time.Time  // when each claim of the last census was first seen
-	reaper       reaper
+// serverSQL is an expression that identifies a database of one running server. Every role may evaluate it.
+const serverSQL = `extract(epoch from pg_catalog.pg_postmaster_start_time())::text || '/' ||
+(select oid from pg_catalog.pg_database where datname = pg_catalog.current_database())::text`
+
+// relocateSQL exchanges slot $2 for a free one of the first $3, and returns the session's slot.
+const relocateSQL = `select coalesce((select case when pg_advisory_unlock($1::int, $2::int) is not null then n end
+from (select n from generate_series(1, $3::int) n where pg_try_advisory_lock($1::int, n) limit 1) free), $2::int)`
+
+// unmarkedSQL returns those of the marks $1 that no session holds.
+var unmarkedSQL = fmt.Sprintf(`select array(select k from pg_catalog.unnest($1::int[]) k
+where pg_catalog.pg_try_advisory_xact_lock(%d, k))`, LockOwner)
+
+// Signals are what a probe has found by NoneStarvingSQL and Monitor.NoDemandSQL.
+type Signals struct {
+	Starving bool // a pool without any session waits for a slot
+	Demand   bool // a client session may wait for one
 }
 
-// Arbitrate divides the server's slots between the sidecars' pools and their SQL clients. conn must be the session
-// that has just answered a probe as the right database, and claimed says whether NoClaimsSQL was false there. While no
-// sidecar has SQL clients it sends nothing. After an error the previous division stays.
-func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, claimed bool) error {
-	p, a, now := m.pool, &m.arbiter, time.Now()
-	own, sidecars := p.clients.claim(a.published, now)
-	a.published = own.Usage
-	used := own.Usage != Usage{}
-	if !used && !claimed && !a.active {
-		return nil
+// NoDemandSQL returns a boolean expression for the next probe, which is false while a client session waits for a slot.
+// A sidecar that holds no slot leaves the flag alone: a thousand probes would keep the waiter from taking it.
+func (m *Monitor) NoDemandSQL() string {
+	if p := m.pool; p.slots.behindPooler.Load() && !p.clients.interest().active {
+		return "true"
 	}
-	server, err := identify(ctx, conn)
-	if err != nil {
+	return noDemandSQL
+}
+
+// Arbitrate acts on a probe for the sake of SQL clients, those of other sidecars too. conn must be the session that has
+// just answered it as the right database. What Arbitrate sends does not grow with the number of sidecars, and is
+// nothing as long as the cluster has no SQL port.
+func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, s Signals) (err error) {
+	p, own := m.pool, m.pool.clients.interest()
+	var server string
+	var found demand
+	defer func() { p.clients.probed(server, found) }()
+	if own.active || own.used && !Shared(conn) {
+		if server, err = identify(ctx, conn); err != nil {
+			return err
+		}
+	}
+	if s.Demand || own.denied {
+		if found, err = p.readDemand(ctx, conn, p.clients.division().fair()); err != nil {
+			found = demand{}
+			return err
+		}
+	}
+	if err := p.giveWay(ctx, conn, found); err != nil {
 		return err
 	}
-	var v verdict
-	if Shared(conn) {
-		v, a.active = judgePooled(own.Usage, p.slots.count(), sidecars), false
-	} else if v, err = m.divide(ctx, conn, own, sidecars); err != nil {
-		return err
+	if s.Starving && !found.unmet {
+		found = demand{unmet: true, level: p.slots.count()} // so only spare sessions are given up
 	}
-	v.Server = server
-	p.clients.decided(v, now)
-	p.leaveToClients(v.poolShare)
+	if s.Starving {
+		p.clients.leaveReservedSlots()
+	}
+	if own.active && time.Since(m.auditedAt) >= auditEvery {
+		m.auditedAt = time.Now()
+		if err := p.clients.audit(ctx, conn); err != nil {
+			return err
+		}
+	}
+	if p.fleet().Reaper && !Shared(conn) {
+		m.reaper.round(ctx, p, conn)
+	}
 	return nil
 }
 
-// divide publishes this sidecar's claim, takes a census, and moves the pool out of the way of client sessions.
-func (m *Monitor) divide(ctx context.Context, conn *pgx.Conn, own claim, sidecars int) (verdict, error) {
-	p, a, l := m.pool, &m.arbiter, linkOf(conn.PgConn())
-	former := p.slots.claimant.Swap(l)
+// giveWay moves the pool out of the way of a waiting client session, a step at each probe. The pools end up with equal
+// parts of the reserved slots, and grow again once no client session has had to wait for contentionMemory.
+func (p *Pool) giveWay(ctx context.Context, conn *pgx.Conn, found demand) error {
 	p.slots.vacateAbove.Store(0)
-	if former != nil && former != l {
+	if !found.unmet {
+		if !p.contention.recent() {
+			p.leaveToClients(0)
+		}
+		return nil
+	}
+	if p.contention.note(time.Now()); Shared(conn) {
+		return nil
+	}
+	reserved, held := p.reservedSlots(), p.Held()
+	p.leaveToClients(max(held-max(found.level, 1), reserved/max(p.fleet().Sidecars, 1), 1))
+	if err := relocate(ctx, conn, reserved); err != nil {
+		return err
+	}
+	// A pool's only session stays until another pool has left it a reserved slot, unless there are too few of those.
+	if min(held, p.Limit()) > 1 || p.TakesTurns() {
+		p.slots.vacateAbove.Store(int32(reserved))
 		p.closeIdle(p.slots.unwanted)
 	}
-	a.active = true
-	if err := publish(ctx, conn, own.keys(), own.Usage != Usage{}); err != nil {
-		return verdict{}, err
-	}
-	c, err := takeCensus(ctx, conn)
-	if err != nil {
-		return verdict{}, err
-	}
-	if !c.active() {
-		*a = arbiter{}
-		return verdict{}, publish(ctx, conn, nil, false)
-	}
-	for _, owner := range a.reaper.observe(c.claims, time.Now()) {
-		p.reap(ctx, conn, owner)
-	}
-	v := a.conclude(c, l.backend(), p.slots.count(), sidecars, time.Now())
-	if !v.vacate {
-		return v, nil
-	}
-	reserved := reservedSlots(p.slots.count(), v.sidecars)
-	p.slots.vacateAbove.Store(int32(reserved))
-	err = relocate(ctx, conn, reserved)
-	p.closeIdle(p.slots.unwanted)
-	return v, err
+	return nil
 }
 
-// conclude is judge with what takes several censuses to know. The census counts the sidecars too, because gossip misses
-// one that is starting or is cut off.
-func (a *arbiter) conclude(c census, own uint32, slots, sidecars int, now time.Time) verdict {
-	if c.starving {
-		a.starvingAt, a.withStarving = now, len(c.claims)+1
-	}
-	starving := now.Sub(a.starvingAt) < starvingMemory
-	sidecars = max(sidecars, len(c.claims))
-	if starving {
-		sidecars = max(sidecars, a.withStarving)
-	}
-	c.claims = a.pinStale(c.claims, now)
-	v := judge(c, own, slots, sidecars)
-	v.slots, v.holders = c.holders, a.recentHolders(c, now)
-	switch {
-	case !v.crowded || !starving:
-		a.crowdedSince = time.Time{}
-	case a.crowdedSince.IsZero():
-		a.crowdedSince = now
-	case now.Sub(a.crowdedSince) >= evictionGrace:
-		v.Evict = min(sidecars, slots)
-	}
-	return v
-}
-
-// pinStale returns the claims, with all sessions of paused sidecars as pinned. Otherwise a waiting sidecar would be
-// allotted a slot that is never given up.
-func (a *arbiter) pinStale(claims []claim, now time.Time) []claim {
-	before := a.claims
-	a.claims, claims = make(map[claim]time.Time, len(claims)), slices.Clone(claims)
-	for i, c := range claims {
-		a.claims[c] = cmp.Or(before[c], now)
-		if now.Sub(a.claims[c]) >= staleAfter {
-			claims[i].Pinned, claims[i].Wanted = c.Held, c.Held
+// leaveReservedSlots retires the client sessions whose slots have become reserved since they were opened. Their clients
+// keep them for as long as they need, and the pools take turns meanwhile.
+func (c *Clients) leaveReservedSlots() {
+	for _, s := range c.registered() {
+		if s.Slot <= c.pool.reservedSlots() {
+			c.retire(s)
 		}
 	}
-	return claims
 }
 
-// recentHolders returns the processes that have had a slot in c or within holderMemory before.
-func (a *arbiter) recentHolders(c census, now time.Time) []uint32 {
-	if a.holders == nil {
-		a.holders = map[uint32]time.Time{}
+// audit retires the sessions that have lost their slots. A function or a trigger may have released all of their locks.
+// Another sidecar may have the slot by now, so audit looks for the mark, which has gone with it.
+func (c *Clients) audit(ctx context.Context, conn *pgx.Conn) error {
+	sessions := c.registered()
+	if len(sessions) == 0 {
+		return nil
 	}
-	for _, pid := range c.holders {
-		a.holders[pid] = now
+	var marks, missing []int
+	for _, s := range sessions {
+		marks = append(marks, s.Owner)
 	}
-	maps.DeleteFunc(a.holders, func(_ uint32, seen time.Time) bool { return now.Sub(seen) > holderMemory })
-	return slices.Collect(maps.Keys(a.holders))
+	if err := conn.QueryRow(ctx, unmarkedSQL, marks).Scan(&missing); err != nil {
+		return err
+	}
+	for _, s := range sessions {
+		if slices.Contains(missing, s.Owner) {
+			c.retire(s)
+		}
+	}
+	return nil
+}
+
+// relocate moves conn's session to a reserved slot, if it has a client slot and a reserved one is free.
+func relocate(ctx context.Context, conn *pgx.Conn, reserved int) error {
+	l := linkOf(conn.PgConn())
+	if l.slot <= reserved {
+		return nil
+	}
+	err := conn.QueryRow(ctx, relocateSQL, int32(LockSlot), l.slot, reserved).Scan(&l.slot)
+	if err != nil {
+		_ = conn.Close(ctx) // it is unknown which slot the session holds
+	}
+	return err
+}
+
+// identify returns the value of serverSQL. It asks once per connection, unless a pooler may change the server.
+func identify(ctx context.Context, conn *pgx.Conn) (string, error) {
+	l := linkOf(conn.PgConn())
+	if l.server != "" && !Shared(conn) {
+		return l.server, nil
+	}
+	err := conn.QueryRow(ctx, "select "+serverSQL, pgx.QueryExecModeExec).Scan(&l.server)
+	return l.server, err
 }

@@ -21,15 +21,16 @@ import (
 // endpoint is a sidecar's pool with SQL clients. The test runs its probes.
 type endpoint struct {
 	*Pool
-	t       *testing.T
-	monitor *Monitor
+	t        *testing.T
+	monitor  *Monitor
+	claimant *Claimant
 }
 
 func newEndpoint(t *testing.T, dsn string, cfg Config) *endpoint {
 	t.Helper()
 	p := newPool(t, dsn, cfg)
 	p.Clients().SetDSN(dsn)
-	e := &endpoint{Pool: p, t: t, monitor: NewMonitor(p)}
+	e := &endpoint{Pool: p, t: t, monitor: NewMonitor(p), claimant: p.Clients().NewClaimant(func() {})}
 	t.Cleanup(e.monitor.Release)
 	return e
 }
@@ -37,12 +38,12 @@ func newEndpoint(t *testing.T, dsn string, cfg Config) *endpoint {
 // probe reports u, runs a round of the Monitor, and returns the allowance.
 func (e *endpoint) probe(u Usage) Allowance {
 	e.t.Helper()
-	_, _ = e.Clients().Report(u, nil)
+	_, _ = e.claimant.Report(u)
 	if err := e.arbitrate(e.t.Context()); err != nil {
 		e.t.Fatal(err)
 	}
 	e.monitor.Maintain()
-	a, _ := e.Clients().Report(u, nil)
+	a, _ := e.claimant.Report(u)
 	return a
 }
 
@@ -64,16 +65,17 @@ func (e *endpoint) arbitrate(ctx context.Context) error {
 		}
 		conn = e.monitor.Conn()
 	}
-	var unclaimed bool
-	if err := conn.QueryRow(ctx, "select "+NoClaimsSQL).Scan(&unclaimed); err != nil {
+	var s Signals
+	sql := "select not " + NoneStarvingSQL + ", not " + e.monitor.NoDemandSQL()
+	if err := conn.QueryRow(ctx, sql).Scan(&s.Starving, &s.Demand); err != nil {
 		return err
 	}
-	return e.monitor.Arbitrate(ctx, conn, !unclaimed)
+	return e.monitor.Arbitrate(ctx, conn, s)
 }
 
 func (e *endpoint) open(login Login) *ClientSession {
 	e.t.Helper()
-	s, err := e.Clients().Open(e.t.Context(), login)
+	s, err := e.claimant.Open(e.t.Context(), login)
 	if err != nil {
 		e.t.Fatal(err)
 	}
@@ -157,7 +159,7 @@ func TestClientSessionIsTheRolesOwn(t *testing.T) {
 		t.Errorf("after Cancel: %v", pg)
 	}
 
-	_, err := e.Clients().Open(t.Context(), Login{User: "no such role"})
+	_, err := e.claimant.Open(t.Context(), Login{User: "no such role"})
 	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" {
 		t.Errorf("an unknown role: %v", err)
 	}
@@ -176,7 +178,7 @@ func TestClientSessionNeedsTheProbedDatabase(t *testing.T) {
 	if e.Clients().Reusable(s) {
 		t.Error("a session of the former DSN is reusable")
 	}
-	if _, err := e.Clients().Open(t.Context(), superuser); !errors.Is(err, errOtherServer) {
+	if _, err := e.claimant.Open(t.Context(), superuser); !errors.Is(err, errOtherServer) {
 		t.Errorf("another database: %v", err)
 	}
 }
@@ -185,11 +187,11 @@ func TestClientSessionsBesideAPooler(t *testing.T) {
 	db := newDatabase(t)
 	pooler := realpgbouncer.Start(t, db.dsn, realpgbouncer.Options{})
 	e := newEndpoint(t, pooler.DSN(), Config{})
-	e.Clients().SetSidecars(2)
-	if a := e.probe(Usage{Wanted: 9}); a.Open != 4 || !a.Denied || db.claimLocks() != 0 {
-		t.Errorf("allowed %+v with %d locks, want half of 8 slots and no lock", a, db.claimLocks())
+	e.SetFleet(Fleet{Sidecars: 100, SQL: 100})
+	if a := e.probe(Usage{Wanted: 9}); !a.Open || a.Keep != 8 || db.claimLocks() != 0 {
+		t.Errorf("allowed %+v with %d locks, want all 8 slots and no lock", a, db.claimLocks())
 	}
-	if _, err := e.Clients().Open(t.Context(), superuser); !errors.Is(err, ErrPooler) {
+	if _, err := e.claimant.Open(t.Context(), superuser); !errors.Is(err, ErrPooler) {
 		t.Errorf("through the pooler: %v", err)
 	}
 	e.Clients().SetDSN(db.dsn)
@@ -215,28 +217,58 @@ func TestClientSessionsAfterARestartBehindAPooler(t *testing.T) {
 func TestClientsCannotTakeReservedSlots(t *testing.T) {
 	db := newDatabase(t)
 	e := newEndpoint(t, db.dsn, Config{Budget: 5})
-	e.Clients().SetSidecars(2)
+	e.SetFleet(Fleet{Sidecars: 100, SQL: 100})
 	e.probe(Usage{Wanted: 4})
 	if first, second := e.open(superuser), e.open(superuser); first.Slot != 4 || second.Slot != 3 {
 		t.Errorf("the sessions have the slots %d and %d, want 4 and 3", first.Slot, second.Slot)
 	}
-	if _, err := e.Clients().Open(t.Context(), superuser); !IsNoSlot(err) {
+	if _, err := e.claimant.Open(t.Context(), superuser); !IsNoSlot(err) {
 		t.Errorf("a third session: %v", err)
 	}
 	newEndpoint(t, db.dsn, Config{Budget: 5}).probe(Usage{})
 
-	e.Clients().SetSidecars(4)
-	_, err := e.Clients().Report(Usage{Wanted: 1}, nil)
-	const cure = "at least 6 (ringside shard set s1 --max-connections N)"
+	e.SetBudget(2)
+	_, err := e.claimant.Report(Usage{Wanted: 1})
+	const cure = "at least 3 (ringside shard set s1 --max-connections N)"
 	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), cure) {
-		t.Errorf("four sidecars at four slots: %v", err)
+		t.Errorf("a budget of one slot: %v", err)
 	}
+}
+
+// openBeside opens a session while the others probe, as a sidecar does: it tries again after each refusal.
+func (e *endpoint) openBeside(u Usage, probeOthers func()) (s *ClientSession) {
+	e.t.Helper()
+	ended := make(chan error, 1)
+	opening := false
+	rig.Await(e.t, "a slot is handed over", func() bool {
+		if probeOthers(); e.probe(u).Open && !opening {
+			opening = true
+			go func() {
+				var err error
+				s, err = e.claimant.Open(e.t.Context(), superuser)
+				ended <- err
+			}()
+		}
+		select {
+		case err := <-ended:
+			if opening = false; err != nil && !IsNoSlot(err) {
+				e.t.Fatal(err)
+			}
+			return err == nil
+		default:
+			return false
+		}
+	})
+	e.t.Cleanup(func() { _ = s.Conn.Close() })
+	return s
 }
 
 // The pool that has grown belongs to a sidecar without SQL clients, and its Monitor has the last slot.
 func TestPoolGivesWayToClients(t *testing.T) {
 	db := newDatabase(t)
 	busy, grown := newEndpoint(t, db.dsn, Config{Share: 1}), newEndpoint(t, db.dsn, Config{QueueWait: 4 * time.Second})
+	busy.SetFleet(Fleet{Sidecars: 2, SQL: 1})
+	grown.SetFleet(Fleet{Sidecars: 2, SQL: 1})
 	busy.probe(Usage{})
 	var held []*Session
 	for range 6 {
@@ -250,44 +282,70 @@ func TestPoolGivesWayToClients(t *testing.T) {
 	for _, s := range held {
 		s.Release()
 	}
-	if db.slotsTaken() != 8 || db.claimLocks() != 0 {
-		t.Fatalf("without clients: %d slots and %d claim locks, want 8 and 0", db.slotsTaken(), db.claimLocks())
+	if db.slotsTaken() != 8 {
+		t.Fatalf("without clients: %d slots, want 8", db.slotsTaken())
 	}
-
-	var sessions []*ClientSession
-	rig.Await(t, "the clients have all client slots", func() bool {
-		if a := busy.probe(Usage{Held: len(sessions), Wanted: 9}); len(sessions) < a.Open {
-			sessions = append(sessions, busy.open(superuser))
-		}
-		grown.probe(Usage{})
-		return len(sessions) == 6
-	})
-	if grown.Limit() != 1 || grown.Held() != 1 {
-		t.Errorf("the pool has %d sessions and a limit of %d, want 1", grown.Held(), grown.Limit())
+	for n := range 6 {
+		busy.openBeside(Usage{Held: n, Wanted: 9}, func() {
+			grown.rest.used(time.Now()) // at rest it would close its sessions anyway
+			grown.probe(Usage{})
+		})
 	}
-
-	for _, s := range sessions {
-		_ = s.Conn.Close()
+	if grown.Limit() != 1 || grown.Held() != 1 || db.claimLocks() != 0 {
+		t.Errorf("the pool has %d sessions and a limit of %d, want 1; %d locks are left",
+			grown.Held(), grown.Limit(), db.claimLocks())
 	}
-	busy.probe(Usage{})
-	grown.probe(Usage{})
-	if grown.Limit() != 8 || db.claimLocks() != 0 {
-		t.Errorf("after the clients: a limit of %d and %d claim locks, want 8 and 0", grown.Limit(), db.claimLocks())
+	grown.contention.note(time.Now().Add(-contentionMemory))
+	if grown.probe(Usage{}); grown.Limit() != 8 {
+		t.Errorf("long after the last wait: a limit of %d, want 8", grown.Limit())
 	}
 }
 
-func TestOutdatedClaimEndsWithItsSession(t *testing.T) {
+func TestASlotIsHandedOverBehindAPooler(t *testing.T) {
 	db := newDatabase(t)
-	e := newEndpoint(t, db.dsn, Config{})
-	e.probe(Usage{Wanted: 1})
-	e.monitor.Release()
-	former, err := e.Acquire(t.Context(), Request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	e.probe(Usage{Wanted: 1})
-	former.Release()
-	rig.Await(t, "one session has a claim", func() bool {
-		return db.count(`select count(distinct pid) from `+ownLocksSQL+` and classid = $1`, LockClaim) == 1
+	pooler := realpgbouncer.Start(t, db.dsn, realpgbouncer.Options{})
+	holder, waiter := newEndpoint(t, pooler.DSN(), Config{Budget: 2}), newEndpoint(t, pooler.DSN(), Config{Budget: 2})
+	holder.Clients().SetDSN(db.dsn)
+	waiter.Clients().SetDSN(db.dsn)
+	holder.probe(Usage{Wanted: 1})
+	only := holder.open(superuser)
+	waiter.openBeside(Usage{Wanted: 1}, func() {
+		if holder.probe(Usage{Held: 1, Wanted: 2}).Keep == 0 {
+			_ = only.Conn.Close()
+		}
 	})
+}
+
+// An older build holds the flag while it has SQL clients, and yields only to claims.
+func TestSlotsAreSharedWithOlderBuilds(t *testing.T) {
+	db := newDatabase(t)
+	e := newEndpoint(t, db.dsn, Config{Budget: 3})
+	db.exec(`select pg_advisory_lock($1::int, 0), pg_advisory_lock($2::int, 2)`, LockClaim, LockSlot)
+	s := e.openBeside(Usage{Wanted: 1}, func() {
+		if db.count(`select count(*) from `+ownLocksSQL+` and classid = $1 and objid = $2`, LockClaim, claimWanted+2) > 0 {
+			db.exec(`select pg_advisory_unlock($1::int, 2)`, LockSlot)
+		}
+	})
+	if a := e.probe(Usage{Held: 1}); s.Slot != 2 || a.Keep != 0 {
+		t.Errorf("it has slot %d, and may keep %d spare sessions", s.Slot, a.Keep)
+	}
+}
+
+// Guards P6 where the budget is too large for the server.
+func TestTheServersLastConnectionsStayWithOthers(t *testing.T) {
+	server := rig.OwnPostgres(t, map[string]string{
+		"max_connections": "10", "superuser_reserved_connections": "1", "autovacuum": "off",
+	})
+	e := newEndpoint(t, server.DSN(), Config{Budget: 64})
+	e.probe(Usage{Wanted: 64})
+	for range 5 {
+		e.open(superuser)
+	}
+	if _, err := e.claimant.Open(t.Context(), superuser); !errors.Is(err, errNoSlot) {
+		t.Errorf("a seventh session of nine: %v", err)
+	}
+	conn := connect(t, server.DSN())
+	if got, err := e.trySlot(t.Context(), conn); got || err != nil {
+		t.Errorf("a pool's session has got a slot: %v, %v", got, err)
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"strconv"
 	"sync/atomic"
@@ -19,12 +18,6 @@ const ClientApplicationName = "ringside sql"
 
 // clientHelloSQL shows whether a client session is fit for use.
 const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true)`
-
-// clientSlotSQL takes the highest free slot from $2 down to $3, and returns its number; 0 if none is free. It also
-// marks the session with the lock ($4, $5).
-const clientSlotSQL = NoSlotYet + ` select coalesce((select n from pg_catalog.generate_series($2::int, $3::int, -1) n
-where pg_catalog.pg_try_advisory_lock($1::int, n) limit 1), 0),
-pg_catalog.pg_try_advisory_lock_shared($4::int, $5::int)`
 
 var errOtherServer = errors.New("this is not the database that has answered as the shard: " +
 	"if the shard has a direct_dsn, it must lead to the same database as its dsn")
@@ -51,7 +44,7 @@ func (l Login) parameters() map[string]string {
 }
 
 // ClientSession is a new session for SQL clients. It has no setting but those of its start-up message, no prepared
-// statement, and no lock but Slot and Owner. It belongs to the caller of Clients.Open, which ends it by closing Conn.
+// statement, and no lock but Slot and Owner. It belongs to the caller of Claimant.Open, which ends it by closing Conn.
 type ClientSession struct {
 	// Conn is idle, and nothing has been read ahead. It is a *tls.Conn, or the socket itself.
 	Conn net.Conn
@@ -71,8 +64,8 @@ type ClientSession struct {
 	addr       net.Addr // of the server, or of a proxy
 	proxied    bool
 	generation uint64
-	opened     time.Time      // after it took its slot
-	backend    uint32         // the server's process; a proxy makes up PID
+	waited     bool           // for its slot
+	retired    atomic.Bool    // it has lost its slot, or must leave it
 	hijacked   *pgconn.PgConn // knows the address and the key for a cancel request
 }
 
@@ -96,14 +89,12 @@ func (s *ClientSession) Ping(ctx context.Context) error {
 	return ping(ctx, s.addr)
 }
 
-// Open opens a session in a client slot, under the connect semaphore. The caller should have an Allowance for it.
-// IsNoSlot holds for the error if the budget or the server is full. A refused login wraps a *pgconn.PgError.
-func (c *Clients) Open(ctx context.Context, login Login) (*ClientSession, error) {
-	p := c.pool
+// open implements Claimant.Open.
+func (c *Clients) open(ctx context.Context, login Login, a attempt) (*ClientSession, error) {
 	c.mu.Lock()
-	dsn, v, generation := c.dsn, c.verdict, c.generation.Load()
+	dsn, server, generation := c.dsn, c.server, c.generation.Load()
 	c.mu.Unlock()
-	cc, err := c.configure(dsn, login, v.Server)
+	cc, err := c.configure(dsn, login, server)
 	if err != nil {
 		return nil, err
 	}
@@ -113,16 +104,14 @@ func (c *Clients) Open(ctx context.Context, login Login) (*ClientSession, error)
 	}
 	var s *ClientSession
 	if err == nil {
-		if s, err = c.admit(ctx, conn, login.User, v); err != nil {
+		if s, err = c.admit(ctx, conn, login.User, a); err != nil {
 			_ = conn.Close(ctx) // it has done nothing
 		}
 	}
 	if err != nil {
-		c.suspend()
-		p.cfg.WakeMonitor()
 		return nil, err
 	}
-	s.Server, s.source, s.generation = v.Server, c, generation
+	s.Server, s.source, s.generation = server, c, generation
 	return s, nil
 }
 
@@ -193,21 +182,14 @@ func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error 
 }
 
 // admit gives a new session its slot, returns its connect permit, and takes it away from pgx.
-func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, v verdict) (*ClientSession, error) {
+func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, a attempt) (*ClientSession, error) {
 	p, l := c.pool, linkOf(conn.PgConn())
-	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.SlotTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.SlotTimeout+slotWait)
 	defer cancel()
-	slots, first := p.slots.count(), 1
-	if !p.slots.behindPooler.Load() {
-		first += reservedSlots(slots, v.sidecars)
-	}
 	role := readRole(ctx, conn, NoSlotYet, user)
-	err := conn.QueryRow(ctx, clientSlotSQL, int32(LockSlot), slots, first, int32(LockOwner), c.owner).Scan(&l.slot, nil)
+	waited, err := p.takeClientSlot(ctx, conn, a)
 	if err != nil {
 		return nil, err
-	}
-	if l.slot == 0 {
-		return nil, fmt.Errorf("shard %s: %w", p.cfg.Name, errNoSlot)
 	}
 	if err := p.returnPermit(ctx, conn); err != nil {
 		return nil, err
@@ -222,8 +204,8 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, v verd
 	}
 	s := &ClientSession{
 		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
-		Owner: c.owner, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
-		opened: time.Now(), backend: l.backend(), hijacked: conn.PgConn(),
+		Owner: p.owner + l.slot, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
+		waited: waited, hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {
 		s.Conn = gated.Conn

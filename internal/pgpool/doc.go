@@ -29,10 +29,15 @@
 //
 // SQL clients bring their own role and settings, and keep a session for as long as they like. So their sessions are a
 // class of their own (Clients). They pass steps 3 and 4 too (clientsession.go), but never enter the pool, and can take
-// only the slots that are not reserved for pools (allot.go). With each probe, the sidecars publish their demand on the
-// server and read that of the others (census.go). Each derives the same division from it, and opens or closes its own
-// sessions accordingly (arbiter.go). While no sidecar has SQL clients, none of this happens. The census also
-// shows a frozen sidecar, whose clients' transactions the others end (reaper.go).
+// only the slots that are not reserved for pools (fleet.go). A sidecar opens them as its clients need them (Claimant).
+// One that finds no slot free waits on the server, and signals how many sessions its sidecar has (demand.go). The
+// probes of the others see that (arbiter.go), and those that have more yield (claim.go). A few sidecars also look for a
+// frozen one, whose clients' transactions they end (reaper.go).
+//
+// # More sidecars than slots
+//
+// Sidecars then take turns, and none keeps an idle session of either kind (rest.go). So under a light load most slots
+// are free, and a request costs a new connection instead of a wait.
 //
 // # Settings and poolers
 //
@@ -48,9 +53,13 @@
 //
 //   - The sessions of all sidecars together stay within the budget, because the server arbitrates the slots. The
 //     exceptions are a transaction pooler in front of the server, the second connection to a proxy, and a moment of
-//     overshoot after the budget is lowered or while the connect semaphore is unavailable (backoff.go).
+//     overshoot after the budget is lowered, while the process of a closed client session exits, or while the connect
+//     semaphore is unavailable (backoff.go).
 //   - The sessions of one pool stay within its limit: a permit is returned only when its session is idle again or gone.
-//   - Client sessions leave a slot to every sidecar. If more sidecars come, the client sessions in their slots end.
+//   - Client sessions leave the reserved slots to the pools, and can always have half of all. No session is ended for
+//     another sidecar while a client uses it.
+//   - No session stays that has one of the server's last three connections, unless it has the first or the last slot.
+//   - What a sidecar sends and reads with each probe does not depend on the number of sidecars.
 //   - Waiting requests are bounded in number and in time. A request that is shed has sent nothing.
 //   - Cancelling a caller's context ends its wait in the queue and nothing else. Cancelling a connection attempt or a
 //     statement would cost a connection just when connections are scarce.

@@ -57,14 +57,8 @@ type link struct {
 	slot       int         // that the session holds; 0 if it has none
 	translator *translator // of a shared connection in a pool
 	server     string      // the value of serverSQL; empty until it is needed
-	claim      []int32     // the keys of class LockClaim that the session holds, without the flag
-	flag       bool
-}
 
-// backend returns the id of the server's process.
-func (l *link) backend() uint32 {
-	pid, _ := strconv.ParseUint(l.pid, 10, 32) // it is the text of an integer
-	return uint32(pid)
+	formerHolders []uint32 // of a client session: the processes that had a slot when it began to wait for one
 }
 
 // linkOf returns the link of a connection; the zero value if it was not made by Configure.

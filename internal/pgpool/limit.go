@@ -2,9 +2,7 @@ package pgpool
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -115,27 +113,6 @@ func (p *Pool) applyLimit() {
 	p.cfg.WakeMonitor() // it may have gained or lost the right to a session of its own
 }
 
-// Shortfall is how many sidecars have no session at any time, because they outnumber the slots. It is 0 behind a
-// transaction pooler, and until a connection attempt has shown whether there is one.
-func (p *Pool) Shortfall() int {
-	if p.slots.behindPooler.Load() || !p.slots.contested.Load() {
-		return 0
-	}
-	return max(-int(p.limiter.share.Load()), 0)
-}
-
-// ShortfallWarning describes a Shortfall and its cure, and is empty if there is none.
-func (p *Pool) ShortfallWarning() string {
-	short, slots := p.Shortfall(), p.slots.count()
-	if short == 0 {
-		return ""
-	}
-	primary, _, _ := strings.Cut(p.cfg.Name, "/") // a replica has its primary's budget
-	return fmt.Sprintf("%d sidecars take turns at %d connection slots, so requests fail with OVERLOADED: raise the "+
-		"budget (ringside shard set %s --max-connections N), or put a transaction pooler in front of the server",
-		slots+short, slots, primary)
-}
-
 // Limit is how many sessions the pool may hold: at least 1.
 func (p *Pool) Limit() int { return int(p.limiter.limit.Load()) }
 
@@ -201,6 +178,9 @@ func (p *Pool) lowerCeiling() {
 	l.resizing.Lock()
 	defer l.resizing.Unlock()
 	usable, life := p.Usable(), ceilingLife/2+rand.N(ceilingLife)
+	if usable > 0 && p.fleet().SQL > 0 { // client sessions keep their slots for long
+		life = max(life, min(p.backoff.left(time.Now()), fairHold))
+	}
 	l.mu.Lock()
 	l.deniedAt = time.Now()
 	l.ceiling, l.ceilingUntil = usable, l.deniedAt.Add(life)

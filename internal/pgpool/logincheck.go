@@ -63,7 +63,7 @@ func fatalCode(err error) string {
 // The session takes no slot: it keeps its connect permit until it has ended, so it stays within the budget.
 func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
 	c.mu.Lock()
-	dsn, server := c.dsn, c.verdict.Server
+	dsn, server := c.dsn, c.server
 	c.mu.Unlock()
 	cc, err := c.configure(dsn, login, server)
 	if err != nil || c.pool.Refusal() != nil {

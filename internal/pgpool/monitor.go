@@ -13,9 +13,9 @@ import (
 // the pool's upkeep. If the limit allows, it keeps a reserved session between probes, which needs no permit. Otherwise
 // it borrows one from the callers. A round goes like this:
 //
-//  1. MustShare says whether the probe may keep a session.
+//  1. Unless MaySkip, MustShare says whether the probe may keep a session.
 //  2. The probe runs on Conn, after Reserve if that is nil, or on a session from Borrow. It includes NoneStarvingSQL
-//     and, on a server that takes SQL clients, NoClaimsSQL.
+//     and, on a server that takes SQL clients, NoDemandSQL.
 //  3. Arbitrate, on such a server and the same session.
 //  4. Yield, if a sidecar is starving.
 //  5. Maintain.
@@ -28,8 +28,9 @@ type Monitor struct {
 	pool *Pool
 	conn *pgxpool.Conn // the reserved session, or nil
 
-	arbiter arbiter
-	warned  bool // of the present shortfall
+	auditedAt time.Time
+	reaper    reaper
+	warned    bool // of the present shortfall
 }
 
 // NewMonitor returns the Monitor of p. Its Release must be called before p is closed.
@@ -39,7 +40,7 @@ func NewMonitor(p *Pool) *Monitor { return &Monitor{pool: p} }
 // keep it from the callers, so MustShare releases the reserved session.
 func (m *Monitor) MustShare() bool {
 	p := m.pool
-	share := p.Limit() < 2 || p.limiter.deniedRecently() && p.Held() < 2 || p.atRest()
+	share := p.Limit() < 2 || p.limiter.deniedRecently() && p.Held() < 2 || p.atRest() || p.TakesTurns()
 	if share {
 		m.Release()
 		p.raiseCeiling()
@@ -115,7 +116,7 @@ func (m *Monitor) Yield() {
 // Maintain brings the pool's size in line with its limit, its use, and the sessions that the probe has gained.
 func (m *Monitor) Maintain() {
 	p := m.pool
-	if m.conn != nil && p.slots.abolished(m.conn.Conn()) {
+	if m.conn != nil && (p.slots.abolished(m.conn.Conn()) || p.slots.inTheWay(m.conn.Conn())) {
 		m.Release()
 	}
 	p.raiseCeiling()

@@ -3,7 +3,6 @@ package pgpool
 import (
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
@@ -63,6 +62,8 @@ type Pool struct {
 	closing   closing
 	clients   Clients
 
+	contention     contention
+	owner          int           // see LockOwner
 	connectTimeout time.Duration // for all hosts of the DSN together, before Config.Patience
 	reserved       atomic.Bool   // the Monitor holds a session of its own
 }
@@ -82,8 +83,11 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 		connectTimeout: time.Duration(1+len(cc.Fallbacks)) * cc.ConnectTimeout,
 	}
 	p.clients.pool, p.clients.connectTimeout = p, perHost
-	p.clients.owner = 1 + rand.IntN(maxClaimed) // two sidecars that draw the same are only reaped if both freeze
-	p.rest.created = time.Now()
+	p.clients.claimants, p.clients.sessions = map[*Claimant]struct{}{}, map[int]*ClientSession{}
+	p.owner = newOwner()
+	p.SetFleet(Fleet{})
+	p.rest.created, p.rest.linger = time.Now(), time.AfterFunc(time.Hour, p.closeUnused)
+	p.rest.linger.Stop()
 	p.slots.budget.Store(int32(cfg.Budget))
 	p.admission.growth.usable = p.Usable
 	conf.MaxConnLifetimeJitter = connLifetimeJitter

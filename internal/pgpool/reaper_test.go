@@ -7,29 +7,24 @@ import (
 	"time"
 )
 
-func TestOnlyASidecarWhoseClaimsStandStillIsFrozen(t *testing.T) {
-	still := claim{pid: 1, owner: 7}
-	running := func(owner, second int) claim {
-		return claim{pid: 2, owner: owner, age: time.Duration(second) * time.Second}
-	}
-	steady := []int{0, 2, 4, 5, 6, 7, 9, 11, 12}
+func TestOnlyASuspectThatStaysSilentIsFrozen(t *testing.T) {
+	heardAt := func(second int) []suspect { return []suspect{{Owner: 7, Heard: time.Unix(int64(second), 0)}} }
+	steady := []int{0, 1, 2, 3, 4, 5, 6, 7}
 	for _, c := range []struct {
 		name     string
-		censuses []int // in seconds, like want
-		claims   func(second int) []claim
+		rounds   []int // in seconds, like want
+		suspects func(second int) []suspect
 		want     []int
 	}{
-		{"frozen", steady, func(s int) []claim { return []claim{still, running(8, s)} }, []int{6, 12}},
-		{"an old claim beside a new one", steady, func(s int) []claim { return []claim{running(7, s), still} }, nil},
-		{"a build that marks no sessions", steady, func(int) []claim { return []claim{{pid: 1}} }, nil},
-		{"slow", steady, func(s int) []claim { return []claim{running(7, s/5)} }, nil},
-		{"without a session", steady, func(s int) []claim { return []claim{still}[min(s, 1):] }, nil},
-		{"the observer is paused", []int{0, 2, 60, 62, 64}, func(int) []claim { return []claim{still} }, []int{64}},
+		{"frozen", steady, func(int) []suspect { return heardAt(0) }, []int{3, 6}},
+		{"slow", steady, func(s int) []suspect { return heardAt(s / 3) }, nil},
+		{"back after a pause of the server", steady, func(s int) []suspect { return heardAt(0)[min(s, 1):] }, nil},
+		{"the reaper is paused", []int{0, 2, 60, 61}, func(int) []suspect { return heardAt(0) }, []int{61}},
 	} {
 		var r reaper
 		var got []int
-		for _, second := range c.censuses {
-			for range r.observe(c.claims(second), time.Unix(int64(second), 0)) {
+		for _, second := range c.rounds {
+			for range r.observe(c.suspects(second), time.Unix(int64(second), 0)) {
 				got = append(got, second)
 			}
 		}
@@ -42,17 +37,21 @@ func TestOnlyASidecarWhoseClaimsStandStillIsFrozen(t *testing.T) {
 // A role that cannot see what a session waits for might end a commit that the standby lacks.
 func TestOnlySessionsThatTheRoleCanSeeAreReaped(t *testing.T) {
 	db := newDatabase(t)
-	db.exec(`create role reaped login; create role reaping in role pg_signal_backend`)
+	db.exec(`create role reaped login; create role reaping login in role pg_signal_backend`)
 	defer db.exec(`reset role; drop role reaped, reaping`)
 	client := connect(t, db.dsn+"&user=reaped")
-	_, err := client.Exec(t.Context(), fmt.Sprintf(`begin; select pg_advisory_lock_shared(%d, 7)`, LockOwner))
+	pool, owner := connect(t, db.dsn+"&user=reaping"), newOwner()
+	_, err := client.Exec(t.Context(), fmt.Sprintf(`begin; select pg_advisory_lock_shared(%d, %d)`, LockOwner, owner+3))
+	if err == nil {
+		_, err = pool.Exec(t.Context(), `select pg_advisory_lock_shared($1::int, $2::int)`, lockPoolOwner, owner)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for want, grant := range []string{"", "grant pg_monitor to reaping;"} {
 		db.exec(`reset role;` + grant + `set role reaping`)
 		var ended, left int
-		err := db.conn.QueryRow(t.Context(), reapSQL, 7, 0, 0).Scan(&ended, &left)
+		err := db.conn.QueryRow(t.Context(), reapSQL, 0, owner).Scan(&ended, &left)
 		if err != nil || ended != want || left != 1-want {
 			t.Fatalf("after %q: %d ended, %d left, %v", grant, ended, left, err)
 		}

@@ -170,6 +170,9 @@ func (s *Session) Release() {
 // broken connection counts until pgx has cleaned it up.
 func (p *Pool) putBack(conn *pgxpool.Conn, hasPermit bool) {
 	omitPrelude(conn.Conn(), false)
+	if p.TakesTurns() {
+		p.rest.linger.Reset(poolLinger)
+	}
 	if !conn.Conn().IsClosed() && (p.limiter.takeSurplus() || p.slots.unwanted(conn.Conn())) {
 		discard(conn)
 	}

@@ -46,13 +46,22 @@ const (
 // NoneStarvingSQL is a boolean expression that is false while a sidecar is starving.
 var NoneStarvingSQL = fmt.Sprintf("pg_try_advisory_xact_lock_shared(%d, 0)", LockSlot)
 
+// roomSQL is an expression for the connections that the server has left beyond three, which stay with other programs
+// even if the budget is too large for the server. It is negative if the session itself has one of those. So that a
+// crowded server can be used at all, the first slot and the last are granted nonetheless.
+const roomSQL = `(pg_catalog.current_setting('max_connections')::int - 3
+- pg_catalog.current_setting('superuser_reserved_connections')::int
+- coalesce(pg_catalog.current_setting('reserved_connections', true)::int, 0)
+- (select pg_catalog.sum(numbackends) from pg_catalog.pg_stat_database)::int)`
+
 // slotSQL takes the lowest free one of $2 slots, and returns its number; LIMIT ends the scan at the first lock that it
-// gets. It returns 0 if none is free. It also turns on TCP keep-alives: by default, a server would keep the slots of a
-// machine that has vanished for two hours.
-const slotSQL = NoSlotYet + ` select coalesce((select case when
+// gets. It returns 0 if none is free. It marks the session with the lock ($3, $4). It also turns on TCP keep-alives: by
+// default, a server would keep the slots of a machine that has vanished for two hours.
+const slotSQL = NoSlotYet + ` select coalesce((select case when pg_try_advisory_lock_shared($3::int, $4::int) ||
 set_config('tcp_keepalives_idle', '15', false) || set_config('tcp_keepalives_interval', '5', false)
 || set_config('tcp_keepalives_count', '3', false) || set_config('tcp_user_timeout', '30000', false) is not null
-then n end from generate_series(1, $2::int) n where pg_try_advisory_lock($1::int, n) limit 1), 0)`
+then n end from generate_series(1, case when ` + roomSQL + ` < 0 then 1 else $2::int end) n
+where pg_try_advisory_lock($1::int, n) limit 1), 0)`
 
 // signalSQL raises the starving signal, and returns no row if another session has raised it. Other sidecars yield to
 // the signal, so it must not outlive a sidecar that is paused or gone: the server ends the session after $2 of
@@ -70,9 +79,9 @@ where datname = current_database() and application_name = current_setting('appli
 and query not in ('', 'show transaction_read_only', 'select pg_is_in_recovery()')
 and query not like '` + NoSlotYet + `%'`
 
-// listedWithClientsSQL is listedSQL while there are client sessions, whose names and statements can be anything. It
-// counts the processes that hold a slot, and those of $1, which have held one.
-var listedWithClientsSQL = fmt.Sprintf(`select count(*) from pg_catalog.pg_stat_activity
+// listedHoldersSQL is listedSQL for a client session that has waited for its slot. The names and statements of client
+// sessions can be anything, so it counts the processes that hold a slot, and those of $1, which have held one.
+var listedHoldersSQL = fmt.Sprintf(`select count(*) from pg_catalog.pg_stat_activity
 where pid = any($1::int[]) or pid in (select pid from %s and classid = %d and objid <> 0)`, ownLocksSQL, LockSlot)
 
 // slots is what a pool knows of the server's slots.
@@ -82,8 +91,7 @@ type slots struct {
 	contested    atomic.Bool   // a session has tried to take one
 	behindPooler atomic.Bool   // the last new session was a shared one: the pooler is the budget
 
-	claimant    atomic.Pointer[link] // of the session that has published the latest claim
-	vacateAbove atomic.Int32         // if not 0, the slots above it are wanted for client sessions
+	vacateAbove atomic.Int32 // if not 0, one slot above it is wanted for a client session
 
 	mu    sync.Mutex
 	since time.Time // when the pool last went from no session to one
@@ -94,11 +102,15 @@ func (s *slots) count() int { return Slots(int(s.budget.Load())) }
 // abolished reports whether conn holds a slot that the budget has no more.
 func (s *slots) abolished(conn *pgx.Conn) bool { return linkOf(conn.PgConn()).slot > s.count() }
 
-// unwanted reports whether conn must be closed when it is idle: its slot is abolished or wanted for a client session,
-// or it holds an outdated claim.
+// inTheWay reports whether conn has a slot that would do for a waiting client session.
+func (s *slots) inTheWay(conn *pgx.Conn) bool {
+	above := int(s.vacateAbove.Load())
+	return above > 0 && linkOf(conn.PgConn()).slot > above
+}
+
+// unwanted reports whether the caller must close the idle conn. Of those that are inTheWay, it picks one.
 func (s *slots) unwanted(conn *pgx.Conn) bool {
-	l, vacate := linkOf(conn.PgConn()), int(s.vacateAbove.Load())
-	return l.slot > s.count() || l != s.claimant.Load() && (l.claim != nil || vacate > 0 && l.slot > vacate)
+	return s.abolished(conn) || s.inTheWay(conn) && s.vacateAbove.Swap(0) > 0
 }
 
 func (s *slots) gotFirst() {
@@ -163,13 +175,17 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 	if p.Held() == 0 {
 		p.slots.gotFirst()
 	}
+	if p.TakesTurns() && ctx.Value(slotWaitKey{}) == nil {
+		p.cfg.WakeMonitor() // it may have skipped probes, and can share this session
+	}
 	return nil
 }
 
 // trySlot reports whether the session has got a slot.
 func (p *Pool) trySlot(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	l, count := linkOf(conn.PgConn()), int32(p.slots.count())
-	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, int32(LockSlot), count).Scan(&l.slot)
+	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, int32(LockSlot), count, int32(lockPoolOwner), p.owner).
+		Scan(&l.slot)
 	return l.slot != 0, err
 }
 
@@ -211,8 +227,8 @@ func (p *Pool) awaitListed(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SlotTimeout)
 	defer cancel()
 	sql, args := listedSQL, []any{pgx.QueryExecModeExec}
-	if holders := p.clients.holders(); holders != nil {
-		sql, args = listedWithClientsSQL, append(args, holders)
+	if holders := linkOf(conn.PgConn()).formerHolders; holders != nil {
+		sql, args = listedHoldersSQL, append(args, holders)
 	}
 	for started, pause := time.Now(), listedPause; ; pause = wait.Backoff(pause, listedPause, listedWait) {
 		var listed int

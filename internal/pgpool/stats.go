@@ -11,6 +11,8 @@ type Stats struct {
 	NoSlot   uint64   // new sessions that found no free slot
 	Pooled   bool     // the DSN leads to a transaction pooler
 	Activity Activity // the last sample
+
+	ClientsStalled time.Time // when a SQL client was last found to wait long for a session
 }
 
 // QueueStats is a snapshot of a Pool's admission.
@@ -43,6 +45,8 @@ func (p *Pool) Stats(now time.Time) Stats {
 		NoSlot:     p.slots.denials.Load(),
 		Pooled:     p.slots.behindPooler.Load(),
 		Activity:   p.activity.current(now),
+
+		ClientsStalled: p.clients.lastStall(),
 	}
 }
 

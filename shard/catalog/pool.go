@@ -14,7 +14,7 @@ import (
 
 const (
 	// idleSlots is how many sessions the whole cluster may keep open between calls.
-	idleSlots = 8
+	idleSlots = 16
 	// idleTime is how long a session stays open after its last call. It outlasts the pauses of a sidecar that polls.
 	idleTime = 4 * time.Second
 	// turnWait is how long a call waits for the call before it, and so for its session, before it opens another.

@@ -17,13 +17,15 @@ func (f *Fleet) Clients(name string) (*pgpool.Clients, error) {
 	return nil, &shard.DownError{Shard: name, Err: errNotInTopology}
 }
 
-// SetSidecars sets the number of live sidecars, this one included. SQL clients leave each of them a connection slot on
-// every shard.
-func (f *Fleet) SetSidecars(n int) {
+// SetSidecars is SetFleet for n live sidecars, all of which have the SQL port.
+func (f *Fleet) SetSidecars(n int) { f.SetFleet(pgpool.Fleet{Sidecars: n, SQL: n}) }
+
+// SetFleet says how many sidecars share the connections of each shard.
+func (f *Fleet) SetFleet(sidecars pgpool.Fleet) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.sidecars = n
+	f.sidecars = sidecars
 	for _, p := range f.pools {
-		p.sessions.Clients().SetSidecars(n)
+		p.sessions.SetFleet(sidecars)
 	}
 }

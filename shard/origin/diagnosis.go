@@ -27,6 +27,9 @@ type Process = pgpool.Process
 
 // Diagnose explains the state of one pool. It is pure.
 func Diagnose(s PoolStats, now time.Time) Diagnosis {
+	if s.SQLStalled.After(s.LastShed) {
+		s.LastShed = s.SQLStalled
+	}
 	return pgpool.Diagnose(pgpool.Symptoms{
 		Down: !s.DownSince.IsZero(), InUse: s.InUse, Waiting: s.Waiting, LastShed: s.LastShed, Activity: s.Activity,
 	}, now)

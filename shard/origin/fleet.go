@@ -33,7 +33,7 @@ type Fleet struct {
 	pools    map[string]*pool
 	words    map[string]*word
 	limits   map[string]int // as given to SetLimit
-	sidecars int            // as given to SetSidecars
+	sidecars pgpool.Fleet   // as given to SetFleet
 	heard    func(name string, v shard.View)
 	holds    func(name string)
 	overdue  func(name string, overdue bool)
@@ -163,7 +163,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		direct := cmp.Or(wanted[name].DirectDSN, wanted[name].DSN)
 		p.directDSN.Store(&direct)
 		p.sessions.Clients().SetDSN(direct)
-		p.sessions.Clients().SetSidecars(f.sidecars)
+		p.sessions.SetFleet(f.sidecars)
 		if budget := wanted[name].MaxConnections; budget != p.sessions.Budget() {
 			p.setBudget(budget)
 			p.setLimit(f.limitLocked(wanted[name]))
@@ -350,6 +350,8 @@ type PoolStats struct {
 	Shortfall  int    // sidecars that have no session at any time, because they outnumber the slots
 	Warning    string // says that, and the cure; empty without a Shortfall
 	SetupError string // what an operator must mend in the shard's database, role or DSN; empty if nothing is known
+
+	SQLStalled time.Time // when a SQL client was last found to wait long for a session
 }
 
 // Pools returns a snapshot of every pool, by name.

@@ -237,7 +237,7 @@ func (p *pool) stats(now time.Time) PoolStats {
 		InUse: of.InUse, Idle: of.Idle, Refused: of.NoSlot, Locked: p.locked.Load(),
 		Waiting: of.Waiting + loads, OldestWait: max(of.OldestWait, oldest), Served: of.Served, Held: of.Held,
 		ShedFull: of.ShedFull, ShedLate: of.ShedLate, LastShed: of.LastShed,
-		Spared: of.BackgroundServed, SpareShed: of.BackgroundShed, Activity: of.Activity,
+		Spared: of.BackgroundServed, SpareShed: of.BackgroundShed, Activity: of.Activity, SQLStalled: of.ClientsStalled,
 	}
 	for _, r := range p.replicas {
 		s.Replicas = append(s.Replicas, r.stats(now))

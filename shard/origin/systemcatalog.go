@@ -41,6 +41,9 @@ func readStamped(ctx context.Context, f *Fleet, name, sql string, stamp *string,
 
 func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {
 	p, err := f.pool(name)
+	if err == nil {
+		err = p.sessions.Refusal() // a silent shard would keep the caller waiting
+	}
 	if err != nil {
 		return err
 	}

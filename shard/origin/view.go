@@ -28,6 +28,7 @@ type word struct {
 	confirmation shard.Confirmation
 	prober       atomic.Pointer[prober] // see Fleet.SetProbe
 	failover     failoverTracker
+	homeCatalog  publishedStamp
 
 	mu      sync.Mutex                      // taken for every answer: what a pool says after it was replaced must not count
 	speaker *pool                           // whose answers count
@@ -115,14 +116,16 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether one has SQL clients, whether
-// a two-phase commit is overdue, for the incarnation and the value of probe, and whether LockGlobal is contended. That
-// comes last, since the poll holds the lock from then on.
-func askSQL(hasDecisions, hasIncarnation bool, probe, failover string) string {
+// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether a SQL client does, whether
+// a two-phase commit is overdue, for the incarnation, the value of probe and the stamp of the home shard's catalogs,
+// and whether LockGlobal is contended. That comes last, since the poll holds the lock from then on.
+func (q *poller) askSQL(probe string) string {
+	w := q.pool.word
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
-o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + pgpool.NoClaimsSQL + `, ` + overdueSQL(hasDecisions) + `,
-` + incarnationSQL(hasIncarnation) + `,
-coalesce(` + probe + `, ''), ` + failover + `, ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + q.monitor.NoDemandSQL() + `, ` + overdueSQL(q.hasDecisions) + `,
+` + incarnationSQL(q.hasIncarnation) + `,
+coalesce(` + probe + `, ''), ` + w.failover.sql() + `, ` + w.homeCatalog.sql() + `,
+` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
 }
 
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
@@ -137,19 +140,23 @@ func (p *pool) watch(ctx context.Context) {
 	defer timer.Stop()
 	failures := 0
 	var answered time.Time
-	for {
+	for poked := false; ; poked = false {
 		select {
 		case <-ctx.Done():
 			return
 		case <-p.stop:
 			return
 		case <-p.poke:
-			// A burst of pokes is one question. The pause is kept by the same timer, so that an idle sidecar wakes once for each question.
-			if early := minPause - time.Since(answered); early > 0 {
-				timer.Reset(early)
-				continue
+			// A burst of pokes is one question, or two.
+			if wait.Sleep(ctx, minPause-time.Since(answered)) != nil {
+				return
 			}
+			poked = true
 		case <-timer.C:
+		}
+		if poller.followTurns(); !poked && failures == 0 && poller.monitor.MaySkip(answered) {
+			timer.Reset(nextQuestion(poller.span(), 0, rand.Float64()))
+			continue
 		}
 		asked := time.Now()
 		err := poller.ask(ctx, asked)
@@ -162,6 +169,7 @@ func (p *pool) watch(ctx context.Context) {
 			failures++
 		}
 		p.judge(err)
+		poller.followTurns()
 		poller.failProbe(err)
 		if poller.crowded {
 			poller.monitor.Yield()
@@ -226,6 +234,14 @@ type poller struct {
 }
 
 func newPoller(p *pool) *poller { return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions)} }
+
+// followTurns keeps an expired confirmation from counting while sidecars take turns at the connections. The shard is
+// reachable then, so when_shard_unreachable does not apply: the next read goes to the shard, and renews it.
+func (q *poller) followTurns() {
+	if p := q.pool; p.standby == nil {
+		p.word.confirmation.DistrustExpired(p.sessions.TakesTurns() && p.sessions.Refusal() == nil)
+	}
+}
 
 // ask asks once, and once more over a new connection if the one at hand turns out dead.
 func (q *poller) ask(ctx context.Context, asked time.Time) error {
@@ -318,13 +334,15 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var v viewRow
 	var box outboxRow
 	var failover []byte
+	var stamp *string
 	var readOnly, calm, unclaimed, hasDecisions, overdue, uncontended bool
 	var incarnation incarnationRow
 	installed := p.installed.Load()
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
-		err = conn.QueryRow(ctx, askSQL(q.hasDecisions, q.hasIncarnation, probe, p.word.failover.sql()), args...).
+		err = conn.QueryRow(ctx, q.askSQL(probe), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &hasDecisions, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &uncontended)
+				&unclaimed, &hasDecisions, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &stamp,
+				&uncontended)
 		return value, err
 	})
 	q.hasDecisions = hasDecisions
@@ -338,6 +356,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	}
 	if inClass(code(err), "42") { // an object or a right is missing
 		q.hasIncarnation = false
+		p.word.homeCatalog.note(nil)
 	}
 	switch {
 	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
@@ -351,20 +370,21 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	}
 	q.noteIncarnation(incarnation, installed, v.view(), asked)
 	p.word.said(p, v.view(), asked, box)
+	p.word.homeCatalog.note(stamp)
 	if p.overdue != nil {
 		p.overdue(p.name, overdue)
 	}
 	q.crowded = !calm
 	q.noteContention(ctx, conn, !uncontended)
 	loads, _ := p.queuedLoads(time.Now())
-	q.arbitrate(ctx, conn, !unclaimed)
+	q.arbitrate(ctx, conn, pgpool.Signals{Starving: !calm, Demand: !unclaimed})
 	q.monitor.SampleActivity(ctx, conn, loads)
 	return nil
 }
 
 // arbitrate divides the shard's connections between rows and SQL clients. A failure does not fail the poll.
-func (q *poller) arbitrate(ctx context.Context, conn *pgx.Conn, claimed bool) {
-	err := q.monitor.Arbitrate(ctx, conn, claimed)
+func (q *poller) arbitrate(ctx context.Context, conn *pgx.Conn, s pgpool.Signals) {
+	err := q.monitor.Arbitrate(ctx, conn, s)
 	if err != nil && !q.undivided && !errors.Is(err, context.Canceled) {
 		q.pool.log.Warn("dividing the shard's connections among SQL clients", "shard", q.pool.name, "error", err)
 	}

@@ -40,7 +40,7 @@ func gossipConfig(cfg *config.Config, version, boot string) (membership.Config, 
 	g.Meta = membership.Meta{
 		Boot: boot, Version: version, Redis: cfg.Redis.Listen, Admin: cfg.Admin.Listen,
 		NewestFormat: topology.NewestFormat, Keyspaces: keyspacesDigest(cfg.Set().Keyspaces()),
-		Revision: revision,
+		Revision: revision, SQL: cfg.Postgres != nil,
 	}
 	return g, nil
 }

@@ -113,8 +113,8 @@ func (p *Peers) allOthers(ok func(membership.Hint) bool) bool {
 	return true
 }
 
-// ShareBudget sets this sidecar's share of each shard's sessions, and tells the fleet how many sidecars SQL clients
-// must leave a session to. The share is a target; the shards enforce the total.
+// ShareBudget sets this sidecar's share of each shard's sessions, and tells the fleet how many sidecars compete for
+// them. The share is a target; the shards enforce the total.
 // t is the topology that is about to be published, or nil to repeat the last call with the present number of sidecars.
 func (p *Peers) ShareBudget(t *topology.Topology) {
 	p.sharing.Lock()
@@ -124,9 +124,9 @@ func (p *Peers) ShareBudget(t *topology.Topology) {
 	} else if t = p.shared; t == nil {
 		return
 	}
-	n := p.Sidecars()
-	p.fleet.SetSidecars(n)
+	sidecars := fleetOf(p.Members())
+	p.fleet.SetFleet(sidecars)
 	for i := range t.Shards {
-		p.fleet.SetLimit(t.Shards[i].Name, origin.Share(t.Shards[i].MaxConnections, n))
+		p.fleet.SetLimit(t.Shards[i].Name, origin.Share(t.Shards[i].MaxConnections, sidecars.Sidecars))
 	}
 }

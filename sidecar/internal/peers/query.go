@@ -67,7 +67,7 @@ func (q *Query[Q, A]) Ask(ctx context.Context, question Q) (answers map[string]A
 		if m.State != membership.Alive || m.Self {
 			continue
 		}
-		if others = append(others, m.Name); KnowsQueries(m) && (q.topic != TopicSQL || m.Meta.Revision > 0) {
+		if others = append(others, m.Name); KnowsQueries(m) && (q.topic != TopicSQL || m.Meta.SQL) {
 			asked = append(asked, m.Name)
 		}
 	}

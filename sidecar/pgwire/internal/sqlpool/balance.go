@@ -21,9 +21,9 @@ func (p *shardPool[C]) balance() {
 	usage, needy := p.measure(now)
 	refusal := p.report(usage)
 
-	p.taker = nil
-	settled := p.opening == nil && usage.Held == p.live
-	if settled && p.allowance.Denied && usage.Held >= p.allowance.Open {
+	// A denied pool waits for the slots of the sessions that it has just closed, before it closes or asks for more.
+	settled := p.opening == nil && (!p.allowance.Denied || !p.isClosing(now))
+	if p.taker = nil; settled && p.allowance.Denied {
 		p.taker = needy
 	}
 	p.watchLiveness(now)
@@ -33,7 +33,7 @@ func (p *shardPool[C]) balance() {
 			u.checkLogin()
 		}
 	}
-	if refusal == nil && needy != nil && p.opening == nil && usage.Held < p.allowance.Open {
+	if refusal == nil && needy != nil && settled && p.allowance.Open && (p.taker == needy || !p.allowance.Denied) {
 		p.open(needy)
 	}
 	for _, u := range p.users {
@@ -49,7 +49,6 @@ func (p *shardPool[C]) balance() {
 func (p *shardPool[C]) measure(now time.Time) (usage pgpool.Usage, needy *userPool[C]) {
 	var spare, more int
 	for _, u := range p.users {
-		usage.Held += len(u.sessions)
 		u.shared = 0
 		for _, s := range u.sessions {
 			switch age := now.Sub(s.since); {
@@ -66,19 +65,31 @@ func (p *shardPool[C]) measure(now time.Time) (usage pgpool.Usage, needy *userPo
 		u.backlog.advance(now, u.queue.Len() > 0)
 		wants := growth(u.queue.Len(), u.shared, u.backlog.time)
 		if p.opening == u {
-			usage.Held++
 			wants = max(wants, 1)
 		}
+		usage.Stalled = usage.Stalled || u.queue.Len() > 0 && now.Sub(u.oldest()) >= stalledAfter
 		more += wants
 		if wants > 0 && !now.Before(u.retryAt) && (needy == nil || u.needsMore(needy)) {
 			needy = u
 		}
 	}
 	// A user that needs a session takes the place of another user's spare one only if the budget has no room for both.
-	if usage.Wanted = p.live + more; more == 0 {
+	if usage.Held, usage.Wanted = p.live, p.live+more; more == 0 {
 		usage.Wanted -= spare
 	}
 	return usage, needy
+}
+
+// isClosing reports whether a session is about to free its slot. One whose server is slow to end it does not count.
+func (p *shardPool[C]) isClosing(now time.Time) bool {
+	for _, u := range p.users {
+		for _, s := range u.sessions {
+			if s.state == closing && now.Sub(s.since) < spareAfter {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // needsMore reports whether u should get a session before other.
@@ -95,11 +106,14 @@ func (p *shardPool[C]) report(usage pgpool.Usage) error {
 	if p.pools.closed {
 		usage, err = pgpool.Usage{}, down(p.name, errClosed)
 	}
-	p.source, p.allowance = source, pgpool.Allowance{}
-	if source == nil {
+	former := p.source
+	if p.source, p.allowance = source, (pgpool.Allowance{}); source == nil {
 		return err
 	}
-	allowance, refusal := source.Report(usage, p.notify)
+	if source != former {
+		p.claimant = source.NewClaimant(p.notify)
+	}
+	allowance, refusal := p.claimant.Report(usage)
 	if err != nil {
 		return err
 	}
@@ -123,10 +137,6 @@ func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
 			p.evict(s, "the shard has been removed")
 		case a.Server != "" && a.Server != s.server.Server:
 			p.evict(s, "the shard is on another server")
-		case s.server.Slot <= a.Evict:
-			p.evict(s, "a sidecar has no connection to the shard; raise the shard's max_connections")
-		case p.source.LostSlot(s.server):
-			s.expires = now
 		}
 	}
 }
@@ -151,6 +161,9 @@ func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 		p.balanceBy(now.Add(calmTick))
 	}
 	for _, u := range p.users {
+		if p.allowance.Linger > 0 && len(u.idle) > 0 {
+			p.balanceBy(u.idle[0].since.Add(p.allowance.Linger))
+		}
 		if u.queue.Len() > 0 {
 			p.balanceBy(now.Add(busyTick))
 			p.balanceBy(u.oldest().Add(patience(p.pools.cfg.QueryWait)))
@@ -160,11 +173,11 @@ func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 
 // open opens a session for u on a goroutine.
 func (p *shardPool[C]) open(u *userPool[C]) {
-	pools, source := p.pools, p.source
+	pools, claimant := p.pools, p.claimant
 	p.opening, u.backlog.time = u, 0
 	login, generation := u.login(), u.role.generation
 	pools.goroutines.Go(func() {
-		server, err := source.Open(pools.ctx, login)
+		server, err := claimant.Open(pools.ctx, login)
 		if !pools.deps.Loop.Submit(func() { p.opened(u, generation, server, err) }) && err == nil {
 			_ = server.Conn.Close() // it has done nothing
 		}

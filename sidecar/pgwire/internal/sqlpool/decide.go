@@ -24,6 +24,8 @@ const (
 	pinnedAfter = time.Second
 	// spareAfter is how long a session must have been idle to go to any user or sidecar that wants one.
 	spareAfter = 250 * time.Millisecond
+	// stalledAfter is the wait from which the sidecar looks for its cause on the shard.
+	stalledAfter = 500 * time.Millisecond
 	// userTurn is how long a session serves its user at least, before a user that has none gets its place.
 	userTurn = 250 * time.Millisecond
 

@@ -17,25 +17,25 @@ const (
 // ErrSilent is what Conn.Abort is given for the sessions of a silent shard.
 var ErrSilent = errors.New("it has not answered for " + silentAfter.String())
 
-// liveness measures how long a shard has answered neither a census nor a ping.
+// liveness measures how long a shard has answered neither a probe nor a ping.
 type liveness struct {
 	silence wait.Silence
 	tick    time.Time // of the last call of advance
-	census  time.Time // the last one by then
+	probe   time.Time // the last one by then
 	pinging bool
 	pinged  time.Time // when the last ping began
 }
 
-// advance returns the silence up to now, given the time of the last census. The pool calls it every calmTick, so the
+// advance returns the silence up to now, given the time of the last probe. The pool calls it every calmTick, so the
 // rest of a longer gap is a pause of this process.
-func (l *liveness) advance(now, census time.Time) time.Duration {
-	if census.Equal(l.census) {
+func (l *liveness) advance(now, probe time.Time) time.Duration {
+	if probe.Equal(l.probe) {
 		late := max(0, now.Sub(l.tick)-calmTick)
 		l.silence.Unanswered(wait.Probe{Due: l.tick, Began: l.tick, Ended: now, Timeout: 2 * calmTick, Stalled: late})
 	} else {
 		l.silence.Reset(now)
 	}
-	l.tick, l.census = now, census
+	l.tick, l.probe = now, probe
 	return l.silence.Duration()
 }
 
@@ -45,7 +45,7 @@ func (p *shardPool[C]) watchLiveness(now time.Time) {
 		p.liveness.silence.Reset(now)
 		return
 	}
-	silence := p.liveness.advance(now, p.source.LastCensus())
+	silence := p.liveness.advance(now, p.source.LastProbe())
 	if silence >= silentAfter {
 		p.pools.deps.Log.Warn("ending the sessions of SQL clients", "shard", p.name, "reason", ErrSilent)
 	}

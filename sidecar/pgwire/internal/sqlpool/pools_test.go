@@ -32,7 +32,7 @@ func TestPools(t *testing.T) {
 		{"changes of the shard", testChangesOfTheShard},
 		{"a busy sidecar gets most, then its part", testBusySidecar},
 		{"sidecars take turns", testSidecarsTakeTurns},
-		{"a late sidecar gets a slot", testLateSidecar},
+		{"a late sidecar ends no session", testLateSidecar},
 	} {
 		rig.Await(t, "the sessions of the last test are gone", func() bool {
 			var n int
@@ -144,9 +144,9 @@ func testRefusals(t *testing.T, db *database) {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); !ok || pg.Code != "28000" || !strings.Contains(pg.Message, "s1") {
 		t.Errorf("an unknown role: %v", err)
 	}
-	s.fleet.SetSidecars(2)
+	s.apply(db.DSN, oneSession-1)
 	_, err = s.ask(db.Other).wait()
-	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), "raise it to at least 4") {
+	if !errors.Is(err, shard.ErrOverloaded) || !strings.Contains(err.Error(), "raise it to at least 3") {
 		t.Errorf("a small budget: %v", err)
 	}
 	s.apply(db.DSN+"&dbname=missing", twoSessions)
@@ -208,7 +208,7 @@ func testBusySidecar(t *testing.T, db *database) {
 }
 
 func testSidecarsTakeTurns(t *testing.T, db *database) {
-	const sidecars, budget = 3, 5 // one client slot
+	const sidecars, budget = 3, 4 // one client slot, and two for three pools
 	var all []*sidecar
 	for range sidecars {
 		s := newSidecar(t, db, budget, Config{})
@@ -224,13 +224,20 @@ func testSidecarsTakeTurns(t *testing.T, db *database) {
 // Gossip does not tell of the second sidecar, and the clients never release their sessions.
 func testLateSidecar(t *testing.T, db *database) {
 	s := newSidecar(t, db, twoSessions, Config{})
-	kept, evicted := s.acquire(db.Other), s.acquire(db.Other)
+	first, second := s.acquire(db.Other), s.acquire(db.Other)
 	late := newSidecar(t, db, twoSessions, Config{})
-	<-evicted.gone
-	rig.Await(t, "both sidecars have a session", func() bool {
-		return s.fleet.Pools()[0].Idle > 0 && late.fleet.Pools()[0].Idle > 0
-	})
-	if kept.isGone() {
-		t.Error("a session was evicted without need")
+	waiting := late.ask(db.Other)
+	for _, each := range []*sidecar{late, s, late} {
+		since := time.Now()
+		rig.Await(t, "each sidecar gets its turn to poll", func() bool {
+			_, asked := each.fleet.Confirmation("s1").View()
+			return asked.After(since)
+		})
 	}
+	if first.isGone() || second.isGone() {
+		t.Error("a session was taken from its client")
+	}
+	s.release(first)
+	_, err := waiting.wait()
+	rig.Must(t, err)
 }

@@ -20,8 +20,8 @@ type Stats struct {
 	Closing     int
 	Waiting     int           // clients in the queue
 	OldestWait  time.Duration // how long the first of them has waited
-	// Limit is how many sessions all users of this sidecar together may have on the shard at present. It follows the
-	// demand of the other sidecars, and is 0 while this one has had no SQL client for a while.
+	// Limit is how many sessions all users of this sidecar together may have on the shard at present, if other
+	// sidecars leave them.
 	Limit int
 	// Refusal is why the shard has lately refused the user's login; empty if it has not, or has let it in since.
 	Refusal string

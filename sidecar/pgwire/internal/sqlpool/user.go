@@ -24,7 +24,7 @@ type session[C Conn] struct {
 	server  *pgpool.ClientSession
 	user    *userPool[C]
 	state   state
-	since   time.Time // when it became idle or in use
+	since   time.Time // when it got its state
 	opened  time.Time
 	expires time.Time
 }
@@ -95,14 +95,15 @@ func (u *userPool[C]) leaveIdle(s *session[C]) {
 
 func (u *userPool[C]) release(s *session[C]) {
 	pool, now := u.pool, u.pool.now()
-	wasPinned := now.Sub(s.since) >= pinnedAfter
 	s.state, s.since = idle, now
 	u.idle = append(u.idle, s)
 	switch {
-	case wasPinned && pool.allowance.Yield, !pool.keeps(s, now), pool.givesWay(s, now):
+	case !pool.keeps(s, now), pool.givesWay(s, now):
 		u.close(s)
 	case u.queue.Len() > 0:
 		pool.scheduleServe()
+	case pool.allowance.Linger > 0:
+		pool.balanceBy(now.Add(pool.allowance.Linger))
 	}
 }
 
@@ -115,7 +116,7 @@ func (u *userPool[C]) markClosing(s *session[C]) {
 	if s.state == idle {
 		u.leaveIdle(s)
 	}
-	s.state = closing
+	s.state, s.since = closing, u.pool.now()
 	u.pool.live--
 }
 

@@ -1,0 +1,115 @@
+package pgpool
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// The first slots of a server are reserved for the pools of the sidecars, which serve rows and probes. The others are
+// client slots. A pool may take any slot, and takes the lowest; a client session takes the highest client slot. So SQL
+// clients can never have the reserved slots, however long they keep their sessions, and no number of sidecars takes
+// more than half of the slots from them.
+
+// contentionMemory is how long SQL clients count as short of slots after one of their sessions has found none free.
+const contentionMemory = 30 * time.Second
+
+// Fleet is what gossip says of the sidecars that share a server. It only tunes how they share: the server grants each
+// slot once, whatever they believe. The zero value stands for a sidecar that is alone.
+type Fleet struct {
+	Sidecars int // the live ones, this one included
+	SQL      int // those of them that have the SQL port
+	// Reaper says that this is one of the few sidecars that end the transactions of a frozen one (reaper.go).
+	Reaper bool
+}
+
+// reservedSlots is how many slots client sessions cannot take: one for each sidecar up to half of all, two where that
+// is no more than a third, and at least a quarter.
+func reservedSlots(slots, sidecars int) int {
+	sidecars = max(sidecars, 1)
+	return max(min(sidecars, slots-slots/2), min(2*sidecars, slots/3), slots/4)
+}
+
+// ClientSlots is how many sessions the SQL clients of all sidecars together can have. Behind a transaction pooler no
+// pool takes a slot.
+func ClientSlots(budget, sidecars int, pooled bool) int {
+	slots := Slots(budget)
+	if pooled {
+		return slots
+	}
+	return slots - reservedSlots(slots, sidecars)
+}
+
+// contention is what a pool knows of the competition for its server's slots. It takes no lock.
+type contention struct {
+	fleet    atomic.Pointer[Fleet]
+	deniedAt atomic.Pointer[time.Time] // when a client session of any sidecar was last known to lack a slot
+}
+
+func (c *contention) note(now time.Time) { c.deniedAt.Store(&now) }
+
+func (c *contention) recent() bool {
+	at := c.deniedAt.Load()
+	return at != nil && time.Since(*at) < contentionMemory
+}
+
+// SetFleet may be called at any time.
+func (p *Pool) SetFleet(f Fleet) { p.contention.fleet.Store(&f) }
+
+func (p *Pool) fleet() Fleet { return *p.contention.fleet.Load() }
+
+func (p *Pool) reservedSlots() int {
+	if p.slots.behindPooler.Load() {
+		return 0
+	}
+	return reservedSlots(p.slots.count(), p.fleet().Sidecars)
+}
+
+func (p *Pool) clientSlots() int { return p.slots.count() - p.reservedSlots() }
+
+// poolSlots is how many slots the pools of all sidecars can count on at present.
+func (p *Pool) poolSlots() int {
+	if p.contention.recent() {
+		return p.reservedSlots()
+	}
+	return p.slots.count()
+}
+
+// TakesTurns reports whether the sidecars outnumber the slots that their pools can count on. The pool then keeps no
+// idle session (rest.go), so that a sidecar with work seldom has to wait for another one to notice it.
+func (p *Pool) TakesTurns() bool {
+	return p.slots.contested.Load() && !p.slots.behindPooler.Load() && p.fleet().Sidecars > p.poolSlots()
+}
+
+// clientsTakeTurns is TakesTurns for the sessions of SQL clients.
+func (p *Pool) clientsTakeTurns() bool {
+	return p.TakesTurns() || p.fleet().SQL > p.clientSlots() && p.contention.recent()
+}
+
+// Shortfall is how many sidecars have no session at any time, because they outnumber the slots. It is 0 behind a
+// transaction pooler, and until a connection attempt has shown whether there is one.
+func (p *Pool) Shortfall() int {
+	if p.slots.behindPooler.Load() || !p.slots.contested.Load() {
+		return 0
+	}
+	return max(-int(p.limiter.share.Load()), p.fleet().Sidecars-p.poolSlots(), 0)
+}
+
+// ShortfallWarning describes a Shortfall, or one among the sidecars with the SQL port, and its cure. It is empty if
+// there is none.
+func (p *Pool) ShortfallWarning() string {
+	primary, _, _ := strings.Cut(p.cfg.Name, "/") // a replica has its primary's budget
+	raise := "raise the budget (ringside shard set " + primary + " --max-connections N)"
+	switch short, slots := p.Shortfall(), p.poolSlots(); {
+	case short > 0:
+		return fmt.Sprintf("%d sidecars take turns at %d connection slots, so requests wait or fail with OVERLOADED: "+
+			"%s, or put a transaction pooler in front of the server", slots+short, slots, raise)
+	case p.fleet().SQL > 0 && p.slots.contested.Load() && p.clientSlots() == 0:
+		return "the budget has no connection slot for SQL clients: " + raise
+	case p.clientsTakeTurns():
+		return fmt.Sprintf("%d sidecars take turns at %d connection slots for SQL, so statements wait or fail with "+
+			"53300: %s, or give the SQL port to fewer processes", p.fleet().SQL, p.clientSlots(), raise)
+	}
+	return ""
+}
