@@ -20,7 +20,7 @@ const (
 	filesOfCacheServer = 16
 	// On each event loop: commands in both protocols, tracking, the near cache, and up to eight for subscriptions.
 	upstreamsOfCacheServer = 13
-	// On the SQL endpoint's loop: entries of rows, and the near cache.
+	// On each loop of the SQL endpoint: entries of rows, and the near cache.
 	readersOfCacheServer = 2
 	upstreamsOfDatabase  = 3
 	// An event loop reaches a TLS connection through a socket pair.
@@ -49,7 +49,7 @@ func (s *Sidecar) budgetDescriptors(t *topology.Topology) {
 	d := proxy.Descriptors{Limit: int(min(limit.Cur, math.MaxInt32)), Reserve: reserve, PerPrivate: perUpstream}
 	if s.postgres != nil {
 		own, clients := s.postgres.Descriptors()
-		d.Reserve, d.Lendable = d.Reserve+own+len(t.Caches)*readersOfCacheServer*perUpstream, clients
+		d.Reserve, d.Lendable = d.Reserve+own+sqlLoops(s.cfg)*len(t.Caches)*readersOfCacheServer*perUpstream, clients
 		for _, sh := range t.Shards {
 			// Each session may be coupled for TLS, and have a cancel request under way.
 			d.Reserve += sh.MaxConnections * filesOfTLSUpstream

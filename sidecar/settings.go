@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"runtime"
@@ -81,13 +82,16 @@ func postgresConfig(cfg *config.Config) pgwire.Config {
 		LockWait: p.LockWait, MaxMemory: int(p.MaxMemory), WriteTimeout: cfg.Limits.ShardWriteTimeout,
 		QueueLimit: p.MaxWaiting, QueryWait: p.QueryWait, IdleTransaction: p.IdleTransaction, ViewTTL: cfg.ViewTTL,
 		ResultTTL: p.ResultTTL, ResultRate: int(p.ResultRate), VerifyRate: cfg.VerifyRate,
-		ConsistentReads: p.ConsistentReads,
+		ConsistentReads: p.ConsistentReads, Loops: sqlLoops(cfg),
 	}
 	for _, u := range p.Users {
 		c.Users[u.Name] = pgwire.User{Password: string(u.Password), SessionMode: u.PoolMode == "session"}
 	}
 	return c
 }
+
+// sqlLoops may exceed what the clients need: the SQL port uses a loop only once the others have many clients.
+func sqlLoops(cfg *config.Config) int { return cmp.Or(cfg.Loops, runtime.GOMAXPROCS(0)) }
 
 func eventLoops(cfg *config.Config) int {
 	if cfg.Loops > 0 {

@@ -234,7 +234,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 
-	// The PostgreSQL front end. A sidecar without one answers too, or the others would wait for it.
+	// The PostgreSQL front end.
 	endpoints := peers.NewQuery(s.peers, peers.TopicSQL, func(message []byte) struct{} {
 		if s.postgres != nil {
 			s.postgres.Receive(message)
@@ -249,7 +249,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 				Shards: s.fleet, Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage,
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
-			Load: heat, SlowLog: s.proxy,
+			Load: heat, SlowLog: s.proxy, HomeCatalog: origin.HomeCatalog{Fleet: s.fleet}, Rank: s.peers.SQLRank,
 			NewReader:    func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
 			ReadCatalogs: s.fleet.ReadCatalogs,
@@ -274,7 +274,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	s.supplier = tables.NewSupplier(tables.SupplierDeps{
-		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.Rank,
+		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.SQLRank,
 		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, TokenNeeds: s.fleet.TokenNeeds,
 		UniqueNeeds: uniques.Needs, Supply: s.shards.Supply, Log: log,
 	})

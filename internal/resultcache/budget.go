@@ -1,6 +1,9 @@
 package resultcache
 
-import "time"
+import (
+	"sync"
+	"time"
+)
 
 const (
 	// burst is for how long an unused rate adds up.
@@ -10,10 +13,11 @@ const (
 	headroomShare = 8
 )
 
-// Budget bounds what one sidecar stores. It is for one goroutine.
+// Budget bounds what one sidecar stores. It is safe for concurrent use.
 type Budget struct {
 	Rate int // bytes a second
 
+	mu       sync.Mutex
 	spent    float64 // beyond what the rate has made up for
 	refilled time.Time
 	second   time.Time
@@ -23,7 +27,11 @@ type Budget struct {
 // Take returns why a result cannot be stored on a server, or counts it and returns "". used and limit are the server's
 // memory and its maxmemory. Results leave it a quarter of that: beyond its limit it would evict or refuse plain keys.
 func (b *Budget) Take(now time.Time, size int, server string, used, limit int64) string {
-	b.spent, b.refilled = max(0, b.spent-now.Sub(b.refilled).Seconds()*float64(b.Rate)), now
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.After(b.refilled) { // each event loop has its own reading of the clock
+		b.spent, b.refilled = max(0, b.spent-now.Sub(b.refilled).Seconds()*float64(b.Rate)), now
+	}
 	if now.Sub(b.second) >= time.Second {
 		b.second, b.onServer = now, map[string]int64{}
 	}

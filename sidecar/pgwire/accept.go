@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"strings"
 	"time"
@@ -32,7 +33,7 @@ var (
 	errShuttingDown = &login.Error{Code: "57P03", Message: "the sidecar is shutting down"}
 )
 
-// accept runs on the loop.
+// accept runs on the first loop.
 func (s *Server) accept(a *evloop.Accepted) {
 	v := &visitor{server: s, admitted: s.admit()}
 	if !v.admitted && s.surplus.Add(1) > maxSurplus {
@@ -43,7 +44,7 @@ func (s *Server) accept(a *evloop.Accepted) {
 	}
 	s.logins.Go(func() {
 		adopted := false
-		if s.engine.panics.Run(func() { adopted = v.serve(a) }) != nil && v.conn != nil {
+		if s.engines.panics.Run(func() { adopted = v.serve(a) }) != nil && v.conn != nil {
 			_ = v.conn.Close() // the client may be in the middle of a message
 		}
 		if !adopted {
@@ -80,8 +81,8 @@ func (s *Server) filesOfClient() int {
 // Descriptors returns how many file descriptors the server needs at most: for itself, and for its clients. Sessions on
 // shards are not included.
 func (s *Server) Descriptors() (own, clients int) {
-	const listenerAndLoop = 4
-	return listenerAndLoop + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
+	const listener, loop = 2, 2
+	return listener + loop*len(s.engines.each) + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
 }
 
 // visitor is a connection that the engine does not have. One goroutine serves it.
@@ -178,7 +179,7 @@ func (s *Server) noteFailure(client net.Addr, err error) {
 // hit its next statement.
 func (s *Server) cancel(key login.CancelKey) {
 	done := make(chan struct{})
-	if !s.loop.Submit(func() { s.engine.cancel(key, func() { close(done) }) }) {
+	if e := s.engines.of(key.PID); !e.runner.Submit(func() { e.cancel(key, func() { close(done) }) }) {
 		return
 	}
 	select {
@@ -188,24 +189,35 @@ func (s *Server) cancel(key login.CancelKey) {
 	}
 }
 
-// handOver gives a client to the engine, or says why not.
+// handOver gives a client to an engine, or says why not.
 func (s *Server) handOver(r *login.Request) *login.Error {
 	failpoint.At(failpoint.SQLLogin)
 	shard, refusal := resolveDatabase(r.Database, s.cfg.Database, s.deps.Topology.Current())
 	if refusal != nil {
 		return refusal
 	}
-	taken := make(chan bool, 1)
-	running := s.loop.Submit(func() {
-		if !s.closing {
-			s.engine.adopt(r, shard, s.release)
+	e, taken := s.engines.choose(int(s.clients.Load()), s.fairSlots()), make(chan bool, 1)
+	running := e.runner.Submit(func() {
+		if !e.closing {
+			e.adopt(r, shard, s.release)
 		}
-		taken <- !s.closing
+		taken <- !e.closing
 	})
 	if !running || !<-taken {
 		return errShuttingDown
 	}
 	return nil
+}
+
+// fairSlots returns how many sessions this sidecar can count on, on the shard where they are fewest.
+func (s *Server) fairSlots() int {
+	least := math.MaxInt
+	for _, sh := range s.deps.Topology.Current().Shards {
+		if clients, err := s.deps.Shards.Clients(sh.Name); err == nil {
+			least = min(least, clients.FairSlots())
+		}
+	}
+	return least
 }
 
 // resolveDatabase checks the database that a client asks for, and returns the shard that it names, if any.

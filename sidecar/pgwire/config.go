@@ -34,12 +34,14 @@ type Config struct {
 	Certificate *tls.Certificate // nil: no TLS
 	RequireTLS  bool
 
+	Loops int // event loops; 0: one
+
 	MaxClients    int // including those that are logging in
 	MaxMessage    int // bytes
 	MaxStatements int // prepared, per client
 	MaxMemory     int // bytes of all large statements together; 0: no limit
 
-	QueueLimit      int           // clients that wait for a session of one shard
+	QueueLimit      int           // clients of one loop that wait for a session of one shard
 	QueryWait       time.Duration // how long one of them waits
 	LockWait        time.Duration // for a lock, in a transaction on several shards; 0: QueryWait
 	IdleTransaction time.Duration // 0: no limit
@@ -59,8 +61,8 @@ type Deps struct {
 	Shards   Shards
 	Rows     Rows
 	IDs      *ids.Source
-	// Keyspaces say which tables may be read from the cache, and NewReader returns the means for the endpoint's loop,
-	// which does not run yet.
+	// Keyspaces say which tables may be read from the cache, and NewReader returns the means for one of the endpoint's
+	// loops, which does not run yet.
 	Keyspaces *keyspace.Set
 	NewReader func(*evloop.Loop) Reader
 	// Results is what cached results need, besides a Reader that is a ResultReader. Nil: none are served.
@@ -79,6 +81,10 @@ type Deps struct {
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
 	// Nil: there is no other.
 	Broadcast func(ctx context.Context, message []byte)
+	// HomeCatalog is where one sidecar tells the others of migrations, and Rank this one's position among those that
+	// could, from 0. Nil for both: each looks for itself.
+	HomeCatalog schemas.Board
+	Rank        func() int
 	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
 	User func(name string) (User, bool)
 	// Load counts what statements ask of the shards, and SlowLog takes the slow ones. Either may be nil.
@@ -107,7 +113,7 @@ type Descriptors interface {
 // Load is the meter by which hot shard keys are found, and shards are balanced.
 type Load = txn.Load
 
-// SlowLog is the slow log that both ports share. Its methods are called on the loop, and do not block.
+// SlowLog is the slow log that both ports share. Its methods are called on the loops, and do not block.
 type SlowLog interface {
 	SlowFrom() time.Duration
 	// NoteSlowSQL keeps the slice.

@@ -94,6 +94,10 @@ func (r *cachedRead) description(
 		plan: st.Plan, keyspace: ks, shard: shard, user: c.User, settings: c.Parsing(),
 	}
 	key.declared = copy(key.types[:], st.Types)
+	if n := e.alterations.Load(); n != e.describedAt {
+		e.describedAt = n
+		clear(e.descriptions)
+	}
 	entry := e.descriptions[key]
 	if entry == nil {
 		if len(e.descriptions) >= maxDescriptions {

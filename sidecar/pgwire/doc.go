@@ -3,8 +3,8 @@
 //
 // # Structure
 //
-// Server accepts a connection, and a goroutine logs it in (internal/login). From then on the engine serves it, on one
-// event loop:
+// Server accepts a connection, and a goroutine logs it in (internal/login). From then on one engine serves it, on its
+// event loop (engines.go):
 //
 //	client --- worker --- txn.Transaction --- backend.Backend --- shard
 //

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"ringside/internal/evloop"
 	"ringside/internal/panics"
@@ -21,15 +22,17 @@ import (
 
 var errShutdown = sqlerr.Refuse(sqlerr.Shutdown, "Connect again.", "terminating connection because the sidecar stops")
 
-// engine serves the clients that have logged in. Everything in it belongs to the event loop, except where noted.
+// engine serves a part of the clients that have logged in. Everything in it belongs to its event loop, except where
+// noted.
 type engine struct {
+	*engines
+	index  int // among them
 	runner *task.Runner
 	cfg    Config
 	deps   Deps
 
 	txns   *txn.Manager
-	counts sqlstats.Counts  // since the start
-	panics *panics.Reporter // any goroutine
+	counts sqlstats.Counts // since the start
 
 	observer *observer
 
@@ -37,20 +40,22 @@ type engine struct {
 	reader       Reader
 	hasher       *ring.Hasher
 	descriptions map[descriptionKey]*descriptionEntry
+	describedAt  uint64         // engines.alterations when descriptions was last emptied
 	results      *results.Cache // nil: none are served
 
 	clients map[uint32]*client
+	load    atomic.Int64 // its clients, and those on their way to it; any goroutine
 	lastID  uint32
 	workers task.Spares[worker]
 
+	closing bool   // no client is taken any more
 	drained func() // set by drain; called when the last client has left
 }
 
-func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
+func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	e := &engine{
-		runner: task.NewRunner(loop), cfg: cfg, deps: deps, clients: map[uint32]*client{},
+		engines: all, index: len(all.each), runner: task.NewRunner(loop), cfg: cfg, deps: deps, clients: map[uint32]*client{},
 		hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
-		panics: panics.NewReporter(deps.Registerer, deps.Log),
 	}
 	e.observer = newObserver(loop, &e.counts.Statements, deps.SlowLog)
 	loop.OnPanic(e.onPanic)
@@ -68,15 +73,15 @@ func newEngine(loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
-		Altered: func() { clear(e.descriptions) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
-		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs,
+		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, Schemas: all.schemas, Memory: all.memory,
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{
-			TTL: cfg.ResultTTL, Rate: cfg.ResultRate, VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
+			TTL: cfg.ResultTTL, VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
 		}, results.Deps{
 			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
-			RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+			Budget: all.storing, RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		})
 	}
 	return e
@@ -117,12 +122,12 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	c.Wake()
 }
 
-// newID returns what a client takes for its process id: positive as an int4, and unused.
+// newID returns what a client takes for its process id: positive as an int4, unused, and such that engines.of finds e.
 func (e *engine) newID() uint32 {
-	for {
-		e.lastID = e.lastID%math.MaxInt32 + 1
-		if e.clients[e.lastID] == nil {
-			return e.lastID
+	for n := uint32(len(e.each)); ; {
+		e.lastID = (e.lastID + 1) % (math.MaxInt32 / n)
+		if id := e.lastID*n + uint32(e.index); id != 0 && e.clients[id] == nil {
+			return id
 		}
 	}
 }
@@ -130,6 +135,7 @@ func (e *engine) newID() uint32 {
 // remove forgets a client whose connection is closed and whose sessions are released.
 func (e *engine) remove(c *client) {
 	delete(e.clients, c.ID)
+	e.load.Add(-1)
 	c.Remove()
 	c.closed()
 	if e.drained != nil && len(e.clients) == 0 {
@@ -170,7 +176,7 @@ func (e *engine) onPanic(h evloop.Handler, recovered any) {
 
 // drain disconnects each client as soon as it is outside a transaction, and calls done after the last one.
 func (e *engine) drain(done func()) {
-	e.drained = sync.OnceFunc(done)
+	e.closing, e.drained = true, sync.OnceFunc(done)
 	if len(e.clients) == 0 {
 		e.drained()
 	}
@@ -179,8 +185,11 @@ func (e *engine) drain(done func()) {
 	}
 }
 
-// stop abandons all work. The loop closes the connections, and the shards roll back.
+// stop abandons all work, and ends the loop, which closes the connections. The shards roll back. It runs on the loop,
+// or while that does not run.
 func (e *engine) stop() {
+	defer e.runner.Stop()
+	e.closing = true
 	e.runner.Abandon()
 	e.txns.Pools.Close()
 	for _, c := range e.clients {

@@ -4,31 +4,28 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"ringside/internal/evloop"
 	"ringside/sidecar/pgwire/internal/login"
+	"ringside/sidecar/pgwire/internal/schemas"
 )
 
-// Server is the SQL endpoint. It accepts clients, has them log in, and hands them to its engine.
+// Server is the SQL endpoint. It accepts clients, has them log in, and hands each to one of its engines.
 type Server struct {
-	cfg    Config // as it was given; what Reload changes is in access
-	deps   Deps
-	access atomic.Pointer[access]
-	loop   *evloop.Loop
-	engine *engine
+	cfg     Config // as it was given; what Reload changes is in access
+	deps    Deps
+	access  atomic.Pointer[access]
+	engines *engines
 
 	snapshots snapshots
 
-	listener *evloop.Listener // set before ready is closed
+	listener *evloop.Listener // on the first loop; set before ready is closed
 	ready    chan struct{}
-	closing  bool // no client is taken any more; on the loop only
 
-	// logins are the goroutines of clients that the engine does not have. They end with loginCtx.
+	// logins are the goroutines of clients that no engine has. They end with loginCtx.
 	logins    sync.WaitGroup
 	loginCtx  context.Context
 	endLogins context.CancelFunc
@@ -47,25 +44,15 @@ type access struct {
 	acceptor   *login.Acceptor
 }
 
-// yieldSeldom is as long as the runtime lets any goroutine run. Each yield moves the loop to another thread, and the
-// engine yields by itself whenever it has given a goroutine work.
-const yieldSeldom = 10 * time.Millisecond
-
-// New returns a server. It opens the event loop's descriptors and nothing else.
-func New(cfg Config, deps Deps) (*Server, error) {
-	var loopConfig evloop.Config
-	if runtime.GOMAXPROCS(0) > 1 {
-		loopConfig.YieldEvery = yieldSeldom
-	}
-	loop, err := evloop.New(loopConfig)
-	if err != nil {
-		return nil, fmt.Errorf("opening an event loop: %w", err)
-	}
-	s := &Server{cfg: cfg, deps: deps, loop: loop, ready: make(chan struct{})}
-	s.loginCtx, s.endLogins = context.WithCancel(context.Background())
+// New returns a server. It opens the event loops' descriptors and nothing else.
+func New(cfg Config, deps Deps) (s *Server, err error) {
+	s = &Server{cfg: cfg, deps: deps, ready: make(chan struct{})}
 	s.Reload(cfg)
 	s.deps.User = s.user
-	s.engine = newEngine(loop, cfg, s.deps)
+	if s.engines, err = newEngines(cfg, s.deps); err != nil {
+		return nil, err
+	}
+	s.loginCtx, s.endLogins = context.WithCancel(context.Background())
 	s.startStats()
 	return s, nil
 }
@@ -83,10 +70,10 @@ func (s *Server) Reload(cfg Config) {
 }
 
 // RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
-func (s *Server) RenewSessions() { s.loop.Submit(s.engine.txns.Pools.Renew) }
+func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.Pools.Renew() }) }
 
 // Receive takes a message of Deps.Broadcast, and returns when it is in force.
-func (s *Server) Receive(message []byte) { s.engine.txns.Fences.Receive(message) }
+func (s *Server) Receive(message []byte) { s.engines.receive(message) }
 
 func (s *Server) user(name string) (User, bool) {
 	u, ok := s.access.Load().users[name]
@@ -94,25 +81,24 @@ func (s *Server) user(name string) (User, bool) {
 }
 
 // Run serves until ctx ends, then stops at once: for a graceful stop call Drain first. It returns an error if it cannot
-// listen or its loop fails.
+// listen or a loop fails.
 func (s *Server) Run(ctx context.Context) error {
-	// The loop is this goroutine's until it runs.
+	defer s.logins.Wait()
+	defer s.endLogins()
+	// The loops are this goroutine's until they run.
 	if err := s.listen(); err != nil {
-		s.stop()
-		s.engine.wait()
+		s.engines.abandon()
 		return err
 	}
-	s.engine.txns.Start()
+	watcher := &schemas.Watcher{Source: s.engines.schemas, Rank: s.deps.Rank, Log: s.deps.Log}
+	first := s.engines.each[0].runner
+	first.Go(watcher.Run)
+	first.Go(s.sampleCounts)
 	close(s.ready)
-	defer context.AfterFunc(ctx, func() { s.loop.Submit(s.stop) })()
-	err := s.loop.Run()
-	if err != nil {
-		s.stop()
-		err = fmt.Errorf("event loop of the SQL port: %w", err)
+	if err := s.engines.run(ctx); err != nil {
+		return fmt.Errorf("event loop of the SQL port: %w", err)
 	}
-	s.engine.wait()
-	s.logins.Wait()
-	return err
+	return nil
 }
 
 func (s *Server) listen() (err error) {
@@ -120,18 +106,10 @@ func (s *Server) listen() (err error) {
 	if path, ok := strings.CutPrefix(at.Addr, "unix:"); ok {
 		at.Network, at.Addr = "unix", path
 	}
-	if s.listener, err = s.loop.Listen(at, s.accept); err != nil {
+	if s.listener, err = s.engines.each[0].runner.Listen(at, s.accept); err != nil {
 		return fmt.Errorf("listening for PostgreSQL clients on %s: %w", s.cfg.Listen, err)
 	}
 	return nil
-}
-
-// stop runs on the loop, or while the loop does not run.
-func (s *Server) stop() {
-	s.closing = true
-	s.endLogins()
-	s.engine.stop()
-	s.loop.Stop()
 }
 
 // Ready is closed when clients can connect.
@@ -152,7 +130,7 @@ func (s *Server) isReady() bool {
 // Wake tells the server that the topology has changed. Any goroutine.
 func (s *Server) Wake() {
 	if s.isReady() { // before that there is no client to tell, and tasks would pile up
-		s.loop.Submit(s.engine.txns.TopologyChanged)
+		s.engines.submit(func(e *engine) { e.txns.TopologyChanged() })
 	}
 }
 
@@ -162,20 +140,20 @@ func (s *Server) Drain(ctx context.Context) error {
 	if !s.isReady() {
 		return nil
 	}
-	drained := make(chan struct{})
-	running := s.loop.Submit(func() {
-		s.closing = true
-		s.listener.Close()
-		s.endLogins()
-		s.engine.drain(func() { close(drained) })
+	drained := make(chan struct{}, len(s.engines.each))
+	running := s.engines.submit(func(e *engine) {
+		if e.index == 0 {
+			s.listener.Close()
+			s.endLogins()
+		}
+		e.drain(func() { drained <- struct{}{} })
 	})
-	if !running {
-		return nil
+	for ; running > 0; running-- {
+		select {
+		case <-drained:
+		case <-ctx.Done():
+			return fmt.Errorf("%d SQL clients still had transactions under way: %w", s.clients.Load(), ctx.Err())
+		}
 	}
-	select {
-	case <-drained:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("%d SQL clients still had transactions under way: %w", s.clients.Load(), ctx.Err())
-	}
+	return nil
 }

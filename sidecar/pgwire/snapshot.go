@@ -1,108 +1,101 @@
 package pgwire
 
 import (
+	"context"
 	"errors"
-	"maps"
-	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/sidecar/internal/sqlstats"
 )
 
-// snapshotWithin is how long a reader waits for the loop.
+// snapshotWithin is how long a reader waits for the loops.
 const snapshotWithin = time.Second
 
-var errNoSnapshot = errors.New("the event loop of the SQL port does not answer")
+var errNoSnapshot = errors.New("an event loop of the SQL port does not answer")
 
 // snapshots is what the server keeps from one snapshot to the next.
 type snapshots struct {
-	history sqlstats.History                  // on the loop only
-	latest  atomic.Pointer[sqlstats.Snapshot] // without connections
+	mu      sync.Mutex
+	history sqlstats.History
+	latest  sqlstats.Snapshot // without connections
 }
 
-// startStats registers the metrics and begins to sample the counts. Call it before the loop runs.
+// startStats registers the metrics.
 func (s *Server) startStats() {
-	s.snapshots.latest.Store(&sqlstats.Snapshot{})
-	s.sampleCounts()
+	s.snapshots.history.Sample(time.Now(), sqlstats.Counts{})
 	if s.deps.Registerer != nil {
 		s.deps.Registerer.MustRegister(sqlstats.NewCollector(s.Stats))
 	}
 }
 
-func (s *Server) sampleCounts() {
-	s.snapshots.history.Sample(time.Now(), s.totals())
-	s.loop.AfterFunc(sqlstats.SampleEvery, s.sampleCounts)
+// sampleCounts feeds the history until ctx ends.
+func (s *Server) sampleCounts(ctx context.Context) {
+	for wait.Sleep(ctx, sqlstats.SampleEvery) == nil {
+		parts, ok := gather(s.engines, func(e *engine) sqlstats.Snapshot { return sqlstats.Snapshot{Total: e.counts} })
+		if ok {
+			s.snapshots.mu.Lock()
+			s.snapshots.history.Sample(time.Now(), sqlstats.Merge(parts).Total)
+			s.snapshots.mu.Unlock()
+		}
+	}
 }
 
-// totals runs on the loop.
-func (s *Server) totals() sqlstats.Counts {
-	c := s.engine.counts
-	c.RefusedClients, c.FailedLogins = s.refusedClients.Load(), s.failedLogins.Load()
-	return c
-}
-
-// Stats returns the endpoint's state, without its connections. If the loop does not answer it returns the previous
+// Stats returns the endpoint's state, without its connections. If a loop does not answer it returns the previous
 // state, so that no counter seems to be reset. Any goroutine.
 func (s *Server) Stats() sqlstats.Snapshot {
 	if snapshot, err := s.takeSnapshot(false); err == nil {
 		return snapshot
 	}
-	return *s.snapshots.latest.Load()
+	s.snapshots.mu.Lock()
+	defer s.snapshots.mu.Unlock()
+	return s.snapshots.latest
 }
 
-// Shapes returns the table of statements, or an empty one if the loop does not answer. Any goroutine.
+// Shapes returns the table of statements, or an empty one if a loop does not answer. Any goroutine.
 func (s *Server) Shapes() sqlstats.Shapes {
-	taken := make(chan sqlstats.Shapes, 1)
-	if s.isReady() && s.loop.Submit(func() { taken <- s.engine.observer.table.Copy() }) {
-		select {
-		case shapes := <-taken:
-			return shapes
-		case <-time.After(snapshotWithin):
-		}
+	if !s.isReady() {
+		return sqlstats.Shapes{}
 	}
-	return sqlstats.Shapes{}
+	parts, _ := gather(s.engines, func(e *engine) sqlstats.Shapes { return e.observer.table.Copy() })
+	return sqlstats.MergeShapes(parts)
 }
 
-// takeSnapshot has the loop copy its state. Any goroutine.
+// takeSnapshot has the loops copy their state. Any goroutine.
 func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
-	taken := make(chan sqlstats.Snapshot, 1)
-	if !s.isReady() || !s.loop.Submit(func() { taken <- s.snapshot(connections) }) {
+	if !s.isReady() {
 		return sqlstats.Snapshot{}, errNoSnapshot
 	}
-	select {
-	case snapshot := <-taken:
-		snapshot.SortConnections() // here, so that the loop does not spend the time
-		return snapshot, nil
-	case <-time.After(snapshotWithin):
+	parts, ok := gather(s.engines, func(e *engine) (part sqlstats.Snapshot) {
+		part.Total, part.Users = e.counts, e.userStats()
+		if part.Pools, part.Limits = e.poolStats(); connections {
+			part.Clients, part.Sessions = e.connections(s.Addr())
+		}
+		return part
+	})
+	if !ok {
 		return sqlstats.Snapshot{}, errNoSnapshot
 	}
-}
-
-// snapshot runs on the loop.
-func (s *Server) snapshot(connections bool) sqlstats.Snapshot {
-	out := sqlstats.Snapshot{At: time.Now(), Total: s.totals()}
-	out.Recent = s.snapshots.history.Recent(out.At, out.Total)
+	var own sqlstats.Snapshot // it comes last, so its SessionMode counts
+	own.Total.RefusedClients, own.Total.FailedLogins = s.refusedClients.Load(), s.failedLogins.Load()
+	for name, u := range s.access.Load().users {
+		own.Users = append(own.Users, sqlstats.User{Name: name, SessionMode: u.SessionMode})
+	}
+	out := sqlstats.Merge(append(parts, own))
+	out.At, out.Memory = time.Now(), s.engines.memory.Used()
 	if t := s.deps.Topology.Current(); t != nil {
 		for _, sh := range t.Shards {
 			out.Shards = append(out.Shards, sh.Name)
 		}
-		out.Policies = s.engine.nonLocalPolicies(t)
+		out.Policies = s.engines.nonLocalPolicies(t)
 	}
-	out.Pools, out.SessionLimit = s.engine.poolStats()
-	out.Memory = s.engine.txns.Memory.Used()
-	users := s.engine.userStats()
-	for name, u := range s.access.Load().users {
-		counted := users[name]
-		counted.Name, counted.SessionMode = name, u.SessionMode
-		users[name] = counted
-	}
-	for _, name := range slices.Sorted(maps.Keys(users)) {
-		out.Users = append(out.Users, users[name])
-	}
-	s.snapshots.latest.Store(new(out))
-	if connections {
-		out.Clients, out.Sessions = s.engine.connections(s.Addr())
-	}
-	return out
+	out.SortConnections()
+
+	s.snapshots.mu.Lock()
+	defer s.snapshots.mu.Unlock()
+	out.Recent = s.snapshots.history.Recent(out.At, out.Total)
+	s.snapshots.latest = out
+	s.snapshots.latest.Clients, s.snapshots.latest.Sessions = nil, nil
+	return out, nil
 }

@@ -2,16 +2,18 @@ package pgwire
 
 import (
 	"crypto/tls"
+	"maps"
 	"net"
+	"slices"
 
 	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/topology"
 )
 
-// This file copies the engine's state for a snapshot. All of it runs on the loop.
+// This file copies an engine's state for a snapshot, on its loop.
 
-// poolStats also returns how many sessions the endpoint may have on all shards together.
-func (e *engine) poolStats() (pools []sqlstats.Pool, limit int) {
+// poolStats also returns how many sessions the endpoint may have on each shard.
+func (e *engine) poolStats() (pools []sqlstats.Pool, limits map[string]int) {
 	type poolKey struct{ shard, user string }
 	kept := map[poolKey]int{}
 	for session := range e.txns.Sessions {
@@ -19,20 +21,19 @@ func (e *engine) poolStats() (pools []sqlstats.Pool, limit int) {
 			kept[poolKey{session.Shard(), session.User}]++
 		}
 	}
-	for i, p := range e.txns.Pools.Stats() {
-		if i == 0 || p.Shard != pools[i-1].Shard { // the users of a shard share its limit
-			limit += p.Limit
-		}
+	limits = map[string]int{}
+	for _, p := range e.txns.Pools.Stats() {
+		limits[p.Shard] = p.Limit
 		pools = append(pools, sqlstats.Pool{
 			Shard: p.Shard, User: p.User, InUse: p.InUse, Kept: kept[poolKey{p.Shard, p.User}], Idle: p.Idle,
 			Opening: p.Opening, Waiting: p.Waiting, OldestWait: p.OldestWait, Refusal: p.Refusal,
 		})
 	}
-	return pools, limit
+	return pools, limits
 }
 
 // userStats counts the clients by user.
-func (e *engine) userStats() map[string]sqlstats.User {
+func (e *engine) userStats() []sqlstats.User {
 	users := map[string]sqlstats.User{}
 	for _, c := range e.clients {
 		u := users[c.User]
@@ -43,7 +44,7 @@ func (e *engine) userStats() map[string]sqlstats.User {
 		}
 		users[c.User] = u
 	}
-	return users
+	return slices.Collect(maps.Values(users))
 }
 
 // connections lists the clients and the sessions. It gives each client the listener's address as the local one, which
@@ -75,11 +76,11 @@ func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Co
 }
 
 // nonLocalPolicies describes the policies for which statements are refused, or will be when rows have moved.
-func (e *engine) nonLocalPolicies(t *topology.Topology) (all []sqlstats.Policy) {
-	if schema := e.txns.Schemas.Current(t); schema != nil && len(t.Shards) > 1 {
+func (all *engines) nonLocalPolicies(t *topology.Topology) (found []sqlstats.Policy) {
+	if schema := all.schemas.Current(t); schema != nil && len(t.Shards) > 1 {
 		for _, p := range schema.Policies() {
-			all = append(all, sqlstats.Policy{Name: p.Schema + "." + p.Table + "/" + p.Name, Fault: p.String()})
+			found = append(found, sqlstats.Policy{Name: p.Schema + "." + p.Table + "/" + p.Name, Fault: p.String()})
 		}
 	}
-	return all
+	return found
 }

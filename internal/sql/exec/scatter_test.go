@@ -45,7 +45,7 @@ func (e *engine) run(sql string, columns int, rows ...[][]int64) (*fake, error) 
 		f.shards[name].columns, f.shards[name].rows = len(rows[0][0]), rows[i]
 	}
 	st.Plan, e.shared.Now = e.shape, time.Now
-	account, home := memory.NewBudget(1<<30, 0, nil).Account(inlineTask{}), f.shards["s1"]
+	account, home := memory.NewBudget(1<<30, 0).Account(inlineTask{}, nil), f.shards["s1"]
 	err := New(Env{Sessions: f, Client: f, Task: inlineTask{}, Memory: &account, Shared: &e.shared}, Call{
 		Statement: st, Placement: Placement{Method: plan.Scatter}, Home: home, Described: home.describe(columns),
 		Dialect: Dialect{Session: bind.Session{SearchPath: []string{"public"}, UTF8: true}},

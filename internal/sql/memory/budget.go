@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"sync"
 	"time"
 
 	"ringside/internal/sql/sqlerr"
@@ -22,22 +23,57 @@ const (
 	uses
 )
 
-// Budget is the memory that all accounts share.
+// Budget is the memory that all accounts share. It is safe for concurrent use; an Account is not.
 type Budget struct {
-	limit, used int
-	wait        time.Duration
-	waiting     map[Waiter]struct{}
-	later       func(func())
+	limit int
+	wait  time.Duration
+
+	mu      sync.Mutex
+	used    int
+	waiting map[*Account]struct{}
 }
 
-// NewBudget returns a budget of limit bytes, for which a reservation waits at most for wait. later runs a function on
-// the event loop, after its caller has returned.
-func NewBudget(limit int, wait time.Duration, later func(func())) *Budget {
-	return &Budget{limit: limit, wait: wait, waiting: map[Waiter]struct{}{}, later: later}
+// NewBudget returns a budget of limit bytes, for which a reservation waits at most for wait.
+func NewBudget(limit int, wait time.Duration) *Budget {
+	return &Budget{limit: limit, wait: wait, waiting: map[*Account]struct{}{}}
 }
 
 // Used returns the bytes that are reserved.
-func (b *Budget) Used() int { return b.used }
+func (b *Budget) Used() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used
+}
+
+// take reserves bytes if they fit. Otherwise a is woken at each release, until it takes them or calls giveUp.
+func (b *Budget) take(a *Account, bytes int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used+bytes > b.limit {
+		b.waiting[a] = struct{}{}
+		return false
+	}
+	delete(b.waiting, a)
+	b.used += bytes
+	return true
+}
+
+func (b *Budget) giveUp(a *Account) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.waiting, a)
+}
+
+// release takes a negative number for memory that is in use without a reservation.
+func (b *Budget) release(bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.used -= bytes; bytes > 0 {
+		for a := range b.waiting {
+			a.later(a.waiter.Wake)
+		}
+	}
+}
 
 // Waiter is the task of a client.
 type Waiter interface {
@@ -50,11 +86,15 @@ type Waiter interface {
 type Account struct {
 	budget *Budget
 	waiter Waiter
+	later  func(func())
 	has    [uses]int
 }
 
-// Account returns an empty account.
-func (b *Budget) Account(w Waiter) Account { return Account{budget: b, waiter: w} }
+// Account returns an empty account. later runs a function on w's event loop, after its caller has returned; any
+// goroutine may call it.
+func (b *Budget) Account(w Waiter, later func(func())) Account {
+	return Account{budget: b, waiter: w, later: later}
+}
 
 // Reserve raises the amount of a use to bytes, unless it is higher. It may wait.
 func (a *Account) Reserve(use Use, bytes int) error {
@@ -66,33 +106,31 @@ func (a *Account) Reserve(use Use, bytes int) error {
 		return sqlerr.Refuse(sqlerr.LimitExceeded, "Send less at a time, or raise postgres.max_memory.",
 			"the statement needs about %d MiB in the sidecar, whose limit is %d MiB", needed>>20+1, b.limit>>20)
 	}
-	fits := func() bool { return b.used+more <= b.limit }
-	if !fits() {
-		b.waiting[a.waiter] = struct{}{}
-		a.waiter.WaitAtMost(b.wait, func() bool { return fits() || a.waiter.Interrupted() != nil })
-		delete(b.waiting, a.waiter)
-		if err := a.waiter.Interrupted(); err != nil {
-			return err
-		}
+	taken := b.take(a, more)
+	if !taken {
+		defer b.giveUp(a)
+		a.waiter.WaitAtMost(b.wait, func() bool {
+			taken = taken || b.take(a, more)
+			return taken || a.waiter.Interrupted() != nil
+		})
 	}
-	if !fits() {
-		return sqlerr.Refuse(sqlerr.OutOfMemory, "Repeat the statement, or raise postgres.max_memory.",
-			"other statements have used the sidecar's %d MiB for longer than query_wait (%v)", b.limit>>20, b.wait)
+	if taken = taken || b.take(a, more); taken {
+		a.has[use] += more
+		return nil
 	}
-	a.has[use] += more
-	b.used += more
-	return nil
+	if err := a.waiter.Interrupted(); err != nil {
+		return err
+	}
+	return sqlerr.Refuse(sqlerr.OutOfMemory, "Repeat the statement, or raise postgres.max_memory.",
+		"other statements have used the sidecar's %d MiB for longer than query_wait (%v)", b.limit>>20, b.wait)
 }
 
 // Set records what a use takes now. It never waits, and is for memory that is released or was reserved under another
 // use.
 func (a *Account) Set(use Use, bytes int) {
-	b, less := a.budget, a.has[use]-max(bytes-Free, 0)
-	a.has[use] -= less
-	if b.used -= less; less > 0 {
-		for w := range b.waiting {
-			b.later(w.Wake)
-		}
+	if less := a.has[use] - max(bytes-Free, 0); less != 0 {
+		a.has[use] -= less
+		a.budget.release(less)
 	}
 }
 

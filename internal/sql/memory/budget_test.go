@@ -43,8 +43,8 @@ func TestAReservationFitsWaitsOrFails(t *testing.T) {
 		{name: "another releases too little", other: 8, ask: 5, otherThen: 6, state: sqlerr.OutOfMemory, waits: time.Second},
 		{name: "cancelled", other: 8, ask: 5, otherThen: 7, cancelled: true, state: sqlerr.Cancelled},
 	} {
-		b, w := NewBudget(10*mib, time.Second, func(wake func()) { wake() }), &waiter{}
-		other, own := b.Account(&waiter{}), b.Account(w)
+		b, w := NewBudget(10*mib, time.Second), &waiter{}
+		other, own := b.Account(&waiter{}, nil), b.Account(w, func(wake func()) { wake() })
 		other.Set(Rows, Free+c.other*mib)
 		own.Set(Input, Free+c.own*mib)
 		w.meanwhile = func() {
@@ -66,8 +66,8 @@ func TestAReservationFitsWaitsOrFails(t *testing.T) {
 }
 
 func TestAUseIsChargedForItsLargestReservation(t *testing.T) {
-	b := NewBudget(10*mib, time.Second, nil)
-	a := b.Account(&waiter{})
+	b := NewBudget(10*mib, time.Second)
+	a := b.Account(&waiter{}, nil)
 	for _, size := range []int{6, 9, 3, 9} {
 		if err := a.Reserve(Input, Free+size*mib); err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func TestAUseIsChargedForItsLargestReservation(t *testing.T) {
 
 // A batch that was cancelled is read up to its Sync, whatever the size of its messages.
 func TestAnInterruptedTaskGetsMemoryThatIsFree(t *testing.T) {
-	a := NewBudget(10*mib, time.Second, nil).Account(&waiter{interrupted: sqlerr.ErrCancelled})
+	a := NewBudget(10*mib, time.Second).Account(&waiter{interrupted: sqlerr.ErrCancelled}, nil)
 	if err := a.Reserve(Input, 5*mib); err != nil {
 		t.Error(err)
 	}

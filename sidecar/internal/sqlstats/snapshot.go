@@ -16,8 +16,9 @@ type Snapshot struct {
 	Users  []User   // those of the configuration, and removed ones that still have clients, by name
 	Pools  []Pool   // by shard and user
 
-	SessionLimit int // how many sessions the endpoint may have at present, on all shards together
-	Memory       int // bytes that statements have reserved
+	SessionLimit int            // how many sessions the endpoint may have at present, on all shards together
+	Limits       map[string]int // the same by shard
+	Memory       int            // bytes that statements have reserved
 
 	Policies []Policy
 

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// supplyPause is the time between two rounds of the first of the sidecars. Each later one waits that much longer,
-	// up to longestSupplyPause, so that a large fleet asks the shards hardly more often than a small one.
+	// supplyPause is the time between two rounds of the first of the sidecars. Each later one waits four times as
+	// long, up to longestSupplyPause, so that a large fleet asks the shards hardly more often than a small one.
 	supplyPause        = time.Second
 	longestSupplyPause = 30 * time.Second
 	// supplyStagger is how much later than the sidecar before it a sidecar looks at a new topology.
@@ -77,7 +77,7 @@ func (s *Supplier) Run(ctx context.Context) error {
 	}
 	for {
 		rank := time.Duration(s.Rank())
-		pause := min((1+rank)*supplyPause, longestSupplyPause)
+		pause := min(supplyPause<<min(2*rank, 8), longestSupplyPause)
 		if s.Users == nil && !s.retries.Load() {
 			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
 		}

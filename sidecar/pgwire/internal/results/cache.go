@@ -16,7 +16,6 @@ import (
 // Config has the limits of cached results.
 type Config struct {
 	TTL        time.Duration
-	Rate       int // bytes that are stored in a second
 	VerifyRate int // hits a second that are compared with the shards; 0: none
 	// ConsistentReads keeps the results apart from those of sidecars whose statements may see half of a transaction.
 	ConsistentReads bool
@@ -46,6 +45,7 @@ type Deps struct {
 	Runner   *task.Runner
 	Topology *topology.Holder
 	NewLink  func(*resultcache.Lookup, func()) resultcache.Link
+	Budget   *resultcache.Budget // of all event loops
 	// RenewSessions has each session replaced as soon as no client uses it.
 	RenewSessions func()
 	Counts        *sqlstats.Counts
@@ -60,7 +60,6 @@ type Cache struct {
 
 	snapshots snapshots
 	verifier  verifier
-	budget    resultcache.Budget
 
 	degraded     bool
 	degradedAsOf time.Time
@@ -68,7 +67,7 @@ type Cache struct {
 
 // New returns a Cache that has read nothing. It asks no server before the first lookup.
 func New(cfg Config, deps Deps) *Cache {
-	c := &Cache{cfg: cfg, deps: deps, budget: resultcache.Budget{Rate: cfg.Rate}}
+	c := &Cache{cfg: cfg, deps: deps}
 	c.snapshots.deps, c.verifier.cache = &c.deps, c
 	return c
 }

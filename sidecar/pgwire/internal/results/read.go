@@ -313,7 +313,7 @@ func (r *Read) store() (bypass string) {
 			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
 		}
 		used, limit := cache.deps.Memory(r.lookup.Server)
-		bypass = cache.budget.Take(now, len(result.Messages)+len(r.lookup.Stamps)+entryOverhead, r.lookup.Server, used, limit)
+		bypass = cache.deps.Budget.Take(now, len(result.Messages)+len(r.lookup.Stamps)+entryOverhead, r.lookup.Server, used, limit)
 	}
 	if r.shape.History.Ran(result.Took, bypass == ""); bypass == "" {
 		r.link.Store(result)

@@ -5,8 +5,10 @@
 //
 //   - A schema is handed out only for a topology with the records that it was built from. So the endpoint routes a
 //     table exactly as the topology says, from the moment that it is published.
-//   - The catalogs may be about a second old. A name that they lack is reported as unknown, and the caller reloads.
+//   - The catalogs may be about two seconds old. A name that they lack is reported as unknown, and the caller reloads.
 //     They are never from before the last Expire.
+//   - While the home shard is down, the last schema stays. A sidecar that has none yet takes the copy that another
+//     shard keeps of it, unless that shard has been migrated since (watcher.go).
 //   - A table that has the guard but no record is sharded, because moves take its rows along. That is a table that was
 //     attached by SQL, or renamed.
 //   - A cluster with one shard and no sharded table costs no query.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,16 +12,7 @@ import (
 	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
-	"ringside/internal/wait"
 	"ringside/sidecar/topology"
-)
-
-// Run looks for migrations every minInterval, and less often where the catalogs are so large that looking would keep
-// a session busy for more than one part in restFactor. Where no name decides a route, it looks every maxInterval.
-const (
-	minInterval = time.Second
-	maxInterval = 10 * time.Second
-	restFactor  = 20
 )
 
 // Shards reads the system catalogs of a shard. *origin.Fleet is one.
@@ -35,8 +25,8 @@ type Shards interface {
 type Source struct {
 	topologies *topology.Holder
 	shards     Shards
+	board      Board
 	panics     *panics.Reporter
-	log        *slog.Logger
 
 	unsharded *bind.Schema
 	loaded    atomic.Pointer[loaded]
@@ -53,19 +43,27 @@ type Source struct {
 
 // loaded is a schema with what it was built from.
 type loaded struct {
-	schema   *bind.Schema
-	stamp    string
-	catalog  pgcatalog.Snapshot
+	schema *bind.Schema
+	description
 	topology atomic.Pointer[topology.Topology] // the last one found to have its records
 }
 
-// New returns a Source that has loaded nothing.
-func New(topologies *topology.Holder, shards Shards, reporter *panics.Reporter, log *slog.Logger) *Source {
+// description is that of the home shard's catalogs.
+type description struct {
+	stamp      string
+	catalog    pgcatalog.Snapshot
+	described  []byte // as the shard has given it
+	incomplete bool   // a migration has hidden the conditions of a policy
+	copied     bool   // it comes from another shard, and has no stamp
+}
+
+// New returns a Source that has loaded nothing. Without a board, each sidecar looks for migrations by itself.
+func New(topologies *topology.Holder, shards Shards, board Board, reporter *panics.Reporter) *Source {
 	return &Source{
 		topologies: topologies,
 		shards:     shards,
+		board:      board,
 		panics:     reporter,
-		log:        log,
 		unsharded:  bind.NewSchema(pgcatalog.Snapshot{}, nil),
 		turn:       make(chan struct{}, 1),
 	}
@@ -191,39 +189,56 @@ func (s *Source) load(ctx context.Context) error {
 		return nil
 	}
 	last := s.loaded.Load()
-	stamp, catalog, err := s.read(ctx, t.Home(), last)
+	d, err := s.read(ctx, t.Home(), last)
+	// An Expire says that the catalogs have changed, which a copy may not have followed.
+	if err != nil && last == nil && s.board != nil && s.outdated.Load() == 0 && ctx.Err() == nil {
+		if copied, ok := s.readCopy(ctx, t); ok {
+			d, err = copied, nil
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("reading the system catalogs of shard %s: %w", t.Home(), err)
 	}
-	if last != nil && last.stamp == stamp && last.fits(t) {
+	if last != nil && last.stamp == d.stamp && last.fits(t) {
 		return nil
 	}
-	schema := bind.NewSchema(catalog, shardedTables(t, catalog), referenceTables(t)...)
-	next := &loaded{schema: schema, stamp: stamp, catalog: catalog}
+	next := &loaded{schema: bind.NewSchema(d.catalog, shardedTables(t, d.catalog), referenceTables(t)...), description: d}
 	next.topology.Store(t)
 	s.loaded.Store(next)
 	return nil
 }
 
-// read returns the catalog of a shard, which is that of last if it has not changed.
-func (s *Source) read(ctx context.Context, shard string, last *loaded) (stamp string, c pgcatalog.Snapshot, err error) {
-	if last != nil {
-		if stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || stamp == last.stamp {
-			return stamp, last.catalog, err
-		}
-	}
-	stamp, encoded, err := s.shards.SystemCatalog(ctx, shard)
-	if err == nil {
-		err = json.Unmarshal(encoded, &c)
-	}
+// read returns the description of a shard, which is that of last if it has not changed.
+func (s *Source) read(ctx context.Context, shard string, last *loaded) (d description, err error) {
 	var earlier pgcatalog.Snapshot
 	if last != nil {
+		if d.stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || d.stamp == last.stamp {
+			return last.description, err
+		}
 		earlier = last.catalog
 	}
-	if !c.KeepConditions(earlier) {
-		stamp += "/incomplete" // so that the next load reads it again
+	if d.stamp, d.described, err = s.shards.SystemCatalog(ctx, shard); err == nil {
+		err = json.Unmarshal(d.described, &d.catalog)
 	}
-	return stamp, c, err
+	if d.incomplete = !d.catalog.KeepConditions(earlier); d.incomplete {
+		d.stamp += "/incomplete" // so that the next load reads it again
+	}
+	return d, err
+}
+
+// readCopy returns what the sidecars that run have last read of the home shard, from the first other shard to answer.
+func (s *Source) readCopy(ctx context.Context, t *topology.Topology) (d description, ok bool) {
+	for _, sh := range t.Shards {
+		if sh.Name == t.Home() {
+			continue
+		}
+		d = description{copied: true}
+		if described, err := s.board.Copy(ctx, sh.Name); err == nil && json.Unmarshal(described, &d.catalog) == nil {
+			d.catalog.KeepConditions(pgcatalog.Snapshot{})
+			return d, true
+		}
+	}
+	return d, false
 }
 
 // shardedTables lists the tables that are recorded as sharded, and those that have the guard and no record. The guard
@@ -256,34 +271,4 @@ func referenceTables(t *topology.Topology) (tables []bind.ReferenceTable) {
 		}
 	}
 	return tables
-}
-
-// Run keeps the schema up to date until ctx ends. While the home shard cannot be read, the last schema stays.
-func (s *Source) Run(ctx context.Context) error {
-	failing := false
-	for {
-		start := time.Now()
-		err := s.Reload(ctx)
-		rest := minInterval
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case err == nil:
-			rest = min(max(restFactor*time.Since(start), minInterval), maxInterval)
-		case !failing && s.loaded.Load() != nil: // at the start, the shard may not be installed yet
-			s.log.Warn("the SQL port cannot notice migrations for now", "error", err)
-		}
-		failing = err != nil
-		for due := false; !due; {
-			if wait.Sleep(ctx, rest) != nil {
-				return nil
-			}
-			due = failing || !s.routesNothing() || time.Since(start) >= maxInterval
-		}
-	}
-}
-
-// routesNothing reports whether the loaded schema only tells which functions are harmless.
-func (s *Source) routesNothing() bool {
-	return s.loaded.Load() != nil && !needsCatalog(s.topologies.Current())
 }

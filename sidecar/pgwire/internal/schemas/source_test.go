@@ -65,7 +65,7 @@ func newSource(t *testing.T, top *topology.Topology, shards Shards) *Source {
 	holder := new(topology.Holder)
 	holder.Publish(top)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	return New(holder, shards, panics.NewReporter(nil, log), log)
+	return New(holder, shards, nil, panics.NewReporter(nil, log))
 }
 
 func reload(t *testing.T, s *Source) *bind.Schema {
@@ -136,7 +136,7 @@ func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 		s := newSource(t, top, &shards)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { _ = s.Run(ctx) })
+		running.Go(func() { (&Watcher{Source: s, Log: slog.New(slog.DiscardHandler)}).Run(ctx) })
 		defer running.Wait()
 		defer cancel()
 		time.Sleep(5 * time.Second)
@@ -150,7 +150,7 @@ func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 		}
 		shards.down.Store(false)
 		shards.stamp.Store("migrated")
-		if time.Sleep(1100 * time.Millisecond); s.Current(top) == first {
+		if time.Sleep(minInterval + watchTick + 100*time.Millisecond); s.Current(top) == first {
 			t.Error("the migration was not noticed")
 		}
 	})

@@ -75,7 +75,7 @@ type Client struct {
 // NewClient returns a client that is idle. The caller calls Remove once it has left.
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
-	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.Memory.Account(&c.task)
+	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.deps.Memory.Account(&c.task, m.later)
 	m.clients[c] = struct{}{}
 	return c
 }

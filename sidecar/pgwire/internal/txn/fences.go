@@ -37,7 +37,7 @@ type fenceMessage struct {
 	Writers bool `json:"writers,omitempty"`
 }
 
-// Fences has the fences that stand on this sidecar.
+// Fences has the fences that stand on one event loop.
 type Fences struct {
 	m       *Manager
 	words   map[string][]string // by ID
@@ -71,31 +71,32 @@ func (tx *Transaction) setFence(words []string, writers bool) {
 // broadcast returns when all sidecars that answer have received m. It runs on any goroutine but the loop's.
 func (f *Fences) broadcast(ctx context.Context, m fenceMessage) {
 	encoded, _ := json.Marshal(m) // strings always encode
-	if send := f.m.deps.Broadcast; send != nil {
-		send(ctx, encoded)
-	} else {
-		f.Receive(encoded)
-	}
+	f.m.deps.Broadcast(ctx, encoded)
 }
 
-// Receive returns when the loop has acted on a message. It runs on any goroutine but the loop's.
-func (f *Fences) Receive(encoded []byte) {
+// Receive returns when the loops of a sidecar's managers have acted on a message. It runs on none of them.
+func Receive(managers []*Manager, encoded []byte) {
 	var m fenceMessage
 	if json.Unmarshal(encoded, &m) != nil {
 		return
 	}
-	if len(m.Words) == 0 {
-		f.m.Schemas.Renew(f.m.deps.Runner.Context())
+	if first := managers[0]; len(m.Words) == 0 {
+		first.Schemas.Renew(first.deps.Runner.Context())
 	}
-	done := make(chan struct{})
-	apply := func() {
-		f.apply(m)
-		f.m.relays.follow(func() { close(done) }) // the migration may have added code that notifies
+	done, pending := make(chan struct{}, len(managers)), 0
+	for _, manager := range managers {
+		if manager.deps.Runner.Submit(func() {
+			manager.Fences.apply(m)
+			manager.relays.follow(func() { done <- struct{}{} }) // the migration may have added code that notifies
+		}) {
+			pending++
+		}
 	}
-	if f.m.deps.Runner.Submit(apply) {
+	for late := time.After(schemaWait); pending > 0; pending-- {
 		select {
 		case <-done:
-		case <-time.After(schemaWait): // the loop does not run yet, or no longer
+		case <-late: // a loop does not run yet, or no longer
+			return
 		}
 	}
 }

@@ -36,6 +36,8 @@ type Config struct {
 // Deps are the components that transactions use. pgwire.Deps describes them.
 type Deps struct {
 	Runner       *task.Runner
+	Schemas      *schemas.Source
+	Memory       *memory.Budget
 	Topology     *topology.Holder
 	Shards       Shards
 	Rows         Rows
@@ -43,7 +45,7 @@ type Deps struct {
 	Keyspaces    *keyspace.Set
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	Broadcast    func(ctx context.Context, message []byte)
+	Broadcast    func(ctx context.Context, message []byte) // to Receive, on this sidecar too
 	GateSQL      func(shard string) string
 	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	EndCatalog   func(ctx context.Context, r *origin.Report) error
@@ -68,17 +70,15 @@ type Rows interface {
 // Shards is what transactions need of *origin.Fleet.
 type Shards interface {
 	sqlpool.Shards
-	schemas.Shards
 	backend.TypeReader
 	Confirmation(name string) *shard.Confirmation
 }
 
-// Manager is what the transactions of all clients share.
+// Manager is what the transactions of all clients of one event loop share.
 type Manager struct {
 	Pools   *sqlpool.Pools[*Session]
 	Schemas *schemas.Source // any goroutine
 	Fences  *Fences
-	Memory  *memory.Budget
 
 	cfg  Config
 	deps Deps
@@ -99,23 +99,17 @@ type Manager struct {
 func NewManager(cfg Config, deps Deps) *Manager {
 	m := &Manager{
 		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
-		Schemas: schemas.New(deps.Topology, deps.Shards, deps.Panics, deps.Log),
+		Schemas: deps.Schemas,
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
-	m.Memory = memory.NewBudget(cfg.MaxMemory, cfg.QueryWait, func(fn func()) { deps.Runner.Submit(fn) })
 	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}
 	m.Fences = &Fences{m: m, words: map[string][]string{}}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,
 	})
 	return m
-}
-
-// Start begins the background work.
-func (m *Manager) Start() {
-	m.deps.Runner.Go(func(ctx context.Context) { _ = m.Schemas.Run(ctx) }) // it logs its errors, and goes on
 }
 
 // Sessions iterates over the sessions whose connections are open.
@@ -142,6 +136,9 @@ func (m *Manager) attach(shard, user string, server *pgpool.ClientSession) *Sess
 	m.sessions[s] = struct{}{}
 	return s
 }
+
+// later runs fn on the loop. Any goroutine.
+func (m *Manager) later(fn func()) { m.deps.Runner.Submit(fn) }
 
 func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
 

@@ -1,0 +1,123 @@
+package schemas
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"ringside/sidecar/topology"
+)
+
+// fakeBoard is the table home_catalog of each shard.
+type fakeBoard struct {
+	mu        sync.Mutex
+	stamps    map[string]string
+	described map[string][]byte
+}
+
+func (b *fakeBoard) Published(shard string) (string, bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.stamps[shard], true
+}
+
+func (b *fakeBoard) Publish(_ context.Context, shard, stamp string, described []byte) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.stamps[shard], b.described[shard] = stamp, described
+	return nil
+}
+
+func (b *fakeBoard) Confirm(context.Context, string, string) error { return nil }
+
+func (b *fakeBoard) Copy(_ context.Context, shard string) ([]byte, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.described[shard] == nil {
+		return nil, errors.New("no copy")
+	}
+	return b.described[shard], nil
+}
+
+// watched are sidecars of two shards.
+type watched struct {
+	t      *testing.T
+	top    *topology.Topology
+	shards fakeShards
+	board  fakeBoard
+}
+
+func watchTwoShards(t *testing.T, test func(*watched)) {
+	top, err := topology.Found("id", []topology.Cache{{Name: "c1", Addr: "127.0.0.1:1", Weight: 1}},
+		[]topology.Shard{{Name: "s1", DSN: "a", Weight: 1}, {Name: "s2", DSN: "b", Weight: 1}}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		w := &watched{t: t, top: top, board: fakeBoard{stamps: map[string]string{}, described: map[string][]byte{}}}
+		w.shards.stamp.Store("first")
+		test(w)
+	})
+}
+
+func (w *watched) start(rank int) (s *Source, stop func()) {
+	s = newSource(w.t, w.top, &w.shards)
+	s.board = &w.board
+	ctx, cancel := context.WithCancel(w.t.Context())
+	var running sync.WaitGroup
+	watcher := &Watcher{Source: s, Rank: func() int { return rank }, Log: slog.New(slog.DiscardHandler)}
+	running.Go(func() { watcher.Run(ctx) })
+	w.t.Cleanup(running.Wait)
+	return s, cancel
+}
+
+func TestOneSidecarLooksForAll(t *testing.T) {
+	watchTwoShards(t, func(w *watched) {
+		const sidecars, span = 30, 2 * time.Minute
+		_, stopFirst := w.start(0)
+		var last *Source
+		for rank := 1; rank < sidecars; rank++ {
+			last, _ = w.start(rank)
+		}
+		time.Sleep(span)
+		if looks := int(w.shards.stamps.Load()); looks > 2*int(span/minInterval) {
+			w.t.Errorf("%d sidecars have looked %d times in %v", sidecars, looks, span)
+		}
+		migrate := func(stamp string, within time.Duration) {
+			w.shards.stamp.Store(stamp)
+			if time.Sleep(within); last.loaded.Load().stamp != stamp {
+				w.t.Errorf("the last sidecar has not seen %q within %v", stamp, within)
+			}
+		}
+		migrate("second", minInterval+3*watchTick)
+		stopFirst()
+		migrate("after the death of the first", rankFactor*minInterval+3*watchTick)
+	})
+}
+
+func TestANewSidecarStartsWithoutTheHomeShard(t *testing.T) {
+	watchTwoShards(t, func(w *watched) {
+		w.start(0)
+		time.Sleep(minInterval)
+		w.shards.down.Store(true)
+		late, _ := w.start(1)
+		expired, _ := w.start(2)
+		time.Sleep(minInterval)
+		copied := late.Current(w.top)
+		if copied == nil || !errors.Is(late.Reload(w.t.Context()), errDown) || late.Current(w.top) != copied {
+			w.t.Fatal("it has no schema, or takes the copy for the home shard's present catalogs")
+		}
+		expired.Expire()
+		if time.Sleep(maxInterval); expired.Current(w.top) != nil {
+			w.t.Error("the copy has outlasted Expire")
+		}
+		w.shards.down.Store(false)
+		if time.Sleep(2 * minInterval); late.Current(w.top) == copied {
+			w.t.Error("it has kept the copy after the home shard's return")
+		}
+	})
+}
