@@ -14,22 +14,29 @@ import (
 // errReported ends a command with exit code 1 whose output has said why.
 var errReported = errors.New("faults were found")
 
+// maxSidecars is beyond what gossip can serve; more is a slip of the keyboard.
+const maxSidecars = 100_000
+
 type doctorCmd struct {
-	Config  string        `short:"c" required:"" placeholder:"FILE" help:"Configuration file."`
-	JSON    bool          `help:"Print the report as JSON."`
-	Timeout time.Duration `default:"20s" help:"Time limit for checking each server."`
+	Config   string        `short:"c" required:"" placeholder:"FILE" help:"Configuration file."`
+	JSON     bool          `help:"Print the report as JSON."`
+	Timeout  time.Duration `default:"20s" help:"Time limit for checking each server."`
+	Sidecars int           `placeholder:"N" help:"Also say what N sidecars with this file need of the servers."`
 }
 
 func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	if c.Timeout <= 0 {
 		return misusef("--timeout must be above 0")
 	}
+	if c.Sidecars < 0 || c.Sidecars > maxSidecars {
+		return misusef("--sidecars must be from 1 to %d", maxSidecars)
+	}
 	cfg, err := config.Load(c.Config, env.getenv)
 	if err != nil {
 		return err
 	}
 	cache.LogRedis(slog.New(slog.DiscardHandler)) // the report says why a server does not answer
-	report, err := doctor.Examine(ctx, cfg, c.Config, c.Timeout)
+	report, err := doctor.Examine(ctx, cfg, c.Config, c.Sidecars, c.Timeout)
 	if err != nil {
 		return err
 	}

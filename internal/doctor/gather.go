@@ -20,6 +20,8 @@ const catalogName = "the catalog"
 type facts struct {
 	cfg  *config.Config
 	file string
+	// sidecars is the size of the fleet that the user has asked about; 0: none.
+	sidecars int
 	// topology is the cluster's if exists is set, else the one that the first start would create.
 	topology *topology.Topology
 	exists   bool
@@ -32,13 +34,14 @@ type facts struct {
 }
 
 // Examine checks the servers of the configuration that was read from file. Each has the timeout for all its answers.
-// The error is a fault of the configuration itself, or that of ctx.
-func Examine(ctx context.Context, cfg *config.Config, file string, timeout time.Duration) (*Report, error) {
+// Unless sidecars is 0, the report says what so many need. The error is a fault of the configuration itself, or that of
+// ctx.
+func Examine(ctx context.Context, cfg *config.Config, file string, sidecars int, timeout time.Duration) (*Report, error) {
 	d, err := deployment.New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	f := &facts{cfg: cfg, file: file}
+	f := &facts{cfg: cfg, file: file, sidecars: sidecars}
 	if err := f.readTopology(ctx, d, timeout); err != nil {
 		return nil, err
 	}

@@ -55,6 +55,7 @@ func (f *facts) judge() *Report {
 			}
 		}
 	}
+	f.judgeFleet(&all, usable)
 	r.Findings, r.Installs = all.merged(), f.installs(usable)
 	r.Summary = f.summary(r)
 	return r

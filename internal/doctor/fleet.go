@@ -1,0 +1,103 @@
+package doctor
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"ringside/internal/pgpool"
+)
+
+const (
+	// fleetCatalogSessions is how many sessions all sidecars together keep on the catalog between calls.
+	fleetCatalogSessions = 16
+	// pooledClients is how many connections to a pooler one sidecar opens at most, for a shard and for the catalog.
+	pooledClients = 4
+	// cacheConnections is about what a sidecar with one event loop opens to a cache server, and defaultMaxClients what
+	// Redis allows.
+	cacheConnections, defaultMaxClients = 8, 10_000
+	// pollsPerSpan is how often a sidecar polls a shard in each view_ttl.
+	pollsPerSpan = 2.3
+
+	fleetGuide = "see docs/operate/deploy.md#fleets"
+)
+
+// fleetBudget returns the least budget with which no sidecar has to take turns: each has a slot for its rows and polls,
+// unless a pooler serves those, and one for each user of the SQL port.
+func fleetBudget(sidecars, users int, pooled bool) int {
+	fits := func(budget int) bool {
+		slots, forSQL := pgpool.Slots(budget), pgpool.ClientSlots(budget, sidecars, pooled)
+		if users == 0 {
+			return pooled || slots >= sidecars
+		}
+		return forSQL >= sidecars*users && (pooled || slots-forSQL >= sidecars)
+	}
+	budget := max(sidecars*users, 1)
+	for !fits(budget) {
+		budget++
+	}
+	return budget
+}
+
+// judgeFleet says what so many sidecars with this configuration need.
+func (f *facts) judgeFleet(all *findings, usable []*database) {
+	if f.sidecars == 0 {
+		return
+	}
+	for _, db := range usable {
+		if db.shard {
+			f.judgeFleetOnShard(all, db)
+		}
+	}
+	connections := f.sidecars * cacheConnections
+	level, what := Note, fmt.Sprintf("%d sidecars open about %d connections to each cache server", f.sidecars, connections)
+	if connections > defaultMaxClients {
+		level = Warning
+	}
+	all.add(level, "fleet_caches", "", what+", and one more for each further event loop of each; its maxclients must "+
+		"allow that")
+}
+
+func (f *facts) judgeFleetOnShard(all *findings, db *database) {
+	n, users := f.sidecars, 0
+	if f.cfg.Postgres != nil {
+		users = len(f.cfg.Postgres.Users)
+	}
+	span := f.cfg.ViewTTL
+	if f.follows(db) {
+		span = min(span, time.Second)
+	}
+	all.add(Note, "fleet_upkeep", db.name, fmt.Sprintf("%d idle sidecars send about %.0f small statements a second",
+		n, float64(n)*pollsPerSpan/span.Seconds()))
+	if db.pooled {
+		clients := n * pooledClients
+		if db.catalog {
+			clients *= 2
+		}
+		all.add(Note, "fleet_pooler", db.name, fmt.Sprintf("the pooler's max_client_conn must be at least %d", clients))
+	}
+
+	needed, beside := fleetBudget(n, users, db.pooled), shardSessions
+	if db.catalog && !db.pooled {
+		beside += fleetCatalogSessions
+	}
+	what := fmt.Sprintf("%d sidecars need a budget of %d connections, and would take turns at this one", n, needed)
+	has := "it is " + strconv.Itoa(db.budget)
+	switch free := db.Connections - db.Reserved - db.Others - beside; {
+	case needed <= db.budget:
+		all.add(Note, "fleet", db.name, fmt.Sprintf("the budget suffices for %d sidecars", n))
+	case needed <= free:
+		all.add(Warning, "fleet", db.name, what, has).
+			cure(f.ask("shard", "set", db.name, "--max-connections", strconv.Itoa(needed)))
+	case db.pooled:
+		all.add(Warning, "fleet", db.name, what+". PostgreSQL has no room for that: remove postgres: from the "+
+			"sidecars, and serve SQL from a few ringside processes behind a Service; "+fleetGuide, has)
+	default:
+		what += ". PostgreSQL has no room for that: put PgBouncer in transaction mode before the shard and the catalog"
+		if users > 0 {
+			what += ", and serve SQL from a few ringside processes behind a Service"
+		}
+		all.add(Warning, "fleet", db.name, what+"; "+fleetGuide, has).
+			file(db.entry, db.at.line("dsn", "PGBOUNCER:6432"), db.at.line("direct_dsn", db.at.addr()))
+	}
+}
