@@ -37,10 +37,10 @@ from pg_stat_activity where backend_type = 'client backend'`
 			most, mostOfAll = max(most, n), max(mostOfAll, all)
 		}
 	})
-	ofPollers, ofOthers := countStatements(c, c.Plan.Catalog), countStatements(c, c.Plan.Catalog)
+	ofPollers, ofOthers := rig.CountStatements(t, c.Plan.Catalog), rig.CountStatements(t, c.Plan.Catalog)
 	for _, s := range c.sidecars {
-		if c.Plan.Catalog = ofOthers.dsn; s.Name <= "a11" { // in the order of names: a1, a10, a11, a12
-			c.Plan.Catalog = ofPollers.dsn
+		if c.Plan.Catalog = ofOthers.DSN; s.Name <= "a11" { // in the order of names: a1, a10, a11, a12
+			c.Plan.Catalog = ofPollers.DSN
 		}
 		rig.Must(t, s.Launch())
 	}
@@ -56,12 +56,12 @@ from pg_stat_activity where backend_type = 'client backend'`
 		rig.Await(t, s.Name+" has the change", func() bool { return s.Metric("ringside_topology_epoch") >= epoch })
 	}
 	rig.Eventually(t, func() error {
-		if few, none := ofPollers.sessions.Load(), ofOthers.sessions.Load(); few > pollers || none > 0 {
+		if few, none := ofPollers.Sessions.Load(), ofOthers.Sessions.Load(); few > pollers || none > 0 {
 			return fmt.Errorf("the pollers have %d sessions, and the others %d", few, none)
 		}
-		began, polled, sent := time.Now(), ofPollers.statements.Load(), ofOthers.statements.Load()
-		rig.Await(t, "the pollers poll", func() bool { return ofPollers.statements.Load() >= polled+20 })
-		polled, sent = ofPollers.statements.Load()-polled, ofOthers.statements.Load()-sent
+		began, polled, sent := time.Now(), ofPollers.Statements.Load(), ofOthers.Statements.Load()
+		rig.Await(t, "the pollers poll", func() bool { return ofPollers.Statements.Load() >= polled+20 })
+		polled, sent = ofPollers.Statements.Load()-polled, ofOthers.Statements.Load()-sent
 		seconds := time.Since(began).Seconds()
 		cost := fmt.Sprintf("in %.1f s the pollers sent %d statements, and the others %d", seconds, polled, sent)
 		if float64(polled) > 1.5*pollers*seconds || sent > 0 {

@@ -1,0 +1,295 @@
+package sql
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/rig"
+)
+
+// Guards P6: sidecars that outnumber the slots are slower, and refuse nothing.
+func TestMoreSidecarsThanSessions(t *testing.T) {
+	t.Parallel()
+	sidecars, budget, rounds := rig.Size(4, 12), rig.Size(4, 10), rig.Size(4, 32)
+	pause := rig.Size(200*time.Millisecond, time.Second) // between the statements of one application
+	p := rig.Size(plan{}, plan{defaultLimits: true})
+	p.maxConnections, p.schema = budget, `create table events (id bigserial, account bigint, primary key (account, id))`
+	for name, pooled := range rig.Size(map[string]bool{"direct": false}, map[string]bool{"direct": false, "pooled": true}) {
+		t.Run(name, func(t *testing.T) {
+			f := startFleet(t, p, pooled)
+			f.First().MustRun("table", "shard", "--wait", "--by", "account", "events")
+			f.grow(sidecars-1, true)
+			f.AwaitMembers()
+			var mu sync.Mutex
+			var took []time.Duration
+			var applications sync.WaitGroup
+			for _, own := range f.all() {
+				applications.Go(func() {
+					for round := range rounds {
+						time.Sleep(rand.N(2 * pause))
+						began := time.Now()
+						if err := own.lightStatement(t, round); err != nil {
+							t.Errorf("%s, statement %d: %v", own.Name, round, err)
+							break
+						}
+						mu.Lock()
+						took = append(took, time.Since(began))
+						mu.Unlock()
+					}
+					own.disconnect(t)
+				})
+			}
+			applications.Wait()
+			slices.Sort(took)
+			t.Logf("%d statements of %d sidecars with a budget of %d: median %v, p99 %v, slowest %v",
+				len(took), sidecars, budget, took[len(took)/2], took[len(took)*99/100], took[len(took)-1])
+		})
+	}
+}
+
+// lightStatement writes a cached row, reads it, draws an id, or reads all shards over a new connection.
+func (p *pod) lightStatement(t testing.TB, round int) (err error) {
+	var got, want string
+	switch round % 4 {
+	case 0:
+		got, err = p.query(t, setNameSQL, p.id, strconv.Itoa(round))
+	case 1:
+		want = strconv.Itoa(round - 1)
+		got, err = p.query(t, getNameSQL, p.id)
+	case 2:
+		got, err = p.query(t, `insert into events (account) values ($1)`, p.id)
+	case 3:
+		p.disconnect(t)
+		want = strconv.Itoa(round/4 + 1)
+		got, err = p.query(t, `select count(*)::text from events where account + 0 = $1`, p.id)
+	}
+	if err == nil && got != want {
+		err = fmt.Errorf("got %q, want %q", got, want)
+	}
+	return err
+}
+
+// Guards P3 and P6 in the shape for large fleets.
+func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
+	rig.Soak(t)
+	f := startFleet(t, plan{maxConnections: 64, viewTTL: "1s", settings: map[string]string{
+		"max_connections": "100", "shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",
+	}}, true)
+	f.admin(0, `create extension pg_stat_statements`)
+	f.grow(1, true)
+	watchedSQL := f.growWatched(true)
+	f.grow(9, false)
+	watchedRedis := f.growWatched(false)
+	few := f.measureUpkeep(watchedRedis, watchedSQL)
+
+	traffic := &fleetTraffic{fleet: f}
+	stop := traffic.start()
+	for range 3 {
+		f.grow(30, false)
+	}
+	f.AwaitMembers()
+	stop()
+	many := f.measureUpkeep(watchedRedis, watchedSQL)
+	for what, before := range few {
+		t.Logf("%s: %.1f a second with 10 sidecars, %.1f with 100", what, before, many[what])
+		if many[what] > 1.2*before+0.5 { // timers pace them, so only their phase can add any
+			t.Errorf("%s have grown with the number of sidecars", what)
+		}
+	}
+
+	stop = traffic.start()
+	for batch := range 3 {
+		var leaving sync.WaitGroup
+		victims := slices.Clone(f.all()[3+11*batch:][:11])
+		if batch == 1 {
+			victims = append(victims, f.all()[0]) // the one that reads the WAL and watches the schema
+		}
+		for i, p := range victims {
+			p.replaced.Store(true)
+			leaving.Go(func() {
+				if err := []func() error{p.Stop, p.Kill}[i%2](); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		leaving.Wait()
+		f.grow(len(victims)-11, true)
+		f.grow(11, false)
+		checked := traffic.checked.Load()
+		rig.Await(t, "the pods work", func() bool { return traffic.checked.Load() > checked+300 || t.Failed() })
+	}
+	stop()
+	t.Logf("%d checked reads, %d requests lost with their pods, %d direct logins",
+		traffic.checked.Load(), traffic.lost.Load(), traffic.logins.Load())
+}
+
+// growWatched adds a pod whose statements on the home shard, which has the catalog too, are counted.
+func (f *fleet) growWatched(sql bool) *rig.StatementCounter {
+	home := f.Plan.Shards[0].DSN
+	counter := rig.CountStatements(f, home)
+	f.Plan.Shards[0].DSN, f.Plan.Catalog = counter.DSN, counter.DSN
+	f.grow(1, sql)
+	f.Plan.Shards[0].DSN, f.Plan.Catalog = home, home
+	return counter
+}
+
+// measureUpkeep returns what the home shard does in a second for pods whose applications are connected and idle.
+func (f *fleet) measureUpkeep(redis, sql *rig.StatementCounter) map[string]float64 {
+	f.Helper()
+	f.AwaitMembers()
+	for _, p := range f.all() {
+		if p.sql {
+			_, err := p.query(f, `select count(*)::text from users`)
+			rig.Must(f, err)
+		}
+	}
+	admin := connect(f, f.direct(0, "ringside"))
+	defer admin.close()
+	read := func() map[string]float64 {
+		var calls, rows, tuples, locks float64
+		rig.Must(f, admin.QueryRow(f.Context(), `select sum(calls), sum(rows), (select tup_returned + tup_fetched
+			from pg_stat_database where datname = current_database()),
+			coalesce(sum(calls) filter (where query like '%pg\_locks%'), 0) from pg_stat_statements`).
+			Scan(&calls, &rows, &tuples, &locks))
+		n := float64(len(f.all()))
+		return map[string]float64{
+			"statements of one sidecar": float64(redis.Statements.Load()), "rows of one sidecar": float64(redis.Rows.Load()),
+			"statements of one SQL process": float64(sql.Statements.Load()), "rows of one SQL process": float64(sql.Rows.Load()),
+			"nested statements for each pod": calls / n, "their rows for each pod": rows / n,
+			"tuples read for each pod": tuples / n, "statements that read pg_locks": locks,
+		}
+	}
+	const window = 30 * time.Second // the period of the rarest upkeep
+	before := read()
+	time.Sleep(window)
+	rates := read()
+	for what := range rates {
+		rates[what] = (rates[what] - before[what]) / window.Seconds()
+	}
+	return rates
+}
+
+// fleetTraffic writes through one pod and port, and reads through others.
+type fleetTraffic struct {
+	*fleet
+	checked, lost, logins atomic.Int64
+	versions              atomic.Int64
+}
+
+func (l *fleetTraffic) start() (stop func()) {
+	var steps []func()
+	for range 4 {
+		steps = append(steps, l.writeAndRead)
+	}
+	stopPods := rig.Background(l, 150*time.Millisecond, steps...)
+	stopLogins := rig.Background(l, 250*time.Millisecond, func() { l.logIn(0) }, func() { l.logIn(1) })
+	return func() {
+		stopPods()
+		stopLogins()
+	}
+}
+
+func (l *fleetTraffic) logIn(shard int) {
+	conn, err := pgx.Connect(l.Context(), l.direct(shard, "app"))
+	if err != nil {
+		l.Errorf("a direct login: %v", err)
+		return
+	}
+	l.logins.Add(1)
+	_ = conn.Close(l.Context()) // it has done nothing
+}
+
+func (l *fleetTraffic) pick(sql bool) *pod {
+	pods := slices.DeleteFunc(slices.Clone(l.all()), func(p *pod) bool { return p.sql != sql || p.replaced.Load() })
+	return pods[rand.IntN(len(pods))]
+}
+
+func (l *fleetTraffic) writeAndRead() {
+	version := l.versions.Add(1)
+	owner := l.pick(false)
+	if !owner.writing.TryLock() {
+		return
+	}
+	key, value := fmt.Sprint("user:", owner.id), strconv.FormatInt(version, 10)
+	var written bool
+	if version%2 == 0 {
+		_, written = l.command(owner, "SET", key, value)
+	} else {
+		_, written = l.statement(l.pick(true), setNameSQL, owner.id, value)
+	}
+	if !written { // it may commit at any time yet, so the row stays locked
+		return
+	}
+	defer owner.writing.Unlock()
+	for _, read := range []func() (string, bool){
+		func() (string, bool) { return l.command(l.pick(false), "GET", key) },
+		func() (string, bool) { return l.command(l.pick(false), "GET", key) },
+		func() (string, bool) { return l.statement(l.pick(true), getNameSQL, owner.id) },
+	} {
+		if got, ok := read(); ok && got != value {
+			l.Errorf("%s is %q after %q was acknowledged", key, got, value)
+		} else if ok {
+			l.checked.Add(1)
+		}
+	}
+}
+
+func (l *fleetTraffic) command(p *pod, command ...any) (reply string, ok bool) {
+	if reply = p.Try(command...); strings.HasPrefix(reply, "-") {
+		return "", l.failed(p, reply)
+	}
+	return reply, true
+}
+
+func (l *fleetTraffic) statement(p *pod, sql string, args ...any) (value string, ok bool) {
+	value, err := p.query(l, sql, args...)
+	return value, err == nil || l.failed(p, err.Error())
+}
+
+// failed returns false. Only the requests of a pod that is being replaced may fail.
+func (l *fleetTraffic) failed(p *pod, why string) bool {
+	if l.lost.Add(1); !p.replaced.Load() {
+		l.Errorf("%s: %s", p.Name, why)
+	}
+	return false
+}
+
+// BenchmarkIdleSidecar fails if any of ten sidecars uses more than 5 ms of processor time a second. Each has both ports
+// and an application that is connected to them. The first ones also read the WAL and watch the schema.
+func BenchmarkIdleSidecar(b *testing.B) {
+	const sidecars, window, bound = 10, 30 * time.Second, 5.0
+	f := startFleet(b, plan{defaultLimits: true, maxConnections: 64}, false)
+	f.grow(sidecars-1, true)
+	f.AwaitMembers()
+	for _, p := range f.all() {
+		p.Want("OK", "SET", fmt.Sprint("user:", p.id), "Ada")
+		p.Want("Ada", "GET", fmt.Sprint("user:", p.id))
+		_, err := p.query(b, `select count(*)::text from users`)
+		rig.Must(b, err)
+	}
+	time.Sleep(window / 2) // the start has its aftermath
+	used := make([]float64, sidecars)
+	for _, sign := range []float64{-1, 1} {
+		for i, p := range f.all() {
+			used[i] += sign * 1000 * p.Metric("process_cpu_seconds_total") / window.Seconds()
+		}
+		if sign < 0 {
+			time.Sleep(window)
+		}
+	}
+	b.Logf("ms a second: %.1f", used)
+	slices.Sort(used)
+	b.ReportMetric(used[sidecars/2], "median-ms/s")
+	if b.ReportMetric(used[sidecars-1], "most-ms/s"); used[sidecars-1] > bound {
+		b.Errorf("a sidecar has used %.1f ms a second, want at most %v", used[sidecars-1], bound)
+	}
+}
