@@ -34,7 +34,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   cached_tables: [users]          # default: none. A new cluster caches the results that read only these tables;
                                   # later, `ringside table cache` and `uncache` change that
   max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
-  max_waiting: 10000              # clients that wait for a session of one shard; then 53300
+  max_waiting: 10000              # clients of one event loop that wait for a session of one shard; then 53300
   query_wait: 3s                  # how long one of them waits; then 53300
   lock_wait: 0s                   # for a lock, in a transaction on several shards; then 40P01. 0s: as query_wait
   idle_transaction: 5m            # a client that idles in a transaction for so long is closed; 0s is unlimited
@@ -137,7 +137,7 @@ consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 
 verify_rate: 1                    # cached rows, and results, compared with their shards per second: 0 to 1000
-loops: 0                          # event loops; 0 is one fewer than CPUs, at least one
+loops: 0                          # event loops of each port. 0: one for each CPU, and one fewer for Redis clients
 
 limits:
   # Exceeding one of these closes the client's connection.
