@@ -52,7 +52,12 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c := proxy.DefaultConfig()
 	c.Name, c.Version, c.Listen, c.Password, c.MaxClients = cfg.Name, version, cfg.Redis.Listen, string(cfg.Redis.Password), cfg.Redis.MaxClients
 	c.SocketMode, c.Loops = fs.FileMode(cfg.Redis.SocketMode), eventLoops(cfg)
-	c.CloseUnreachable = cfg.WhenCacheUnreachable == "close"
+	c.CloseUnreachable, c.AutoUnreachable = cfg.WhenCacheUnreachable == "close", cfg.WhenCacheUnreachable == "auto"
+	var users []proxy.User
+	for _, u := range cfg.Redis.NamedUsers() {
+		users = append(users, proxy.User{Name: u.Name, Password: string(u.Password), ReadOnly: u.ReadOnly})
+	}
+	c.Users = &users
 	l := cfg.Limits
 	c.Limits.MaxBulk, c.Limits.MaxRequest = int(l.Value), int(l.Request)
 	c.OutputHard, c.InFlight, c.RowOps = int(l.Output), l.Pipeline, l.RowOperations

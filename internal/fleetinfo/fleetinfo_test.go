@@ -73,7 +73,7 @@ func TestCombining(t *testing.T) {
 	} {
 		for range 2 {
 			fleet := fleetWith(c.name, c.values)
-			all := slices.Concat(Memory(fleet, fleet), Persistence(fleet), Stats(fleet), Settings(fleet))
+			all := slices.Concat(Memory(fleet, fleet), Persistence(fleet), Stats(fleet, fleet), Settings(fleet))
 			if got := valueOf(all, c.name); got != c.want {
 				t.Errorf("%s of %q: %q, want %q", c.name, c.values, got, c.want)
 			}

@@ -54,14 +54,12 @@ func (m *meter) totals() totals {
 // meter is what one worker keeps for INFO alone. CONFIG RESETSTAT clears it, and notes where the counts stand that
 // Prometheus sees too: those never go back.
 type meter struct {
-	spent            []time.Duration // on requests, indexed as stats.commands
-	rejected, failed []uint64        // likewise
-	// dispatched is the index of the command that is being begun, or stats.other. A refusal counts against it.
-	dispatched   int
-	errorReplies map[string]uint64 // by their first word
-	callsAtReset []uint64
-	atReset      totals
-	older, newer totalsAt // for rates
+	spent            []time.Duration   // on requests, indexed as stats.commands
+	rejected, failed []uint64          // likewise
+	errorReplies     map[string]uint64 // by their first word
+	callsAtReset     []uint64
+	atReset          totals
+	older, newer     totalsAt // for rates
 
 	worker *worker // nil in a sum of stats
 }
@@ -75,7 +73,7 @@ func newMeter() meter {
 	return meter{
 		spent: make([]time.Duration, commandSlots+1), errorReplies: map[string]uint64{},
 		rejected: make([]uint64, commandSlots+1), failed: make([]uint64, commandSlots+1),
-		callsAtReset: make([]uint64, commandSlots+1), dispatched: commandSlots,
+		callsAtReset: make([]uint64, commandSlots+1),
 	}
 }
 
@@ -86,10 +84,11 @@ const (
 	otherErrorCode = ""
 )
 
-// countFailure counts a request that ends in an error reply. One that was refused has no command of its own.
+// countFailure counts a request that ends in an error reply. One that was refused has no command of its own, and
+// counts against its client's latest.
 func (s *stats) countFailure(r *request, reply []byte) {
 	if int(r.metric) == s.other {
-		s.meter.rejected[s.meter.dispatched]++
+		s.meter.rejected[r.client.last]++
 	} else {
 		s.meter.failed[r.metric]++
 	}

@@ -50,7 +50,7 @@ func (op *openings) await(cl *client, c *command, u *upstream) bool {
 	case o == nil:
 		o = &opening{since: w.now}
 		op.waiting[cl] = o
-	case w.now-o.since >= int64(w.waits.settle):
+	case w.now-o.since >= int64(w.waits.settle) && !u.mayStall():
 		cl.restOwn()
 		w.turnAway(cl, c, errOpening)
 		return true
@@ -148,6 +148,16 @@ func (op *openings) reopen() {
 	for cl := range op.waiting {
 		op.wake(cl)
 	}
+}
+
+// waitsFor reports whether a command waits for the handshake of u.
+func (op *openings) waitsFor(u *upstream) bool {
+	for _, o := range op.waiting {
+		if o.upstream == u {
+			return true
+		}
+	}
+	return false
 }
 
 // fallBehind has a connection wait until the worker has heard of a newer topology.

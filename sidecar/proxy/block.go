@@ -59,6 +59,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	u.grace, t.begun = grace, true
+	t.sendMark(u)
 	w.sendOwn(cl, c, cmd, u, t)
 	return true
 }

@@ -117,6 +117,7 @@ func (t *ownCall) again(w *worker) {
 		args := t.remaining(w.now)
 		u.grace = t.blocking.patience(args)
 		t.sent, t.begun = true, true
+		t.sendMark(u)
 		u.sendCommand(t.request, 0, args...)
 	}
 }

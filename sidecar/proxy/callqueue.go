@@ -1,5 +1,7 @@
 package proxy
 
+import "iter"
+
 // call is one reply that an upstream connection owes.
 type call struct {
 	request *request // nil: part of the handshake
@@ -39,6 +41,17 @@ func (q *callQueue) pop() call {
 		q.buf, q.head = nil, 0
 	}
 	return c
+}
+
+// all yields the calls, oldest first. The queue must not change meanwhile.
+func (q *callQueue) all() iter.Seq[*call] {
+	return func(yield func(*call) bool) {
+		for i := range q.n {
+			if !yield(&q.buf[(q.head+i)&(len(q.buf)-1)]) {
+				return
+			}
+		}
+	}
 }
 
 func (q *callQueue) resize(size int) {

@@ -27,8 +27,11 @@ type client struct {
 
 	session  *session // nil for most: see there
 	proto    int
-	db       int // the selected database, or noDatabase; inside MULTI, that of the commands that are queued next
+	db       int  // the selected database, or noDatabase; inside MULTI, that of the commands that are queued next
+	last     int  // index of its latest command; stats.other: none, or an unknown one
+	screened bool // see screen.go
 	authed   bool
+	readOnly bool // its user is
 	noReply  bool // after QUIT, broken framing or EOF: nothing more is read
 	leaving  bool // the server is stopping: closes as soon as it is owed nothing
 	stopped  bool // reading is paused
@@ -40,7 +43,11 @@ type client struct {
 	heard    int64 // worker.now when input came last, or when reading went on
 	whole    int64 // worker.now when the last of the requests that came together was answered
 
-	name, libName, libVersion string
+	// used are the databases in which it has run commands on data, the first at worker.now usedSince: see wait.go.
+	used      databaseSet
+	usedSince int64
+
+	user, name, libName, libVersion string
 }
 
 // linger is how long a connection that we close waits for the peer to take its last reply.
@@ -216,8 +223,12 @@ func (cl *client) advance() {
 	cl.pop()
 	for cl.head != nil && cl.head.done {
 		r := cl.head
-		if r.kind == kindNotices {
+		switch {
+		case r.kind < kindNotices:
+		case r.kind == kindNotices:
 			cl.releaseNotices(r.notices)
+		default:
+			cl.conn.CloseAfterFlush(linger) // it takes no more output
 		}
 		cl.held -= len(r.reply)
 		if len(r.reply) > keepReply {
@@ -299,7 +310,7 @@ func (cl *client) endAfterReplies() {
 
 func (cl *client) protocolError(err error) {
 	cl.worker.stats.protocolErrors++
-	cl.worker.stats.meter.dispatched = cl.worker.stats.other
+	cl.last = cl.worker.stats.other
 	if broken, ok := errors.AsType[*resp.ProtocolError](err); ok && broken.Limit != resp.NoLimit {
 		cl.worker.stats.atLimit.requests[broken.Limit]++
 	}

@@ -44,11 +44,9 @@ func collectFrom[T any](workers []*worker, ask func(w *worker) T) []T {
 // a server's buffers that have no like here are 0.
 func (cl *client) describe() string {
 	w := cl.worker
-	command := "NULL" // what it sent last is not kept
-	if cl.tail != nil {
-		if info := w.server.commands.infoAt(int(cl.tail.metric)); info != nil {
-			command = info.Name
-		}
+	command := "NULL"
+	if info := w.server.commands.infoAt(cl.last); info != nil {
+		command = info.Name
 	}
 	multi, queued := -1, 0
 	var channels, patterns, shards int
@@ -65,9 +63,9 @@ func (cl *client) describe() string {
 	unread := cl.held + cl.conn.Buffered()
 	idle := max(0, time.Duration(int64(w.loop.Now().Sub(w.server.started))-cl.lastHeard()))
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=%d "+
-		"rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=default redir=%d resp=%d lib-name=%s lib-ver=%s",
+		"rbs=0 rbp=0 obl=0 oll=%d omem=%d tot-mem=%d events=%s cmd=%s user=%s redir=%d resp=%d lib-name=%s lib-ver=%s",
 		cl.id, cl.address(), addressOf(cl.conn.LocalAddr()), cl.name, int64(w.loop.Now().Sub(cl.opened).Seconds()), int64(idle.Seconds()), cl.flags(),
-		cl.db, channels, patterns, shards, multi, queued, cl.owed, unread, unread+queued, events, command, cl.redirectID(), cl.proto, cl.libName, cl.libVersion)
+		cl.db, channels, patterns, shards, multi, queued, cl.owed, unread, unread+queued, events, command, cl.user, cl.redirectID(), cl.proto, cl.libName, cl.libVersion)
 }
 
 // flags are Redis's letters for what a client is doing.
@@ -126,7 +124,7 @@ func (f *clientFilter) matches(cl *client) bool {
 		kind = "pubsub"
 	}
 	return (f.ids == nil || slices.Contains(f.ids, cl.id)) && (f.kind == "" || f.kind == kind) && (f.addr == "" || f.addr == cl.address()) &&
-		(f.laddr == "" || f.laddr == addressOf(cl.conn.LocalAddr())) && (f.user == "" || f.user == "default")
+		(f.laddr == "" || f.laddr == addressOf(cl.conn.LocalAddr())) && (f.user == "" || f.user == cl.user)
 }
 
 // clientKind reads the value of TYPE.
@@ -202,7 +200,7 @@ func (ro *roster) list(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // killFilter reads the arguments of CLIENT KILL in its new form.
-func killFilter(args [][]byte) (clientFilter, error) {
+func killFilter(cfg *Config, args [][]byte) (clientFilter, error) {
 	f := clientFilter{sparesOneself: true}
 	if len(args)%2 != 0 {
 		return f, errSyntax
@@ -224,7 +222,8 @@ func killFilter(args [][]byte) (clientFilter, error) {
 		case "laddr":
 			f.laddr = value
 		case "user":
-			if f.user = value; value != "default" {
+			f.user = value
+			if _, known := cfg.user(value); !known {
 				err = resp.Refusal("ERR No such user '" + printable(args[1]) + "'")
 			}
 		case "skipme":
@@ -255,7 +254,7 @@ func (ro *roster) kill(cl *client, c *command, cmd resp.Command) bool {
 		f.addr = string(cmd.Args[2])
 	} else {
 		var err error
-		if f, err = killFilter(cmd.Args[2:]); err != nil {
+		if f, err = killFilter(w.server.live(), cmd.Args[2:]); err != nil {
 			cl.refuse(w, err)
 			return true
 		}

@@ -30,6 +30,8 @@ type command struct {
 	describes bool
 	// beforeAuth allows the command before the client has given the password.
 	beforeAuth bool
+	// onlyReads allows the command to a read-only user. Set by newCommands.
+	onlyReads bool
 	// subscribed runs in place of run for a client that is subscribed and speaks RESP2; nil: the command is refused.
 	subscribed handler
 	// subscribes marks SUBSCRIBE, UNSUBSCRIBE and their kin, which do not wait for each other's replies.
@@ -58,6 +60,8 @@ type command struct {
 
 	// timeout finds the argument that limits a blocking command's wait; nil: the command never blocks.
 	timeout timeoutArg
+	// mark is a command that precedes the call on the client's own connection: see wait.go.
+	mark []byte
 	// fromNow: the argument $ stands for entries that arrive from now on: see streamids.go.
 	fromNow bool
 }
@@ -138,6 +142,7 @@ func newCommands() *commands {
 // completed returns an entry with what follows from the command's keys.
 func completed(info *resp.CommandInfo, c command) *command {
 	c.info, c.index = info, info.Index
+	c.onlyReads = onlyReads(&c)
 	c.anyArity = c.describes || c.run == nil && info.Class != resp.ClassOther && c.teach == nil && c.databases == nil
 	if c.run == nil {
 		switch info.Class {

@@ -31,7 +31,7 @@ func TestCommandsThatNeedAnEntryHaveOne(t *testing.T) {
 	for _, c := range newCommands().list {
 		name := c.info.Name
 		entry := entries[name]
-		blocks := c.info.Flags.Has(resp.FlagBlocking)
+		blocks := c.info.Flags.Has(resp.FlagBlocking) || name == "wait" // which Redis 7.0 does not flag
 		if blocks != (entry.timeout != nil) {
 			t.Errorf("%s: blocking is %v, but having a timeout is %v", name, blocks, !blocks)
 		}

@@ -20,7 +20,9 @@ type Config struct {
 	Version string // of ringside
 	// Listen is a numeric host:port, or unix:/path.
 	Listen   string
-	Password string // empty: none asked for
+	Password string // of the default user; empty: none asked for
+	// Users log in by name. It is a pointer so that Config stays comparable; the list must not be changed afterwards.
+	Users *[]User
 	// SocketMode holds the permissions of a Unix socket; 0 stands for 0600.
 	SocketMode fs.FileMode
 
@@ -70,6 +72,10 @@ type Config struct {
 	ServeUnconfirmed bool
 	// CloseUnreachable: close a client's connection in place of an error that says that plain keys cannot be reached.
 	CloseUnreachable bool
+	// AutoUnreachable makes an outage look as it does on one Redis: a client whose plain keys are all on one server is
+	// closed likewise, and commands on plain keys wait for a keep server beyond ReplyTimeout. CloseUnreachable goes
+	// before it.
+	AutoUnreachable bool
 
 	// NearMemory is how many bytes the near cache may take. Each event loop has an equal share.
 	NearMemory int
@@ -113,6 +119,9 @@ func (c Config) Validate() error {
 	}
 	if c.ClientIdle < 0 || c.UpstreamIdle < 0 {
 		return fmt.Errorf("proxy: ClientIdle is %v and UpstreamIdle %v, must not be below 0", c.ClientIdle, c.UpstreamIdle)
+	}
+	if err := c.validateUsers(); err != nil {
+		return err
 	}
 	if err := c.Limits.Validate(); err != nil {
 		return fmt.Errorf("proxy: %w", err)

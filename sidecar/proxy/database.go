@@ -24,10 +24,11 @@ const (
 		"send a SELECT that succeeds")
 )
 
-// databaseCommands is the part of commandTable for commands that name a database.
+// databaseCommands is the part of commandTable for commands that name a database, or need a whole one.
 func databaseCommands() map[string]command {
 	return map[string]command{
 		"select": {run: ofWholes((*wholeDatabases).selectDatabase), inMulti: multiImmediate},
+		"wait":   waitEntry(replicatedMark),
 		"copy":   {databases: copyDatabases},
 		"move":   {databases: moveDatabases},
 		"swapdb": {databases: swapDatabases, run: (*worker).together, inMulti: multiIfWhole},
@@ -41,9 +42,10 @@ func (wd *wholeDatabases) selectDatabase(cl *client, c *command, cmd resp.Comman
 		return false
 	}
 	db, err := parseDatabase(cmd.Args[1], w.routes.topology)
-	if cl.db = db; err != nil {
-		cl.db = noDatabase
+	if err != nil {
+		db = noDatabase
 	}
+	cl.selectDatabase(db)
 	switch {
 	case cl.inMulti():
 		return w.multi.queueSelect(cl, c, cmd)

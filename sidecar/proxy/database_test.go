@@ -17,7 +17,12 @@ import (
 // withDatabases starts a proxy before two servers in a cluster of format 2, with whole databases on the given servers.
 func withDatabases(t testing.TB, on map[int]string) *motion {
 	t.Helper()
-	m := inMotion(t, 2, nil)
+	return inMotion(t, 2, nil).place(on)
+}
+
+// place makes the cluster one of format 2, with whole databases on the given servers.
+func (m *motion) place(on map[int]string) *motion {
+	m.t.Helper()
 	content := m.holder.Current().Content()
 	content.Epoch++
 	content.Format, content.ID = topology.Format2, "9f86d081884c7d65"

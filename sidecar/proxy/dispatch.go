@@ -17,10 +17,11 @@ func (w *worker) dispatch(cl *client, cmd resp.Command) bool {
 	} else if c, begun = w.findCommand(cl, cmd); c == nil {
 		return begun
 	}
-	w.stats.meter.dispatched = c.index
-	if !cl.authed && !c.beforeAuth {
-		cl.refuse(w, errNoAuth)
-		return true
+	cl.last = c.index
+	if cl.screened {
+		if done, begun := cl.screen(c, cmd); done {
+			return begun
+		}
 	}
 	if len(w.openings.waiting) > 0 {
 		if err := w.openings.missed(cl); err != nil {
@@ -74,7 +75,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 	// list of key positions to build, no script to teach, and no call that the work does not need.
 
 	key := cmd.Args[c.info.First]
-	w.sample(key)
+	w.sample(c, key)
 	if w.near.rows && c.near && w.near.rowInitials.has(key) && w.near.getRow(cl, c, key) {
 		return true
 	}
@@ -190,7 +191,7 @@ func (w *worker) routeKeys(db int, c *command, cmd resp.Command, onRow func(*wor
 	all := w.route(cmd.Args[positions[0]])
 	for i, p := range positions {
 		key := cmd.Args[p]
-		w.sample(key)
+		w.sample(c, key)
 		if err := w.checkPlainKey(c, key, onRow); err != nil {
 			return route{}, err
 		}

@@ -60,7 +60,8 @@ func (m *transactor) exec(cl *client, c *command, _ resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	s.tx, s.watch, cl.db = nil, nil, tx.began // a queued SELECT takes effect when the server has run the transaction
+	s.tx, s.watch = nil, nil
+	cl.selectDatabase(tx.began) // a queued SELECT takes effect when the server has run the transaction
 	r := w.begin(cl, c, tx)
 	tx.request, tx.alone = r, u != nil && (watched != nil || tx.selects)
 	if u == nil {

@@ -13,11 +13,11 @@ import (
 // one that only the cache servers know. If it returns nil, begun is what dispatch returns: the call has been answered,
 // or it waits until the servers have said what they have.
 func (w *worker) findCommand(cl *client, cmd resp.Command) (c *command, begun bool) {
-	w.stats.meter.dispatched = w.stats.other
+	cl.last = w.stats.other
 	named := resp.Lookup(cmd.Args[0])
 	if info := called(named, cmd.Args); info != nil {
 		c = w.commands.list[info.Index]
-		w.stats.meter.dispatched = c.index
+		cl.last = c.index
 	}
 	switch {
 	case c != nil && c.info.ArityOK(len(cmd.Args)):

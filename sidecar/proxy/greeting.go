@@ -159,7 +159,12 @@ func (u *upstream) shake(step int32, frame []byte) error {
 	refused := func(what string) error {
 		// A server that does not know HELLO or AUTH repeats their arguments, and with them the password.
 		reason, _, _ := bytes.Cut(frame[1:], []byte(", with args beginning with"))
-		return fmt.Errorf("%s refused: %s", what, bytes.TrimRight(reason, "\r\n"))
+		err := fmt.Errorf("%s refused: %s", what, bytes.TrimRight(reason, "\r\n"))
+		switch string(resp.ErrorCode(frame)) {
+		case "NOAUTH", "WRONGPASS", "NOPERM":
+			return loginError{err}
+		}
+		return err
 	}
 	isError := frame[0] == '-'
 	switch {

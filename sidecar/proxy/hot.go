@@ -27,17 +27,17 @@ func newSampler() sampler {
 	return sampler{skip: sampledOneIn, random: 2463534242, keys: heat.NewKeys(hotKeysKept, HotHalfLife)}
 }
 
-// sample is called with every key. It is made to be inlined.
-func (w *worker) sample(key []byte) {
+// sample is called with every key of a command, which is nil for a Reader. It is made to be inlined.
+func (w *worker) sample(c *command, key []byte) {
 	if w.hot.skip--; w.hot.skip == 0 {
-		w.countSample(key)
+		w.countSample(c, key)
 	}
 }
 
 // countSample is kept out of sample, so that only a key that is counted pays for the look at its command.
 //
 //go:noinline
-func (w *worker) countSample(key []byte) { w.hot.count(key, w.useOf(w.stats.meter.dispatched)) }
+func (w *worker) countSample(c *command, key []byte) { w.hot.count(key, useOf(c)) }
 
 // The kinds of use that the sampler tells apart.
 const (
@@ -47,23 +47,14 @@ const (
 	useWrite
 )
 
-// useOf returns what the command of an index does with its keys.
-func (w *worker) useOf(index int) int {
-	if index == commandSlots { // a Reader dispatches no commands
-		return useRead
-	}
-	var builtIn command
-	if index < len(w.commands.list) {
-		builtIn = *w.commands.list[index]
-	}
-	switch info := w.commands.infoAt(index); {
-	case info == nil:
-		return useOther
-	case builtIn.near:
+// useOf returns what a command does with its keys.
+func useOf(c *command) int {
+	switch {
+	case c != nil && c.near:
 		return useGet
-	case info.Flags.Has(resp.FlagReadonly):
+	case c == nil, c.info.Flags.Has(resp.FlagReadonly):
 		return useRead
-	case info.Flags.Has(resp.FlagWrite), builtIn.teach != nil: // a script may write
+	case c.mayWrite():
 		return useWrite
 	}
 	return useOther

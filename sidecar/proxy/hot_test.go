@@ -18,12 +18,12 @@ func TestSamplesTellReadsFromWrites(t *testing.T) {
 		"watch": {}, "a Reader's": {read: true},
 	} {
 		w := samplingWorker()
-		w.stats.meter = newMeter()
+		var c *command
 		if info := resp.Lookup([]byte(name)); info != nil {
-			w.stats.meter.dispatched = info.Index
+			c = w.commands.list[info.Index]
 		}
 		for range sampledOneIn {
-			w.sample([]byte("k"))
+			w.sample(c, []byte("k"))
 		}
 		h := (&Server{workers: []*worker{w}}).HotKeys(1)[0]
 		if u := UsesOf(h); (uses{u.Gets == h.Rate, u.Reads == h.Rate, u.Writes == h.Rate}) != want {
@@ -44,9 +44,9 @@ func hotKeysAreSampled(t *testing.T) {
 	const n = 400_000
 	for i := range n {
 		if i%4 == 0 { // a pattern that a fixed interval would see always, or never
-			w.sample([]byte("hot"))
+			w.sample(nil, []byte("hot"))
 		} else {
-			w.sample(keys[i%len(keys)])
+			w.sample(nil, keys[i%len(keys)])
 		}
 	}
 	s := &Server{workers: []*worker{w}}
@@ -59,7 +59,7 @@ func hotKeysAreSampled(t *testing.T) {
 		t.Errorf("its share is %.3f, want 0.25", got)
 	}
 	hot := []byte("hot")
-	if allocations := testing.AllocsPerRun(1000, func() { w.sample(hot) }); allocations != 0 {
+	if allocations := testing.AllocsPerRun(1000, func() { w.sample(nil, hot) }); allocations != 0 {
 		t.Errorf("%v allocations", allocations)
 	}
 }
@@ -68,6 +68,6 @@ func BenchmarkSample(b *testing.B) {
 	w := samplingWorker()
 	key := []byte("user:42")
 	for b.Loop() {
-		w.sample(key)
+		w.sample(nil, key)
 	}
 }

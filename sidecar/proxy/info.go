@@ -46,7 +46,7 @@ var infoSections = [...]infoSection{
 	{heading: "Memory", write: (*infoText).memory, needs: needInfo},
 	{heading: "Persistence", write: (*infoText).persistence, needs: needInfo},
 	{heading: "Stats", write: (*infoText).stats, needs: needInfo},
-	{heading: "Replication", write: (*infoText).replication},
+	{heading: "Replication", write: (*infoText).replication, needs: needInfo},
 	{heading: "CPU", write: (*infoText).cpu},
 	{heading: "Commandstats", write: (*infoText).commandStats, extra: true},
 	{heading: "Errorstats", write: (*infoText).errorStats},
@@ -76,9 +76,11 @@ func (s *surveyor) info(cl *client, c *command, cmd resp.Command) bool {
 			q.needs |= section.needs
 		}
 	}
+	q.inOutage = outageReplyOf(cmd.Args[1:], cl.db == 0 && len(s.worker.server.keyspaces.Keyspaces()) > 0)
 	proto, db, version := cl.proto, cl.db, cl.redisVersion()
+	sole := s.worker.wholes.soleServer(db)
 	q.answer = func(dst []byte, r *report) []byte {
-		text := infoText{report: r, db: db, version: version}
+		text := infoText{report: r, db: db, sole: sole, version: version}
 		for i, section := range sections {
 			if i > 0 {
 				text.out.WriteString("\r\n")
@@ -126,6 +128,7 @@ func (cl *client) redisVersion() string {
 type infoText struct {
 	report  *report
 	db      int    // that the client has selected
+	sole    string // the server that has all of its plain keys, if one has
 	version string // that it is told
 	out     bytes.Buffer
 }
@@ -195,7 +198,7 @@ func (t *infoText) stats() {
 	t.fraction("instantaneous_input_kbps", a.inRate/1024, 2)
 	t.fraction("instantaneous_output_kbps", a.outRate/1024, 2)
 	t.count("rejected_connections", a.rejected)
-	t.fields(fleetinfo.Stats(t.fleet()))
+	t.fields(fleetinfo.Stats(t.fleet(), t.holders()))
 	t.number("tracking_total_keys", a.tracking.keys)
 	t.number("tracking_total_items", a.tracking.items)
 	t.number("tracking_total_prefixes", a.tracking.prefixes)
@@ -203,6 +206,10 @@ func (t *infoText) stats() {
 }
 
 func (t *infoText) replication() {
+	if t.sole != "" {
+		t.fields(fleetinfo.Replication(t.report.info(t.sole)))
+		return
+	}
 	t.text("role", "master")
 	t.number("connected_slaves", 0)
 	t.number("master_repl_offset", 0) // as in ROLE

@@ -5,9 +5,9 @@ func (s *Server) live() *Config { return s.current.Load() }
 
 // SetLimits takes over what can be changed while the server runs, from clients that are connected too: Limits,
 // MaxClients, InFlight, OutputSoft, OutputHard, RowOps, ClientIdle, UpstreamIdle, UpstreamCalls, PrivateUpstreams,
-// ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines and the near settings. It disconnects no client:
-// one that is beyond a lower limit is so when it next asks for something. After an error nothing has changed. Any
-// goroutine but those of the loops; one call at a time.
+// ConnectTimeout, ReplyTimeout, SweepTimeout, SlowFrom, SlowLines, the near settings, Password and Users. It
+// disconnects only the clients of users that are gone: one that is beyond a lower limit is so when it next asks for
+// something. After an error nothing has changed. Any goroutine but those of the loops; one call at a time.
 func (s *Server) SetLimits(c Config) error {
 	next := *s.live()
 	next.Limits, next.MaxClients, next.InFlight, next.RowOps = c.Limits, c.MaxClients, c.InFlight, c.RowOps
@@ -16,12 +16,16 @@ func (s *Server) SetLimits(c Config) error {
 	next.UpstreamCalls, next.PrivateUpstreams = c.UpstreamCalls, c.PrivateUpstreams
 	next.ConnectTimeout, next.ReplyTimeout, next.SweepTimeout, next.SlowFrom = c.ConnectTimeout, c.ReplyTimeout, c.SweepTimeout, c.SlowFrom
 	next.SlowLines, next.NearMemory, next.NearNoWait = c.SlowLines, c.NearMemory, c.NearNoWait
-	next.NearNamedScripts = c.NearNamedScripts
+	next.NearNamedScripts, next.Password, next.Users = c.NearNamedScripts, c.Password, c.Users
 	if err := next.Validate(); err != nil {
 		return err
 	}
-	if was := s.current.Swap(&next); was.MaxClients != next.MaxClients {
+	was := s.current.Swap(&next)
+	if was.MaxClients != next.MaxClients {
 		s.warnOfDescriptors()
+	}
+	if next.hasOpenDefault() && !was.hasOpenDefault() {
+		s.warnOfOpenDefault()
 	}
 	collectFrom(s.allWorkers(), func(w *worker) bool {
 		w.obey(&next)
@@ -35,6 +39,7 @@ func (w *worker) obey(c *Config) {
 	w.stats.slowFrom = c.SlowFrom
 	w.near.resize()
 	for _, cl := range w.roster.clients {
+		cl.reviewLogin(c)
 		cl.parser.Limits = &c.Limits
 		cl.conn.SetWatermarks(c.OutputSoft/2, c.OutputSoft)
 		if cl.holds == 0 {

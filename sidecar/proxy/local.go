@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"crypto/subtle"
 	"strconv"
 	"time"
 
@@ -63,20 +61,6 @@ func clusterDisabled(_ *client, _ resp.Command, dst []byte) []byte {
 	return resp.AppendError(dst, "ERR This instance has cluster support disabled")
 }
 
-func aclWhoAmI(_ *client, _ resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, "default") }
-
-func aclUsers(_ *client, _ resp.Command, dst []byte) []byte {
-	return resp.AppendBulk(resp.AppendArray(dst, 1), "default")
-}
-
-// permits compares a password in a time that does not depend on where it differs. There is one user, as in a Redis without an
-// access control list; without a password configured any will do.
-func (s *Server) permits(user, password []byte) bool {
-	given, wanted := sha256.Sum256(password), sha256.Sum256([]byte(s.cfg.Password))
-	same := subtle.ConstantTimeCompare(given[:], wanted[:]) == 1
-	return string(user) == "default" && (same || s.cfg.Password == "")
-}
-
 const (
 	errWrongPass  = resp.Refusal("WRONGPASS invalid username-password pair or user is disabled.")
 	errNoPassword = resp.Refusal("ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?")
@@ -86,31 +70,27 @@ const (
 )
 
 func (w *worker) auth(cl *client, c *command, cmd resp.Command) bool {
-	user, password := []byte("default"), cmd.Args[len(cmd.Args)-1]
+	name, password := []byte(defaultUser), cmd.Args[len(cmd.Args)-1]
 	switch len(cmd.Args) {
 	case 2:
-		if w.server.cfg.Password == "" {
+		if w.server.live().Password == "" {
 			cl.refuse(w, errNoPassword)
 			return true
 		}
 	case 3:
-		user = cmd.Args[1]
+		name = cmd.Args[1]
 	default:
 		cl.refuse(w, errSyntax)
 		return true
 	}
-	if !w.server.permits(user, password) {
+	user, right := w.server.live().authenticate(name, password)
+	if !right {
 		w.stats.badPasswords++
 		cl.refuse(w, errWrongPass)
 		return true
 	}
-	cl.setAuthed(true)
+	cl.logIn(user)
 	return answer(ok)(w, cl, c, cmd)
-}
-
-func (cl *client) setAuthed(yes bool) {
-	cl.authed = yes
-	cl.parser.Unauthenticated = !yes
 }
 
 // hello is HELLO [2|3 [AUTH user password] [SETNAME name]]. It waits until nothing is owed: the replies to earlier requests are in the
@@ -120,7 +100,7 @@ func (w *worker) hello(cl *client, c *command, cmd resp.Command) bool {
 		return false
 	}
 	proto, name := cl.proto, cl.name
-	authed := cl.authed
+	user, authed := User{Name: cl.user, ReadOnly: cl.readOnly}, cl.authed
 	args := cmd.Args[1:]
 	if len(args) > 0 {
 		switch string(args[0]) {
@@ -139,12 +119,11 @@ func (w *worker) hello(cl *client, c *command, cmd resp.Command) bool {
 	for len(args) > 0 {
 		switch {
 		case bytes.EqualFold(args[0], []byte("auth")) && len(args) >= 3:
-			if !w.server.permits(args[1], args[2]) {
+			if user, authed = w.server.live().authenticate(args[1], args[2]); !authed {
 				w.stats.badPasswords++
 				cl.refuse(w, errWrongPass)
 				return true
 			}
-			authed = true
 			args = args[3:]
 		case bytes.EqualFold(args[0], []byte("setname")) && len(args) >= 2:
 			if !validName(args[1]) {
@@ -167,7 +146,7 @@ func (w *worker) hello(cl *client, c *command, cmd resp.Command) bool {
 		return true
 	}
 	cl.proto, cl.name = proto, name
-	cl.setAuthed(true)
+	cl.logIn(user)
 	return answer(appendHello)(w, cl, c, cmd)
 }
 
@@ -197,9 +176,9 @@ func (w *worker) reset(cl *client, c *command, _ resp.Command) bool {
 		return false
 	}
 	cl.endSession(errNotNeeded)
-	cl.proto, cl.db, cl.name, cl.silent = 2, 0, "", false
+	cl.proto, cl.db, cl.used, cl.name, cl.silent = 2, 0, 0, "", false
 	cl.conn.Mute(false)
-	cl.setAuthed(w.server.cfg.Password == "")
+	cl.logOut()
 	r := w.newRequest(cl, c.index, kindAway)
 	w.finish(r, resp.AppendSimple(nil, "RESET"))
 	return true

@@ -127,7 +127,7 @@ func (n *near) readPlain(cl *client, c *command, key []byte) bool {
 		w.stats.near.misses[nearcache.Plain]++
 		return false
 	}
-	w.sample(key)
+	w.sample(c, key)
 	w.stats.near.hits[nearcache.Plain]++
 	w.stats.observeAtOnce(c.index)
 	if found.State == nearcache.Present {

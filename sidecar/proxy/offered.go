@@ -10,11 +10,11 @@ import (
 const (
 	whyMonitor     = "showing every request would slow down all of them; see SLOWLOG and the admin address"
 	whyOneServer   = "it is about the insides of one server: connect to that"
-	whyNoReplicas  = "there is no primary and no replica here; the cache servers are on a ring, see RING NODES"
+	whyNoReplicas  = "replication is a matter of each cache server: connect to that, see RING NODES"
 	whyShared      = "it is for whoever runs the cache servers, which others use too"
 	whyModules     = "modules are for whoever runs the cache servers"
 	whyRingPlaces  = "keys lie where the ring places them; use DUMP and RESTORE"
-	whyOneUser     = "there is one user, default, whose password is in the configuration file"
+	whyUsersInFile = "users are in the configuration file, as redis.password and redis.users"
 	whyConfigFile  = "set a cache server's settings on that server, and the sidecar's in its file"
 	whyOwnMemory   = "each cache server has a memory of its own: connect to that; MEMORY USAGE key is offered"
 	whyScriptDebug = "debugging stops a server that others use too"

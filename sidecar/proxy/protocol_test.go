@@ -106,8 +106,8 @@ func TestPermits(t *testing.T) {
 		{"secret", "default", "secret", true}, {"secret", "default", "secre", false}, {"secret", "default", "", false}, {"secret", "default", "secrets", false},
 		{"secret", "other", "secret", false}, {"secret", "", "secret", false}, {"", "default", "anything", true}, {"", "other", "anything", false},
 	} {
-		s := &Server{cfg: Config{Password: c.configured}}
-		if got := s.permits([]byte(c.user), []byte(c.password)); got != c.want {
+		cfg := Config{Password: c.configured}
+		if _, got := cfg.authenticate([]byte(c.user), []byte(c.password)); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

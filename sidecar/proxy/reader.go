@@ -36,7 +36,7 @@ func (r *Reader) Read(key *keyspace.Key, done func(Row)) {
 		done(Row{Err: cmp.Or(err, errNoRow)})
 		return
 	}
-	w.sample(key.Text)
+	w.sample(nil, key.Text)
 	read := w.takeRequest(kindRow)
 	read.read, read.deliver = readDelivered, done
 	w.readRow(read, false)

@@ -17,6 +17,7 @@ const (
 	kindTask                // several steps with cache servers: see task
 	kindWrite               // a goroutine that writes the row whose key is in key
 	kindNotices             // nothing: it keeps the place of invalidations for a redirect among the replies
+	kindClose               // nothing: it keeps the place among the replies at which the connection is closed
 )
 
 // request is one reply owed to a client. It lives on one loop. It is completed exactly once (finish or fail), also when the client has
@@ -25,7 +26,7 @@ type request struct {
 	client *client  // nil once the client has gone
 	next   *request // the client's next request, or the next free one
 	start  int64    // worker.now at dispatch
-	reply  []byte   // buffer, kept for reuse when small
+	reply  []byte   // kept for reuse when small. Until done it may hold a key: see slowlog.keepKey
 	*details
 	metric  int32 // index of the command's counters
 	kind    kind
@@ -207,8 +208,8 @@ func (w *worker) fail(r *request, err error) {
 	code, text := errorReply(err)
 	w.stats.failed(code)
 	w.tracker.gotError(r.client)
-	if w.server.cfg.CloseUnreachable {
-		closeIfUnreachable(r, err)
+	if r.closesClient(err) {
+		r.client.closeAt(r)
 	}
 	w.scratch = resp.AppendError(w.scratch[:0], text)
 	w.finish(r, w.scratch)

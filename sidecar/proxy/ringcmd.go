@@ -48,6 +48,9 @@ func (w *worker) ring(cl *client, cmd resp.Command) {
 	case sub == "info" && len(cmd.Args) == 2:
 		dst = appendFields(dst, cl.proto, "epoch", int64(t.Epoch), "digest", t.Digest().String(), "vnodes", int64(ring.Vnodes),
 			"caches", int64(len(t.Caches)), "shards", int64(len(t.Shards)), "overrides", int64(len(t.Overrides)), "sidecars", int64(w.server.deps.Cluster.Sidecars()))
+	case sub == "nextid" && cl.readOnly: // it advances a sequence
+		w.fail(r, cl.noPermission("ring|nextid"))
+		return
 	case sub == "nextid" && (len(cmd.Args) == 3 || len(cmd.Args) == 4):
 		w.nextID(r, cmd.Args[2:])
 		return

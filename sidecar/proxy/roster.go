@@ -21,7 +21,8 @@ func (ro *roster) welcome(a *evloop.Accepted) {
 	cl := &client{worker: w, id: s.lastID.Add(1), proto: 2, opened: w.loop.Now(), window: s.live().InFlight}
 	cl.heard = int64(cl.opened.Sub(s.started))
 	cl.parser.Limits = &s.live().Limits
-	cl.setAuthed(s.cfg.Password == "")
+	cl.last = w.stats.other
+	cl.logOut()
 	ro.clients[cl.id] = cl
 	if w.pause.all {
 		cl.hold()

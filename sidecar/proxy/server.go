@@ -147,6 +147,9 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 // Run serves until ctx ends, then stops at once: for a graceful stop call Drain first. It returns an error when it cannot listen or
 // a loop fails.
 func (s *Server) Run(ctx context.Context) error {
+	if s.live().hasOpenDefault() {
+		s.warnOfOpenDefault()
+	}
 	failed := make(chan error, len(s.workers)+1)
 	var loops sync.WaitGroup
 	for _, w := range s.workers {

@@ -123,6 +123,9 @@ func learnedEntry(info *resp.CommandInfo) command {
 	if strings.HasPrefix(info.Name, "cluster|") {
 		return command{run: answer(clusterDisabled), inMulti: multiRefused}
 	}
+	if info.Name == "waitaof" {
+		return waitEntry(appendedMark)
+	}
 	reach := reachOf(info)
 	switch reach {
 	case reachNowhere:

@@ -90,6 +90,7 @@ type ownCall struct {
 	given     bool          // it has ended with an error, and request is not its own any more
 	calledOff bool          // to be begun anew
 	parting   *evloop.Timer // not nil: see passEOF
+	unmarked  []byte        // the reply, if the server has refused the command's mark
 }
 
 // sendOwn sends a command by the client's own connection.
@@ -103,6 +104,9 @@ func (w *worker) sendOwn(cl *client, c *command, cmd resp.Command, u *upstream, 
 // replied implements task.
 func (t *ownCall) replied(w *worker, _ *upstream, _ int32, frame []byte) {
 	t.sent = false
+	if t.unmarked != nil && frame[0] != '-' {
+		frame = t.unmarked
+	}
 	if frame[0] == '-' {
 		if t.wasCalledOff(frame) {
 			t.again(w)

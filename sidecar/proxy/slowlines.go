@@ -42,8 +42,8 @@ func (l *slowLines) take(now int64) (leftOut int, ok bool) {
 	return leftOut, true
 }
 
-// writeLine writes a line about a slow request, on a goroutine, since whoever reads the log may be slow too; while one is at it no other is begun.
-// The key, and all that follows from it, is known of rows only: see slowlog.
+// writeLine writes a line about a slow request, on a goroutine, since the log's reader may be slow too. While one is
+// being written no other is begun.
 func (l *slowlog) writeLine(r *request, e slowEntry) {
 	w := l.worker
 	how := w.server.live().SlowLines
@@ -94,6 +94,9 @@ func (l *slowlog) rowAttrs(r *request, e slowEntry, how SlowLines) []slog.Attr {
 		return nil
 	}
 	attrs := []slog.Attr{slog.String("key", w.server.shownKey(e.key, how))}
+	if !r.namesRow() {
+		return attrs
+	}
 	if t := w.routes.topology; t != nil {
 		if at, err := t.Locate(w.server.keyspaces, e.key); err == nil {
 			attrs = append(attrs, slog.String("keyspace", at.Keyspace), slog.Int("cache_vnode", int(at.CacheVnode)), slog.String("cache", at.Cache))

@@ -14,7 +14,7 @@ import (
 
 // slowlog is one worker's record of the requests that took long from being read to having a reply, the latest slowlogLength of them. A
 // request's arguments are gone by then, and keeping those of every request for the few slow ones would cost too much: what is
-// kept is the command, and the key when it is a row's. Commands that wait for data are left out.
+// kept is the command, and the key when it is a row's or the log shows keys. Commands that block are left out.
 type slowlog struct {
 	worker  *worker
 	lines   slowLines
@@ -27,7 +27,7 @@ type slowEntry struct {
 	at      time.Time
 	took    time.Duration
 	command *resp.CommandInfo
-	key     []byte // of a row; its room is used again by the entry that takes this one's place
+	key     []byte // its room is used again by the entry that takes this one's place
 	addr    net.Addr
 	name    string
 
@@ -53,14 +53,14 @@ const slowlogLength = 128
 func (l *slowlog) note(r *request, took time.Duration) {
 	w := l.worker
 	info := w.server.commands.infoAt(int(r.metric))
-	if info == nil || info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 {
+	if info == nil || info.Flags&(resp.FlagBlocking|resp.FlagSkipSlowlog) != 0 || info.Name == "wait" {
 		return
 	}
 	// Nothing is put into words yet, or allocated: when the machine is overloaded, every request is slow.
 	e := l.place()
-	key := e.key[:0]
-	if r.details != nil {
-		key = append(key, r.details.key...)
+	key := append(e.key[:0], r.reply...)
+	if r.namesRow() {
+		key = append(key[:0], r.key...)
 	}
 	*e = slowEntry{
 		id: w.server.lastSlow.Add(1) - 1, at: w.server.started.Add(time.Duration(w.now)), took: took, command: info, key: key,
@@ -68,6 +68,22 @@ func (l *slowlog) note(r *request, took time.Duration) {
 	}
 	w.server.slowRequests.Add(1)
 	l.writeLine(r, *e)
+}
+
+// namesRow reports whether the request is about the one row in r.key.
+func (r *request) namesRow() bool { return r.details != nil && len(r.key) > 0 }
+
+// maxSlowKey is how much of a plain key is kept, as in Redis.
+const maxSlowKey = 128
+
+// keepKey keeps the first key of a command with its request, in the buffer that the reply does not need yet. r may be
+// nil, or answered already.
+func (l *slowlog) keepKey(r *request, c *command, args [][]byte) {
+	w := l.worker
+	if w.positions, _ = c.info.Keys(args, w.positions[:0]); r != nil && !r.done && len(w.positions) > 0 {
+		key := args[w.positions[0]]
+		r.reply = append(r.reply[:0], key[:min(len(key), maxSlowKey)]...)
+	}
 }
 
 // place returns where the next entry goes. What is there is the oldest one, or nothing.

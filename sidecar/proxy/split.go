@@ -125,7 +125,7 @@ func (w *worker) mget(cl *client, c *command, cmd resp.Command) bool {
 	var rows []joinRow
 	inVain := w.trend.inVain()
 	for i, key := range keys {
-		w.sample(key)
+		w.sample(c, key)
 		isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
 		switch {
 		case err != nil:
@@ -211,7 +211,7 @@ func (w *worker) mset(cl *client, c *command, cmd resp.Command) bool {
 	g := &w.groups
 	defer g.done()
 	for i := 0; i < len(args); i += 2 {
-		w.sample(args[i])
+		w.sample(c, args[i])
 		isRow, err := w.server.keyspaces.Match(w.hasher, args[i], &w.key)
 		if err == nil && isRow {
 			err = w.senseless(c)
@@ -254,7 +254,7 @@ func (w *worker) countKeys(cl *client, c *command, cmd resp.Command, write bool)
 	defer g.done()
 	var rows []joinRow
 	for i, key := range keys {
-		w.sample(key)
+		w.sample(c, key)
 		isRow, err := w.server.keyspaces.Match(w.hasher, key, &w.key)
 		switch {
 		case err != nil:

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"slices"
 	"time"
 
 	"ringside/internal/evloop"
@@ -30,8 +31,9 @@ const surveyGap = 5 * time.Millisecond
 type question struct {
 	needs needs
 	// answer appends the reply. It runs on a goroutine, not on the loop.
-	answer func(dst []byte, r *report) []byte
-	at     int // where the reply belongs in inquiry.frame
+	answer   func(dst []byte, r *report) []byte
+	inOutage outageReply
+	at       int // where the reply belongs in inquiry.frame
 }
 
 // inquiry is a request that waits for a survey.
@@ -141,6 +143,7 @@ func (v *survey) end() {
 			answers[p.server] = &p.answer
 		}
 	}
+	v.inquiries = slices.DeleteFunc(v.inquiries, func(in inquiry) bool { return s.failInOutage(in, answers) })
 	r := &report{server: w.server, layout: w.surveyor.layout(), answers: answers}
 	limit := w.server.live().OutputHard
 	w.server.hands.do(func() {

@@ -53,8 +53,8 @@ const smallDatabase = "100"
 
 // poll asks one server, unless it is known to be away.
 func (v *survey) poll(server string, n needs) {
-	u := v.surveyor.worker.surveyor.upstreamTo(server)
-	if u == nil {
+	u := v.surveyor.shared(server)
+	if u.room() != nil || u.doubted {
 		return
 	}
 	p := &serverPoll{survey: v, server: server, answer: serverAnswer{uncounted: n&needKeys == 0}}
@@ -106,19 +106,14 @@ func (s *surveyor) ledgersOn(server string) []ledger {
 	return s.ledgers[server]
 }
 
-// upstreamTo returns a connection to a server's database 0, in whichever protocol is open already; nil if the
-// server cannot be asked, or has not answered since it timed out.
-func (s *surveyor) upstreamTo(server string) *upstream {
-	w := s.worker
-	both := &w.routes.upstreams[w.routes.topology.CacheIndex(server)]
-	u := both[0]
-	if !u.ready && both[1].ready {
-		u = both[1]
+// shared returns the worker's connection to a server's database 0, in whichever protocol is open already.
+func (s *surveyor) shared(server string) *upstream {
+	routes := &s.worker.routes
+	both := &routes.upstreams[routes.topology.CacheIndex(server)]
+	if !both[0].ready && both[1].ready {
+		return both[1]
 	}
-	if u.room() != nil || u.doubted {
-		return nil
-	}
-	return u
+	return both[0]
 }
 
 // replied implements task.

@@ -3,12 +3,15 @@ package proxy
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 
 	"ringside/internal/evloop"
 )
+
+var errTLSHandshake = errors.New("TLS handshake")
 
 // dialTLS connects to a cache server that speaks TLS: crypto/tls blocks, so it runs on goroutines that are coupled with the loop. addr
 // is numeric; the certificate must be for the name in the configuration, or else for the host by which the topology knows the server.
@@ -30,7 +33,7 @@ func (u *upstream) dialTLS(addr string, cfg *tls.Config) *evloop.Conn {
 		defer cancel()
 		if err := c.HandshakeContext(ctx); err != nil {
 			_ = raw.Close() // the handshake's error says more
-			return nil, fmt.Errorf("TLS handshake: %w", err)
+			return nil, fmt.Errorf("%w: %w", errTLSHandshake, err)
 		}
 		return tlsStream{c, raw}, nil
 	}, u)

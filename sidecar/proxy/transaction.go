@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"ringside/resp"
 )
@@ -102,7 +103,7 @@ func (w *worker) reject(cl *client, c *command, err resp.Refusal) {
 	}
 	if c != nil && c.commits {
 		w.multi.drop(cl)
-		err = "EXECABORT Transaction discarded because of: " + err[len("ERR "):]
+		err = "EXECABORT Transaction discarded because of: " + resp.Refusal(strings.TrimPrefix(string(err), "ERR "))
 	}
 	cl.refuse(w, err)
 }
@@ -136,7 +137,7 @@ func (m *transactor) drop(cl *client) {
 		return
 	}
 	if s.tx != nil {
-		cl.db = s.tx.began
+		cl.selectDatabase(s.tx.began)
 	}
 	s.tx = nil
 	m.unwatchOwn(s)

@@ -17,7 +17,8 @@ import (
 // grows, when it was lost. Requests are appended to its output during a turn and leave in one write at the turn's end.
 //
 // A connection whose oldest call is not answered in time is closed and everything that waits on it fails: a reply that comes later has no
-// connection to come by, so it can never be given to another caller. Nothing is sent before the handshake is over: see greeting.go.
+// connection to come by, so it can never be given to another caller. The exception is a stall.
+// Nothing is sent before the handshake is over: see greeting.go.
 type upstream struct {
 	worker *worker
 	name   string
@@ -71,6 +72,8 @@ type upstream struct {
 	link, redirect *link
 	// near is set if this is a tracking connection of the near cache.
 	near *nearLink
+	// stall is set while commands on plain keys wait for the server beyond the timeout.
+	stall *stall
 }
 
 const (
@@ -156,6 +159,9 @@ func (u *upstream) watch() {
 // checkTimeout closes the connection if its oldest call has waited too long.
 func (u *upstream) checkTimeout() {
 	u.timer = nil
+	if u.stall != nil && u.stall.heard != u.heard {
+		u.stall, u.doubted = nil, false
+	}
 	if u.owes() == 0 {
 		return
 	}
@@ -177,6 +183,10 @@ func (u *upstream) checkTimeout() {
 	waited := time.Duration(u.worker.now - max(oldest.front().sent, u.worker.lastInput(u.conn, u.heard), u.worker.lastRoom(u.conn)))
 	if waited < limit {
 		u.timer = u.worker.loop.AfterFunc(limit-waited, u.checkTimeout)
+		return
+	}
+	if u.stalls() {
+		u.timer = u.worker.loop.AfterFunc(stallLook, u.checkTimeout)
 		return
 	}
 	u.worker.stats.upstreamTimeouts++
@@ -319,7 +329,7 @@ func (u *upstream) lost(err error) {
 		u.relayLeft = 0
 		u.worker.cutRelayed(failed.pop().request)
 	}
-	u.gathering, u.selecting = false, false
+	u.gathering, u.selecting, u.stall = false, false, nil
 	u.conn, u.dialing, u.runID, u.calls, u.lastErr = nil, false, "", callQueue{}, err
 	u.ready, u.early, u.waiting, u.called, u.clientID, u.polling = false, nil, callQueue{}, "", 0, false
 	if u.timer != nil {

@@ -16,6 +16,8 @@ type waits struct {
 	lose time.Duration
 	// place is how long the first command in a database waits until that has a server.
 	place time.Duration
+	// probe is how often a stalled connection's server is tried by a new connection.
+	probe time.Duration
 	// linger is how long a client that is being closed may take none of the replies that it is owed.
 	linger time.Duration
 }
@@ -23,6 +25,6 @@ type waits struct {
 func defaultWaits() waits {
 	return waits{
 		hold: 5 * time.Second, settle: 3 * time.Second, carry: 5 * time.Second, lose: time.Second, place: 10 * time.Second,
-		linger: linger,
+		probe: 10 * time.Second, linger: linger,
 	}
 }

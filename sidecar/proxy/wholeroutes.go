@@ -9,9 +9,10 @@ import (
 
 // wholeDatabases is what one worker knows of the databases that live on one server.
 type wholeDatabases struct {
-	worker  *worker
-	routes  [topology.Databases]databaseRoute
-	placing databaseSet // for which this worker has asked for a server
+	worker    *worker
+	routes    [topology.Databases]databaseRoute
+	processes [topology.Databases]databaseProcess
+	placing   databaseSet // for which this worker has asked for a server
 }
 
 // databaseRoute is where a worker sends the commands of one whole database.
@@ -46,6 +47,7 @@ func (wd *wholeDatabases) reroute() {
 	}
 	slices.Sort(r.serving)
 	r.serving = slices.Compact(r.serving)
+	wd.noteProcesses()
 }
 
 // serverOfZero returns the server of database 0 if any of its keys can be used together, and else ring.None. They can
@@ -96,4 +98,13 @@ func (key upstreamKey) usedIn(t *topology.Topology) bool {
 	}
 	n := t.DatabaseHandover(key.db)
 	return n >= 0 && t.Handovers[n].From == key.name
+}
+
+// soleServer returns the name of the server that has all plain keys of a database, which is whole or spread over a
+// ring of one; "" if there is none.
+func (wd *wholeDatabases) soleServer(db int) string {
+	if r := &wd.worker.routes; db == 0 && len(r.owners) == 1 {
+		return r.topology.Caches[r.owners[0]].Name
+	}
+	return wd.serverName(db)
 }

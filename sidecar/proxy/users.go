@@ -1,0 +1,138 @@
+package proxy
+
+import (
+	"crypto/sha256"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ringside/resp"
+)
+
+// User is a login by name: AUTH name password.
+type User struct {
+	Name, Password string
+	ReadOnly       bool // commands that may write get NOPERM
+}
+
+// defaultUser has Config.Password. As on Redis, a client is this user until it logs in as another, and needs no login
+// if there is no password.
+const defaultUser = "default"
+
+// users returns all users, the default one first.
+func (c *Config) users() []User {
+	all := []User{{Name: defaultUser, Password: c.Password}}
+	if c.Users != nil {
+		all = append(all, *c.Users...)
+	}
+	return all
+}
+
+func (c *Config) user(name string) (User, bool) {
+	all := c.users()
+	if i := slices.IndexFunc(all, func(u User) bool { return u.Name == name }); i >= 0 {
+		return all[i], true
+	}
+	return User{}, false
+}
+
+func (c *Config) validateUsers() error {
+	names := map[string]bool{}
+	for i, u := range c.users() {
+		if i > 0 && (u.Name == "" || u.Password == "" || names[u.Name]) {
+			return fmt.Errorf("proxy: user %q needs a password, and a name that no other user has", u.Name)
+		}
+		names[u.Name] = true
+	}
+	return nil
+}
+
+// hasOpenDefault reports whether there are named users, and a client that does not log in may do everything.
+func (c *Config) hasOpenDefault() bool { return c.Password == "" && len(c.users()) > 1 }
+
+func (s *Server) warnOfOpenDefault() {
+	s.log.Warn("redis.users is set without redis.password, so a client that does not log in may do everything: " +
+		"set redis.password too")
+}
+
+// authenticate returns the user of a login. Its time does not depend on where the password differs.
+func (c *Config) authenticate(name, password []byte) (User, bool) {
+	u, known := c.user(string(name))
+	given, wanted := sha256.Sum256(password), sha256.Sum256([]byte(u.Password))
+	same := subtle.ConstantTimeCompare(given[:], wanted[:]) == 1
+	return u, known && (same || u.Password == "")
+}
+
+// logIn makes the client a user that has given its password.
+func (cl *client) logIn(u User) {
+	cl.user, cl.authed, cl.readOnly, cl.parser.Unauthenticated = u.Name, true, u.ReadOnly, false
+	cl.rescreen()
+}
+
+// logOut makes the client the default user, as which a connection begins.
+func (cl *client) logOut() {
+	open := cl.worker.server.live().Password == ""
+	cl.user, cl.authed, cl.readOnly, cl.parser.Unauthenticated = defaultUser, open, false, !open
+	cl.rescreen()
+}
+
+var errUserRemoved = errors.New("its user was removed")
+
+// reviewLogin applies changed users to a client, as Redis does: it stays logged in when the password changes, and is
+// disconnected when its user is removed.
+func (cl *client) reviewLogin(c *Config) {
+	switch u, known := c.user(cl.user); {
+	case !known:
+		cl.noReply = true
+		cl.conn.Close(errUserRemoved)
+	case !cl.authed:
+		cl.logOut()
+	default:
+		if u.ReadOnly && !cl.readOnly && cl.inMulti() {
+			cl.session.tx.abort() // it may have queued writes
+		}
+		cl.logIn(u)
+	}
+}
+
+// readOnlyWithoutFlag are the commands that change nothing, though Redis neither flags them as reads nor has them in a
+// category that onlyReads knows.
+var readOnlyWithoutFlag = []string{
+	"info", "lastsave", "role", "time", "acl|cat", "acl|genpass", "acl|whoami", "script|exists", "function|list",
+	"cluster|info", // clients ask it to tell a cluster from one server
+}
+
+// onlyReads reports whether a read-only user may run a command. What is not known to leave the data, other clients and
+// the sidecar as they are is refused. The server itself keeps EVAL_RO and FCALL_RO from writing.
+func onlyReads(c *command) bool {
+	const ownState = resp.CategoryConnection | resp.CategoryTransaction | resp.CategoryPubsub
+	switch info := c.info; {
+	case info.Flags&(resp.FlagWrite|resp.FlagAdmin) != 0, c.publishes(), c.mark != nil:
+		return false
+	case info.Flags.Has(resp.FlagReadonly):
+		return true
+	case info.Flags.Has(resp.FlagMayReplicate):
+		return false
+	default:
+		return info.Categories&ownState != 0 && !info.Flags.Has(resp.FlagModule) ||
+			slices.Contains(readOnlyWithoutFlag, info.Name) || strings.HasSuffix(info.Name, "|help")
+	}
+}
+
+// noPermission returns Redis's refusal of a command that the client's user may not run.
+func (cl *client) noPermission(name string) resp.Refusal {
+	return resp.Refusal(fmt.Sprintf("NOPERM User %s has no permissions to run the '%s' command", cl.user, name))
+}
+
+func aclWhoAmI(cl *client, _ resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, cl.user) }
+
+func aclUsers(cl *client, _ resp.Command, dst []byte) []byte {
+	var names []string
+	for _, u := range cl.worker.server.live().users() {
+		names = append(names, u.Name)
+	}
+	slices.Sort(names)
+	return appendBulks(resp.AppendArray(dst, len(names)), names)
+}
