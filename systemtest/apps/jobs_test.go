@@ -90,8 +90,9 @@ func (q *jobQueue) runUntil(goal int) {
 	}
 }
 
-// finish lets the worker run what is left, and wants each job to have run once, with its data.
-func (q *jobQueue) finish() {
+// finish lets the worker run what is left, and wants each job to have run once, with its data. No other line of
+// the output may be unacceptable.
+func (q *jobQueue) finish(unacceptable *regexp.Regexp) {
 	q.t.Helper()
 	ordered := q.stopOrdering()
 	rig.Must(q.t, q.producer.input.Close())
@@ -172,7 +173,7 @@ func runJobs(t *testing.T, s setting) {
 	}
 	advance(queues, leastJobs-backlog, noBacklog)
 	for _, q := range queues {
-		q.finish()
+		q.finish(unacceptable)
 	}
 }
 

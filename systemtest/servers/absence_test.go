@@ -109,7 +109,7 @@ func TestTheOnlyServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 	rig.Soak(t)
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
 		only, next := r.newServer(), r.newServer()
-		c := r.start(r.withRowsIf(rows, planOf(only)), 2)
+		c := r.start(withErrorReplies(r.withRowsIf(rows, planOf(only))), 2)
 		s, other := c.sidecars[0], c.sidecars[1]
 		keys := sessions("v1").write(s.endpoint)
 		s.wantRefused("c1 answers", "remove", "c1", "--lose-keys")

@@ -17,7 +17,7 @@ func (r *fixture) startProduction(rows bool) (*sidecar, *server) {
 	if rows {
 		p = r.withRowsNamed("production", p)
 	}
-	s := r.newCluster("production", p).add().start()
+	s := r.newCluster("production", withErrorReplies(p)).add().start()
 	s.cluster.awaitWell()
 	sessions("production").write(s.endpoint)
 	if redis.awaitReply("1", "EXISTS", "rs:ready"); rows {
@@ -72,7 +72,7 @@ func TestAServerOfAFormerClusterIsUsedOnlyAfterAClaim(t *testing.T) {
 		formerID := former.clusterID()
 		former.MustStop()
 		unchanged := used.snapshot()
-		c := r.newCluster("a", r.withRowsIf(rows, planOf(used)))
+		c := r.newCluster("a", withErrorReplies(r.withRowsIf(rows, planOf(used))))
 		s := c.add().start()
 
 		s.awaitProblem("c1", formerID, "ringside cache claim c1")

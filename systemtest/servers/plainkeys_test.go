@@ -205,3 +205,10 @@ func (a *application) check() {
 
 // clock lets the reader of a failure find its moment in the sidecars' log.
 func clock() string { return "at " + time.Now().Format("15:04:05.000") }
+
+// withErrorReplies has the sidecars answer with errors where by default they close a connection or let it wait, so that
+// a test sees which server a key depends on.
+func withErrorReplies(p rig.Plan) rig.Plan {
+	p.Config += "\nwhen_cache_unreachable: error"
+	return p
+}

@@ -137,7 +137,7 @@ func TestAnExistingRedisSurvivesItsRestart(t *testing.T) {
 	eachCase(t, cases, func(r *fixture, e existing) {
 		redis := r.newServer(e.args...)
 		theirs := redis.fill()
-		c := r.start(r.withRows(planOf(redis)), 1)
+		c := r.start(withErrorReplies(r.withRows(planOf(redis))), 1)
 		s := c.first()
 		theirs.want(s.endpoint)
 		own := sessions("v1").write(s.endpoint)
@@ -163,7 +163,7 @@ func TestABackupFromBeforeRingsideIsRefusedUntilItIsClaimed(t *testing.T) {
 	theirs := redis.fill()
 	redis.do("SAVE")
 	unchanged := redis.snapshot()
-	c := r.start(planOf(redis), 1)
+	c := r.start(withErrorReplies(planOf(redis)), 1)
 	s := c.first()
 
 	redis.restart()
@@ -181,7 +181,7 @@ func TestAServerThatLostItsMarkerGetsItBack(t *testing.T) {
 	rig.Soak(t)
 	r := newFixture(t)
 	redis := r.newServer(withAOF...)
-	s := r.start(planOf(redis), 1).first()
+	s := r.start(withErrorReplies(planOf(redis)), 1).first()
 	redis.do("FLUSHALL")
 	keys := sessions("v1").write(s.endpoint)
 	redis.awaitMarker(s.clusterID())

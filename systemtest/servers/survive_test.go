@@ -44,7 +44,7 @@ func TestAPausedKeepServerLosesNothing(t *testing.T) {
 		servers := r.newServers(3)
 		p := impatientPlan(servers...)
 		p.Config = "plain_keys: keep"
-		o := r.startOutage(p, servers...)
+		o := r.startOutage(withErrorReplies(p), servers...)
 
 		rig.Must(r, servers[0].Pause())
 		over := time.After(pause)
@@ -146,7 +146,7 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 	cases := map[string]restart{"at once": {2, false}, "after it went down": {2, true}, "the only server": {0, false}}
 	eachCase(t, cases, func(r *fixture, c restart) {
 		servers := append([]*server{r.newServer(withAOF...)}, r.newServers(c.others)...)
-		o := r.startOutage(impatientPlan(servers...), servers...)
+		o := r.startOutage(withErrorReplies(impatientPlan(servers...)), servers...)
 
 		servers[0].shutDown()
 		if c.slow {

@@ -17,6 +17,9 @@ import (
 
 const statusUncached = "Rows are read and written without a cache"
 
+// connectionClosed is what a client gets whose plain keys are all on a server that is away.
+const connectionClosed = "-NOREPLY EOF"
+
 // writeThroughOutage renames all users by both ports, from the moment at which cache servers have failed.
 func (c *outageCluster) writeThroughOutage(name string) {
 	c.Helper()
@@ -49,7 +52,7 @@ func TestOutageOfTheOnlyCacheServer(t *testing.T) {
 	c.wantNames("v1")
 	c.wantNoWaits(func() { rig.Must(t, c.set("v2", 1)) })
 	for _, command := range [][]any{{"GET", "session"}, {"PUBLISH", "news", "x"}, {"SUBSCRIBE", "news"}} {
-		if reply := s.Try(command...); !strings.HasPrefix(reply, "-CACHEDOWN") {
+		if reply := s.Try(command...); reply != connectionClosed {
 			t.Errorf("%v without a server: %s", command, reply)
 		}
 	}
@@ -134,7 +137,8 @@ func TestOutageIsEndedByAFreshCacheServer(t *testing.T) {
 			s.MustRun("cache", "add", "c2", fresh.Addr())
 			c.awaitCached(fresh.Addr(), "v1")
 			for i := range 20 {
-				if reply := s.Try("GET", fmt.Sprint("session:", i)); !strings.HasPrefix(reply, "-CACHEDOWN") {
+				reply := s.Try("GET", fmt.Sprint("session:", i))
+				if reply != connectionClosed && !strings.HasPrefix(reply, "-CACHEDOWN") {
 					t.Fatalf("a plain key of the absent server: %s", reply)
 				}
 			}
