@@ -200,6 +200,9 @@ func explains(cause, p admin.Problem) bool {
 		return ofThatShard && p.Kind != admin.ShardDown && p.Kind != admin.ShardSetUp ||
 			p.Kind == admin.MoveStuck && len(cause.SeenBy) == 0 ||
 			p.Kind == admin.CatalogDown && strings.HasSuffix(cause.Detail, catalogToo)
+	case admin.ShardStandby: // the commits that wait keep their locks, also that of a decision for other shards
+		waits := []admin.ProblemKind{admin.ShardOverloaded, admin.ShardOrphan, admin.ShardUncached, admin.InvalidationLate}
+		return slices.Contains(waits, p.Kind) && (sameSubject || mentions(p, "shard "+cause.Subject))
 	case admin.CatalogDown:
 		return p.Kind == admin.MoveStuck || p.Kind == admin.InvalidationLate && strings.Contains(p.Detail, "catalog") ||
 			p.Kind == admin.SidecarLags && slices.Contains(cause.SeenBy, p.Subject)

@@ -25,6 +25,10 @@ func TestTheStatusOfACluster(t *testing.T) {
 	late := func(shard, detail string) admin.Problem {
 		return admin.Problem{Kind: admin.InvalidationLate, Subject: shard, What: shard + " is late", Detail: detail}
 	}
+	standby := admin.Problem{Kind: admin.ShardStandby, Subject: "s1", What: "s1 waits"}
+	orphan := func(detail string) admin.Problem {
+		return admin.Problem{Kind: admin.ShardOrphan, Subject: "s2", What: "s2 has an orphan", Detail: detail}
+	}
 	withCatalog := down
 	withCatalog.Detail = "timeout" + catalogToo
 	has := func(problems ...admin.Problem) sidecarReport {
@@ -47,6 +51,9 @@ func TestTheStatusOfACluster(t *testing.T) {
 		"one is cut off": {a1: has(), a2: cutOff,
 			headline: "s2 is down for sidecar a2", problems: []string{"s2 is down for sidecar a2 (seen by a2)"}},
 		"only one polls the catalog": {a1: other, a2: poller, headline: "no catalog", problems: []string{"no catalog"}},
+		"consequences of a missing standby": {
+			a1: has(standby, late("s1", ""), orphan("shard s1: lock timeout")), a2: has(standby, late("s2", "")),
+			headline: "s1 waits; 1 more problem", problems: []string{"s1 waits", "s2 is late (seen by a2)"}},
 		"consequences of a shard": {
 			a1: has(withCatalog, late("s1", "")), a2: has(catalog, late("s2", ""), stuck, late("s1", "")),
 			headline: "s2 is down; 1 more problem", problems: []string{withCatalog.Statement(), "s1 is late"}},
