@@ -28,6 +28,8 @@ const (
 	catalogWait = 30 * time.Second
 	// The pause between those attempts lies between these, before jitter.
 	firstCatalogRetry, lastCatalogRetry = 500 * time.Millisecond, 4 * time.Second
+	// busyTries is how often a catalog may refuse a session before the shards are asked.
+	busyTries = 2
 	// startSpread is the time over which the sidecars of a fleet that start together spread their first sessions.
 	startSpread = 250 * time.Millisecond
 )
@@ -87,15 +89,18 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 	t, err := s.loadOrCreate(ctx, saved)
 	began := time.Now()
 	for tries := 1; saved == nil && errors.Is(err, catalog.ErrUnavailable) && ctx.Err() == nil; tries++ {
-		copied, refusal := s.fromShards(ctx)
-		if refusal == nil {
-			s.Log.Warn("the catalog cannot be asked: starting with the topology of the shards",
-				"epoch", copied.Epoch, "error", err)
-			return copied, nil
-		}
-		if !catalog.IsBusy(err) || time.Since(began) >= catalogWait {
-			err = fmt.Errorf("%w; and %w", err, refusal)
-			break
+		// A server that answers that it is full, or starting, is probably a shard's too, and gets no further sessions.
+		if answered := catalog.IsBusy(err) && !errors.Is(err, context.DeadlineExceeded); !answered || tries > busyTries {
+			copied, refusal := s.fromShards(ctx)
+			if refusal == nil {
+				s.Log.Warn("the catalog cannot be asked: starting with the topology of the shards",
+					"epoch", copied.Epoch, "error", err)
+				return copied, nil
+			}
+			if !catalog.IsBusy(err) || time.Since(began) >= catalogWait {
+				err = fmt.Errorf("%w; and %w", err, refusal)
+				break
+			}
 		}
 		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
 		pause := wait.BackoffAfter(tries, firstCatalogRetry, lastCatalogRetry)
