@@ -62,3 +62,19 @@ func TestWhenFilesAreReloadedWithoutASignal(t *testing.T) {
 	write("ringside.yaml", file)
 	looks("a change beside a pipe", "...", false)
 }
+
+func TestWhichFilesWouldOpenTheRedisPort(t *testing.T) {
+	none, password := config.Redis{}, config.Redis{Password: "x"}
+	users := config.Redis{Users: &[]config.RedisUser{{Name: "a", Password: "y"}}}
+	for _, c := range []struct {
+		before, next config.Redis
+		loses        bool
+	}{
+		{password, none, true}, {password, users, true}, {users, none, true},
+		{none, none, false}, {users, users, false}, {users, password, false}, {password, config.Redis{Password: "z"}, false},
+	} {
+		if got := losesLogin(c.before, c.next); got != c.loses {
+			t.Errorf("from %+v to %+v: %v", c.before, c.next, got)
+		}
+	}
+}

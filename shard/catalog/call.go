@@ -25,6 +25,9 @@ func (c *Catalog) call(ctx context.Context, what string, repeatable bool, f func
 	if err == nil || errors.Is(err, ErrConflict) {
 		return err
 	}
+	if late := ctx.Err(); unavailable(err) && errors.Is(late, context.DeadlineExceeded) && !errors.Is(err, late) {
+		err = fmt.Errorf("%w: %w", late, err) // a later statement has only found the connection closed
+	}
 	if s := c.db.Stat(); s.TotalConns() == s.ConstructingConns() && errors.Is(err, context.DeadlineExceeded) {
 		c.patience.Late()
 	}

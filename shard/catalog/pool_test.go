@@ -1,10 +1,13 @@
 package catalog
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"ringside/internal/rig"
 )
@@ -50,4 +53,19 @@ where datname = current_database() and application_name = 'ringside catalog'`))
 		return nil
 	})
 	rig.Await(t, "the idle sessions end", func() bool { return sessions() == 0 })
+}
+
+// A start asks a busy catalog again, and gives up on one that has failed.
+func TestACallThatOutlastsItsTimeIsBusyWhateverItsLastErrorIs(t *testing.T) {
+	t.Parallel()
+	c := open(t, rig.Postgres(t).Database(t))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	err := c.call(ctx, "install", true, func(ctx context.Context) error {
+		<-ctx.Done()
+		return errors.New("conn closed")
+	})
+	if !IsBusy(err) {
+		t.Errorf("not busy: %v", err)
+	}
 }

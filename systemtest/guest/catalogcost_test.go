@@ -42,7 +42,9 @@ from pg_stat_activity where backend_type = 'client backend'`
 		if c.Plan.Catalog = ofOthers.DSN; s.Name <= "a11" { // in the order of names: a1, a10, a11, a12
 			c.Plan.Catalog = ofPollers.DSN
 		}
-		rig.Must(t, s.Launch())
+		if rig.Must(t, s.Launch()); s == c.first() { // the others join its cluster all at once
+			rig.Must(t, s.AwaitReady(t.Context()))
+		}
 	}
 	for _, s := range c.sidecars {
 		rig.Must(t, s.AwaitReady(t.Context()))
