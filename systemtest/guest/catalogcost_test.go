@@ -1,9 +1,11 @@
 package guest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,4 +80,35 @@ from pg_stat_activity where backend_type = 'client backend'`
 	if mostOfAll >= 97 { // the rest is reserved for superusers
 		t.Error("the sidecars have filled the server")
 	}
+}
+
+// Guards P6: while six other sidecars are starting, one more opens no session of the catalog.
+func TestAStartingSidecarWaitsForItsTurn(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2})
+	cache := rig.DialRedis(t, c.Plan.Caches[0].Addr, 0)
+	var asked atomic.Int64
+	c.Plan.Caches[0].Addr = rig.NewRelay(t, c.Plan.Caches[0].Addr, func() (toServer, toClient rig.Copier) {
+		return rig.Observe(func(chunk []byte) error {
+			asked.Add(int64(bytes.Count(chunk, []byte("ringside-start:6"))))
+			return nil
+		}), nil
+	}).Addr()
+	c.first().MustStart()
+	turn := func(n int) string { return fmt.Sprint("rs:carry:ringside-start:", n) }
+	for n := 1; n <= 6; n++ {
+		cache.Want("OK", "SET", turn(n), "another sidecar")
+	}
+	catalog, second, before := rig.CountStatements(t, c.Plan.Catalog), c.sidecars[1], asked.Load()
+	c.Plan.Catalog = catalog.DSN
+	rig.Must(t, second.Launch())
+	rig.Await(t, "it asks again", func() bool { return asked.Load() >= before+2 })
+	if n := catalog.Statements.Load(); n > 0 {
+		t.Errorf("it has sent the catalog %d statements before its turn", n)
+	}
+	cache.Want("1", "DEL", turn(4))
+	rig.Must(t, second.AwaitReady(t.Context()))
+	cache.AwaitReply("0", "EXISTS", turn(4))
+	cache.Want("another sidecar", "GET", turn(5))
 }

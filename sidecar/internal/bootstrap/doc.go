@@ -2,5 +2,5 @@
 //
 // The first topology is the catalog's; failing that, the one saved by the last run; failing that, the shards' latest.
 // A new one is made from the configuration and from what the servers show, but never while a catalog cannot be asked.
-// Errors name the line of the configuration that causes them.
+// Sidecars that start together take turns. Errors name the line of the configuration that causes them.
 package bootstrap

@@ -29,6 +29,7 @@ const (
 // reconcile.ShardReconciler. A problem with one that answers is an error that points to its cause in the configuration,
 // unless it is that of a keyspace which the cluster has served.
 func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
+	defer s.leaveTurn()
 	errs := make([]error, len(t.Shards))
 	var wg sync.WaitGroup
 	for i := range t.Shards {

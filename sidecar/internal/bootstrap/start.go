@@ -16,7 +16,6 @@ import (
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
-	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
@@ -30,8 +29,6 @@ const (
 	firstCatalogRetry, lastCatalogRetry = 500 * time.Millisecond, 4 * time.Second
 	// busyTries is how often a catalog may refuse a session before the shards are asked.
 	busyTries = 2
-	// startSpread is the time over which the sidecars of a fleet that start together spread their first sessions.
-	startSpread = 250 * time.Millisecond
 )
 
 // Starter runs the steps of a sidecar's start. Set the fields before use.
@@ -49,12 +46,15 @@ type Starter struct {
 	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
 	ServerConfig func(topology.Cache) cache.ServerConfig
 	Log          *slog.Logger
+
+	endTurn func() // see awaitTurn; nil: the start has none
 }
 
 // Start publishes the first topology and returns it.
 func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	t, err := s.firstTopology(ctx)
 	if err != nil {
+		s.leaveTurn()
 		return nil, err
 	}
 	s.warnOfDifferences(t)
@@ -83,9 +83,7 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		}
 		return s.create(ctx, nil)
 	}
-	if peers.HasSeeds(s.Config) {
-		_ = wait.Sleep(ctx, rand.N(startSpread))
-	}
+	s.endTurn = s.awaitTurn(ctx)
 	t, err := s.loadOrCreate(ctx, saved)
 	began := time.Now()
 	for tries := 1; saved == nil && errors.Is(err, catalog.ErrUnavailable) && ctx.Err() == nil; tries++ {
