@@ -41,6 +41,9 @@ var errNoCancel = errors.New("the server ends the statement by itself")
 
 // beforeConnect implements pgxpool.Config.BeforeConnect. cc belongs to one connection.
 func (p *Pool) beforeConnect(_ context.Context, cc *pgx.ConnConfig) error {
+	if renewed := p.renewed.Load(); renewed != nil {
+		*cc = *renewed.Copy()
+	}
 	started := time.Now()
 	var connected atomic.Bool // afterwards, pgx dials only to cancel a statement
 	translateIfShared(cc)

@@ -66,6 +66,8 @@ type Pool struct {
 	owner          int           // see LockOwner
 	connectTimeout time.Duration // for all hosts of the DSN together, before Config.Patience
 	reserved       atomic.Bool   // the Monitor holds a session of its own
+
+	renewed atomic.Pointer[pgx.ConnConfig] // see Reconfigure; nil: the configuration of New counts
 }
 
 // New returns a pool that connects by conf, which comes from Configure and belongs to the pool afterwards. It opens no
@@ -98,6 +100,15 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 	}
 	p.SetShare(cfg.Share)
 	return p, nil
+}
+
+// Reconfigure makes later sessions connect by conf, which comes from Configure and belongs to the pool afterwards. It
+// must have the hosts and the timeout that New was given. The open sessions stay.
+func (p *Pool) Reconfigure(conf *pgxpool.Config) {
+	if p.cfg.Semaphore != nil {
+		conf.ConnConfig.ConnectTimeout += connectPermitWait
+	}
+	p.renewed.Store(conf.ConnConfig)
 }
 
 // ConnectTimeout is the longest that opening a connection may take at present, over all hosts of the DSN.

@@ -3,7 +3,6 @@ package origin
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"ringside/internal/pgpool"
@@ -132,11 +131,6 @@ func (s ShardConfig) role() string {
 		return "replica"
 	}
 	return "shard"
-}
-
-// sameServers reports whether the connections that were opened for s serve other too.
-func (s ShardConfig) sameServers(other ShardConfig) bool {
-	return s.Name == other.Name && s.DSN == other.DSN && slices.Equal(s.Replicas, other.Replicas)
 }
 
 // Validate reports what is wrong with s, naming the shard and printing no secret. It does not touch the network.

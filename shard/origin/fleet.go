@@ -103,7 +103,7 @@ func (f *Fleet) GuardDoors(door Door) {
 // Apply makes the fleet consist of exactly these shards. Connections are opened when they are needed, so Apply never waits for the network.
 // If a shard is invalid nothing changes, and the error names it without its secrets.
 // A shard whose DSN or replicas changed gets new connections; those of its former pool end with the operations that use
-// them. A changed budget takes effect in the pool as it is, and no request fails because of it.
+// them. A changed budget, password or certificate takes effect in the pool as it is, and no request fails because of it.
 func (f *Fleet) Apply(shards []ShardConfig) error {
 	var errs []error
 	wanted := map[string]ShardConfig{}
@@ -148,7 +148,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		if !replaced {
 			old.word.unlearn(nil)
 			f.metrics.forget(name)
-		} else if next.conf.DSN != old.conf.DSN {
+		} else if !sameButLogin(next.conf.DSN, old.conf.DSN) {
 			old.word.unlearn(next)
 		}
 		delete(f.pools, name)
@@ -160,6 +160,9 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		p.word.listen(p)
 	}
 	for name, p := range f.pools {
+		if fresh[name] == nil {
+			p.relogin(wanted[name])
+		}
 		direct := cmp.Or(wanted[name].DirectDSN, wanted[name].DSN)
 		p.directDSN.Store(&direct)
 		p.sessions.Clients().SetDSN(direct)

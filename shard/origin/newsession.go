@@ -20,7 +20,7 @@ func (f *Fleet) RefusesSessions(ctx context.Context, name string, patience time.
 	}
 	options := p.connectionOptions()
 	options.ConnectTimeout, options.ForceConnectTimeout = max(patience, p.sessions.ConnectTimeout()), true
-	conf, err := pgpool.Configure(p.conf.DSN, options)
+	conf, err := pgpool.Configure(*p.dsn.Load(), options)
 	if err != nil {
 		return nil
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // pool is one shard under one DSN: its sessions, and what this sidecar knows of its rows and its health. When the DSN
-// or the replicas change, another pool takes its place.
+// or the replicas change in more than their logins, another pool takes its place.
 type pool struct {
 	name     string
 	conf     ShardConfig // its MaxConnections is the initial budget; sessions has the present one
@@ -35,6 +35,7 @@ type pool struct {
 	owns func(topology []byte) error // see Fleet.GuardOwner; nil: no check
 
 	overdue   func(name string, overdue bool) // see Fleet.OnOverdue; may be nil
+	dsn       atomic.Pointer[string]          // that of conf, with the present password
 	directDSN atomic.Pointer[string]          // leads past a pooler; it changes without another pool
 
 	locked atomic.Uint64 // statements that ended because of another transaction's lock
@@ -84,9 +85,8 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	}
 	p.tables.byName = map[string]*table{}
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
-	connection, err := pgpool.Configure(conf.DSN, p.connectionOptions())
+	connection, err := p.configure(conf.DSN)
 	if err == nil {
-		connection.ConnConfig.OnNotice = withReports(connection.ConnConfig.OnNotice)
 		p.sessions, err = pgpool.New(connection, p.sessionsConfig(limit))
 	}
 	if err != nil {

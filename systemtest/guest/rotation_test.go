@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -60,7 +61,21 @@ func TestPasswordsChangeWithTheirFiles(t *testing.T) {
 		_, err := admin.Exec(t.Context(), sql)
 		rig.Must(t, err)
 	}
+	stopWriting := rig.Background(t, 0, func() { // over the session that is open, which the reload must leave alone
+		if reply := a1.Try("SET", "user:2", "Alan"); reply != "OK" {
+			t.Errorf("a write during the change of the password: %s", reply)
+		}
+	})
+	const sessions = `select count(*) from pg_stat_activity where application_name = 'ringside' and backend_start < $1`
+	var changed time.Time
+	var kept int
+	rig.Must(t, admin.QueryRow(t.Context(), `select now()`).Scan(&changed))
 	a1.awaitLine(func() { run("alter role " + db.Owner + " password 'second-secret'") }, reloaded, "catalog.dsn shards[0].dsn")
+	c.awaitFollowing()
+	stopWriting()
+	if err := admin.QueryRow(t.Context(), sessions, changed).Scan(&kept); err != nil || kept == 0 {
+		t.Errorf("%d sessions have outlasted the change of the password: %v", kept, err)
+	}
 
 	a1.awaitLine(func() { secret(cacheFile, "second-secret") }, rejected, "cache server c1 does not work")
 	a1.awaitLine(func() { rig.Must(t, cache.ConfigSet(t.Context(), "requirepass", "second-secret").Err()) }, reloaded)
