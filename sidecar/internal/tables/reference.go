@@ -134,12 +134,18 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 	return each(group, following), work.Release(ctx, names(group))
 }
 
+// keepers is how many sidecars look at the copies. Each look opens sessions beside the shards' budgets.
+const keepers = 3
+
 // KeepCopies gives the shards what they lack of the reference tables, until ctx ends.
 func (r *Reconciler) KeepCopies(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
 		changed, rank := r.Feed.Inbox.Changed(), time.Duration(r.Rank())
 		pause := min((1+rank)*keepPause, longestSupplyPause)
-		err := r.Mover.KeepCopies(ctx)
+		var err error
+		if rank < keepers {
+			err = r.Mover.KeepCopies(ctx)
+		}
 		r.noteCopies(err)
 		if err == nil {
 			failures = 0
