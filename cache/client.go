@@ -11,9 +11,7 @@ import (
 // newClient returns a client whose errors hold no password.
 func newClient(o *redis.Options) *redis.Client {
 	client := redis.NewClient(o)
-	if o.Password != "" {
-		client.AddHook(quietAuth{})
-	}
+	client.AddHook(quietAuth{})
 	return client
 }
 

@@ -34,6 +34,7 @@ type Servers struct {
 	closing     closing
 	log         *slog.Logger
 	incarnation atomic.Pointer[func(server, runID string)]
+	logins      atomic.Pointer[map[string]login] // by server; stored with mu held
 
 	mu     sync.Mutex // guards the following, and users and retired of each server
 	byName map[string]*server
@@ -42,7 +43,7 @@ type Servers struct {
 
 // server is one configuration of one cache server. It is replaced whole; whoever still works on it keeps it open.
 type server struct {
-	cfg      ServerConfig
+	cfg      ServerConfig // its credentials may be outdated: see withLogin
 	client   *redis.Client
 	listener *listener
 	gate     gate
@@ -69,10 +70,11 @@ func (s *Servers) OnIncarnation(f func(server, runID string)) {
 	s.incarnation.Store(&f)
 }
 
-// Apply makes the servers those of configs. A server that changed in anything is replaced whole; what is in flight on the old
-// connections ends there. It does no I/O. The error says what is wrong with configs; then nothing was changed.
+// Apply makes the servers those of configs. New credentials count from the next dial on, also for the clients that were
+// given out before. A server that changed in anything else is replaced whole; what is in flight on the old connections
+// ends there. It does no I/O. The error says what is wrong with configs; then nothing was changed.
 func (s *Servers) Apply(configs []ServerConfig) error {
-	next := make(map[string]ServerConfig, len(configs))
+	next, logins := make(map[string]ServerConfig, len(configs)), make(map[string]login, len(configs))
 	for _, c := range configs {
 		switch _, twice := next[c.Name]; {
 		case c.Name == "" || c.Addr == "":
@@ -80,13 +82,14 @@ func (s *Servers) Apply(configs []ServerConfig) error {
 		case twice:
 			return fmt.Errorf("cache server %q is given twice", c.Name)
 		}
-		next[c.Name] = c
+		next[c.Name], logins[c.Name] = c, login{c.Username, c.Password}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.logins.Store(&logins)
 	for name, old := range s.byName {
 		c, stays := next[name]
-		if stays && c == old.cfg {
+		if stays && old.cfg.differsOnlyInLogin(c) {
 			continue
 		}
 		delete(s.byName, name)
@@ -117,7 +120,7 @@ func (s *Servers) Probe(ctx context.Context, name string) (runID string, err err
 	defer s.release(srv)
 	ctx, cancel := context.WithTimeout(ctx, 2*s.cfg.ConnectTimeout)
 	defer cancel()
-	client := newClient(s.options(srv.cfg))
+	client := newClient(s.options(s.withLogin(srv.cfg)))
 	defer client.Close()
 	runID, err = askRunID(ctx, client)
 	if err != nil {
@@ -134,7 +137,7 @@ func (s *Servers) Raw(name string) (*redis.Client, error) {
 		return nil, fmt.Errorf("%w: %s", ErrUnknownServer, name)
 	}
 	defer s.release(srv)
-	return newClient(s.options(srv.cfg)), nil
+	return newClient(s.options(s.withLogin(srv.cfg))), nil
 }
 
 // Open returns a client of the caller's own for bulk work on a server that need not be one of the cluster's. If c names
@@ -190,7 +193,7 @@ func (s *Servers) Config(name string) (ServerConfig, error) {
 		return ServerConfig{}, fmt.Errorf("%w: %s", ErrUnknownServer, name)
 	}
 	defer s.release(srv)
-	return srv.cfg, nil
+	return s.withLogin(srv.cfg), nil
 }
 
 // Checked returns a client of the caller's own, which he closes, of at most so many connections: each reaches the process with this
@@ -202,7 +205,7 @@ func (s *Servers) Checked(name, runID string, connections int, timeout time.Dura
 		return nil, fmt.Errorf("%w: %s", ErrUnknownServer, name)
 	}
 	defer s.release(srv)
-	c := srv.cfg
+	c := s.withLogin(srv.cfg)
 	c.RunID = runID
 	o := s.options(c)
 	o.PoolSize, o.MaxActiveConns = connections, connections
@@ -319,8 +322,8 @@ func (s *Servers) check(ctx context.Context, cn *redis.Conn, c ServerConfig) err
 // messages, identity and maintenance hand-shake: one HELLO per connection, no errors in the server's statistics.
 func (s *Servers) options(c ServerConfig) *redis.Options {
 	return &redis.Options{
-		Addr: failpoint.Route(c.Addr), Username: c.Username, Password: c.Password, TLSConfig: c.TLS,
-		Protocol: 2, DisableIdentity: true,
+		Addr: failpoint.Route(c.Addr), TLSConfig: c.TLS, Protocol: 2, DisableIdentity: true,
+		CredentialsProvider:      s.credentials(c),
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		MaxRetries:               -1, DialerRetries: 1,
 		DialTimeout: s.cfg.ConnectTimeout, ReadTimeout: s.cfg.ConnectTimeout, WriteTimeout: s.cfg.ConnectTimeout,

@@ -279,9 +279,8 @@ func TestApply(t *testing.T) {
 	}
 	inUse := ss.acquire("c1")
 	for name, change := range map[string]func(*ServerConfig){
-		"run id":   func(c *ServerConfig) { c.RunID = "other" },
-		"password": func(c *ServerConfig) { c.Password = "other" },
-		"address":  func(c *ServerConfig) { c.Addr = "127.0.0.1:1" },
+		"run id":  func(c *ServerConfig) { c.RunID = "other" },
+		"address": func(c *ServerConfig) { c.Addr = "127.0.0.1:1" },
 	} {
 		next := conf
 		change(&next)

@@ -103,7 +103,7 @@ func (w *Watcher) trialDue() bool {
 func (w *Watcher) connect(cfg ServerConfig) {
 	w.Close()
 	w.cfg = cfg
-	o := w.servers.options(cfg)
+	o := w.servers.options(w.servers.withLogin(cfg))
 	// One connection. A pool that has failed to dial as often as it has places leaves a goroutine behind that goes on trying.
 	o.PoolSize, o.MaxActiveConns = 2, 1
 	o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute // the caller's context is what bounds an answer
