@@ -20,6 +20,9 @@ func bootstrap(c Content, caches []Cache, shards []Shard) (*Topology, error) {
 	sort.Slice(c.Shards, func(i, j int) bool { return c.Shards[i].Name < c.Shards[j].Name })
 	for i := range c.Caches {
 		c.Caches[i].State, c.Caches[i].PlainKeys = Active, c.Caches[i].PlainKeys.stored()
+		if c.Format < Format3 {
+			c.Caches[i].Sentinel = SentinelRecord{}
+		}
 	}
 	c.keepOnlyServer()
 	nodes := make([]ring.Node, len(c.Shards))

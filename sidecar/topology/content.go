@@ -178,6 +178,9 @@ func (c Content) check() error {
 		if s.PlainKeys != "" && !s.PlainKeys.Valid() {
 			return fmt.Errorf("cache server %s has the unknown mode %q for plain keys", s.Name, s.PlainKeys)
 		}
+		if c.Format < Format3 && s.Sentinel != (SentinelRecord{}) {
+			return fmt.Errorf("the Sentinels of cache server %s need format %d", s.Name, Format3)
+		}
 		if other, taken := addrs[s.Addr]; taken {
 			return fmt.Errorf("cache servers %s and %s have the same address %s", other, s.Name, s.Addr)
 		}

@@ -12,6 +12,8 @@
 // Plain keys have a placement of their own (PlainOf), because a server that is down may hold its share of them; see
 // failure.go. Format 1 cannot record that, nor a cluster's id: its encoding stays that of commit 46e1ff9.
 //
+// A server's address is only where to find it. SetAddr changes it and moves nothing; see address.go.
+//
 // A whole database lives on one server (DatabaseOf); see databases.go. It changes its server only by a completed
 // hand-over, and stays assigned to a server that is away until an operator gives it up.
 //

@@ -20,6 +20,8 @@ type Process struct {
 	Kept   KeepReason
 	// Unadopted: it came with keys that it does not own.
 	Unadopted bool
+	// ReadOnly: it serves reads, and refuses writes for now.
+	ReadOnly bool
 }
 
 func processes(runIDs map[string]string) map[string]Process {
@@ -166,7 +168,8 @@ func (t *Topology) InUse(c *Cache) bool {
 
 // Readmit gives servers in use a new generation, because their data may have been replaced: by a restart, a resync,
 // or another server at the address. No copy of a row that they had is read again (promise P3). One that is down
-// becomes active; one that is another's twin is left as it is.
+// becomes active; one that is another's twin is left as it is. One that is ReadOnly can cache no rows, so in a cluster
+// with shards it is down and holds its share.
 //
 // Each shard goes through the phase shard.Preparing with it: rows whose generation has changed are kept out of the
 // cache until no sidecar can be using the earlier one any more (it may live on behind an old connection).
@@ -191,6 +194,9 @@ func Readmit(t *Topology, met map[string]Process) (*Topology, error) {
 			}
 			if next.take(c, p); c.State == Down {
 				c.State = Active
+			}
+			if p.ReadOnly && c.State == Active && len(next.Shards) > 0 && next.Format >= Format2 {
+				c.State, c.Holds = Down, true
 			}
 			for n := range next.Handovers {
 				if h := &next.Handovers[n]; h.From == c.Name && next.Format >= Format2 {

@@ -16,6 +16,7 @@ import (
 const overtakeGap = 1000
 
 // RingDigest stands for the names, addresses and weights of the servers that plain keys are placed on when all are up.
+// The name that Sentinels have for a server replaces its address, which a failover changes.
 func RingDigest(caches []Cache) string { return ringDigest(caches, nil, false) }
 
 // RingDigest stands for all that a first topology must have in common with t to find t's keys: the ring, a whole
@@ -28,8 +29,15 @@ func (t *Topology) RingDigest() string {
 
 // OtherRing reports whether a marker shows that plain keys were placed in a way that t does not cover.
 func (t *Topology) OtherRing(m Marker) bool {
-	return m.Ring != "" && m.Ring != ringDigest(t.Caches, t.content.Databases, false) &&
-		m.Ring != ringDigest(t.Caches, t.content.Databases, true)
+	covers := func(caches []Cache) bool {
+		return m.Ring == ringDigest(caches, t.content.Databases, false) ||
+			m.Ring == ringDigest(caches, t.content.Databases, true)
+	}
+	byAddress := slices.Clone(t.Caches) // the marker may be from before the Sentinels were recorded
+	for i := range byAddress {
+		byAddress[i].Sentinel = SentinelRecord{}
+	}
+	return m.Ring != "" && !covers(t.Caches) && !covers(byAddress)
 }
 
 func ringDigest(caches []Cache, databases []Database, weightless bool) string {
@@ -41,7 +49,7 @@ func ringDigest(caches []Cache, databases []Database, weightless bool) string {
 	}
 	for _, c := range caches {
 		if (c.Weight > 0 || weightless) && c.State != Draining && (c.State != Joining || c.Gen > 0) {
-			lines = append(lines, fmt.Sprintln(c.Name, c.Addr, c.Weight))
+			lines = append(lines, fmt.Sprintln(c.Name, cmp.Or(c.Sentinel.Master, c.Addr), c.Weight))
 		}
 	}
 	slices.Sort(lines)

@@ -46,6 +46,8 @@ type Cache struct {
 	// Leaving: it is removed when the change that is being carried out ends.
 	Leaving bool   `json:"leaving,omitempty"`
 	Strays  Strays `json:"strays,omitzero"` // as last counted
+
+	Sentinel SentinelRecord `json:"sentinel,omitzero"` // of format 3
 }
 
 // Shard is one shard. DSN never carries a password: each sidecar adds what its own configuration says for that name.
