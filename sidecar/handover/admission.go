@@ -23,7 +23,19 @@ func (e *RejectedError) Error() string { return e.Reason }
 // refused a command.
 func IsLasting(err error) bool {
 	_, rejected := errors.AsType[*RejectedError](err)
-	return rejected || cache.IsMissing(err) || redis.HasErrorPrefix(err, "MISCONF") || redis.HasErrorPrefix(err, "NOREPLICAS")
+	return rejected || cache.IsMissing(err) || writeRefusal(err) != nil
+}
+
+// writeRefusal returns a *RejectedError if err says that a primary refuses all writes, and nil otherwise.
+func writeRefusal(err error) error {
+	const needed = "it refuses writes (%s), and ringside has to mark it: %s"
+	switch {
+	case redis.HasErrorPrefix(err, "NOREPLICAS"):
+		return reject(needed, "NOREPLICAS", "give it a replica, or lower its min-replicas-to-write")
+	case redis.HasErrorPrefix(err, "MISCONF"):
+		return reject(needed, "MISCONF", "make room on its disk or correct its dir, and run BGSAVE there")
+	}
+	return nil
 }
 
 // Order is what an operator says of a server that the cluster cannot tell for its own.
@@ -133,6 +145,12 @@ const (
 // needsCount reports whether decide looks at the number of keys; counting may take long.
 func (c candidate) needsCount() bool {
 	return c.owner != ours || c.first || c.superseded || c.replaced || !c.keep || c.order != NoOrder
+}
+
+// servesUnwritten reports whether a candidate that decide accepts may be used although its records cannot be written:
+// its marker already proves that its keys are this server's, and nothing on it has to be deleted.
+func (c candidate) servesUnwritten() bool {
+	return c.owner == ours && c.keep && !c.joining && !c.superseded && c.order == NoOrder
 }
 
 // decide says what is done to a candidate. The error is a *RejectedError.

@@ -103,6 +103,8 @@ type Deps struct {
 	Servers *cache.Servers
 	// Current returns the topology to act by, nil while there is none. Any goroutine calls it; it must not block.
 	Current func() *topology.Topology
+	// At returns the topology of a recent epoch, or nil. Nil: the former address of a server is never fenced.
+	At func(epoch uint64) *topology.Topology
 	// Changed returns a channel that is closed when the topology has changed since the call. More often does no harm.
 	Changed func() <-chan struct{}
 	// Decided reports whether it is known that Current counts, where another topology may displace it: until then nothing is taken from where it is. It may

@@ -130,7 +130,8 @@
 //
 // Admit tries a process that joins, comes back or was restarted, marks it, and keeps older topologies out. It empties
 // database 0 only where candidate.decide says so, and never another one. Adopt carries keys of database 0 that lie on
-// the wrong server to their owners.
+// the wrong server to their owners. Vet looks at a new address of a server before the topology gets it, and Admit
+// fences the former address afterwards (address.go).
 //
 // # Imports
 //

@@ -65,6 +65,9 @@ const admitTries = 10
 // topology names is left alone. Any sidecar may call it, several at a time too. A *RejectedError says that the process
 // may not be used; a *NewerError, errStale or a *cache.ServerError that it is not ready.
 //
+// If the server's address has changed, Admit first fences the former one. A primary that refuses writes is admitted as
+// it is if candidate.servesUnwritten says so; Mark writes its records later.
+//
 // The order keeps a late sidecar from emptying a server that is in use:
 //
 //  1. The marker gets the epoch. A sidecar with an older topology that connects from now on does not use the server.
@@ -83,6 +86,7 @@ func (c *Carrier) Admit(ctx context.Context, server string, epoch uint64, order 
 			break
 		}
 	}
+	err = cmp.Or(writeRefusal(err), err)
 	if _, rejected := errors.AsType[*RejectedError](err); rejected {
 		return p, err
 	}
@@ -111,6 +115,9 @@ func (c *Carrier) admit(ctx context.Context, conn *redis.Conn, server string, ep
 	case facts.Unfit != "":
 		return p, reject("%s", facts.Unfit)
 	}
+	if facts.RunID != s.RunID {
+		c.fenceFormer(ctx, t, s)
+	}
 	was, err := readRecords(ctx, conn)
 	if err != nil {
 		return p, err
@@ -124,7 +131,11 @@ func (c *Carrier) admit(ctx context.Context, conn *redis.Conn, server string, ep
 	}
 	readyAt, readyRun := was.readied()
 	if met.owner != ours || readyRun != facts.RunID || readyAt < epoch {
-		if met.marker, err = c.takeIn(ctx, conn, t, met, was, epoch, facts.RunID); err != nil {
+		met.marker, err = c.takeIn(ctx, conn, t, met, was, epoch, facts.RunID)
+		if p.ReadOnly = writeRefusal(err) != nil && met.servesUnwritten(); p.ReadOnly {
+			err = c.dismissOlder(ctx, conn, met, epoch)
+		}
+		if err != nil {
 			return p, err
 		}
 	}
