@@ -53,7 +53,10 @@ func (d *Deployment) SharesServer(t *topology.Topology) bool {
 
 func sharesCache(cfg *config.Config, t *topology.Topology) bool {
 	return slices.ContainsFunc(cfg.Caches, func(listed config.Cache) bool {
-		return slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return c.Addr == listed.Addr })
+		return slices.ContainsFunc(t.Caches, func(c topology.Cache) bool {
+			watched := listed.Sentinel != nil && c.Name == listed.Name && c.Sentinel.Master == listed.Sentinel.Master
+			return watched || c.Addr == listed.Addr
+		})
 	})
 }
 
