@@ -48,9 +48,10 @@ func (s *Servers) AwaitRoleChange(ctx context.Context, name string) bool {
 
 func (s *Servers) awaitRoleChange(ctx context.Context, name string, renewal time.Duration) (mayWait bool) {
 	trust, mayWait := s.Trust(name), true
+	last := trust.guard.Load()
 	defer func() {
-		if !mayWait || ctx.Err() != nil { // no call follows
-			trust.guard.Store(nil)
+		if !mayWait || ctx.Err() != nil { // no call follows, but one for a new address may have begun
+			trust.guard.CompareAndSwap(last, nil)
 		}
 	}()
 	g, err := s.openGuard(ctx, name)
@@ -58,12 +59,13 @@ func (s *Servers) awaitRoleChange(ctx context.Context, name string, renewal time
 		return true
 	}
 	trust.guard.Store(g)
+	last = g
 	for g.staysSilent(ctx, renewal) {
 		// If the renewal fails, or the address leads elsewhere by now, the present guard is the best that there is.
 		if spare, err := s.openGuard(ctx, name); err == nil {
 			if spare.runID == g.runID && g.isSilent() {
 				trust.guard.Store(spare)
-				g, spare = spare, g
+				g, spare, last = spare, g, spare
 			}
 			spare.close()
 		}

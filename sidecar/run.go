@@ -42,6 +42,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.restores.Run)
 	start(s.prober.Run)
 	start(s.ring.Run)
+	start(s.primary.Run)
 	start(s.events.Run)
 	start(s.near.Run)
 	start(s.results.Run)

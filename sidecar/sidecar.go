@@ -47,6 +47,7 @@ type Sidecar struct {
 	starter  *bootstrap.Starter
 	prober   *reconcile.Prober
 	ring     *reconcile.CacheReconciler
+	primary  *reconcile.AddressReconciler
 	phases   *reconcile.ShardReconciler
 	restores *reconcile.RestoreReconciler
 	events   *reconcile.EventsKeeper

@@ -19,6 +19,7 @@ import (
 	"ringside/internal/ids"
 	"ringside/internal/nearcache"
 	"ringside/internal/rowroute"
+	"ringside/internal/sentinel"
 	"ringside/internal/tabletoken"
 	"ringside/internal/unique"
 	"ringside/shard/origin"
@@ -140,7 +141,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	})
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: held.Current, Changed: inbox.Changed, Decided: agreement.Final, Newer: inbox.OnEpoch,
-		Carried: func(topology.Handover) { trigger.Wake() }, Scope: scope,
+		Carried: func(topology.Handover) { trigger.Wake() }, At: held.At, Scope: scope,
 		Keeps: func(server string) bool { return health.KeepsInFormat1(held.Current(), server) },
 	}, handover.DefaultConfig(), reg, log)
 	if err != nil {
@@ -163,6 +164,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Agreement: agreement, Fleet: s.fleet, Handover: s.handover, AllHave: s.peers.AllHave,
 		Bootstrap: s.starter.NewTopology, MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
 	}, reg)
+	s.primary = &reconcile.AddressReconciler{
+		Ring: s.ring, Rank: s.peers.Rank,
+		Sentinels: func(server string) (sentinel.Group, bool) {
+			return deployment.Sentinels(loaded.current(), server, loaded.credentials(server).TLS)
+		},
+		FileAddr: func(server string) string { return deployment.ListedAddr(loaded.current(), server) },
+	}
 	s.phases = &reconcile.ShardReconciler{
 		Name: cfg.Name, ViewTTL: cfg.ViewTTL, Topology: held, Inbox: inbox, Fleet: s.fleet, Cache: s.cache,
 		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Catalog: s.catalog, Log: log,
@@ -264,7 +272,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.caches = &operator.Caches{
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
 		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
-		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current,
+		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current, Ring: s.ring,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
 		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,

@@ -18,7 +18,7 @@ type cacheCmd struct {
 	Drain  cacheDrainCmd  `cmd:"" help:"Move all keys off a cache server, so that it can be removed."`
 	Weight cacheWeightCmd `cmd:"" help:"Change a cache server's share of the keys."`
 	Remove cacheRemoveCmd `cmd:"" help:"Remove a cache server that is drained, is down, or never joined."`
-	Set    cacheSetCmd    `cmd:"" help:"Choose what happens to a cache server's plain keys when it fails."`
+	Set    cacheSetCmd    `cmd:"" help:"Change a cache server's address, or what happens to its plain keys when it fails."`
 	Adopt  cacheAdoptCmd  `cmd:"" help:"Move keys that are on the wrong cache server to the right one."`
 	Claim  cacheClaimCmd  `cmd:"" help:"Accept the server now at a cache server's address, with its data."`
 	Cancel cacheCancelCmd `cmd:"" help:"Undo the running cache server change or database move."`
@@ -26,7 +26,7 @@ type cacheCmd struct {
 
 type cacheAddCmd struct {
 	Name      string      `arg:"" type:"name" help:"A permanent name. It decides which keys the server gets."`
-	Addr      string      `arg:"" help:"host, host:port or a redis:// URL that all sidecars can reach."`
+	Addr      string      `arg:"" optional:"" help:"host, host:port or a redis:// URL that all sidecars can reach (default: by the sidecar's configuration)."`
 	Weight    int64       `default:"1" placeholder:"1" help:"Relative share of the keys (default: 1)."`
 	Flush     bool        `xor:"keys" help:"Delete any keys that the server holds."`
 	Adopt     bool        `xor:"keys" help:"Keep the server's keys and give it weight 0; then run ringside cache adopt."`
@@ -47,7 +47,9 @@ type cacheWeightCmd struct {
 
 type cacheSetCmd struct {
 	Name      string      `arg:"" type:"name" help:"The cache server."`
-	PlainKeys string      `required:"" enum:"auto,keep,disposable" placeholder:"MODE" help:"keep: its keys give errors until it returns. disposable: other servers replace it, and its keys are lost. Or auto."`
+	PlainKeys *string     `enum:"auto,keep,disposable" placeholder:"MODE" help:"keep: its keys give errors until it returns. disposable: other servers replace it, and its keys are lost. Or auto."`
+	Addr      string      `placeholder:"ADDR" help:"Its new address, such as that of a promoted replica."`
+	LoseKeys  bool        `help:"With --addr: give up the plain keys that the new address lacks."`
 	Change    changeFlags `embed:""`
 }
 
@@ -72,22 +74,34 @@ func (c *cacheAddCmd) Run(ctx context.Context, env *environment) error {
 	if mode != "" && !topology.Mode(mode).Valid() {
 		return misusef("--plain-keys is %q: it must be auto, keep or disposable", c.PlainKeys)
 	}
-	server, err := config.ParseCacheAddress(c.Addr)
+	addr, err := cacheAddr(env, c.Name, c.Addr)
 	if err != nil {
-		return fmt.Errorf("addr %w", err)
-	}
-	if server.Username != "" || server.Password != "" || server.TLS != nil {
-		printWarning(env, fmt.Sprintf("only %s is passed on: each sidecar takes credentials and TLS from its own file. "+
-			"Unless default_cache has them, first add the URL under caches in every file, with name: %s, and send SIGHUP",
-			server.Addr, config.Redact(c.Name)))
+		return err
 	}
 	if c.Adopt && c.Weight == 1 { // the default; the sidecar refuses any other weight
 		c.Weight = 0
 	}
 	return c.Change.run(ctx, env, admin.Change{
-		Verb: admin.AddCache, Name: c.Name, Addr: server.Addr, Weight: c.Weight,
+		Verb: admin.AddCache, Name: c.Name, Addr: addr, Weight: c.Weight,
 		Flush: c.Flush, Adopt: c.Adopt, PlainKeys: mode,
 	})
+}
+
+// cacheAddr returns host:port of the address that an operator has given for a server; "" for none.
+func cacheAddr(env *environment, name, text string) (string, error) {
+	if text == "" {
+		return "", nil
+	}
+	server, err := config.ParseCacheAddress(text)
+	if err != nil {
+		return "", fmt.Errorf("addr %w", err)
+	}
+	if server.Username != "" || server.Password != "" || server.TLS != nil {
+		printWarning(env, fmt.Sprintf("only %s is passed on: each sidecar takes credentials and TLS from its own file. "+
+			"Unless default_cache has them, first add the URL under caches in every file, with name: %s, and send SIGHUP",
+			server.Addr, config.Redact(name)))
+	}
+	return server.Addr, nil
 }
 
 // Run drains the server.
@@ -105,10 +119,22 @@ func (c *cacheRemoveCmd) Run(ctx context.Context, env *environment) error {
 	return c.Change.run(ctx, env, admin.Change{Verb: admin.RemoveCache, Name: c.Name, LoseKeys: c.LoseKeys})
 }
 
-// Run gives the server its mode.
+// Run gives the server its mode or its address.
 func (c *cacheSetCmd) Run(ctx context.Context, env *environment) error {
-	c.Change.Wait = false // it is carried out when it is committed
-	return c.Change.run(ctx, env, admin.Change{Verb: admin.SetCache, Name: c.Name, PlainKeys: c.PlainKeys})
+	switch {
+	case (c.PlainKeys == nil) == (c.Addr == ""):
+		return misusef("give either --plain-keys or --addr")
+	case c.PlainKeys != nil && c.LoseKeys:
+		return misusef("--lose-keys goes with --addr")
+	case c.PlainKeys != nil:
+		c.Change.Wait = false // it is carried out when it is committed
+		return c.Change.run(ctx, env, admin.Change{Verb: admin.SetCache, Name: c.Name, PlainKeys: *c.PlainKeys})
+	}
+	addr, err := cacheAddr(env, c.Name, c.Addr)
+	if err != nil {
+		return err
+	}
+	return c.Change.run(ctx, env, admin.Change{Verb: admin.SetCache, Name: c.Name, Addr: addr, LoseKeys: c.LoseKeys})
 }
 
 // Run claims the server.
@@ -194,6 +220,8 @@ func describeChange(change admin.Change, state string, waited bool) string {
 		return "the change is taken back"
 	case change.Verb == admin.CancelChange:
 		return "the change is being taken back"
+	case change.Verb == admin.SetCache && change.Addr != "":
+		return name + " is at " + display.Printable(change.Addr)
 	case change.Verb == admin.SetCache:
 		return name + " has plain_keys " + change.PlainKeys
 	case change.Verb == admin.ClaimCache && !waited:

@@ -256,7 +256,7 @@ func TestUsage(t *testing.T) {
 	}{
 		{[]string{"bogus"}, "unexpected argument bogus", "ringside"},
 		{[]string{"cache"}, `expected one of "add"`, "ringside cache"},
-		{[]string{"cache", "add", "c4"}, `expected "<addr>"`, "ringside cache add"},
+		{[]string{"cache", "add"}, `expected "<name>`, "ringside cache add"},
 		{[]string{"lookup"}, `expected "<key>"`, "ringside lookup"},
 		{[]string{"lookup", "-1"}, "unknown flag -1", "ringside lookup"},
 		{[]string{"ring", "--json", "false"}, "unexpected argument false", "ringside ring"},

@@ -69,6 +69,10 @@ const (
 	CacheStrays ProblemKind = "cache_strays"
 	// A server refuses a command that ringside needs.
 	CacheLacks ProblemKind = "cache_lacks"
+	// Sentinels of a server do not answer; only a warning while one does.
+	CacheSentinelDown ProblemKind = "cache_sentinel_down"
+	// Sentinels name another primary; only a warning while they are a minority without a higher config-epoch.
+	CacheSentinelDiffers ProblemKind = "cache_sentinel_differs"
 	// Warning: a server that cannot evict is at 90% of maxmemory.
 	CacheNearlyFull ProblemKind = "cache_nearly_full"
 	// Warning: a disposable server lost its plain keys in the last 10 minutes.
@@ -158,6 +162,7 @@ const (
 var severity = [...]ProblemKind{
 	OwnershipBroken,
 	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
+	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/internal/wait"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
@@ -32,10 +33,7 @@ func (s *Starter) NewTopology(ctx context.Context) (*topology.Topology, error) {
 // create makes a first topology from the configuration. Cache servers that answer now, and do not belong to another
 // cluster, are used from the start with the keys that they hold. saved is the topology from the last run, or nil.
 func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topology.Topology, error) {
-	caches := make([]topology.Cache, len(s.Config.Caches))
-	for i, c := range s.Config.Caches {
-		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), State: topology.Active}
-	}
+	caches := s.locateAll(ctx)
 	surveys := s.surveyAll(ctx, caches)
 	if err := s.checkDistinct(caches, surveys); err != nil {
 		return nil, err
@@ -64,7 +62,7 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	}
 	keys := s.surveyDatabases(ctx, cl, caches, surveys)
 	listed := followKeys(s.listedDatabases(), keys, caches) // before the markers get the digest, which covers them
-	configured, err := topology.FoundWith("", caches, nil, listed, false)
+	configured, err := topology.FoundAs(topology.Identity{Format: max(cl.Format, topology.Format2)}, caches, nil, listed, false)
 	if err != nil {
 		return nil, err
 	}
@@ -95,6 +93,30 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	}
 	s.Log.Warn(reconcile.RingLost)
 	return topology.Succeed(t, lost)
+}
+
+// locateAll returns the servers of the configuration, in its order, each with its address or the one that its Sentinels
+// name.
+func (s *Starter) locateAll(ctx context.Context) []topology.Cache {
+	cfg := s.Config
+	caches := make([]topology.Cache, len(cfg.Caches))
+	var wg sync.WaitGroup
+	for i, listed := range cfg.Caches {
+		wg.Go(func() {
+			c := topology.Cache{Name: listed.Name, Weight: uint32(listed.Weight), State: topology.Active}
+			found, err := deployment.Locate(ctx, cfg, listed, s.ServerConfig(c).TLS)
+			if c.Addr = found.Addr; err != nil {
+				c.Addr = topology.UnknownAddr(c.Name)
+				s.Log.Warn("a cache server has no address yet; it will be used when it has", "server", c.Name, "error", err)
+			}
+			if listed.Sentinel != nil {
+				c.Sentinel = topology.SentinelRecord{Master: listed.Sentinel.Master, Epoch: found.Epoch}
+			}
+			caches[i] = c
+		})
+	}
+	wg.Wait()
+	return caches
 }
 
 // unmarked lists the servers that a new cluster may mark, by name.
@@ -150,6 +172,9 @@ func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[st
 	surveys := map[string]handover.Sight{}
 	var wg sync.WaitGroup
 	for _, c := range caches {
+		if c.Addr == topology.UnknownAddr(c.Name) {
+			continue
+		}
 		wg.Go(func() {
 			firstReply := max(feed.Timeout, 4*s.Config.Limits.ConnectTimeout)
 			survey, err := s.Handover.Survey(ctx, s.ServerConfig(c), firstReply, surveyTimeout)

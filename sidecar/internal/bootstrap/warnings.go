@@ -9,7 +9,7 @@ import (
 )
 
 // warnOfDifferences logs where the configuration differs from t. An existing topology takes precedence, so such edits
-// of the configuration have no effect.
+// of the configuration have no effect, except that reconcile.AddressReconciler may take a cache server's address.
 func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	configured := map[string]bool{}
 	for _, c := range s.Config.Caches {
@@ -17,7 +17,7 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 		if i := t.CacheIndex(c.Name); i < 0 {
 			s.Log.Info("the configuration lists a cache server that the cluster does not have: `ringside cache add` adds it",
 				"server", c.Name)
-		} else if t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
+		} else if c.Sentinel == nil && t.Caches[i].Addr != c.Addr || t.Caches[i].Weight != uint32(c.Weight) {
 			s.Log.Warn("the configuration of a cache server is not the cluster's, which counts", "server", c.Name)
 		} else if mode := topology.Mode(c.PlainKeys); mode != topology.Auto && mode != t.Caches[i].PlainKeys {
 			remedy := fmt.Sprintf("ringside cache set %s --plain-keys %s", c.Name, mode)

@@ -38,6 +38,7 @@ func cacheFindings(t *topology.Topology, c *topology.Cache, s admin.ServerProgre
 	if c.State == topology.Draining && !t.InUse(c) {
 		return f // it may be stopped
 	}
+	f.include(sentinelFindings(c, now.Sentinels))
 	if p, ok := healthProblem(t, c, s, now); ok {
 		f.add(p)
 	} else {
@@ -50,14 +51,41 @@ func cacheProblem(kind admin.ProblemKind, name, state, detail, cure string) admi
 	return admin.Problem{Kind: kind, Subject: name, What: "cache server " + name + " " + state, Detail: detail, Cure: cure}
 }
 
+// sentinelFindings reports the Sentinels of a server that do not answer, or name another server.
+func sentinelFindings(c *topology.Cache, r reconcile.SentinelReport) (f findings) {
+	const reach = "start them, or correct `sentinel:` in the file"
+	switch silent := strings.Join(r.Silent, "; "); len(r.Silent) {
+	case 0:
+	case r.Listed:
+		f.add(cacheProblem(admin.CacheSentinelDown, c.Name, "has no Sentinel that answers, so it follows no failover",
+			silent, reach))
+	default:
+		f.warn(cacheProblem(admin.CacheSentinelDown, c.Name, "has Sentinels that do not answer", silent, reach))
+	}
+	dissent := fmt.Sprintf("the cluster uses %s, but %s", c.Addr, strings.Join(r.Dissent, ", and "))
+	switch {
+	case r.Refused != "":
+		f.add(cacheProblem(admin.CacheSentinelDiffers, c.Name, "does not follow its Sentinels",
+			fmt.Sprintf("%s. The server at %s is not taken: %s", dissent, r.Refused, r.Obstacle),
+			fmt.Sprintf("correct that, or the Sentinels; if they are right, run `ringside cache set %s --addr %s`",
+				c.Name, r.Refused)))
+	case len(r.Dissent) > 0:
+		f.warn(cacheProblem(admin.CacheSentinelDiffers, c.Name, "has Sentinels that name another primary", dissent,
+			"check that the Sentinels reach each other, and watch the right server"))
+	}
+	return f
+}
+
 // healthProblem returns the worst that keeps a cache server from serving.
 func healthProblem(
 	t *topology.Topology, c *topology.Cache, s admin.ServerProgress, now reconcile.Condition,
 ) (admin.Problem, bool) {
 	problem := func(kind admin.ProblemKind, state, detail, cure string) (admin.Problem, bool) {
-		if kind != admin.CacheFull && s.Fault != "" && t.InUse(c) && t.KeepsPlainKeys(c) {
-			cure += fmt.Sprintf(". Its plain keys stay with it until it is back; if it is gone for good, "+
-				"`ringside cache remove %s --lose-keys` gives them up", c.Name)
+		readable := kind == admin.CacheFull || kind == admin.CacheRefusesWrites
+		if !readable && s.Fault != "" && t.InUse(c) && t.KeepsPlainKeys(c) {
+			cure += fmt.Sprintf(". Its plain keys stay with it until it is back; if a replica has taken over, run "+
+				"`ringside cache set %s --addr NEW`; if it is gone for good, `ringside cache remove %[1]s --lose-keys` "+
+				"gives them up", c.Name)
 		}
 		if len(t.Shards) > 0 && (kind == admin.CacheDown || c.State == topology.Down) {
 			cure += ". " + effectOnRows(t, c)
@@ -66,6 +94,9 @@ func healthProblem(
 	}
 	fault := strings.TrimPrefix(s.Fault, "cache server "+c.Name+": ")
 	switch {
+	case c.Addr == topology.UnknownAddr(c.Name):
+		return cacheProblem(admin.CacheDown, c.Name, "is down", "no Sentinel has named a primary that answers",
+			"start the primary and its Sentinels"), true
 	case now.Silence >= silenceLimit && !now.Busy, now.Failures >= downFailures && !now.Replies:
 		return problem(admin.CacheDown, "is down", cmp.Or(fault, "it does not answer"), "start it at "+c.Addr)
 	case s.Refused || reconcile.Aliased(t, c, now.RunID):
@@ -122,7 +153,7 @@ func moreMemory(t *topology.Topology, c *topology.Cache) string {
 
 func refusalCure(word string) string {
 	if word == "NOREPLICAS" {
-		return "bring its replicas back, or lower min-replicas-to-write"
+		return "give it a replica, such as the former primary, or lower its min-replicas-to-write"
 	}
 	return "it cannot save its data: make room on its disk or correct its dir, and run BGSAVE there"
 }

@@ -26,6 +26,7 @@ type Caches struct {
 	Servers  *cache.Servers
 	Handover *handover.Carrier
 	Prober   *reconcile.Prober
+	Ring     *reconcile.CacheReconciler
 	Adopter  *Adopter
 	Placer   *databases.Placer
 	// Loaded returns the configuration as it was last reloaded, which may list more servers than Config.
@@ -41,6 +42,13 @@ type Caches struct {
 
 // Change validates a request, checks it against the servers, and commits it. It implements admin.Deps.Change.
 func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, error) {
+	if want.Verb == admin.AddCache && want.Addr == "" {
+		addr, err := c.listedAddr(ctx, want.Name)
+		if err != nil {
+			return admin.Changed{}, err
+		}
+		want.Addr = addr
+	}
 	if err := validate(want); err != nil {
 		return admin.Changed{}, &admin.BadChangeError{Reason: err.Error()}
 	}
@@ -76,6 +84,12 @@ func (c *Caches) Change(ctx context.Context, want admin.Change) (admin.Changed, 
 	}
 	if err != nil {
 		return admin.Changed{}, err
+	}
+	if want.Verb == admin.SetCache && want.Addr != "" {
+		if !c.Ring.AdmitMoved(ctx, want.Name) && checked.warning == "" {
+			checked.warning = want.Name + " does not serve at its new address yet: if that lasts, `ringside status` says why"
+		}
+		t = c.Topology.Current()
 	}
 	changed := admin.Changed{Epoch: t.Epoch, State: admin.Gone, Summary: checked.summary, Warning: checked.warning}
 	if i := t.CacheIndex(want.Name); i >= 0 {
@@ -133,7 +147,7 @@ func (c *Caches) afterCommit(ctx context.Context, want admin.Change, t *topology
 
 // validate checks a request on its own.
 func validate(want admin.Change) error {
-	if mode := topology.Mode(want.PlainKeys); !mode.Valid() && (mode != "" || want.Verb == admin.SetCache) {
+	if mode := topology.Mode(want.PlainKeys); !mode.Valid() && (mode != "" || want.Verb == admin.SetCache && want.Addr == "") {
 		return fmt.Errorf("plain_keys is %q: it must be auto, keep or disposable", mode)
 	}
 	switch want.Verb {
@@ -148,9 +162,12 @@ func validate(want admin.Change) error {
 		if err := config.CheckName(want.Name); err != nil {
 			return fmt.Errorf("name %w", err)
 		}
-		if err := config.CheckAddr(want.Addr); err != nil {
-			return fmt.Errorf("addr %w", err)
-		}
+	}
+	if err := config.CheckAddr(want.Addr); err != nil && (want.Addr != "" || want.Verb == admin.AddCache) {
+		return fmt.Errorf("addr %w", err)
+	}
+	if want.Verb == admin.SetCache && (want.Addr == "" && want.LoseKeys || want.Addr != "" && want.PlainKeys != "") {
+		return errors.New("set takes either plain_keys, or addr and perhaps lose_keys")
 	}
 	// The other verbs name an existing server, whose name need not pass CheckName.
 	if want.Name == "" {
@@ -191,6 +208,9 @@ func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (chan
 		}, nil
 	case admin.SetCache:
 		return func(t *topology.Topology) (*topology.Topology, error) {
+			if want.Addr != "" {
+				return topology.SetAddr(t, want.Name, want.Addr, topology.SentinelRecord{})
+			}
 			return topology.SetPlainKeys(t, want.Name, mode)
 		}, nil
 	case admin.ClaimCache:

@@ -53,7 +53,8 @@ func TestCheckCandidate(t *testing.T) {
 		{want, cache.Stranger{RunID: "r4", Role: "master"}, "the server at h3:1 is c4, which is in the ring already (at h4:1)"},
 		{want, cache.Stranger{RunID: "earlier", Role: "master"}, ""}, // c1 has restarted, at this address
 		{want, cache.Stranger{RunID: "r3", Mode: "sentinel", Role: "master"},
-			"the server at h3:1 runs in sentinel mode: only a standalone server can be a cache server"},
+			"the server at h3:1 runs in sentinel mode: list c3 with `sentinel:` under caches in every file, send SIGHUP, " +
+				"and add it without an address"},
 		{want, cache.Stranger{RunID: "r3", Role: "slave"}, "the server at h3:1 is a replica: add the server that takes writes"},
 		{want, cache.Stranger{RunID: "r3", Sidecar: true}, "h3:1 is a ringside sidecar: name the Redis server behind it"},
 		{want, cache.Stranger{RunID: "r3", Role: "master", Refuses: "OOM"},

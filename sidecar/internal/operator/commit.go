@@ -96,6 +96,9 @@ func applied(t *topology.Topology, want admin.Change) bool {
 	case admin.WeighCache:
 		return i >= 0 && int64(t.Caches[i].Weight) == want.Weight
 	case admin.SetCache:
+		if want.Addr != "" {
+			return i >= 0 && t.Caches[i].Addr == want.Addr
+		}
 		return i >= 0 && string(cmp.Or(t.Caches[i].PlainKeys, topology.Auto)) == want.PlainKeys
 	case admin.RemoveCache:
 		return i < 0 || t.Caches[i].Leaving

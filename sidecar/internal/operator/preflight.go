@@ -55,6 +55,10 @@ func (c *Caches) check(
 	switch want.Verb {
 	case admin.AddCache:
 		return c.checkAdd(ctx, want, t, to)
+	case admin.SetCache:
+		if want.Addr != "" {
+			return c.checkAddr(ctx, want, t)
+		}
 	case admin.DrainCache, admin.RemoveCache:
 		return c.checkDeparture(ctx, want, t, to, survey)
 	case admin.WeighCache:
@@ -128,26 +132,37 @@ func durabilityWarning(next *topology.Topology) string {
 		"a failure there loses them. To keep them: ringside cache set %s --plain-keys keep", strings.Join(names, ", "), names[0])
 }
 
-// checkAdd probes a server that is to be added. added is t with that server.
-func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topology.Topology) (preflight, error) {
-	timeout := probeTimeout + 4*c.Config.Limits.ConnectTimeout
-	probeCtx, cancel := context.WithTimeout(ctx, timeout)
+// probeTimeout bounds the probe of a server, with the time to connect.
+func (c *Caches) probeTimeout() time.Duration { return probeTimeout + 4*c.Config.Limits.ConnectTimeout }
+
+// meet asks the server at the address of a request what it is.
+func (c *Caches) meet(ctx context.Context, want admin.Change) (candidate cache.Stranger, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout())
 	defer cancel()
 	host, _, _ := net.SplitHostPort(want.Addr)
-	if _, err := net.DefaultResolver.LookupHost(probeCtx, host); err != nil {
-		return preflight{}, &admin.BadChangeError{
+	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
+		return candidate, &admin.BadChangeError{
 			Reason: fmt.Sprintf("the host of %s is not known to this sidecar: %v", want.Addr, err),
 		}
 	}
 	server := c.ServerConfig(topology.Cache{Name: want.Name, Addr: want.Addr})
-	var candidate cache.Stranger
-	err := repeatOnTimeout(probeCtx, func() (err error) {
-		candidate, err = c.Servers.Meet(probeCtx, server.Addr, server.Username, server.Password, server.TLS)
+	err = repeatOnTimeout(ctx, func() (err error) {
+		candidate, err = c.Servers.Meet(ctx, server.Addr, server.Username, server.Password, server.TLS)
 		return err
 	})
 	if err != nil {
-		return preflight{}, &topology.Refusal{Reason: probeFailure(want.Addr, err)}
+		return candidate, &topology.Refusal{Reason: probeFailure(want.Addr, err)}
 	}
+	return candidate, nil
+}
+
+// checkAdd probes a server that is to be added. added is t with that server.
+func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topology.Topology) (preflight, error) {
+	candidate, err := c.meet(ctx, want)
+	if err != nil {
+		return preflight{}, err
+	}
+	server, timeout := c.ServerConfig(topology.Cache{Name: want.Name, Addr: want.Addr}), c.probeTimeout()
 	// Report the server's owner before its keys, because --flush does not help if another cluster uses the server.
 	flushed := want
 	flushed.Flush = true
@@ -268,11 +283,15 @@ func probeFailure(addr string, err error) string {
 	return fmt.Sprintf("the server at %s cannot be used by this sidecar: %v", addr, err)
 }
 
+func errIsSidecar(addr string) error {
+	return topology.Refusef("%s is a ringside sidecar: name the Redis server behind it", addr)
+}
+
 // checkCandidate refuses a probed server that is already in the ring, is not a writable standalone server, or holds
 // keys that the request does not provide for.
 func checkCandidate(t *topology.Topology, seen map[string]reconcile.Status, want admin.Change, candidate cache.Stranger) error {
 	if candidate.Sidecar {
-		return topology.Refusef("%s is a ringside sidecar: name the Redis server behind it", want.Addr)
+		return errIsSidecar(want.Addr)
 	}
 	for i := range t.Caches {
 		c := &t.Caches[i]
@@ -282,6 +301,9 @@ func checkCandidate(t *topology.Topology, seen map[string]reconcile.Status, want
 		}
 	}
 	switch {
+	case candidate.Mode == "sentinel":
+		return topology.Refusef("the server at %s runs in sentinel mode: list %s with `sentinel:` under caches in every "+
+			"file, send SIGHUP, and add it without an address", want.Addr, want.Name)
 	case candidate.Mode != "" && candidate.Mode != "standalone":
 		return topology.Refusef(
 			"the server at %s runs in %s mode: only a standalone server can be a cache server", want.Addr, candidate.Mode)

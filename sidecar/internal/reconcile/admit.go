@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -73,11 +74,8 @@ func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *top
 	if len(names) == 0 {
 		return
 	}
-	next, err := r.Bootstrap(ctx)
-	if err == nil && !next.Undecided() {
-		if r.Topology.Current() == t { // otherwise a peer has sent the ring meanwhile
-			r.Feed.Publish(next)
-		}
+	decided, err := r.bootstrap(ctx, t)
+	if decided {
 		return
 	}
 	if p.retry = retryAfter; err == nil && AwaitsRing(t, statuses, r.Scope) {
@@ -87,6 +85,53 @@ func (r *CacheReconciler) bootstrapAgain(ctx context.Context, p *pending, t *top
 		m, _ := topology.ParseMarker(statuses[name].marker) // an unreadable marker names no owner
 		if reason := errors.Join(err, handover.Foreign(t.Identity(), name, m, nil)); reason != nil {
 			r.reject(p, name, statuses[name].RunID, reason)
+		}
+	}
+}
+
+// bootstrap tries to make a first topology in place of t, which is undecided, and reports whether it could.
+func (r *CacheReconciler) bootstrap(ctx context.Context, t *topology.Topology) (decided bool, err error) {
+	next, err := r.Bootstrap(ctx)
+	if err != nil || next.Undecided() {
+		return false, err
+	}
+	if r.Topology.Current() == t { // otherwise a peer has sent the ring meanwhile
+		r.Feed.Publish(next)
+	}
+	return true, nil
+}
+
+// AdmitMoved admits the process at a server's address, which the caller has just changed, and reports whether it could.
+// The admission loop would wait for the probes, for its turn, and until gossip has withdrawn the votes against the
+// former address. It still does the work if this fails, or if the server has to join. Any goroutine may call it.
+func (r *CacheReconciler) AdmitMoved(ctx context.Context, name string) bool {
+	for range feed.CommitTries {
+		t, p := r.Topology.Current(), &pending{now: time.Now()}
+		i := t.CacheIndex(name)
+		if i < 0 || !t.InUse(&t.Caches[i]) {
+			return false
+		}
+		admitted := r.admitAll(ctx, p, t, []string{name})
+		if process, ok := admitted[name]; ok && process.RunID == t.Caches[i].RunID {
+			r.restamp(ctx, t)
+			return true
+		}
+		readmit := func() (*topology.Topology, error) { return topology.Readmit(t, admitted) }
+		if committed := r.commit(ctx, p, t, "adopt", []string{name}, readmit); committed || r.Topology.Current() == t {
+			return committed
+		}
+	}
+	return false
+}
+
+// restamp gives the markers the digest of t's ring, after a change that no hand-over follows. Only a sidecar without a
+// catalog and without a saved topology reads it.
+func (r *CacheReconciler) restamp(ctx context.Context, t *topology.Topology) {
+	ctx, cancel := context.WithTimeout(ctx, feed.Timeout)
+	defer cancel()
+	for _, c := range t.Caches {
+		if c.Reachable() && r.Feed.Catalog() == nil {
+			_ = r.Handover.Mark(ctx, c.Name) // the next change of the ring marks all servers again
 		}
 	}
 }
@@ -101,7 +146,7 @@ func (r *CacheReconciler) markServers(
 		s := statuses[c.Name]
 		m, _ := topology.ParseMarker(s.marker) // the prober reports an unreadable marker
 		current := m.Epoch > 0 && m.Cluster == t.ID() && m.Identity().Format >= t.Format()
-		if !s.Usable || s.RunID != c.RunID || current && state.marked[c.Name] == c.RunID {
+		if !s.Usable || s.readOnly || s.RunID != c.RunID || current && state.marked[c.Name] == c.RunID {
 			continue
 		}
 		if err := r.Handover.Mark(ctx, c.Name); err != nil {

@@ -283,6 +283,10 @@ func describe(kind string) string {
 		return "cache servers have joined"
 	case "adopt":
 		return "cache servers are back, or their data may be another, and count under a new generation"
+	case "address":
+		return "a cache server has a new address"
+	case "sentinel":
+		return "the config-epoch of a cache server's Sentinels is recorded"
 	case "keep":
 		return "cache servers keep their plain keys from now on"
 	case "finish":

@@ -19,6 +19,8 @@ type Condition struct {
 	Usage    cache.Usage
 	// EvictedLately counts the keys that the server has evicted in the last one or two evictionPeriods.
 	EvictedLately int64
+	// Sentinels is empty unless this sidecar is one of the few that watch the server's Sentinels.
+	Sentinels SentinelReport
 }
 
 // Conditions returns the current condition of each probed server, by name.
@@ -41,6 +43,7 @@ func (r *record) condition(now time.Time) Condition {
 	return Condition{
 		Status: r.status(now), Refuses: r.refuses, Failures: r.failures, Silence: now.Sub(heard), Busy: r.busy,
 		Replies: r.replied, Usage: r.facts.Usage, EvictedLately: r.facts.Usage.Evicted - r.evictions.older,
+		Sentinels: r.sentinels,
 	}
 }
 

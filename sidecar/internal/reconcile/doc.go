@@ -5,7 +5,9 @@
 // return and join, and finished hand-overs are dropped. ShardReconciler takes each shard through the phases of a ring
 // change, and warms the new servers with the entries of the former ones. Agreement tells when a cluster without a
 // catalog has settled on one topology. EventsKeeper gives the servers the recorded notify-keyspace-events.
+// AddressReconciler makes a server's address follow its primary after a failover.
 //
-// The decisions are pure functions (status.go, votes.go, tally.go, phases.go). Sidecars act in the order of their
-// names, each a little later than the one before; if two act at once, the catalog or the shard refuses the second.
+// The decisions are pure functions (status.go, votes.go, tally.go, phases.go, primary.go). Sidecars act in the order of
+// their names, each a little later than the one before; if two act at once, the catalog or the shard refuses the
+// second.
 package reconcile

@@ -42,6 +42,13 @@ func (h *Health) SetDownAfter(d time.Duration) {
 	}
 }
 
+// DownAfter returns how long a server may be silent.
+func (h *Health) DownAfter() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.downAfter
+}
+
 // OnIncarnation takes the run_id that another connection of this sidecar has found at a server's address. If the probes
 // see a different one, the address now leads to another process, and the next probe reconnects.
 func (h *Health) OnIncarnation(server, runID string) {
@@ -70,6 +77,24 @@ func (h *Health) Statuses() map[string]Status {
 		out[name] = r.status(now)
 	}
 	return out
+}
+
+// statusOf is Statuses for one server.
+func (h *Health) statusOf(server string) Status {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.records[server]; r != nil {
+		return r.status(time.Now())
+	}
+	return Status{}
+}
+
+func (h *Health) setSentinels(server string, report SentinelReport) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if r := h.records[server]; r != nil {
+		r.sentinels = report
+	}
 }
 
 // Confirms reports whether a cache server answers as the process that t names, and none has heard of a later topology.

@@ -43,11 +43,11 @@ type ringMetrics struct {
 func newRingMetrics(reg prometheus.Registerer, changing func() bool) *ringMetrics {
 	m := &ringMetrics{
 		commits: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_ring_changes_total",
-			Help: "Automatic ring changes: down, return, join, adopt, keep, finish or overtake."}, []string{"change"}),
+			Help: "Automatic ring changes: down, return, join, adopt, keep, address, sentinel, finish or overtake."}, []string{"change"}),
 		failed: prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_ring_change_failures_total",
 			Help: "Automatic ring changes that failed because the catalog or a cache server did not answer."}),
 	}
-	for _, kind := range []string{"down", "return", "join", "adopt", "finish", "overtake", "keep"} {
+	for _, kind := range []string{"down", "return", "join", "adopt", "finish", "overtake", "keep", "address", "sentinel"} {
 		m.commits.WithLabelValues(kind) // export 0, so that the first change shows as an increase
 	}
 	reg.MustRegister(m.commits, m.failed, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_ring_changing",

@@ -107,11 +107,14 @@ func (p *Prober) Run(ctx context.Context) error {
 // topology, being of format 1, cannot record that. It is never committed.
 const KeptByConfiguration topology.KeepReason = "plain_keys: keep"
 
-// addRecord starts a new record for a server, replacing any earlier one.
+// addRecord starts a new record for a server, replacing any earlier one. A reason to keep its plain keys stays.
 func (p *Prober) addRecord(server string) *record {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := &record{downAfter: p.downAfter, lastHealthy: time.Now()}
+	if earlier := p.records[server]; earlier != nil {
+		r.kept = earlier.kept
+	}
 	if p.Topology.Current().Format() == topology.Format1 && p.Keeps(server) {
 		r.kept = KeptByConfiguration
 	}
@@ -178,10 +181,7 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 // among them that are dead.
 func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names []string) (still, dead []string) {
 	statuses := p.Statuses()
-	p.mu.Lock()
-	downAfter := p.downAfter
-	p.mu.Unlock()
-	due, timeout := time.Now(), downAfter/minFailures
+	due, timeout := time.Now(), p.DownAfter()/minFailures
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	failing, gone := make([]bool, len(names)), make([]bool, len(names))

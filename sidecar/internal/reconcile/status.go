@@ -51,11 +51,12 @@ type probe struct {
 	hasFacts    bool // facts is valid
 }
 
-// foundFullNewcomer reports whether the probe reached a process that is out of memory and that the topology does not
-// name. That must not count as a fault: a failing process is not admitted, and only after admission can clients or
-// ringside free memory on it.
-func (p probe) foundFullNewcomer() bool {
-	return p.health.Refuses == "OOM" && p.health.RunID != p.server.RunID
+// foundRefusingNewcomer reports whether the probe reached a process that the topology does not name, and that is out of
+// memory or is a new primary without replicas. That must not count as a fault: a failing process is not admitted, and
+// only after admission can clients read its keys, or free memory on it.
+func (p probe) foundRefusingNewcomer() bool {
+	refuses := p.health.Refuses
+	return p.health.RunID != p.server.RunID && (refuses == "OOM" || refuses == "NOREPLICAS" && p.server.RunID != "")
 }
 
 // rejection records why this sidecar has not admitted a process.
@@ -91,6 +92,7 @@ type record struct {
 	retriedAt time.Time           // see Prober.Retry
 	redial    bool                // see Health.OnIncarnation
 	kept      topology.KeepReason // observed on a process that the topology named
+	sentinels SentinelReport
 
 	// The state of the server's data; see trust.go.
 	baseline    baseline
@@ -110,7 +112,7 @@ func (r *record) update(p probe, rows bool) {
 		}
 		return
 	}
-	fault := faultOf(p.health, p.err, rows && !p.foundFullNewcomer())
+	fault := faultOf(p.health, p.err, rows && !p.foundRefusingNewcomer())
 	timing := wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: r.probeTimeout(), Stalled: p.stalled}
 	r.updateLiveness(p, timing)
 	r.unhealthy.Unanswered(timing)
@@ -241,14 +243,19 @@ type Status struct {
 	tookDown bool   // see record.tookDown
 	retry    bool   // it is time to try the rejected process again
 	marker   string // as last read from the server
+
+	replica    bool // the last probe reached a replica
+	replicated bool // the process has replicas, or has had some lately
+	readOnly   bool // it is a primary that refuses even ringside's own small writes
 }
 
 func (r *record) status(now time.Time) Status {
 	s := Status{
 		against: r.against, RunID: r.runID, Fault: r.fault, alive: r.alive, Usable: r.usable, Kept: r.kept,
 		marker: r.facts.Marker, Lacks: r.facts.Lacks(), ReplID: r.facts.ReplID, ReplacedGen: r.replacedGen,
-		busy: r.busy, tookDown: r.tookDown,
-		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
+		busy: r.busy, tookDown: r.tookDown, replica: r.refuses == "READONLY", replicated: r.facts.Replicated,
+		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF",
+		lasting:  r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
 	}
 	if !r.healthySince.IsZero() {
 		s.HealthyFor = max(1, now.Sub(r.healthySince))

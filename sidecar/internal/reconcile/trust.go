@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -118,11 +119,13 @@ func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
 }
 
 // LimitTrust brings the trust of all servers in line with next, which is about to replace prev (nil at the start). In a
-// cluster with shards, a server that is new to this sidecar is not trusted before its first probe.
+// cluster with shards, a server that is new to this sidecar, or has a new address, is not trusted before its first
+// probe.
 func LimitTrust(trust func(server string) *cache.Trust, prev, next *topology.Topology) {
 	for _, c := range next.Caches {
 		trust(c.Name).From(c.Gen)
-		if len(next.Shards) > 0 && (prev == nil || prev.CacheIndex(c.Name) < 0) {
+		known := func(was topology.Cache) bool { return was.Name == c.Name && was.Addr == c.Addr }
+		if len(next.Shards) > 0 && (prev == nil || !slices.ContainsFunc(prev.Caches, known)) {
 			trust(c.Name).Revoke()
 		}
 	}
