@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -89,7 +90,7 @@ func firstTopology(cfg *config.Config) (*topology.Topology, error) {
 	var caches []topology.Cache
 	for _, c := range cfg.Caches {
 		caches = append(caches, topology.Cache{
-			Name: c.Name, Addr: c.Addr, Weight: uint32(c.Weight), Gen: 1,
+			Name: c.Name, Addr: cmp.Or(c.Addr, topology.UnknownAddr(c.Name)), Weight: uint32(c.Weight), Gen: 1,
 			PlainKeys: topology.Mode(cfg.PlainKeysOf(c.Name)),
 		})
 	}

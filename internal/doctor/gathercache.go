@@ -38,6 +38,7 @@ type cacheServer struct {
 	marker    topology.Marker
 	markerErr error
 	onlookers []cache.Onlooker
+	sentinels sentinels
 
 	maxMemory, usedMemory, systemMemory int64
 	policy                              string
@@ -80,6 +81,9 @@ func (t tally) with(key string) tally {
 func (c *cacheServer) gather(ctx context.Context, d *deployment.Deployment, t *topology.Topology) (err error) {
 	server := d.CacheConfig(c.Name, c.Addr)
 	c.access = deployment.Credentials{Username: server.Username, Password: server.Password, TLS: server.TLS}
+	if err := c.locate(ctx, d); err != nil {
+		return err
+	}
 	client := d.Cache(c.Name, c.Addr, 0)
 	defer client.Close()
 	info, err := client.Info(ctx, "server").Result()
@@ -94,8 +98,11 @@ func (c *cacheServer) gather(ctx context.Context, d *deployment.Deployment, t *t
 		return nil
 	}
 	c.rights = readRights(ctx, client)
-	if c.facts, err = cache.Examine(ctx, client); err != nil || c.facts.Unfit != "" || c.facts.Replica {
+	if c.facts, err = cache.Examine(ctx, client); err != nil {
 		return err
+	}
+	if c.discoverSentinels(ctx, client); c.facts.Unfit != "" || c.facts.Replica {
+		return nil
 	}
 	c.marker, c.markerErr = topology.ParseMarker(c.facts.Marker)
 	if c.onlookers, err = cache.Onlookers(ctx, client); err != nil && !cache.IsMissing(err) {

@@ -147,12 +147,15 @@ func (f *facts) judgeTopology(all *findings) {
 	const ignored = "the file lists servers that the cluster does not have, and the cluster counts"
 	for _, c := range f.cfg.Caches {
 		switch i := f.topology.CacheIndex(c.Name); {
+		case i < 0 && c.Sentinel != nil:
+			all.add(Warning, "unlisted", "", ignored, c.Name).cure(f.ask("cache", "add", c.Name, "--wait"))
 		case i < 0:
 			all.add(Warning, "unlisted", "", ignored, c.Name).
 				cure(f.ask("cache", "add", c.Name, c.Addr, "--wait"))
-		case f.topology.Caches[i].Addr != c.Addr:
+		case c.Sentinel == nil && f.topology.Caches[i].Addr != c.Addr:
 			all.add(Warning, "address", c.Name, "the file has another address than the cluster, which counts").
-				file(f.caches[i].entry, "addr: "+strconv.Quote(f.topology.Caches[i].Addr))
+				file(f.caches[i].entry, "addr: "+strconv.Quote(f.topology.Caches[i].Addr)).
+				remark("or, if the server has moved, run: ringside " + shellLine("cache", "set", c.Name, "--addr", c.Addr))
 		}
 	}
 	for _, sh := range f.cfg.Shards {

@@ -26,7 +26,7 @@ const (
 func (f *facts) judgeCaches(all *findings) {
 	var usable []*cacheServer
 	for i := range f.caches {
-		if c := &f.caches[i]; c.judgeServer(all, usable) && f.judgeMarker(all, c) {
+		if c := &f.caches[i]; c.judgeSentinels(all) && c.judgeServer(all, usable) && f.judgeMarker(all, c) {
 			usable = append(usable, c)
 			f.judgeKeys(all, c)
 			f.judgeRetention(all, c)

@@ -28,6 +28,7 @@ const (
 	passwordVariable         = "RINGSIDE_PASSWORD"
 	gossipKeyVariable        = "RINGSIDE_GOSSIP_KEY"
 	cachePasswordVariable    = "RINGSIDE_CACHE_PASSWORD"
+	sentinelPasswordVariable = "RINGSIDE_SENTINEL_PASSWORD"
 	postgresPasswordVariable = "RINGSIDE_POSTGRES_PASSWORD"
 	dsnVariable              = "RINGSIDE_DSN"
 )

@@ -1,7 +1,6 @@
 package propose
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"hash/crc32"
@@ -51,7 +50,7 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(d.surveyServers(ctx, dep)...); err != nil {
+	if err := d.surveyPrimaries(ctx, dep); err != nil {
 		return nil, err
 	}
 	if d.pool != nil {

@@ -60,6 +60,7 @@ func (d *draft) hadOtherRing() bool {
 	for _, s := range d.servers {
 		caches = append(caches, topology.Cache{
 			Name: s.Name, Addr: s.Addr, Weight: uint32(s.Weight), State: topology.Active,
+			Sentinel: topology.SentinelRecord{Master: s.watchers.Master},
 		})
 		markers = append(markers, s.marker)
 	}

@@ -149,10 +149,14 @@ func (d *draft) renderServers(p *page) {
 	p.linef("caches:")
 	for _, s := range d.servers {
 		p.linef("  - name: %s", word(s.Name))
+		remark := ""
 		if keys := s.keyCount(); keys > 0 {
-			p.linef("    addr: %s  # holds %s", quote(s.Addr), count(keys, "key"))
+			remark = "  # holds " + count(keys, "key")
+		}
+		if s.watchers.Master != "" {
+			s.watchers.render(p, remark)
 		} else {
-			p.linef("    addr: %s", quote(s.Addr))
+			p.linef("    addr: %s%s", quote(s.Addr), remark)
 		}
 		if s.Weight != 1 {
 			p.linef("    weight: %d", s.Weight)

@@ -16,6 +16,7 @@ type server struct {
 	config.Cache
 	selected int    // the database that its URL names
 	variable string // holds its password; empty: it has none
+	watchers watchers
 	found
 }
 

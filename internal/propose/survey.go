@@ -99,7 +99,7 @@ func (s *server) survey(ctx context.Context, client *redis.Client) (err error) {
 func unusable(f cache.Facts) error {
 	switch {
 	case strings.Contains(f.Unfit, "sentinel mode"):
-		return errors.New("is a sentinel: give the address of the primary, which `SENTINEL GET-MASTER-ADDR-BY-NAME` tells")
+		return errIsSentinel
 	case strings.Contains(f.Unfit, "cluster mode"):
 		return errors.New("runs in cluster mode: ringside spreads keys itself, so give servers with `cluster-enabled no`")
 	case f.Unfit != "":

@@ -1,6 +1,7 @@
 package uninstall
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -41,7 +42,9 @@ func (s *survey) openCaches(ctx context.Context) {
 	if s.topology != nil {
 		ring = s.topology.Caches
 	}
+	named := s.locateCaches(ctx)
 	for _, c := range ring {
+		c.Addr = cmp.Or(named[c.Name], c.Addr) // a failover may have come after the last sidecar had stopped
 		err := s.openCache(ctx, c.Name, c.Addr)
 		cure := "start it, or correct its credentials"
 		if !listed(c.Name) {
@@ -53,7 +56,13 @@ func (s *survey) openCaches(ctx context.Context) {
 		}
 	}
 	for _, c := range s.d.Config.Caches {
-		if slices.ContainsFunc(ring, func(r topology.Cache) bool { return r.Addr == c.Addr }) {
+		inRing := func(r topology.Cache) bool { return r.Addr == c.Addr || c.Sentinel != nil && r.Name == c.Name }
+		if slices.ContainsFunc(ring, inRing) {
+			continue
+		}
+		if c.Addr = cmp.Or(c.Addr, named[c.Name]); c.Addr == "" {
+			s.plan.refuse("no Sentinel names the primary of cache server %s, which is not in the ring: start them, "+
+				"or take it out of the file", c.Name)
 			continue
 		}
 		if err := s.openCache(ctx, c.Name, c.Addr); err != nil {
@@ -70,6 +79,18 @@ func (s *survey) openCaches(ctx context.Context) {
 			c.foreign = "a cluster of format 1"
 		}
 	}
+}
+
+// locateCaches returns the addresses that Sentinels name for the servers of the configuration, by name.
+func (s *survey) locateCaches(ctx context.Context) map[string]string {
+	named := map[string]string{}
+	for _, c := range s.d.Config.Caches {
+		if c.Sentinel != nil {
+			found, _ := deployment.Locate(ctx, s.d.Config, c, s.d.CacheConfig(c.Name, "").TLS) // the ring may have one
+			named[c.Name] = found.Addr
+		}
+	}
+	return named
 }
 
 // openCache connects to a server and reads what it says of itself, unless it is open under another address.
