@@ -27,7 +27,7 @@ type Plan struct {
 
 // A Cache is a cache server. The first is named c1.
 type Cache struct {
-	Addr string
+	Addr string // empty: Keys name its Sentinels
 	Keys []string
 }
 
@@ -72,7 +72,11 @@ func (l Limits) YAML() string {
 func (p Plan) yaml(sqlAddr string) string {
 	var caches, shards []string
 	for i, c := range p.Caches {
-		caches = append(caches, mapping(c.Keys, fmt.Sprintf("name: c%d, addr: %q", i+1, c.Addr)))
+		pairs := fmt.Sprintf("name: c%d", i+1)
+		if c.Addr != "" {
+			pairs += fmt.Sprintf(", addr: %q", c.Addr)
+		}
+		caches = append(caches, mapping(c.Keys, pairs))
 	}
 	for i, s := range p.Shards {
 		pairs := fmt.Sprintf("name: s%d, dsn: %q, max_connections: %d", i+1, s.DSN, cmp.Or(s.MaxConnections, 16))

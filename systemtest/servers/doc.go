@@ -6,6 +6,8 @@
 //	survive_test.go   pauses, scripts, OOM, failed saves, restarts and failovers lose no key and serve no stale row
 //	full_test.go      a server that comes back full
 //	replica_test.go   resyncs, by Sentinel and by hand, bring no old row back
+//	failover_test.go  the cluster follows Sentinels, and loses no more than their own clients
+//	address_test.go   a server gets another address by a command, by the file, or behind its name
 //	moved_test.go     the name of a server is pointed to another one
 //	modes_test.go     which mode counts for a server's plain keys
 //	absence_test.go   what the modes mean while a server is away, and cache remove --lose-keys

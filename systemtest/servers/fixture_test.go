@@ -12,14 +12,14 @@ import (
 
 // A fixture is a test with its clusters.
 type fixture struct {
-	*testing.T
+	testing.TB
 	clusters []*cluster
 }
 
 // newFixture makes the test a parallel one.
 func newFixture(t *testing.T) *fixture {
 	t.Parallel()
-	return &fixture{T: t}
+	return &fixture{TB: t}
 }
 
 // eachCase runs test once for each case, with a fixture of its own.
