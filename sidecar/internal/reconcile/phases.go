@@ -62,7 +62,8 @@ type action struct {
 //
 // A change in progress runs to its end before the next one starts, unless a server that it needs has been lost. Then
 // the shard starts on the later topology at once, and the entries that are changing servers are not used until all
-// sidecars have that topology.
+// sidecars have that topology. It does the same if the change leaves no cache server and the later topology has one
+// again, as in a quick failover: writes of rows would otherwise wait out both changes, one after the other.
 func nextStep(obs observation, hold time.Duration) action {
 	view := obs.view
 	handsOver := view.Phase == shard.Active ||
@@ -74,7 +75,8 @@ func nextStep(obs observation, hold time.Duration) action {
 		return action{step: stepLearn}
 	case view.Phase == shard.Done:
 		return beginChange(obs, hold)
-	case view.Epoch < obs.target.Epoch && losesCopies(obs.viewTopology, obs.target):
+	case view.Epoch < obs.target.Epoch &&
+		(losesCopies(obs.viewTopology, obs.target) || !handsOver && obs.viewTopology.Uncached() && !obs.target.Uncached()):
 		return action{step: stepAdvance, view: shard.View{Epoch: obs.target.Epoch, Phase: shard.Preparing}, t: obs.target}
 	case view.Phase == shard.Preparing && handsOver && obs.viewAge < rowroute.WarmAfter(hold):
 		return action{recheck: rowroute.WarmAfter(hold) - obs.viewAge}

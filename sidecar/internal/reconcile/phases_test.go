@@ -149,3 +149,32 @@ func TestNextStep(t *testing.T) {
 		}
 	}
 }
+
+func TestAQuickFailoverOfTheOnlyServerFreezesRowsOnce(t *testing.T) {
+	const hold = 2 * time.Second
+	must := func(top *topology.Topology, err error) *topology.Topology {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return top
+	}
+	server := topology.Cache{Name: "c1", Addr: "a:1", Weight: 1, RunID: "a", Gen: 1}
+	first := must(topology.Found("id", []topology.Cache{server}, []topology.Shard{{Name: "s1", Weight: 1}}, false))
+	down := must(topology.Bypass(first, []string{"c1"}))
+	moved := must(topology.SetAddr(down, "c1", "b:1", topology.SentinelRecord{}))
+	back := must(topology.Readmit(moved, map[string]topology.Process{"c1": {RunID: "b"}}))
+	view := shard.View{Epoch: down.Epoch, Phase: shard.Preparing, From: first.Epoch}
+	for target, want := range map[*topology.Topology]action{
+		moved: {recheck: hold},
+		back:  {step: stepAdvance, view: shard.View{Epoch: back.Epoch, Phase: shard.Preparing}, t: back},
+	} {
+		if got := nextStep(observation{view: view, viewTopology: down, target: target}, hold); got != want {
+			t.Errorf("epoch %d: %+v, want %+v", target.Epoch, got, want)
+		}
+	}
+	// Guards P3: a reader with the first view may still use the copy on the former primary.
+	if copies := back.Copies(shard.View{Epoch: back.Epoch, Phase: shard.Preparing, From: first.Epoch}, 0, 0); !copies.Frozen {
+		t.Errorf("%+v", copies)
+	}
+}
