@@ -58,7 +58,7 @@ func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
 		keys := sessions("v1").write(c.first().endpoint)
 		marker := servers[0].marker()
 
-		stray := r.newCluster("b", keepPlan(pick(servers, indexes)...)).add().start()
+		stray := r.newCluster("b", withErrorReplies(keepPlan(pick(servers, indexes)...))).add().start()
 		stray.awaitProblem("another ring", "gossip.join")
 		if reply := stray.try(command{"GET", keys.names[0]})[0]; !isError(reply) {
 			r.Errorf("a sidecar that does not know the ring reads %q", reply)

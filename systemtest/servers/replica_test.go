@@ -31,7 +31,7 @@ func (r *fixture) startPairBehindRelay() (*pair, *rig.Relay) {
 	r.Helper()
 	p := &pair{primary: r.newServer(), replica: r.newServer()}
 	address := rig.NewRelay(r, p.primary.addr, nil)
-	p.cluster = r.start(r.withRows(planAt(address.Addr())), 2)
+	p.cluster = r.start(r.withRows(withErrorReplies(planAt(address.Addr()))), 2)
 	p.rows = p.startRowLoad(p.primary)
 	return p, address
 }
