@@ -47,8 +47,8 @@
 // topology names and knows of no newer one (greeting.go); until then a command stays in its client's input (await.go). Rows have rules of their
 // own: their shard decides.
 //
-// An outage of a cache server closes the clients that depend on it alone (unreachable.go), and a silent server that keeps
-// its keys is waited for (stall.go). Users and their rights are in users.go, and WAIT in wait.go.
+// An outage of a cache server closes the clients that depend on it alone (unreachable.go), and a silent server that
+// keeps its keys is waited for (stall.go). Users and their rights are in users.go, and WAIT in wait.go.
 //
 // Loops share the scripts that clients have loaded (scripts.go) and the commands that were learned.
 //

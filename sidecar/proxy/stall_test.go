@@ -170,3 +170,23 @@ func TestOnlyAutoWaitsAndOnlyForAKeepServer(t *testing.T) {
 		})
 	}
 }
+
+func TestAKeepServerOfASpreadDatabaseIsWaitedForAlone(t *testing.T) {
+	t.Parallel()
+	m := inMotion(t, 2, automatic).place(nil)
+	content := m.holder.Current().Content()
+	content.Epoch++
+	content.Caches[0].PlainKeys = topology.Keep
+	m.follow(topology.New(content))
+	waiting, incr := m.dial(), "INCR "+m.keyOn("c1", 0)
+	waiting.want(incr, ":1\r\n")
+	rig.Must(t, m.caches[0].Pause())
+	waiting.send(incr)
+	rig.Await(t, "the command is sent", func() bool { return m.owedByServers() == 1 })
+	m.shortenTimeouts()
+	m.awaitStalls(1)
+	m.setReplyTimeout(time.Hour)
+	m.dial().want("INCR "+m.keyOn("c2", 0), ":1\r\n")
+	rig.Must(t, m.caches[0].Resume())
+	waiting.wantNext(":2\r\n")
+}

@@ -13,8 +13,8 @@ type sweeper struct {
 	plan   *scanPlan // how SCAN goes through the servers of the worker's topology; nil until a client scans
 }
 
-// slices are commands that go through all names of the servers. Each costs every server about a third of a microsecond per name, in
-// pieces of under a millisecond, and this loop a tenth of that.
+// Sweeps are commands that go through all names of the servers. Each costs every server about a third of a microsecond
+// per name, in pieces of under a millisecond, and this loop a tenth of that.
 const (
 	// sliceCount is the COUNT of their SCANs.
 	sliceCount = "1000"
@@ -24,7 +24,8 @@ const (
 
 const errManySweeps = resp.Refusal("OVERLOADED too many commands that go through all keys are under way in this sidecar")
 
-// begin counts a command that goes through all names; false, refused, when there are too many. Whoever gets true calls end.
+// begin counts a command that goes through all names; false, refused, when there are too many. A caller that
+// gets true must call end.
 func (sw *sweeper) begin(cl *client) bool {
 	w := sw.worker
 	if w.server.sweeps.Add(1) > maxSweeps {

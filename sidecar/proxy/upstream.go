@@ -182,7 +182,11 @@ func (u *upstream) checkTimeout() {
 	// What counts is the time without progress: a large request or reply over a slow network, or a long queue before a busy server, is no silence.
 	waited := time.Duration(u.worker.now - max(oldest.front().sent, u.worker.lastInput(u.conn, u.heard), u.worker.lastRoom(u.conn)))
 	if waited < limit {
-		u.timer = u.worker.loop.AfterFunc(limit-waited, u.checkTimeout)
+		left := limit - waited
+		if u.stall != nil { // the limit was raised, or the kernel took output: only a reply lets rows return
+			left = min(left, stallLook)
+		}
+		u.timer = u.worker.loop.AfterFunc(left, u.checkTimeout)
 		return
 	}
 	if u.stalls() {
