@@ -55,7 +55,7 @@ func floors() map[string]place {
 		"internal/rowroute", "sidecar/internal/peers", "sidecar/internal/feed", "sidecar/internal/rows", "sidecar/internal/reconcile",
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
-		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness",
+		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -73,6 +73,7 @@ func floors() map[string]place {
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
 		"shard/origin":        {2, []string{"internal/pgcatalog/fetch", "internal/tabletoken", "internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":           {2, []string{"internal/tabletoken", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
+		"internal/sentinel":   {1, nil, "it asks Sentinels, and decides nothing"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":         {3, []string{"internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
 		"sidecar/proxy":       {4, []string{"internal/resultcache", "internal/tabletoken", "internal/panics", "internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
@@ -154,6 +155,7 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
+			"internal/sentinel",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
 			"it reads the shards and judges them, and changes nothing"},
@@ -172,12 +174,12 @@ func floors() map[string]place {
 			"ring", "shard", "shard/catalog", "shard/mover", "sidecar/admin", "sidecar/topology", "internal/display",
 			"sidecar/internal/shardload",
 		}, "it decides on moves, and leaves them to the mover"},
-		"internal/deployment": {3, []string{"cache", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
+		"internal/deployment": {3, []string{"cache", "internal/sentinel", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it opens connections as a sidecar would, and writes nothing"},
 		"internal/propose": {4, []string{
 			"internal/check", "internal/pgcatalog/fetch",
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
-			"internal/deployment", "internal/display",
+			"internal/deployment", "internal/display", "internal/sentinel",
 		}, offline},
 		"internal/uninstall": {4, []string{
 			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
@@ -187,6 +189,7 @@ func floors() map[string]place {
 			"internal/check", "internal/pgcatalog/fetch",
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
+			"internal/sentinel",
 		}, offline},
 		"sidecar/internal/bootstrap": {8, slices.Concat(serving, services), "it runs before the front ends"},
 		"sidecar/internal/operator":  {8, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
@@ -266,7 +269,7 @@ func outsides() []outside {
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "internal/sentinel", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},

@@ -33,12 +33,12 @@ const (
 type Change struct {
 	Verb      Verb
 	Name      string // of the cache server; of MoveDatabase, the one that gets the database
-	Addr      string // of AddCache
+	Addr      string // of SetCache; of AddCache, unless the sidecar's configuration is to give it
 	Weight    int64  // of AddCache and WeighCache
 	Flush     bool   // of AddCache: the server may hold keys, which are lost. Of AdoptKeys: delete them instead
-	PlainKeys string // of SetCache, and of AddCache if it was given
+	PlainKeys string // of SetCache without Addr, and of AddCache if it was given
 	Adopt     bool   // of AddCache: the server keeps what it holds, for AdoptKeys. Its weight is 0
-	LoseKeys  bool   // of RemoveCache
+	LoseKeys  bool   // of RemoveCache, and of SetCache with Addr
 	Database  int    // of MoveDatabase and SpreadDatabase; from 0 to 15
 	DryRun    bool   // likewise: check and try the change, and commit nothing
 }
@@ -286,12 +286,12 @@ func readChange(body []byte, verb Verb) (Change, error) {
 		may, required bool
 	}{
 		{"name", in.Name != nil, named, named},
-		{"addr", in.Addr != nil, verb == AddCache, verb == AddCache},
+		{"addr", in.Addr != nil, verb == AddCache || verb == SetCache, false},
 		{"weight", in.Weight != nil, verb == AddCache || verb == WeighCache, verb == WeighCache},
 		{"flush", in.Flush != nil, verb == AddCache || verb == AdoptKeys, false},
-		{"plain_keys", in.PlainKeys != nil, verb == AddCache || verb == SetCache, verb == SetCache},
+		{"plain_keys", in.PlainKeys != nil, verb == AddCache || verb == SetCache, verb == SetCache && in.Addr == nil},
 		{"adopt", in.Adopt != nil, verb == AddCache, false},
-		{"lose_keys", in.LoseKeys != nil, verb == RemoveCache, false},
+		{"lose_keys", in.LoseKeys != nil, verb == RemoveCache || verb == SetCache, false},
 	} {
 		switch {
 		case f.given && !f.may:

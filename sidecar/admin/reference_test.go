@@ -155,11 +155,11 @@ var getRoutes = map[string]struct{ fields, text string }{
 }
 
 var postRoutes = map[string]struct{ command, notes string }{
-	"/caches/add":       {"cache add", "Also `adopt` and `plain_keys`."},
+	"/caches/add":       {"cache add", "Also `adopt` and `plain_keys`. Without `addr`, the file gives it."},
 	"/caches/drain":     {"cache drain", ""},
 	"/caches/weight":    {"cache weight", ""},
 	"/caches/remove":    {"cache remove", "Also `lose_keys`."},
-	"/caches/set":       {"cache set", ""},
+	"/caches/set":       {"cache set", "Or `addr`, and perhaps `lose_keys`, in place of `plain_keys`."},
 	"/caches/claim":     {"cache claim", ""},
 	"/caches/adopt":     {"cache adopt", ""},
 	"/caches/cancel":    {"cache cancel", ""},
