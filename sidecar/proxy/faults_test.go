@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/childproc"
 	"ringside/internal/realredis"
 	"ringside/internal/rig"
 	"ringside/sidecar/topology"
@@ -177,14 +178,11 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
+	closed, err := childproc.FreePort() // the kernel would give a port that was just closed to another test
+	rig.Must(t, err)
 	const noHost = "no-such-host..invalid" // with an empty label its look-up fails without a query to a name server
 	b := before(t, func(c *Config) { c.ReplyTimeout = 4 * time.Second },
-		s.addr, silent.Addr().String(), closed.Addr().String(), noHost+":6379", "not an address")
+		s.addr, silent.Addr().String(), fmt.Sprint("127.0.0.1:", closed), noHost+":6379", "not an address")
 	good := b.keyOn("c1", 0)
 	w := b.dial()
 	for server, want := range map[string]string{
