@@ -28,8 +28,11 @@ func TestDriverAsyncpg(t *testing.T) {
 
 func TestDriverJDBC(t *testing.T) {
 	rig.Soak(t)
-	jar := cmp.Or(os.Getenv("RINGSIDE_JDBC_JAR"), "/usr/share/java/postgresql.jar")
-	runApp(t, oneShard(t), "java", "--class-path", jar, "testdata/drivers/WithJDBC.java")
+	runApp(t, oneShard(t), "java", "--class-path", jdbcJar(), "testdata/drivers/WithJDBC.java")
+}
+
+func jdbcJar() string {
+	return cmp.Or(os.Getenv("RINGSIDE_JDBC_JAR"), "/usr/share/java/postgresql.jar")
 }
 
 func TestDriverActiveRecord(t *testing.T) {

@@ -140,6 +140,18 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 			o.check(idle, of.lost)
 		})
 	}
+	t.Run("drivers connect without the home shard", func(t *testing.T) {
+		rig.Soak(t)
+		o := *shared
+		o.cluster = shared.handle(t)
+		defer o.lose(0, false)()
+		pet := fmt.Sprint(o.ids[1])
+		python := rig.Interpreter(t, "python3", "-c", "import psycopg2, psycopg, asyncpg")
+		runApp(t, o.cluster, python, "testdata/drivers/without_home.py", pet)
+		ruby := rig.Interpreter(t, "ruby", "-e", `gem "activerecord"; gem "pg"`)
+		runApp(t, o.cluster, ruby, "testdata/drivers/without_home.rb", pet)
+		runApp(t, o.cluster, "java", "--class-path", jdbcJar(), "testdata/drivers/WithoutHome.java", pet)
+	})
 }
 
 // lose takes a server away. The catalog is on the home shard's.
@@ -223,6 +235,12 @@ func (o *partialOutage) check(s *rig.Sidecar, lost int) {
 	_, err := app.Prepare(o.Context(), "scattered", "select count(*) from users")
 	rig.Must(o, err)
 
+	if lost != theCatalog { // until the sidecar knows that a silent shard is down, it looks busy
+		rig.Eventually(o, func() error {
+			_, err := app.try("/* ringside: shard=" + o.shards[lost].Name + " */ select")
+			return differ("the lost shard", sqlState(err), "08006")
+		})
+	}
 	switch lost {
 	case 0:
 		for _, sql := range needHome {
