@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 )
 
@@ -126,6 +127,7 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 					t.Fatalf("%s: %s", sql, o.answers[sql])
 				}
 			}
+			o.awaitCopiesOfHome()
 			early, locker := dial(t, o.endpoint()), dial(t, o.endpoint())
 			locker.query("select pg_advisory_lock(2)")
 
@@ -138,6 +140,9 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 			}
 			o.check(o.First(), of.lost)
 			o.check(idle, of.lost)
+			fresh := o.Add().MustStart()
+			defer fresh.MustStop()
+			o.check(fresh, of.lost)
 		})
 	}
 	t.Run("drivers connect without the home shard", func(t *testing.T) {
@@ -152,6 +157,15 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 		runApp(t, o.cluster, ruby, "testdata/drivers/without_home.rb", pet)
 		runApp(t, o.cluster, "java", "--class-path", jdbcJar(), "testdata/drivers/WithoutHome.java", pet)
 	})
+}
+
+// awaitCopiesOfHome returns when the other shards have the description of the home shard that a new sidecar needs.
+func (o *partialOutage) awaitCopiesOfHome() {
+	stamp := o.admin(0, pgcatalog.StampSQL)
+	for shard := 1; shard < len(o.shards); shard++ {
+		connect(o, o.direct(shard, "postgres")).await(stamp,
+			"select stamp from ringside.home_catalog where own_stamp = ("+pgcatalog.StampSQL+")")
+	}
 }
 
 // lose takes a server away. The catalog is on the home shard's.
