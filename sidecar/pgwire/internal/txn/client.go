@@ -165,6 +165,15 @@ func (c *Client) reloadSchema() (err error) {
 	return err
 }
 
+// loadSchema is reloadSchema for a caller that has found no schema. While the home shard is down, a load fails if an
+// earlier one has just brought another shard's copy.
+func (c *Client) loadSchema() error {
+	if err := c.reloadSchema(); err != nil && c.m.Schemas.Current(c.m.topology()) == nil {
+		return err
+	}
+	return nil
+}
+
 // Leave ends the transaction of a client that is gone, and releases its sessions.
 func (c *Client) Leave() {
 	if c.tx != nil {

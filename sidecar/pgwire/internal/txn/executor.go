@@ -69,7 +69,7 @@ func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 		if schema := tx.m.Schemas.Current(t); schema != nil {
 			return t, schema, tx.confirmChanges()
 		}
-		if err := cmp.Or(tx.c.reloadSchema(), tx.c.task.Interrupted()); err != nil {
+		if err := cmp.Or(tx.c.loadSchema(), tx.c.task.Interrupted()); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -50,7 +50,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 		}
 	}
 	for reloaded := false; ; {
-		t := m.topology()
+		t, load := m.topology(), (*Client).loadSchema
 		if schema := m.Schemas.Current(t); schema != nil {
 			if tx.schema = cmp.Or(tx.schema, schema); !m.Fences.route(&tx.routed, st.Plan) {
 				return exec.Placement{}, errFenced(t.Home())
@@ -69,8 +69,9 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if m.deps.Shards.Down(t.Home()) != nil {
 				return exec.Placement{}, r.errHomeDown("it has a name that ringside does not know")
 			}
+			load = (*Client).reloadSchema
 		}
-		if err := errors.Join(c.task.Interrupted(), c.reloadSchema()); err != nil {
+		if err := errors.Join(c.task.Interrupted(), load(c)); err != nil {
 			return exec.Placement{}, err
 		}
 		reloaded = true
