@@ -101,6 +101,7 @@ func startPartialOutage(t *testing.T) *partialOutage {
 
 // Promise P11 for the SQL port, and P10: an answer during an outage is that of the healthy cluster.
 func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	shared := startPartialOutage(t)
 	for _, of := range []struct {
@@ -113,9 +114,6 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 		{"another shard is killed", 1, false}, {"another shard is silent", 1, true},
 	} {
 		t.Run(of.name, func(t *testing.T) {
-			if of.lost != 0 || of.silent {
-				rig.Soak(t)
-			}
 			o := *shared
 			o.cluster = shared.handle(t)
 			o.awaitAllShardsServed()
@@ -146,7 +144,6 @@ func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
 		})
 	}
 	t.Run("drivers connect without the home shard", func(t *testing.T) {
-		rig.Soak(t)
 		o := *shared
 		o.cluster = shared.handle(t)
 		defer o.lose(0, false)()
