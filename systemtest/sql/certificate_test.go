@@ -55,5 +55,5 @@ hostssl all all 127.0.0.1/32 cert map=sidecars
 		connect(t, dsn(s.Postgres, user, "app")).want(user+"|/CN=ringside",
 			"select current_user, client_dn from pg_stat_ssl where pid = pg_backend_pid()")
 	}
-	rig.Must(t, loginRefused(dsn(s.Postgres, "other", "app"), "28000", "s1"))
+	rig.Must(t, loginRefused(dsn(s.Postgres, "other", "app"), "28000", "pg_ident.conf"))
 }

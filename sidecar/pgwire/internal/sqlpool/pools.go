@@ -137,7 +137,8 @@ func refusedBy(name string, err error) error {
 	named.Message = "shard " + name + " refuses the sidecar's login: " + pg.Message
 	if strings.HasPrefix(pg.Code, "28") {
 		named.Hint = "Each of postgres.users needs a role on every shard, with the same password, that " +
-			"pg_hba.conf admits."
+			"pg_hba.conf admits. If that demands a client certificate, map the name in the certificate of the " +
+			"shard's DSN to the role in pg_ident.conf."
 	}
 	return &named
 }
