@@ -122,11 +122,14 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	c.Wake()
 }
 
+// highestPID is Linux's limit. The ids of clients are above it, so pg_cancel_backend of one hits no server process.
+const highestPID = 1 << 22
+
 // newID returns what a client takes for its process id: positive as an int4, unused, and such that engines.of finds e.
 func (e *engine) newID() uint32 {
 	for n := uint32(len(e.each)); ; {
-		e.lastID = (e.lastID + 1) % (math.MaxInt32 / n)
-		if id := e.lastID*n + uint32(e.index); id != 0 && e.clients[id] == nil {
+		e.lastID = max((e.lastID+1)%(math.MaxInt32/n), highestPID/n+1)
+		if id := e.lastID*n + uint32(e.index); e.clients[id] == nil {
 			return id
 		}
 	}
