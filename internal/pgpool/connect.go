@@ -132,6 +132,7 @@ func (p *Pool) afterConnect(ctx context.Context, conn *pgx.Conn) error {
 		}
 	}
 	l := linkOf(conn.PgConn())
+	p.lastAddr.Store(new(conn.PgConn().Conn().RemoteAddr()))
 	p.setPooled(l.shared)
 	if !l.shared { // the pooler's other clients would inherit the lock
 		if err := p.takeSlot(ctx, conn); err != nil {

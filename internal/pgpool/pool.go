@@ -3,6 +3,7 @@ package pgpool
 import (
 	"context"
 	"log/slog"
+	"net"
 	"sync/atomic"
 	"time"
 
@@ -57,6 +58,7 @@ type Pool struct {
 	slots     slots
 	backoff   backoff
 	rest      rest
+	lastAddr  atomic.Pointer[net.Addr] // of the last session that was opened
 	silent    silentAddrs
 	activity  lastActivity
 	closing   closing

@@ -34,6 +34,18 @@ func ping(ctx context.Context, addr net.Addr) error {
 	})
 }
 
+// Silent reports whether a probe has failed with err because the server accepts connections and does not answer them.
+// The logins that wait for it hold all connect permits, so the probe alone would take the server for a busy one.
+func (m *Monitor) Silent(ctx context.Context, err error) bool {
+	addr := m.pool.lastAddr.Load()
+	if addr == nil || !errors.Is(err, ErrNoConnectPermit) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, lastProbeTimeout)
+	defer cancel()
+	return os.IsTimeout(ping(ctx, *addr))
+}
+
 // pingQuietly returns io.EOF if the server closes a connection that has sent nothing. Unlike ping it leaves no
 // complaint in the log of a server with TLS, but a proxy may not pass it on.
 func pingQuietly(ctx context.Context, addr net.Addr) error {

@@ -160,6 +160,9 @@ func (p *pool) watch(ctx context.Context) {
 		}
 		asked := time.Now()
 		err := poller.ask(ctx, asked)
+		if poller.monitor.Silent(ctx, err) {
+			err = errSilent
+		}
 		if ctx.Err() != nil {
 			return
 		}
@@ -190,6 +193,8 @@ func nextQuestion(ttl time.Duration, failures int, random float64) time.Duration
 	return time.Duration(float64(pause) * (0.75 + 0.25*random))
 }
 
+var errSilent = errors.New("it accepts connections, and does not answer them")
+
 // judge draws the breaker's conclusion from one question.
 func (p *pool) judge(err error) {
 	wrong, isWrong := errors.AsType[*WrongShardError](err)
@@ -206,6 +211,8 @@ func (p *pool) judge(err error) {
 		p.markWrong(err)
 	case errors.Is(err, errReadOnly), isForeign(err):
 		p.markDown(err)
+	case err == errSilent:
+		p.markDown(&shard.DownError{Shard: p.name, Err: err})
 	case isConnectFailure(err):
 		if pgpool.IsTimeout(err) {
 			p.patience.Late()
