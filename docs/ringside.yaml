@@ -161,7 +161,7 @@ limits:
   move_cutover: 250ms             # pause of writes after which a cut-over is undone: 50ms to 10s
 
   connect_timeout: 500ms          # connecting to a cache server; then CACHEDOWN
-  reply_timeout: 3s               # a cache server makes no progress; then CACHEDOWN
+  reply_timeout: 3s               # a cache server makes no progress; see when_cache_unreachable
   cache_down_after: 1.5s          # silence before this sidecar votes against a cache server;
                                   # at least twice a connect_timeout that you have raised
   upstream_idle: 5m               # unused cache server connections are closed
