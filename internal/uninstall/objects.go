@@ -39,7 +39,7 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
 	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
 	token_of(oid)
-	failover_state() sequences_raised()
+	failover_state() sequences_raised() overdue() sight(text,text,text,text,text,text,boolean)
 	close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
 	catalog_changes(boolean) definition_stamps() grown(jsonb,jsonb) judge_definitions(oid[]) judge_sequences()
 	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()

@@ -149,7 +149,7 @@ func poke(c chan struct{}) {
 // acknowledge tells the server regularly how far we are. It goes on while reading has stopped, or the server would
 // give us up.
 func (s *session) acknowledge(ctx context.Context) error {
-	tick := time.NewTicker(statusEvery)
+	tick := wait.NewTicker(statusEvery)
 	defer tick.Stop()
 	for {
 		select {

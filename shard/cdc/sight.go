@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"ringside/internal/pollsql"
 )
 
 // sight is what the shard says about how it is followed.
@@ -45,32 +47,12 @@ type due struct {
 
 const allKeyspaces = "*"
 
-// sightSQL is a scalar expression for a sightJSON. retained is an expression for the bytes that the slot s keeps.
-func sightSQL(retained string) string {
-	return `(select pg_catalog.row_to_json(x)::text from (select v.shard, pg_catalog.current_database() as database,
-	c.slot as past, c.system_id as system, c.timeline, c.follower, c.keyspaces,
-	c.flush_due as due, c.flush_why as why, c.flush_seq as seq,
-	case when c.flush_due = '{}' then extract(epoch from pg_catalog.clock_timestamp() - c.beat)::float8 end as age,
-	pg_catalog.to_json(s) as slot, ` + retained + ` as retained,
-	exists (select from pg_catalog.pg_publication where pubname = '` + Publication + `') as published,
-	pg_catalog.current_setting('wal_level') as level, pg_catalog.current_setting('max_slot_wal_keep_size') as keep,
-	(select w.report from ringside.watcher w) as report,
-	case when $3::text <> '' and v.shard = $2::text
-		then ringside.claim_watch($3::text, $4::text, $5::text::boolean, $6::text::interval) end as won
-from ringside.view v, ringside.cdc c left join pg_catalog.pg_replication_slots s on s.slot_name = $1::text) x)`
-}
-
-var (
-	unmeasuredSQL = sightSQL(`0`)
-	measuredSQL   = sightSQL(`pg_catalog.pg_wal_lsn_diff(pg_catalog.pg_current_wal_lsn(), s.restart_lsn)::int8`)
-)
-
 type sightJSON struct {
 	Shard, Database, Past, System, Follower, Why, Level, Keep string
 	Timeline, Seq, Retained                                   int64
 	Keyspaces, Due                                            []string
 	Age                                                       *float64
-	Published, Won                                            bool
+	Published, Won, Stored                                    bool
 	Report                                                    report
 	// Slot is the whole row, since its columns depend on the server's version.
 	Slot *struct {
@@ -89,6 +71,7 @@ type asker struct {
 	// Aurora raises an error in pg_current_wal_lsn unless wal_level is logical, and a role may lack the right to call
 	// it. So a statement names it only after that level was seen, and until the server refuses it.
 	logical, refused atomic.Bool
+	stored           atomic.Bool // by the last answer: the shard has the function ringside.sight
 }
 
 // claim is a request for the shard's lease. The zero value requests nothing.
@@ -103,14 +86,23 @@ type question struct {
 	asker *asker
 	sql   string
 	args  []string
+
+	measured bool
 }
 
 func (a *asker) question(c claim) question {
-	q := question{a, unmeasuredSQL, []string{
+	q := question{asker: a, measured: a.logical.Load() && !a.refused.Load(), args: []string{
 		a.slot, a.shard, c.token, c.sidecar, strconv.FormatBool(c.follows), milliseconds(c.lease) + " ms",
 	}}
-	if a.logical.Load() && !a.refused.Load() {
-		q.sql = measuredSQL
+	switch stored := a.stored.Load(); {
+	case stored && q.measured:
+		q.sql = pollsql.StoredMeasuredSight
+	case stored:
+		q.sql = pollsql.StoredSight
+	case q.measured:
+		q.sql = pollsql.MeasuredSight
+	default:
+		q.sql = pollsql.Sight
 	}
 	return q
 }
@@ -122,11 +114,12 @@ var errNotInstalled = &notReadyError{"the schema ringside is not installed there
 func (q question) read(answer string, err error) (sight, error) {
 	if err != nil {
 		q.asker.logical.Store(false)
+		q.asker.stored.Store(false)
 	}
 	switch c := code(err); {
 	case c == codeUndefinedTable, c == codeUndefinedSchema, c == codeUndefinedFunction, err == nil && answer == "":
 		return sight{}, errNotInstalled
-	case q.sql == measuredSQL && (c == codePrivilege || c == codeUnsupported):
+	case q.measured && (c == codePrivilege || c == codeUnsupported):
 		q.asker.refused.Store(true)
 		return sight{}, err
 	case err != nil:
@@ -140,6 +133,7 @@ func (q question) read(answer string, err error) (sight, error) {
 		return sight{}, &notReadyError{fmt.Sprintf("the database is that of shard %q", j.Shard)}
 	}
 	q.asker.logical.Store(j.Level == "logical")
+	q.asker.stored.Store(j.Stored)
 	return j.sight(), nil
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -195,7 +196,7 @@ func (f *Fleet) Run(ctx context.Context) error {
 	defer pollers.Wait()
 	watched := map[*pool]bool{}
 	tick := f.cfg.ViewTTL / 4
-	ticker := time.NewTicker(tick)
+	ticker := wait.NewTicker(tick)
 	defer ticker.Stop()
 	last := time.Now()
 	for {

@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -105,7 +105,7 @@ func namedColumns(ks *keyspace.Keyspace) []string {
 // anew, if any has a problem, so that an idle sidecar costs the shard next to nothing.
 func (p *pool) recheckTables(ctx context.Context) {
 	const viewTTLs = 5
-	ticker := time.NewTicker(viewTTLs * p.cfg.ViewTTL)
+	ticker := wait.NewTicker(viewTTLs * p.cfg.ViewTTL)
 	defer ticker.Stop()
 	for {
 		select {

@@ -51,18 +51,32 @@ func olderSQL(column, seconds string) string {
 	return column + ` not between clock_timestamp() - make_interval(secs => ` + seconds + `) and clock_timestamp()`
 }
 
-// overdueSQL is the part of a poll that tells whether the shard has the table of decisions, and whether a two-phase
-// commit is overdue there. A shard may be in use before its schema is upgraded, so the table is read only once a poll
-// has found it.
-func overdueSQL(hasDecisions bool) string {
-	if hasDecisions {
-		return overdueBranchSQL + overdueDecisionSQL
-	}
-	return overdueBranchSQL
+// overdueForm is how a poll asks whether a two-phase commit is overdue. A shard may be in use before its schema is
+// upgraded, so each poll also tells which form the next one can use.
+type overdueForm int
+
+const (
+	withoutDecisions overdueForm = iota
+	withDecisions
+	storedOverdue // which a session behind a transaction pooler does not have to plan each time
+)
+
+// sql returns the two columns of a poll: the next form, and the answer.
+func (f overdueForm) sql() string {
+	const next = `case when to_regproc('ringside.overdue') is not null then 2
+	when to_regclass('ringside.decision') is not null then 1 else 0 end, `
+	return next + [...]string{overdueBranchSQL, overdueBranchSQL + overdueDecisionSQL, `ringside.overdue()`}[f]
 }
 
 var (
-	overdueBranchSQL = `to_regclass('ringside.decision') is not null, exists (select from ` + ownBranchesSQL + ` and ` +
+	createOverdueSQL = `create or replace function ringside.overdue() returns boolean
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+begin
+	return ` + overdueBranchSQL + overdueDecisionSQL + `;
+end $$;
+grant execute on function ringside.overdue() to public;
+`
+	overdueBranchSQL = `exists (select from ` + ownBranchesSQL + ` and ` +
 		olderSQL("x.prepared", fmt.Sprint(OrphanAge.Seconds())) + `)`
 	overdueDecisionSQL = ` or exists (select from ringside.decision d where ` +
 		olderSQL("d.at", fmt.Sprint(DecisionAge.Seconds())) + `)`

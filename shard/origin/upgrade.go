@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pollsql"
 	"ringside/internal/wait"
 	"ringside/shard"
 )
@@ -62,7 +63,7 @@ func upgradeScript(version int) (string, error) {
 		script.Write(text)
 		script.WriteByte('\n')
 	}
-	return script.String(), nil
+	return script.String() + createOverdueSQL + pollsql.CreateSight, nil
 }
 
 // installSchema installs what the shard lacks of the schema. tx holds LockSchema.

@@ -122,7 +122,7 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 func (q *poller) askSQL(probe string) string {
 	w := q.pool.word
 	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
-o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + q.monitor.NoDemandSQL() + `, ` + overdueSQL(q.hasDecisions) + `,
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + q.monitor.NoDemandSQL() + `, ` + q.overdue.sql() + `,
 ` + incarnationSQL(q.hasIncarnation) + `,
 coalesce(` + probe + `, ''), ` + w.failover.sql() + `, ` + w.homeCatalog.sql() + `,
 ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
@@ -155,7 +155,7 @@ func (p *pool) watch(ctx context.Context) {
 		case <-timer.C:
 		}
 		if poller.followTurns(); !poked && failures == 0 && poller.monitor.MaySkip(answered) {
-			timer.Reset(nextQuestion(poller.span(), 0, rand.Float64()))
+			timer.Reset(wait.Period(nextQuestion(poller.span(), 0, rand.Float64())))
 			continue
 		}
 		asked := time.Now()
@@ -179,7 +179,7 @@ func (p *pool) watch(ctx context.Context) {
 		}
 		poller.monitor.Maintain()
 		answered = time.Now()
-		timer.Reset(max(time.Until(asked.Add(nextQuestion(poller.span(), failures, rand.Float64()))), minPause))
+		timer.Reset(max(time.Until(wait.Aligned(asked, nextQuestion(poller.span(), failures, rand.Float64()))), minPause))
 	}
 }
 
@@ -232,7 +232,7 @@ type poller struct {
 	contended bool // by the last answer: a change has LockGlobal, or queues for it
 	undivided bool // the last call of arbitrate has failed
 
-	hasDecisions bool // by the last answer: the shard has the table ringside.decision
+	overdue overdueForm // by the last answer
 
 	hasIncarnation bool // polls call ringside.cache_valid_from
 	hadIncarnation bool // by the last answer, whatever has failed since: they could
@@ -342,17 +342,18 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	var box outboxRow
 	var failover []byte
 	var stamp *string
-	var readOnly, calm, unclaimed, hasDecisions, overdue, uncontended bool
+	var readOnly, calm, unclaimed, overdue, uncontended bool
+	var form overdueForm
 	var incarnation incarnationRow
 	installed := p.installed.Load()
 	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
 		err = conn.QueryRow(ctx, q.askSQL(probe), args...).
 			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &hasDecisions, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &stamp,
+				&unclaimed, &form, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &stamp,
 				&uncontended)
 		return value, err
 	})
-	q.hasDecisions = hasDecisions
+	q.overdue = form
 	if name != p.name {
 		failover = nil // another shard's WAL says nothing of this one's
 	}
