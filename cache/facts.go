@@ -85,16 +85,20 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 	return f, f.refresh(ctx, c, true)
 }
 
-// refresh asks for the facts that change while a process lives.
-func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool) error {
+// refresh asks for the facts that change while a process lives. The commands in last go with the questions.
+func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...redis.Cmder) error {
 	pipe := c.Pipeline()
 	replication, marker := pipe.Info(ctx, "replication"), pipe.Get(ctx, markerName)
 	var all *redis.StringCmd
 	if persistence {
 		all = pipe.Info(ctx)
 	}
+	_ = pipe.BatchProcess(ctx, last...) // it only queues them
 	// The error may be the marker's. A handshake that the server has refused leaves the commands without any.
 	if _, err := pipe.Exec(ctx); err != nil && (!isReply(err) || replication.Val() == "") {
+		if len(last) > 0 && replication.Val() != "" {
+			return afterAnswer(err)
+		}
 		return err
 	}
 	info, err := replication.Result()

@@ -31,6 +31,8 @@ type Watcher struct {
 	fresh   bool      // the last Look has learned them
 	asked   time.Time // when its persistence was
 	tried   time.Time // when its commands were
+
+	writable bool // at the last look
 }
 
 const (
@@ -102,7 +104,7 @@ func (w *Watcher) trialDue() bool {
 // connect prepares a client of one connection; it is made with the first question.
 func (w *Watcher) connect(cfg ServerConfig) {
 	w.Close()
-	w.cfg = cfg
+	w.cfg, w.writable = cfg, false
 	o := w.servers.options(w.servers.withLogin(cfg))
 	// One connection. A pool that has failed to dial as often as it has places leaves a goroutine behind that goes on trying.
 	o.PoolSize, o.MaxActiveConns = 2, 1
@@ -125,7 +127,13 @@ func (w *Watcher) connect(cfg ServerConfig) {
 
 func (w *Watcher) ask(ctx context.Context) (Health, error) {
 	persistence := time.Since(w.asked) >= persistenceEvery
-	err := w.facts.refresh(ctx, w.client, persistence)
+	// A server that has just taken the write gets the next one in the same round trip.
+	write, together := redis.NewIntCmd(ctx, "rpushx", noKey, ""), w.writable
+	var last []redis.Cmder
+	if w.writable = false; together {
+		last = append(last, write)
+	}
+	err := w.facts.refresh(ctx, w.client, persistence, last...)
 	if w.facts.Unfit != "" && (err == nil || isReply(err)) {
 		w.fresh = true
 		return Health{RunID: w.facts.RunID}, nil
@@ -139,7 +147,11 @@ func (w *Watcher) ask(ctx context.Context) (Health, error) {
 	if w.facts.Replica {
 		return Health{RunID: w.facts.RunID, Refuses: "READONLY"}, nil
 	}
-	refuses, err := takesWrites(ctx, w.client)
+	if !together {
+		_ = w.client.Process(ctx, write) // write has the error too
+	}
+	refuses, err := refusalOf(write.Err())
+	w.writable = refuses == "" && err == nil
 	return Health{RunID: w.facts.RunID, Refuses: refuses}, afterAnswer(err)
 }
 
@@ -159,7 +171,11 @@ func isReply(err error) bool {
 
 // takesWrites asks a server for a write that changes nothing. It returns the first word with which it refuses all writes, empty if it takes them.
 func takesWrites(ctx context.Context, c *redis.Client) (refuses string, err error) {
-	err = c.RPushX(ctx, noKey, "").Err()
+	return refusalOf(c.RPushX(ctx, noKey, "").Err())
+}
+
+// refusalOf is takesWrites for the result of that write.
+func refusalOf(err error) (refuses string, _ error) {
 	if err == nil || !isReply(err) {
 		return "", err
 	}

@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/wait"
 )
 
 const (
 	// lookEvery is how often it is decided whether to join; the decision itself is joining.due.
-	lookEvery = 250 * time.Millisecond
+	lookEvery = 400 * time.Millisecond
 	// resolveTimeout bounds the resolution of the seeds' names, which runs in parallel.
 	resolveTimeout = 3 * time.Second
 )
@@ -25,7 +27,7 @@ const (
 // has been dead for half a minute, so without this two halves of a cluster stay apart for ever after a longer partition.
 func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 	var state joining
-	tick := time.NewTicker(lookEvery)
+	tick := wait.NewTicker(lookEvery)
 	defer tick.Stop()
 	for {
 		g.mu.Lock()

@@ -18,7 +18,7 @@ const (
 	// eagerPause bounds how often that is done when many records change.
 	eagerPause = 20 * time.Millisecond
 	// planEvery is how often topologies are planned when nothing happens.
-	planEvery  = 250 * time.Millisecond
+	planEvery  = 400 * time.Millisecond
 	sweepEvery = 30 * time.Second
 	// maxAskedEarly is how many peers that are not known yet may have an answer coming.
 	maxAskedEarly = 256
@@ -39,7 +39,7 @@ type packet struct {
 
 // spread passes fresh records on, keeps the push/pull state current and plans who gets which topology, until ctx ends.
 func (g *Gossip) spread(ctx context.Context, ml *memberlist.Memberlist) error {
-	tick := time.NewTicker(planEvery)
+	tick := wait.NewTicker(planEvery)
 	defer tick.Stop()
 	swept := time.Now()
 	for {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/wait"
 )
 
 const (
@@ -16,7 +18,7 @@ const (
 	// format one after the other, and refuse each other meanwhile.
 	refusalGrace = time.Minute
 	// reviewEvery is how often Admit is asked about the members again: the owner does not say when its answer changes.
-	reviewEvery = 250 * time.Millisecond
+	reviewEvery = 400 * time.Millisecond
 )
 
 // suspension is a process that memberlist holds alive and Admit refuses (invariant I6).
@@ -48,7 +50,7 @@ func (g *Gossip) review(ctx context.Context) error {
 	if g.cb.Admit == nil {
 		return nil
 	}
-	tick := time.NewTicker(reviewEvery)
+	tick := wait.NewTicker(reviewEvery)
 	defer tick.Stop()
 	var warned time.Time
 	for {

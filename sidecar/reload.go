@@ -67,7 +67,7 @@ func (s *Sidecar) Reload(ctx context.Context, read func() (*config.Config, error
 // ends. It gives done the results of Reload, unless nothing has changed or the error is the same as before. Without the
 // signal of an operator, it renews SQL sessions only for changed users, and does not take redis.password away.
 func (s *Sidecar) Watch(ctx context.Context, read func() (*config.Config, error), done func(*config.Config, []string, error)) {
-	for wait.Sleep(ctx, watchInterval) == nil {
+	for wait.Rest(ctx, watchInterval) == nil {
 		s.reloadIfDue(ctx, read, done)
 	}
 }

@@ -17,7 +17,7 @@ const (
 	// Redis allows.
 	cacheConnections, defaultMaxClients = 8, 10_000
 	// pollsPerSpan is how often a sidecar polls a shard in each view_ttl.
-	pollsPerSpan = 2.3
+	pollsPerSpan = 2.5
 
 	fleetGuide = "see docs/operate/deploy.md#fleets"
 )

@@ -29,7 +29,7 @@ func TestWhatAFleetNeeds(t *testing.T) {
 		sql, pooled bool
 		want        []string
 	}{
-		{9, true, false, []string{"the budget suffices for 9 sidecars", "about 21 small statements", "about 72 connections"}},
+		{9, true, false, []string{"the budget suffices for 9 sidecars", "about 22 small statements", "about 72 connections"}},
 		{12, true, false, []string{"need a budget of 25", "ringside shard set s2 --max-connections 25"}},
 		{100, true, false, []string{"put PgBouncer", "behind a Service", "direct_dsn: "}},
 		{100, true, true, []string{"remove postgres: from the sidecars"}},

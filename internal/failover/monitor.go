@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
@@ -27,7 +28,7 @@ type Monitor struct {
 
 // Run works until ctx ends.
 func (m *Monitor) Run(ctx context.Context) error {
-	ticker := time.NewTicker(monitorInterval)
+	ticker := wait.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	recordedLosses := map[string]int{} // by shard
 	for {

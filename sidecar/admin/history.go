@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // Counts are what a sidecar has counted since its start. A sum may be too low now and then, for some that count are late; a later one makes up for it.
@@ -204,7 +206,7 @@ type recorder struct {
 
 // record writes the history until ctx ends.
 func (s *Server) record(ctx context.Context) {
-	tick := time.NewTicker(queueEvery)
+	tick := wait.NewTicker(queueEvery)
 	defer tick.Stop()
 	began := time.Now()
 	for {

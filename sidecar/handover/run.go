@@ -32,7 +32,7 @@ func (c *Carrier) Run(ctx context.Context) error {
 			stopMarking()
 			stopMarking = c.markAll(ctx, &work, t)
 		}
-		timer := time.NewTimer(lookAt)
+		timer := time.NewTimer(wait.Period(lookAt))
 		select {
 		case <-ctx.Done():
 			timer.Stop()

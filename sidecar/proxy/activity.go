@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/wait"
 	"ringside/resp"
 )
 
@@ -121,7 +122,7 @@ const rateEvery = time.Second
 // sampleRates notes the totals, and again after each rateEvery.
 func (m *meter) sampleRates() {
 	w := m.worker
-	w.loop.AfterFunc(rateEvery, func() {
+	w.loop.AfterFunc(wait.Period(rateEvery), func() {
 		w.turn()
 		m.older, m.newer = m.newer, totalsAt{m.totals(), w.now}
 		m.sampleRates()

@@ -93,8 +93,8 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 
 	traffic := &fleetTraffic{fleet: f}
 	stop := traffic.start()
-	for range 3 {
-		f.grow(30, false)
+	for range 9 {
+		f.grow(10, false)
 	}
 	f.AwaitMembers()
 	stop()

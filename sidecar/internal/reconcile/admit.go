@@ -50,7 +50,7 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 	})
 	admitted := r.admitAll(ctx, p, t, names)
 	readmit := func() (*topology.Topology, error) { return topology.Readmit(t, admitted) }
-	if r.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(admitted)), readmit) {
+	if len(admitted) > 0 && r.commit(ctx, p, t, "adopt", slices.Sorted(maps.Keys(admitted)), readmit) {
 		for name := range admitted {
 			state.adopted[name] = time.Now()
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
 	"ringside/sidecar/handover"
@@ -130,7 +131,7 @@ func (r *CacheReconciler) loop(ctx context.Context, wake <-chan struct{}, step f
 		p.end()
 		pause := resyncInterval + p.retry
 		if p.retry == 0 && len(p.since) == 0 && r.idle() {
-			pause = idleResyncInterval
+			pause = wait.Period(idleResyncInterval)
 		}
 		timer.Reset(pause)
 		if p.retry > 0 {

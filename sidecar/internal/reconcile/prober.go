@@ -169,7 +169,10 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		if result.hasFacts && result.facts.RunID == result.server.RunID && len(t.Shards) > 0 {
 			guard.follow(ctx, result.facts.RunID)
 		}
-		due = result.began.Add(p.handleProbe(t, server, r, result) - jitter)
+		pause := p.handleProbe(t, server, r, result) - jitter
+		if due = result.began.Add(pause); result.err == nil { // the spacing of failures decides votes
+			due = wait.Aligned(result.began, pause)
+		}
 		if due.Before(result.ended) {
 			due = result.ended
 		}

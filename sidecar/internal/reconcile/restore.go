@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
@@ -48,7 +49,7 @@ func (r *RestoreReconciler) Run(ctx context.Context) error {
 	if r.Feed.Catalog() == nil {
 		return nil
 	}
-	tick := time.NewTicker(restoreResync)
+	tick := wait.NewTicker(restoreResync)
 	defer tick.Stop()
 	for {
 		select {

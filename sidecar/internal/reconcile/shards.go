@@ -11,6 +11,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/failpoint"
 	"ringside/internal/rowroute"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -142,7 +143,7 @@ func (w *shardWorker) run(ctx context.Context) {
 		case act.recheck > 0:
 			pause = min(pause, act.recheck)
 		case act == action{}:
-			pause = shardIdleResync
+			pause = wait.Period(shardIdleResync)
 		}
 		again, err := w.execute(ctx, view, time.Since(viewSince), act)
 		if err == nil {

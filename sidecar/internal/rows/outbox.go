@@ -188,7 +188,7 @@ func (o *Outbox) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		wakeup = o.wakeup
-		pause := outboxIdle
+		pause := wait.Period(outboxIdle)
 		for _, name := range o.shards() {
 			if withheld, _ := o.backend.Fleet.Confirmation(name).Withheld(); withheld.Len() > 0 {
 				wakeup, pause = nil, outboxPoll // poll at a fixed rate, and ignore wake-ups meanwhile

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/feed"
@@ -42,7 +43,7 @@ func (s *sampler) run(ctx context.Context) error {
 		return nil
 	}
 	entries, interval := s.round()
-	tick := time.NewTicker(interval)
+	tick := wait.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		select {

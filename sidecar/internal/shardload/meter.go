@@ -31,6 +31,7 @@ type Meter struct {
 	topology   *topology.Holder
 	keys, rows *heat.Keys                     // samples of shard keys, and of rows
 	open       [counters]atomic.Uint32        // since opened
+	counted    atomic.Bool                    // a counter may be above 0; an idle sidecar need not read them all
 	overrides  atomic.Pointer[map[string]int] // shard key -> counter; the map is never changed
 
 	mu       sync.Mutex // guards the following
@@ -61,7 +62,13 @@ func (m *Meter) Count(k *keyspace.Key) {
 	} else if own, ok := (*m.overrides.Load())[string(k.ShardKey)]; ok {
 		counter = own
 	}
-	m.open[counter].Add(1)
+	m.add(counter)
+}
+
+func (m *Meter) add(counter int) {
+	if m.open[counter].Add(1); !m.counted.Load() {
+		m.counted.Store(true)
+	}
 }
 
 // Run closes an interval every so often, until ctx ends.
@@ -85,12 +92,15 @@ func (m *Meter) closeInterval(now time.Time) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	counts := pack(counters, func(i int) uint64 {
-		if m.open[i].Load() == 0 {
-			return 0 // most are, and a load is cheaper than a swap
-		}
-		return uint64(m.open[i].Swap(0))
-	})
+	var counts []byte
+	if m.counted.Swap(false) {
+		counts = pack(counters, func(i int) uint64 {
+			if m.open[i].Load() == 0 {
+				return 0 // most are, and a load is cheaper than a swap
+			}
+			return uint64(m.open[i].Swap(0))
+		})
+	}
 	m.closed, m.opened = append(m.closed, interval{m.opened, counts}), now
 	m.closed = slices.DeleteFunc(m.closed, func(i interval) bool { return now.Sub(i.from) > History })
 	m.followOverrides(t)

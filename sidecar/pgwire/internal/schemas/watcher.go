@@ -22,7 +22,7 @@ const (
 	rankFactor  = 3
 	rarely      = time.Minute
 
-	watchTick = minInterval / 2
+	watchTick = minInterval / 5
 	// confirmEvery is how often the other shards' copies are confirmed. For so long after a change it is every round,
 	// since a migration or ringside itself may be about to change those shards too.
 	confirmEvery = 10 * time.Second
@@ -59,14 +59,15 @@ type Watcher struct {
 func (w *Watcher) Run(ctx context.Context) {
 	var copiers sync.WaitGroup
 	defer copiers.Wait()
-	for ok := true; ok; ok = wait.Sleep(ctx, watchTick) == nil {
+	for ok := true; ok; ok = wait.Rest(ctx, watchTick) == nil {
 		t := w.Source.topologies.Current()
 		var published string
 		var shared bool
 		if t != nil && needsCatalog(t) && w.Source.board != nil {
 			published, shared = w.Source.board.Published(t.Home())
 		}
-		due := time.Since(w.lookedAt) >= w.pause(t, shared)
+		since := time.Since(w.lookedAt) + watchTick/2
+		due := since >= minInterval && since >= w.pause(t, shared)
 		if l := w.Source.loaded.Load(); !due && (published == w.followed || l != nil && published == l.stamp) {
 			continue
 		}

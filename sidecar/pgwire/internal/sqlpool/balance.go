@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -158,7 +159,7 @@ func (p *shardPool[C]) evict(s *session[C], reason string) {
 // scheduleNext sets the timer, unless the pool has reported that it has and wants nothing.
 func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 	if reported != (pgpool.Usage{}) && !p.pools.closed {
-		p.balanceBy(now.Add(calmTick))
+		p.balanceBy(wait.Aligned(now, calmTick))
 	}
 	for _, u := range p.users {
 		if p.allowance.Linger > 0 && len(u.idle) > 0 {
