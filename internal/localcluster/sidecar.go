@@ -55,8 +55,12 @@ type Process interface {
 
 // NewSidecar describes a sidecar of this cluster; i fixes its ports. Start starts it. The cluster's Stop stops only those in Sidecars.
 func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
+	place := i
+	if c.o.FreePorts {
+		place *= 1000 // the offsets only name the ports then, and leave room for any number of sidecars
+	}
 	at := func(offset int) string {
-		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port(offset+i)))
+		return net.JoinHostPort("127.0.0.1", strconv.Itoa(c.port(offset+place)))
 	}
 	s := &Sidecar{
 		Name: name, Redis: at(0), Admin: at(100), Gossip: at(200), Postgres: at(450), Endpoint: c.o.Endpoint,

@@ -67,6 +67,7 @@ type pool struct {
 	rowQueues rowQueues
 	summary   summary
 	installed atomic.Bool // see Fleet.Installed
+	hasStored atomic.Bool // by the last poll: the shard has the functions that keep plans
 	keyed     atomic.Bool // loads look at overrides of single shard keys
 
 	replicas []*replica    // of a primary

@@ -74,7 +74,21 @@ func (t *table) mayHideSQL() string {
 }
 
 // tableSQL describes the table $1 in one snapshot, and tells which of the tables $2 have the same root.
-var tableSQL = `select ` + setUpSQL + `, ` + descriptionSQL("$1", `, 'reach', (`+reachSQL+`),
+var tableSQL = `select ` + setUpSQL + `, ` + tableDescriptionSQL
+
+// Planning tableSQL takes a shard far longer than running it, and every sidecar sends it every tableLife. The function
+// keeps the plan. It has the caller's search_path, by which it finds the tables.
+var createDescribeSQL = `create or replace function ringside.describe_table(text, text[]) returns text
+language plpgsql stable set plan_cache_mode = force_generic_plan set jit = off as $body$
+begin
+	return ` + tableDescriptionSQL + `;
+end $body$;
+grant execute on function ringside.describe_table(text, text[]) to public;
+`
+
+const storedTableSQL = `select true, ringside.describe_table($1::text, $2::text[])`
+
+var tableDescriptionSQL = descriptionSQL("$1", `, 'reach', (`+reachSQL+`),
 	'related', array(select o.name from (
 			select u.name, `+shard.ResolveTableSQL("u.name")+` as id
 			from pg_catalog.unnest($2::text[]) as u(name) offset 0
@@ -123,8 +137,12 @@ func (p *pool) fetchTable(
 ) (*table, error) {
 	t := &table{name: name, asked: time.Now(), among: among}
 	var answer []byte
+	sql := tableSQL
+	if p.hasStored.Load() {
+		sql = storedTableSQL
+	}
 	// The statement is not prepared, because it is also sent when a session has lost its prepared statements.
-	err := conn.QueryRow(ctx, tableSQL, pgx.QueryExecModeExec, name, tableNames(among)).Scan(&t.setUp, &answer)
+	err := conn.QueryRow(ctx, sql, pgx.QueryExecModeExec, name, tableNames(among)).Scan(&t.setUp, &answer)
 	if err != nil || answer == nil {
 		return t, err
 	}

@@ -63,7 +63,7 @@ func upgradeScript(version int) (string, error) {
 		script.Write(text)
 		script.WriteByte('\n')
 	}
-	return script.String() + createOverdueSQL + pollsql.CreateSight, nil
+	return script.String() + createOverdueSQL + createDescribeSQL + pollsql.CreateSight, nil
 }
 
 // installSchema installs what the shard lacks of the schema. tx holds LockSchema.

@@ -20,6 +20,13 @@ const (
 	maxPause   = time.Second
 	minPause   = 10 * time.Millisecond // however often it is poked
 	minAnswer  = 500 * time.Millisecond
+	// pooledAnswer is how long a poll waits behind a transaction pooler. To give up early would turn a brief stall of
+	// the shard into a lasting one:
+	//
+	//  1. The polls of hundreds of sidecars queue in the pooler, and time out.
+	//  2. The pooler ends the server sessions of the clients that have left, and opens others, which have no plans.
+	//  3. The sidecars connect again, which takes several statements each. Their next polls time out too.
+	pooledAnswer = 5 * time.Second
 )
 
 // word is what one shard said about its view. It outlives the pools of the shard, so that whoever holds the Confirmation keeps it.
@@ -304,7 +311,7 @@ func (q *poller) abandon(err error) {
 // askShared asks over a session that requests use too, before any that waits for it; once more if that one leads to a standby by now.
 func (q *poller) askShared(ctx context.Context) error {
 	p := q.pool
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.WriteTimeout+2*p.sessions.ConnectTimeout()+minAnswer)
+	ctx, cancel := context.WithTimeout(ctx, max(p.cfg.WriteTimeout, pooledAnswer)+2*p.sessions.ConnectTimeout()+minAnswer)
 	defer cancel()
 	once := func() error {
 		session, err := q.monitor.Borrow(ctx)
@@ -326,8 +333,11 @@ func (q *poller) askShared(ctx context.Context) error {
 
 func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) error {
 	p := q.pool
-	// An answer that comes later than that confirms nothing any more.
-	ctx, cancel := context.WithTimeout(ctx, max(p.cfg.ViewTTL, minAnswer))
+	limit := max(p.cfg.ViewTTL, minAnswer) // a later answer confirms nothing any more
+	if pgpool.Shared(conn) {
+		limit = max(limit, pooledAnswer)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := p.requireOwner(ctx, conn); err != nil {
 		return err
@@ -354,6 +364,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		return value, err
 	})
 	q.overdue = form
+	p.hasStored.Store(form == storedOverdue)
 	if name != p.name {
 		failover = nil // another shard's WAL says nothing of this one's
 	}

@@ -23,6 +23,8 @@ const (
 	// long, up to longestSupplyPause, so that a large fleet asks the shards hardly more often than a small one.
 	supplyPause        = time.Second
 	longestSupplyPause = 30 * time.Second
+	// rareSupplyPause is that of most sidecars without the endpoint, which may be thousands.
+	rareSupplyPause = 10 * time.Minute
 	// supplyStagger is how much later than the sidecar before it a sidecar looks at a new topology.
 	supplyStagger = 100 * time.Millisecond
 	// awaitedRoundLimit bounds a round that the start or a reload waits for, and roundLimit any other.
@@ -80,6 +82,9 @@ func (s *Supplier) Run(ctx context.Context) error {
 		pause := min(supplyPause<<min(2*rank, 8), longestSupplyPause)
 		if s.Users == nil && !s.retries.Load() {
 			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
+			if rank >= keepers {
+				pause = rareSupplyPause
+			}
 		}
 		if feed.Await(ctx, changed, pause) {
 			_ = wait.Sleep(ctx, min(rank*supplyStagger, longestSupplyPause))

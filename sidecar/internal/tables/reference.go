@@ -134,7 +134,7 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 	return each(group, following), work.Release(ctx, names(group))
 }
 
-// keepers is how many sidecars look at the copies. Each look opens sessions beside the shards' budgets.
+// keepers is how many sidecars keep looking at the shards. A look at the copies opens sessions beside their budgets.
 const keepers = 3
 
 // KeepCopies gives the shards what they lack of the reference tables, until ctx ends.
