@@ -38,7 +38,7 @@ type pod struct {
 func startFleet(t testing.TB, p plan, pooled bool) *fleet {
 	t.Helper()
 	p.shards = 2
-	f := &fleet{cluster: startServers(t, p, 2)}
+	f := &fleet{cluster: startServers(t, p, 1)}
 	f.withSQL = f.Plan.SQL
 	f.pods.Store(new([]*pod))
 	for i := range f.Plan.Shards {

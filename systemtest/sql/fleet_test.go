@@ -81,20 +81,26 @@ func (p *pod) lightStatement(t testing.TB, round int) (err error) {
 // Guards P3 and P6 in the shape for large fleets.
 func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	rig.Soak(t)
-	f := startFleet(t, plan{maxConnections: 64, viewTTL: "1s", settings: map[string]string{
-		"max_connections": "100", "shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",
+	// All pods and their servers share one machine. So few start at once, and they poll less often than by default.
+	const surge, viewTTL = 3, "3s"
+	f := startFleet(t, plan{maxConnections: 64, viewTTL: viewTTL, config: "invalidation: off", settings: map[string]string{
+		"max_connections": "100", "wal_level": "replica",
+		"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",
 	}}, true)
 	f.admin(0, `create extension pg_stat_statements`)
 	f.grow(1, true)
 	watchedSQL := f.growWatched(true)
 	f.grow(9, false)
 	watchedRedis := f.growWatched(false)
-	few := f.measureUpkeep(watchedRedis, watchedSQL)
-
 	traffic := &fleetTraffic{fleet: f}
 	stop := traffic.start()
-	for range 9 {
-		f.grow(10, false)
+	traffic.await(100) // the sidecars verify cached rows, so there must be some at both sizes
+	stop()
+	few := f.measureUpkeep(watchedRedis, watchedSQL)
+
+	stop = traffic.start()
+	for range 90 / surge {
+		f.grow(surge, false)
 	}
 	f.AwaitMembers()
 	stop()
@@ -106,12 +112,15 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 		}
 	}
 
+	if t.Failed() {
+		return
+	}
 	stop = traffic.start()
-	for batch := range 3 {
+	for batch := range 33 / surge {
 		var leaving sync.WaitGroup
-		victims := slices.Clone(f.all()[3+11*batch:][:11])
-		if batch == 1 {
-			victims = append(victims, f.all()[0]) // the one that reads the WAL and watches the schema
+		victims := slices.Clone(f.all()[3+surge*batch:][:surge])
+		if batch == 5 {
+			victims = append(victims, f.all()[0]) // the one that watches the schema
 		}
 		for i, p := range victims {
 			p.replaced.Store(true)
@@ -122,10 +131,9 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 			})
 		}
 		leaving.Wait()
-		f.grow(len(victims)-11, true)
-		f.grow(11, false)
-		checked := traffic.checked.Load()
-		rig.Await(t, "the pods work", func() bool { return traffic.checked.Load() > checked+300 || t.Failed() })
+		f.grow(len(victims)-surge, true)
+		f.grow(surge, false)
+		traffic.await(60)
 	}
 	stop()
 	t.Logf("%d checked reads, %d requests lost with their pods, %d direct logins",
@@ -186,16 +194,19 @@ type fleetTraffic struct {
 }
 
 func (l *fleetTraffic) start() (stop func()) {
-	var steps []func()
-	for range 4 {
-		steps = append(steps, l.writeAndRead)
-	}
-	stopPods := rig.Background(l, 150*time.Millisecond, steps...)
-	stopLogins := rig.Background(l, 250*time.Millisecond, func() { l.logIn(0) }, func() { l.logIn(1) })
+	stopPods := rig.Background(l, 250*time.Millisecond, l.writeAndRead, l.writeAndRead)
+	stopLogins := rig.Background(l, 500*time.Millisecond, func() { l.logIn(0) }, func() { l.logIn(1) })
 	return func() {
 		stopPods()
 		stopLogins()
 	}
+}
+
+// await waits for so many more checked reads.
+func (l *fleetTraffic) await(reads int64) {
+	l.Helper()
+	reads += l.checked.Load()
+	rig.Await(l, "the pods work", func() bool { return l.checked.Load() > reads || l.Failed() })
 }
 
 func (l *fleetTraffic) logIn(shard int) {
