@@ -15,8 +15,8 @@ const (
 	clientLinger = 50 * time.Millisecond
 )
 
-// Allowance says what a Claimant may do with its sessions. The zero value allows none.
-type Allowance struct {
+// Grant says what a Claimant may do with its sessions. The zero value allows none.
+type Grant struct {
 	Open bool // it may open another one
 	Keep int  // it must close released sessions while it has more
 	// Denied says that it wants more sessions than it gets.
@@ -36,16 +36,16 @@ type Claimant struct {
 	claim   claim // guarded by clients.mu
 }
 
-// NewClaimant returns a Claimant without sessions. notify is called on another goroutine when its allowance may have
+// NewClaimant returns a Claimant without sessions. notify is called on another goroutine when its grant may have
 // changed, and must not block.
 func (c *Clients) NewClaimant(notify func()) *Claimant { return &Claimant{clients: c, notify: notify} }
 
-// Report takes the present usage, and returns the allowance. The caller must report several times a second until u is
+// Report takes the present usage, and returns the grant. The caller must report several times a second until u is
 // zero.
 //
 // With an error, no client should wait. It is the one given to Pool.Refuse, or wraps shard.ErrOverloaded if the budget
 // has no room for any client session. Report does not block.
-func (k *Claimant) Report(u Usage) (Allowance, error) {
+func (k *Claimant) Report(u Usage) (Grant, error) {
 	c, p, now := k.clients, k.clients.pool, time.Now()
 	refusal, takesTurns := p.Refusal(), p.clientsTakeTurns()
 	c.mu.Lock()
@@ -53,7 +53,7 @@ func (k *Claimant) Report(u Usage) (Allowance, error) {
 	k.claim.update(u, now)
 	c.enrol(k, now)
 	if refusal != nil {
-		return Allowance{}, refusal
+		return Grant{}, refusal
 	}
 	if takesTurns && u.Held > 0 && min(now.Sub(k.claim.holding), now.Sub(c.probedAt)) > 2*holderProbe {
 		k.claim.observe(demand{unmet: true}, c.division(), now) // its pool gets no slot, so it cannot see who waits
@@ -61,7 +61,7 @@ func (k *Claimant) Report(u Usage) (Allowance, error) {
 	if k.needsProbe(now) {
 		p.cfg.WakeMonitor()
 	}
-	a := k.allowance(now)
+	a := k.grant(now)
 	if takesTurns {
 		a.Linger = clientLinger
 	}
@@ -82,10 +82,10 @@ func (k *Claimant) needsProbe(now time.Time) bool {
 	return age >= handOverTime && now.Sub(claim.yieldedAt) < 2*shortTurn && !c.pool.TakesTurns()
 }
 
-// allowance is called with clients.mu held.
-func (k *Claimant) allowance(now time.Time) Allowance {
+// grant is called with clients.mu held.
+func (k *Claimant) grant(now time.Time) Grant {
 	c, d := k.clients, k.clients.division()
-	a := Allowance{
+	a := Grant{
 		Open: c.identified(now) && k.claim.mayOpen(d, now), Keep: d.slots, Denied: k.claim.denied(d), Server: c.server,
 	}
 	if k.claim.sheds(now) {
@@ -94,7 +94,7 @@ func (k *Claimant) allowance(now time.Time) Allowance {
 	return a
 }
 
-// Open opens a session in a client slot, under the connect semaphore. The caller should have an Allowance for it, and
+// Open opens a session in a client slot, under the connect semaphore. The caller should have a Grant for it, and
 // opens one session at a time. IsNoSlot holds for the error if the budget or the server is full. A refused login wraps
 // a *pgconn.PgError.
 func (k *Claimant) Open(ctx context.Context, login Login) (*ClientSession, error) {

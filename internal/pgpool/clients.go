@@ -20,13 +20,14 @@ type Clients struct {
 
 	mu           sync.Mutex
 	dsn          string
-	server       string    // see Allowance.Server
+	server       string    // see Grant.Server
 	identifiedAt time.Time // when a probe last found server; zero after a failure that puts it in doubt
 	probedAt     time.Time
 	claimants    map[*Claimant]struct{} // those that have or want sessions
 	used         bool                   // there has been one
 	stalledAt    time.Time              // see Usage.Stalled
 	sessions     map[int]*ClientSession // by slot; a closed one stays until a probe has missed its mark
+	released     *soleClaimant          // nil until it is needed
 }
 
 // Clients returns the pool's class for SQL clients. It costs nothing until it is used.
@@ -144,9 +145,9 @@ func (c *Clients) probed(server string, found demand) {
 	now := time.Now()
 	var changed []*Claimant
 	c.mu.Lock()
-	before := make(map[*Claimant]Allowance, len(c.claimants))
+	before := make(map[*Claimant]Grant, len(c.claimants))
 	for k := range c.claimants {
-		before[k] = k.allowance(now)
+		before[k] = k.grant(now)
 	}
 	if c.probedAt = now; server != "" {
 		if server != c.server {
@@ -155,7 +156,7 @@ func (c *Clients) probed(server string, found demand) {
 		c.server, c.identifiedAt = server, now
 	}
 	for k, was := range before {
-		if k.claim.observe(found, c.division(), now); k.allowance(now) != was {
+		if k.claim.observe(found, c.division(), now); k.grant(now) != was {
 			changed = append(changed, k)
 		}
 	}

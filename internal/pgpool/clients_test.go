@@ -35,8 +35,8 @@ func newEndpoint(t *testing.T, dsn string, cfg Config) *endpoint {
 	return e
 }
 
-// probe reports u, runs a round of the Monitor, and returns the allowance.
-func (e *endpoint) probe(u Usage) Allowance {
+// probe reports u, runs a round of the Monitor, and returns the grant.
+func (e *endpoint) probe(u Usage) Grant {
 	e.t.Helper()
 	_, _ = e.claimant.Report(u)
 	if err := e.arbitrate(e.t.Context()); err != nil {
@@ -347,5 +347,22 @@ func TestTheServersLastConnectionsStayWithOthers(t *testing.T) {
 	conn := connect(t, server.DSN())
 	if got, err := e.trySlot(t.Context(), conn); got || err != nil {
 		t.Errorf("a pool's session has got a slot: %v, %v", got, err)
+	}
+}
+
+func TestTheMethodsOfTheReleaseOpenASession(t *testing.T) {
+	e := newEndpoint(t, newDatabase(t).dsn, Config{})
+	c, notified := e.Clients(), false
+	c.SetSidecars(2)
+	_, err := c.Report(Usage{Wanted: 1}, func() { notified = true })
+	rig.Must(t, errors.Join(err, e.arbitrate(t.Context())))
+	if a, err := c.Report(Usage{Wanted: 1}, nil); err != nil || a.Open != 1 || a.Keep != 6 || !notified {
+		t.Fatalf("allowed %+v, %v; notified: %v", a, err, notified)
+	}
+	s, err := c.Open(t.Context(), superuser)
+	rig.Must(t, err)
+	defer s.Conn.Close()
+	if c.LostSlot(s) {
+		t.Error("a new session has lost its slot")
 	}
 }

@@ -57,7 +57,7 @@ type ClientSession struct {
 	Owner int
 	// Defaults is LoginCheck.Defaults as of its start.
 	Defaults string
-	// Server is compared with Allowance.Server.
+	// Server is compared with Grant.Server.
 	Server string
 
 	source     *Clients

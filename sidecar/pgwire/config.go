@@ -81,6 +81,8 @@ type Deps struct {
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
 	// Nil: there is no other.
 	Broadcast func(ctx context.Context, message []byte)
+	// Down is origin.Fleet.Down. Nil: only a statement's own failure tells of an outage.
+	Down func(shard string) error
 	// HomeCatalog is where one sidecar tells the others of migrations, and Rank this one's position among those that
 	// could, from 0. Nil for both: each looks for itself.
 	HomeCatalog schemas.Board
@@ -147,6 +149,18 @@ type Shards interface {
 	sqlpool.Shards
 	schemas.Shards
 	Confirmation(name string) *shard.Confirmation
-	Down(name string) error
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
+}
+
+// watchedShards adds Deps.Down, which the released interface lacks.
+type watchedShards struct {
+	Shards
+	down func(shard string) error
+}
+
+func (s watchedShards) Down(shard string) error {
+	if s.down == nil {
+		return nil
+	}
+	return s.down(shard)
 }

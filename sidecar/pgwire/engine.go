@@ -70,7 +70,8 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		ViewTTL: cfg.ViewTTL, WriteTimeout: cfg.WriteTimeout, LockWait: cmp.Or(cfg.LockWait, cfg.QueryWait),
 		ConsistentReads: cfg.ConsistentReads,
 	}, txn.Deps{
-		Runner: e.runner, Topology: deps.Topology, Shards: deps.Shards, Rows: deps.Rows, IDs: deps.IDs,
+		Runner: e.runner, Topology: deps.Topology, Shards: watchedShards{deps.Shards, deps.Down},
+		Rows: deps.Rows, IDs: deps.IDs,
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,

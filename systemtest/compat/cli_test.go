@@ -54,8 +54,8 @@ func commandsOf(t *testing.T, b *build, command string) map[string]string {
 	return commands
 }
 
-// readHelp adds what the help of a command offers, and returns its mandatory flags. The number of its mandatory
-// arguments is one item. A further mandatory argument or flag breaks a script too.
+// readHelp adds what the help of a command offers, and returns its mandatory flags. Each number of arguments that it
+// takes is one item. A further mandatory argument or flag breaks a script too.
 func readHelp(offered set, command, help string) (mandatoryFlags []string) {
 	usage, _, _ := strings.Cut(help, "\n")
 	usage, ok := strings.CutPrefix(usage+" ", "Usage: ringside "+command+" ")
@@ -68,7 +68,10 @@ func readHelp(offered set, command, help string) (mandatoryFlags []string) {
 		}
 	}
 	required, _, _ := strings.Cut(" "+usage, "[")
-	offered[fmt.Sprintf("%s: requires %d arguments", command, len(argument.FindAllString(required, -1)))] = true
+	least := len(argument.FindAllString(required, -1))
+	for n := least; n <= least+strings.Count(usage, "[<"); n++ {
+		offered[fmt.Sprintf("%s: takes %d arguments", command, n)] = true
+	}
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
 	for _, found := range flagLine.FindAllStringSubmatch(flags, -1) {
 		short, long, value := found[1], found[2], " without a value"

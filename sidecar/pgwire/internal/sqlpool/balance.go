@@ -14,7 +14,7 @@ import (
 // cancelTimeout bounds the request to cancel the statement of a session that is evicted.
 const cancelTimeout = 5 * time.Second
 
-// balance reports the pool's demand, and opens and closes sessions by its allowance. Everything that depends on time
+// balance reports the pool's demand, and opens and closes sessions by its grant. Everything that depends on time
 // or on the other sidecars happens here.
 func (p *shardPool[C]) balance() {
 	now := p.now()
@@ -23,8 +23,8 @@ func (p *shardPool[C]) balance() {
 	refusal := p.report(usage)
 
 	// A denied pool waits for the slots of the sessions that it has just closed, before it closes or asks for more.
-	settled := p.opening == nil && (!p.allowance.Denied || !p.isClosing(now))
-	if p.taker = nil; settled && p.allowance.Denied {
+	settled := p.opening == nil && (!p.grant.Denied || !p.isClosing(now))
+	if p.taker = nil; settled && p.grant.Denied {
 		p.taker = needy
 	}
 	p.watchLiveness(now)
@@ -34,7 +34,7 @@ func (p *shardPool[C]) balance() {
 			u.checkLogin()
 		}
 	}
-	if refusal == nil && needy != nil && settled && p.allowance.Open && (p.taker == needy || !p.allowance.Denied) {
+	if refusal == nil && needy != nil && settled && p.grant.Open && (p.taker == needy || !p.grant.Denied) {
 		p.open(needy)
 	}
 	for _, u := range p.users {
@@ -101,24 +101,24 @@ func (u *userPool[C]) needsMore(other *userPool[C]) bool {
 	return u.servedAt.Before(other.servedAt)
 }
 
-// report exchanges usage for an allowance. With an error, no client may wait.
+// report exchanges usage for a grant. With an error, no client may wait.
 func (p *shardPool[C]) report(usage pgpool.Usage) error {
 	source, err := p.pools.deps.Shards.Clients(p.name)
 	if p.pools.closed {
 		usage, err = pgpool.Usage{}, down(p.name, errClosed)
 	}
 	former := p.source
-	if p.source, p.allowance = source, (pgpool.Allowance{}); source == nil {
+	if p.source, p.grant = source, (pgpool.Grant{}); source == nil {
 		return err
 	}
 	if source != former {
 		p.claimant = source.NewClaimant(p.notify)
 	}
-	allowance, refusal := p.claimant.Report(usage)
+	grant, refusal := p.claimant.Report(usage)
 	if err != nil {
 		return err
 	}
-	p.allowance = allowance
+	p.grant = grant
 	return refusal
 }
 
@@ -133,7 +133,7 @@ func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
 		if s.state == closing {
 			continue
 		}
-		switch a := p.allowance; {
+		switch a := p.grant; {
 		case p.source == nil:
 			p.evict(s, "the shard has been removed")
 		case a.Server != "" && a.Server != s.server.Server:
@@ -162,8 +162,8 @@ func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 		p.balanceBy(wait.Aligned(now, calmTick))
 	}
 	for _, u := range p.users {
-		if p.allowance.Linger > 0 && len(u.idle) > 0 {
-			p.balanceBy(u.idle[0].since.Add(p.allowance.Linger))
+		if p.grant.Linger > 0 && len(u.idle) > 0 {
+			p.balanceBy(u.idle[0].since.Add(p.grant.Linger))
 		}
 		if u.queue.Len() > 0 {
 			p.balanceBy(now.Add(busyTick))

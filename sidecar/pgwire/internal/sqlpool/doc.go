@@ -2,11 +2,11 @@
 // loop, and knows nothing of the protocol: a session is whatever Deps.Attach makes of it.
 //
 // Each shard has one pool, whose pgpool.Claimant competes with those of other loops and sidecars. Within it each user
-// has idle sessions and a FIFO queue. A pool reports its demand, and follows its allowance (balance.go):
+// has idle sessions and a FIFO queue. A pool reports its demand, and follows its grant (balance.go):
 //
 //   - It opens one session at a time, for a user that has none to share or whose queue has not drained for a while.
 //   - At its limit, it replaces the session of one user by one for another.
-//   - It closes sessions that are idle for long, old, beyond the allowance, without their slot, or from before the
+//   - It closes sessions that are idle for long, old, beyond the grant, without their slot, or from before the
 //     shard was down or got another DSN. One that is in use is closed when it is released.
 //   - It ends a session that is in use only if that no longer leads to the shard, or the shard is silent
 //     (liveness.go).

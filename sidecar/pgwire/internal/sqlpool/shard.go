@@ -21,10 +21,10 @@ type shardPool[C Conn] struct {
 	liveness liveness
 
 	// As of the last balance.
-	source    *pgpool.Clients // nil if the shard is not in the topology
-	claimant  *pgpool.Claimant
-	allowance pgpool.Allowance
-	taker     *userPool[C] // needs the place of another user's session; nil: none does
+	source   *pgpool.Clients // nil if the shard is not in the topology
+	claimant *pgpool.Claimant
+	grant    pgpool.Grant
+	taker    *userPool[C] // needs the place of another user's session; nil: none does
 
 	timer                      *evloop.Timer // runs balance
 	timerAt                    time.Time     // zero while the timer is not set
@@ -88,8 +88,8 @@ func (p *shardPool[C]) reusable(s *session[C]) bool {
 
 // keeps reports whether the idle session s stays in the pool.
 func (p *shardPool[C]) keeps(s *session[C], now time.Time) bool {
-	return p.live <= p.allowance.Keep && p.reusable(s) && now.Before(s.expires) &&
-		now.Sub(s.since) < cmp.Or(p.allowance.Linger, maxIdle)
+	return p.live <= p.grant.Keep && p.reusable(s) && now.Before(s.expires) &&
+		now.Sub(s.since) < cmp.Or(p.grant.Linger, maxIdle)
 }
 
 // givesWay reports whether the idle session s is to be closed for the sake of another user. It does so for one session

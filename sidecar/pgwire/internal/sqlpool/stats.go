@@ -57,7 +57,7 @@ func (p *Pools[C]) Stats() []Stats {
 func (u *userPool[C]) stats() Stats {
 	pool := u.pool
 	s := Stats{
-		Shard: pool.name, User: u.name, Idle: len(u.idle), Waiting: u.queue.Len(), Limit: pool.allowance.Keep,
+		Shard: pool.name, User: u.name, Idle: len(u.idle), Waiting: u.queue.Len(), Limit: pool.grant.Keep,
 		Totals: u.totals,
 	}
 	for _, session := range u.sessions {

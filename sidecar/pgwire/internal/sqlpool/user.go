@@ -102,8 +102,8 @@ func (u *userPool[C]) release(s *session[C]) {
 		u.close(s)
 	case u.queue.Len() > 0:
 		pool.scheduleServe()
-	case pool.allowance.Linger > 0:
-		pool.balanceBy(now.Add(pool.allowance.Linger))
+	case pool.grant.Linger > 0:
+		pool.balanceBy(now.Add(pool.grant.Linger))
 	}
 }
 
