@@ -66,7 +66,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		if t != nil && needsCatalog(t) && w.Source.board != nil {
 			published, shared = w.Source.board.Published(t.Home())
 		}
-		since := time.Since(w.lookedAt) + watchTick/2
+		since := time.Since(w.lookedAt.Add(-watchTick / 2))
 		due := since >= minInterval && since >= w.pause(t, shared)
 		if l := w.Source.loaded.Load(); !due && (published == w.followed || l != nil && published == l.stamp) {
 			continue
