@@ -102,7 +102,8 @@ func TestTheRecipeForOneExistingRedis(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, found := strings.Cut(string(page), "```yaml\n")
+	_, rest, _ := strings.Cut(string(page), "\n### Serve without a file")
+	_, rest, found := strings.Cut(rest, "```yaml\n")
 	recipe, _, _ := strings.Cut(rest, "```")
 	if !found {
 		t.Fatal("there is no recipe")

@@ -103,6 +103,9 @@ func startBank(t *testing.T, tap func(shard string) rig.Tap) *bank {
 	}.start(t)}
 	b.AwaitMembers()
 	for i, s := range b.Sidecars {
+		for range 16 { // from then on the clients are spread over the event loops
+			rig.Connect(t, sqlPort(s))
+		}
 		for j := range b.clients[i] {
 			b.clients[i][j] = rig.Connect(t, sqlPort(s))
 		}

@@ -179,7 +179,7 @@ func TestAServerThatLosesARightShowsAsFailing(t *testing.T) {
 	servers := []*server{r.newServer(append(withUser(documentedRights), withAOF...)...)}
 	p := planOf(servers...)
 	p.Config = credentials
-	c := r.start(p, 1)
+	c := r.start(withErrorReplies(p), 1)
 	s := c.first()
 	keys := sessions("v1").write(s.endpoint)
 
