@@ -65,8 +65,10 @@ func (m *Mover) Wake() {
 func (m *Mover) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := m.attend(ctx); err != nil && ctx.Err() == nil {
-			m.log.Warn("moves cannot be looked after", "error", err)
-			m.failure.Store(new(err.Error()))
+			// Every sidecar meets the same outage at every look, so only a change is news.
+			if last := m.failure.Swap(new(err.Error())); last == nil || *last != err.Error() {
+				m.log.Warn("moves cannot be looked after", "error", err)
+			}
 		} else {
 			m.failure.Store(nil)
 		}
