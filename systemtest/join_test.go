@@ -93,7 +93,8 @@ func TestTwoFirstSidecarsAgree(t *testing.T) {
 }
 
 // withoutTheCatalog is part of the test whose cluster it breaks: the catalog's shard is down. A sidecar that has kept a topology starts with a
-// warning and serves what it can; so does one that has none, with the other shard's. When the shard is back all is well without a restart.
+// warning and serves what it can; so does one that has none, with the other shard's. When the shard is back all is well
+// without a restart.
 func withoutTheCatalog(t *testing.T, c *cluster) {
 	a1, a2 := c.Sidecars[0], c.Sidecars[1]
 	on := map[string]int{}

@@ -43,10 +43,11 @@ var noDemandSQL = fmt.Sprintf("pg_try_advisory_xact_lock_shared(%d, 0)", LockCla
 const ownLocksSQL = `pg_catalog.pg_locks where locktype = 'advisory' and objsubid = 2 and granted and pid is not null
 and database = (select oid from pg_catalog.pg_database where datname = current_database())`
 
-// clientSlotSQL takes the highest free slot from $1 down to $2, and marks the session for owner $3. It returns the slot,
-// or no row. If none is free it tries $4 more times, at level $5, and publishes a claim for older builds. It leaves the
-// slots to a session that waits at one of the lower levels $6. It waits beside another one of its own level only with a
-// connect permit ($7), and while the server has room. Each try depends on its round, or it would be evaluated once.
+// clientSlotSQL takes the highest free slot from $1 down to $2, and marks the session for owner $3. It returns the
+// slot, or no row. If none is free it tries $4 more times, at level $5, and publishes a claim for older builds. It
+// leaves the slots to a session that waits at one of the lower levels $6. It waits beside another one of its own level
+// only with a connect permit ($7), and while the server has room. Each try depends on its round, or it would be
+// evaluated once.
 var clientSlotSQL = fmt.Sprintf(NoSlotYet+` with recursive try(round, slot) as (
 	select 0, null::int
 	union all

@@ -15,8 +15,8 @@ const (
 	lastPause  = 2 * time.Second
 	// crowdedPause is doubled for the shortest pause of a sidecar that opens a session for each attempt.
 	crowdedPause = 100 * time.Millisecond
-	// keptPause is the longest pause of a sidecar that keeps its session. Those are few, and sidecars that take turns at
-	// a shard need a permit for most requests.
+	// keptPause is the longest pause of a sidecar that keeps its session. Those are few, and sidecars that take turns
+	// at a shard need a permit for most requests.
 	keptPause = 40 * time.Millisecond
 	// forgetAfter is how long after a pause has ended the next refusal counts as the first.
 	forgetAfter = 2 * lastPause

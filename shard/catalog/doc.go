@@ -14,8 +14,8 @@
 // suits: every call ends within its context's deadline and Timeout, whichever is first, and the connections mend themselves.
 // There is no LISTEN: whoever wants news polls, or follows a hint of gossip.
 //
-// The catalog's sessions are outside every budget, so they are opened for calls and closed afterwards. Between calls the
-// whole cluster keeps at most 16, one for each sidecar and for a few seconds (pool.go).
+// The catalog's sessions are outside every budget, so they are opened for calls and closed afterwards. Between calls
+// the whole cluster keeps at most 16, one for each sidecar and for a few seconds (pool.go).
 //
 // It also keeps the journal of moves of vnodes between shards: what is to be moved, how far it is, and who drives it, by a lease whose token rises with each
 // new holder. The token is what the shards check; the lease only keeps two from driving at once.

@@ -93,7 +93,8 @@ func (p *idlePolicy) end() {
 	if p.calls--; p.calls > 0 {
 		return
 	}
-	// A session that is still being opened has outlasted its caller. On a slow server it is the next call's only chance.
+	// A session that is still being opened has outlasted its caller. On a slow server it is the next call's only
+	// chance.
 	s := p.db.Stat()
 	if s.ConstructingConns() == 0 && (s.IdleConns() > 1 || p.crowded()) {
 		p.closeAll()

@@ -39,7 +39,8 @@ func (c *comparer) reset() {
 	c.session, c.compared, c.touched, c.doubtful = c.sessions(), false, nil, nil
 }
 
-// remember adds changed rows to those that are to be compared in the block of writes. Of too many none are remembered, and all rows are compared again.
+// remember adds changed rows to those that are to be compared in the block of writes. Of too many none are remembered,
+// and all rows are compared again.
 func (c *comparer) remember(changed map[int]map[string]struct{}) {
 	if c.touched == nil {
 		return

@@ -40,7 +40,8 @@ func (c *copier) rewind() { c.pages = nil }
 // mostCollisions is the number of collisions in a row after which the value belongs to a row of the destination's own.
 const mostCollisions = 10
 
-// collides reports whether the destination has a value already that must be unique. It may be on its way from one row to another.
+// collides reports whether the destination has a value already that must be unique. It may be on its way from one row
+// to another.
 func collides(err error) bool { return code(err) == "23505" || code(err) == "23P01" }
 
 // keepsColliding counts a step's error if it is a collision, and reports whether there have been too many.
@@ -83,7 +84,8 @@ func (c *copier) copy(ctx context.Context) error {
 		}
 		rows, bytes, took, err := c.copyPage(ctx, next)
 		if collides(err) {
-			// A value that must be unique has gone from a row that was copied to one of this page: the change of the former is noted.
+			// A value that must be unique has gone from a row that was copied to one of this page: the change of the
+			// former is noted.
 			if err = c.catchUp(ctx); err == nil {
 				rows, bytes, took, err = c.copyPage(ctx, next)
 			}

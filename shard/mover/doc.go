@@ -7,7 +7,8 @@
 //
 // A part gives its steps to types that own what they learn: a copier (copy.go), a comparer (compare.go), a cutOver
 // (cutover.go) and a publication (release.go). They share the sessions (job.go), the description of the rows
-// (selection.go) and a throttle. All copying and comparing, also of distributions and reference tables, is in rowset.go.
+// (selection.go) and a throttle. All copying and comparing, also of distributions and reference tables, is in
+// rowset.go.
 //
 // # Invariants (promises P3 and P4)
 //

@@ -57,8 +57,10 @@ func (c *cutOver) hold(ctx context.Context) error {
 			if err := s.leave(ctx, tx, shard.MoveHold); err != nil {
 				return err
 			}
-			// A flush that is owed is of the vnodes that the shard has by the map: it goes first. So does one that nobody knows of yet, since the TRUNCATE is still to be
-			// read from the source's log; there can be none from when changes have been captured (ringside.guard_truncate). Where nobody follows neither would ever come.
+			// A flush that is owed is of the vnodes that the shard has by the map: it goes first. So does one that
+			// no sidecar knows of yet, since the TRUNCATE is still to be read from the source's log; there can be none
+			// from when changes have been captured (ringside.guard_truncate). With no WAL reader neither would ever
+			// come.
 			tag, err := tx.Exec(ctx, `update ringside.view set cutover = $1 where epoch = $2 and phase = 3 and (cutover is null or cutover = $1)
 	and not ($4 and exists (select from ringside.cdc where flush_due <> '{}'))
 	and not ($4 and $3 and exists (select from ringside.cdc c join pg_catalog.pg_replication_slots r on r.slot_name = c.slot join ringside.part p on p.id = $1
@@ -114,8 +116,9 @@ func (c *cutOver) backOff() time.Duration {
 	return c.pause
 }
 
-// loosen lets the view of one shard change again while the other one cannot be asked, which may be for long: without both there is no cut-over. Nothing is committed then: the
-// destination, as row says, is to own the vnodes, or the source has them and serves. It is tried again with the next look.
+// loosen lets the view of one shard change again while the other one cannot be asked, which may be for long: without
+// both there is no cut-over. Nothing is committed then: the destination, as row says, is to own the vnodes, or the
+// source has them and serves. It is tried again with the next look.
 func (c *cutOver) loosen(ctx context.Context, s *side, row shard.MoveRow) {
 	serves := shard.MoveIncoming
 	if s.source {

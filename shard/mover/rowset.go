@@ -95,8 +95,8 @@ func (r rowSet) copyIn(into string) string {
 	return "copy " + into + " (" + r.table.columns() + ") from stdin"
 }
 
-// streamBuffer is how many bytes of rows go to the destination together. The source hands them over one by one; passed on like that, each would cost a packet, and a
-// wake-up here and there.
+// streamBuffer is how many bytes of rows go to the destination together. The source hands them over one by one; passed
+// on like that, each would cost a packet, and a wake-up here and there.
 const streamBuffer = 32 << 10
 
 // copy streams the rows from one shard into a table of another. It wraps an error of the former in a *sourceError.

@@ -35,7 +35,8 @@ func (sel *selection) describeTables(ctx context.Context) error {
 	return sel.checkTables(ctx)
 }
 
-// narrow finds out which shard keys do not go with the vnodes. From when the source has enlisted them until the part is gone this does not change.
+// narrow finds out which shard keys do not go with the vnodes. From when the source has enlisted them until the part is
+// gone this does not change.
 func (sel *selection) narrow(ctx context.Context) (err error) {
 	if sel.spec.Key != "" || sel.scope.known {
 		return nil

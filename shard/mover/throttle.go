@@ -84,8 +84,9 @@ func (t *throttle) burden(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// meterLog is called before a page is written to the destination, and what it returns after it: then the next one waits until the log has grown no faster than it may. Archives and
-// readers of the log have no lag that could be looked at. What others log counts only while the page is written, so they slow a move and never stop it.
+// meterLog is called before a page is written to the destination, and what it returns after it: then the next one waits
+// until the log has grown no faster than it may. Archives and readers of the log have no lag that could be looked at.
+// What others log counts only while the page is written, so they slow a move and never stop it.
 func (t *throttle) meterLog(ctx context.Context) (written func(bytes int64) error, err error) {
 	var rate int64
 	if t.deps.MaxWALRate != nil {

@@ -104,7 +104,8 @@ func (f *Fleet) GuardDoors(door Door) {
 // Apply makes the fleet consist of exactly these shards. Connections are opened when they are needed, so Apply never waits for the network.
 // If a shard is invalid nothing changes, and the error names it without its secrets.
 // A shard whose DSN or replicas changed gets new connections; those of its former pool end with the operations that use
-// them. A changed budget, password or certificate takes effect in the pool as it is, and no request fails because of it.
+// them. A changed budget, password or certificate takes effect in the pool as it is, and no request fails because of
+// it.
 func (f *Fleet) Apply(shards []ShardConfig) error {
 	var errs []error
 	wanted := map[string]ShardConfig{}

@@ -14,7 +14,8 @@ import (
 // This file keeps the table of sql/32-homecatalog.sql.
 
 const (
-	// recordHomeSQL writes nothing unless the row changes, so an idle shard writes no WAL. $2 is null on the home shard.
+	// recordHomeSQL writes nothing unless the row changes, so an idle shard writes no WAL. $2 is null on the home
+	// shard.
 	recordHomeSQL = `insert into ringside.home_catalog as h (stamp, described, own_stamp)
 values ($1::text, $2::bytea, case when $2::bytea is not null then (` + pgcatalog.StampSQL + `) end)
 on conflict (one) do update set stamp = excluded.stamp, described = excluded.described, own_stamp = excluded.own_stamp
@@ -88,7 +89,8 @@ func (h HomeCatalog) write(ctx context.Context, name, sql string, args ...any) e
 	})
 }
 
-// Copy returns the description that Publish has recorded on a shard, unless its catalogs have changed since the last Confirm.
+// Copy returns the description that Publish has recorded on a shard, unless its catalogs have changed since the last
+// Confirm.
 func (h HomeCatalog) Copy(ctx context.Context, name string) (described []byte, err error) {
 	if err = h.Fleet.readCatalogs(ctx, name, copyOfHomeSQL, &described); err == nil && described == nil {
 		err = fmt.Errorf("shard %s: %w", name, errNoCopyOfHome)

@@ -42,8 +42,8 @@ func (p *pool) configure(dsn string) (*pgxpool.Config, error) {
 	return conf, nil
 }
 
-// relogin gives the passwords and certificates of conf, which has the same servers, to the sessions that are opened from
-// now on. The open ones stay, so no request fails.
+// relogin gives the passwords and certificates of conf, which has the same servers, to the sessions that are opened
+// from now on. The open ones stay, so no request fails.
 func (p *pool) relogin(conf ShardConfig) {
 	if connection, err := p.configure(conf.DSN); err == nil { // Apply has validated it
 		p.sessions.Reconfigure(connection)

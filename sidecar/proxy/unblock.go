@@ -7,8 +7,9 @@ import (
 	"ringside/resp"
 )
 
-// unblock is CLIENT UNBLOCK id [TIMEOUT|ERROR]. The client waits on a cache server, by a connection of its own, and only that server
-// can end the wait without losing what it may be about to hand over: it is asked to unblock that connection, by the number that it gave it.
+// unblock is CLIENT UNBLOCK id [TIMEOUT|ERROR]. The client waits on a cache server, by a connection of its own, and
+// only that server can end the wait without losing what it may be about to hand over: it is asked to unblock that
+// connection, by the number that it gave it.
 func (ro *roster) unblock(cl *client, c *command, cmd resp.Command) bool {
 	w := ro.worker
 	id, err := strconv.ParseInt(string(cmd.Args[2]), 10, 64)

@@ -30,8 +30,8 @@ const (
 	retryInterval = time.Second
 	// RareInterval is about how often any other sidecar reads the catalog without news.
 	RareInterval = 5 * time.Minute
-	// Those sidecars all hear of a change at once, and each opens a session to read it. So each waits staggerStep longer
-	// than the one before it, in a cycle of staggerSteps.
+	// Those sidecars all hear of a change at once, and each opens a session to read it. So each waits staggerStep
+	// longer than the one before it, in a cycle of staggerSteps.
 	staggerStep, staggerSteps = 4 * time.Millisecond, 50
 	// suspectInterval limits the reads of the catalog that Inbox.Suspect causes.
 	suspectInterval = 50 * time.Millisecond
