@@ -69,11 +69,19 @@ func (p *Pool) beforeConnect(_ context.Context, cc *pgx.ConnConfig) error {
 
 // dialWithPermit returns a gatedConn.
 func (p *Pool) dialWithPermit(ctx context.Context, dial pgconn.DialFunc, network, addr string) (net.Conn, error) {
+	// Monitor.Silent needs an address also in a sidecar that has started while the server was silent.
+	p.lastAddr.CompareAndSwap(nil, new(net.Addr(dialedAddr{network, addr})))
 	if p.silent.has(addr) {
 		return p.dialThenPermit(ctx, dial, network, addr)
 	}
 	return p.permitThenDial(ctx, dial, network, addr)
 }
+
+// dialedAddr is an address as pgx passes it to its DialFunc.
+type dialedAddr struct{ network, addr string }
+
+func (a dialedAddr) Network() string { return a.network }
+func (a dialedAddr) String() string  { return a.addr }
 
 // permitThenDial is the usual order. The server starts a process for every connection, even for one that sends nothing,
 // so many connections waiting for a permit would leave it no time for those that have one.

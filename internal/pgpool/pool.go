@@ -58,7 +58,7 @@ type Pool struct {
 	slots     slots
 	backoff   backoff
 	rest      rest
-	lastAddr  atomic.Pointer[net.Addr] // of the last session that was opened
+	lastAddr  atomic.Pointer[net.Addr] // of the last session that was opened; before that, the first one tried
 	silent    silentAddrs
 	activity  lastActivity
 	closing   closing

@@ -38,3 +38,19 @@ func TestOnlyAPunctualProbeWithoutAnAnswerIsSilence(t *testing.T) {
 		})
 	}
 }
+
+// If the catalog is on the silent server, no permit is to be had, and no attempt to connect ever reaches that server.
+func TestAServerIsFoundSilentBeforeTheFirstSession(t *testing.T) {
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.1:0") // the kernel accepts, as it does for a frozen server
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = l.Close() }()
+	busy := func(context.Context, string, int) (func(), bool) { return nil, false }
+	m := NewMonitor(newPool(t, "postgres://ringside@"+l.Addr().String()+"/app", Config{Budget: 4, Semaphore: busy}))
+	defer m.Release()
+	if err := m.Reserve(t.Context()); !m.Silent(t.Context(), err) {
+		t.Errorf("the server does not count as silent after: %v", err)
+	}
+}
