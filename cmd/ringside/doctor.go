@@ -21,22 +21,25 @@ type doctorCmd struct {
 	Config   string        `short:"c" required:"" placeholder:"FILE" help:"Configuration file."`
 	JSON     bool          `help:"Print the report as JSON."`
 	Timeout  time.Duration `default:"20s" help:"Time limit for checking each server."`
-	Sidecars int           `placeholder:"N" help:"Also say what N sidecars with this file need of the servers."`
+	Sidecars *int          `placeholder:"N" help:"Also say what N sidecars with this file need of the servers."`
 }
 
 func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	if c.Timeout <= 0 {
 		return misusef("--timeout must be above 0")
 	}
-	if c.Sidecars < 0 || c.Sidecars > maxSidecars {
-		return misusef("--sidecars must be from 1 to %d", maxSidecars)
+	sidecars := 0
+	if c.Sidecars != nil {
+		if sidecars = *c.Sidecars; sidecars < 1 || sidecars > maxSidecars {
+			return misusef("--sidecars must be from 1 to %d", maxSidecars)
+		}
 	}
 	cfg, err := config.Load(c.Config, env.getenv)
 	if err != nil {
 		return err
 	}
 	cache.LogRedis(slog.New(slog.DiscardHandler)) // the report says why a server does not answer
-	report, err := doctor.Examine(ctx, cfg, c.Config, c.Sidecars, c.Timeout)
+	report, err := doctor.Examine(ctx, cfg, c.Config, sidecars, c.Timeout)
 	if err != nil {
 		return err
 	}

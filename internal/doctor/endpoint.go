@@ -136,7 +136,7 @@ func (f *facts) judgeReaping(all *findings, db *database) {
 	}
 	if db.pooled && !db.noSession {
 		warn("the dsn leads to a transaction pooler").file(db.entry, db.at.line("dsn", db.at.addr())).
-			remark("with the password; or accept that, and lower postgres.idle_transaction")
+			remark("with the password; if the fleet needs the pooler, keep it and lower postgres.idle_transaction")
 	}
 	if limit := pgpool.MaxReapingViewTTL; f.cfg.ViewTTL > limit {
 		warn("view_ttl is above "+limit.String()).file("", "view_ttl: "+limit.String())

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/internal/pgpool"
 )
 
@@ -19,7 +20,8 @@ const (
 	// pollsPerSpan is how often a sidecar polls a shard in each view_ttl.
 	pollsPerSpan = 2.5
 
-	fleetGuide = "see docs/operate/deploy.md#fleets"
+	sqlAsService = "remove postgres: from the sidecars, and serve SQL from a few ringside processes behind a Service"
+	fleetGuide   = "see docs/operate/deploy.md#fleets"
 )
 
 // fleetBudget returns the least budget with which no sidecar has to take turns: each has a slot for its rows and polls,
@@ -50,12 +52,13 @@ func (f *facts) judgeFleet(all *findings, usable []*database) {
 		}
 	}
 	connections := f.sidecars * cacheConnections
-	level, what := Note, fmt.Sprintf("%d sidecars open about %d connections to each cache server", f.sidecars, connections)
+	level, what := Note, fmt.Sprintf("each cache server gets about %d connections from %s", connections,
+		display.Count(f.sidecars, "sidecar"))
 	if connections > defaultMaxClients {
 		level = Warning
 	}
-	all.add(level, "fleet_caches", "", what+", and one more for each further event loop of each; its maxclients must "+
-		"allow that")
+	all.add(level, "fleet_caches", "",
+		what+", and one more for each further event loop; its maxclients must allow that")
 }
 
 func (f *facts) judgeFleetOnShard(all *findings, db *database) {
@@ -67,37 +70,42 @@ func (f *facts) judgeFleetOnShard(all *findings, db *database) {
 	if f.follows(db) {
 		span = min(span, time.Second)
 	}
-	all.add(Note, "fleet_upkeep", db.name, fmt.Sprintf("%d idle sidecars send about %.0f small statements a second",
-		n, float64(n)*pollsPerSpan/span.Seconds()))
+	fleet := display.Count(n, "sidecar")
+	all.add(Note, "fleet_upkeep", db.name, fmt.Sprintf("at rest, a shard gets about %.0f small statements a second "+
+		"from %s", float64(n)*pollsPerSpan/span.Seconds(), fleet))
+	clients := n * pooledClients
+	if db.catalog {
+		clients *= 2
+	}
+	poolerNeeds := fmt.Sprintf("the pooler's max_client_conn must be at least %d for this database; add up those "+
+		"that share a pooler", clients)
 	if db.pooled {
-		clients := n * pooledClients
-		if db.catalog {
-			clients *= 2
-		}
-		all.add(Note, "fleet_pooler", db.name, fmt.Sprintf("the pooler's max_client_conn must be at least %d", clients))
+		all.add(Note, "fleet_pooler", db.name, poolerNeeds)
 	}
 
 	needed, beside := fleetBudget(n, users, db.pooled), shardSessions
 	if db.catalog && !db.pooled {
 		beside += fleetCatalogSessions
 	}
-	what := fmt.Sprintf("%d sidecars need a budget of %d connections, and would take turns at this one", n, needed)
-	has := "it is " + strconv.Itoa(db.budget)
-	switch free := db.Connections - db.Reserved - db.Others - beside; {
+	what := fmt.Sprintf("the budget is %d connections; below %d, %s would take turns", db.budget, needed, fleet)
+	free := db.Connections - db.Reserved - db.Others - beside
+	noRoom := what + fmt.Sprintf(". Raise PostgreSQL's max_connections from %d to %d and run this again, or ",
+		db.Connections, db.Connections+needed-free)
+	switch {
 	case needed <= db.budget:
-		all.add(Note, "fleet", db.name, fmt.Sprintf("the budget suffices for %d sidecars", n))
+		all.add(Note, "fleet", db.name, "the budget suffices for "+fleet)
 	case needed <= free:
-		all.add(Warning, "fleet", db.name, what, has).
+		all.add(Warning, "fleet", db.name, what).
 			cure(f.ask("shard", "set", db.name, "--max-connections", strconv.Itoa(needed)))
 	case db.pooled:
-		all.add(Warning, "fleet", db.name, what+". PostgreSQL has no room for that: remove postgres: from the "+
-			"sidecars, and serve SQL from a few ringside processes behind a Service; "+fleetGuide, has)
+		all.add(Warning, "fleet", db.name, noRoom+sqlAsService+"; "+fleetGuide)
 	default:
-		what += ". PostgreSQL has no room for that: put PgBouncer in transaction mode before the shard and the catalog"
+		what = noRoom + "put PgBouncer in transaction mode before the shards and in catalog.dsn"
 		if users > 0 {
-			what += ", and serve SQL from a few ringside processes behind a Service"
+			what += ", " + sqlAsService
 		}
-		all.add(Warning, "fleet", db.name, what+"; "+fleetGuide, has).
-			file(db.entry, db.at.line("dsn", "PGBOUNCER:6432"), db.at.line("direct_dsn", db.at.addr()))
+		all.add(Warning, "fleet", db.name, what+"; "+fleetGuide).
+			file(db.entry, db.at.line("dsn", "PGBOUNCER:6432"), db.at.line("direct_dsn", db.at.addr())).
+			remark(poolerNeeds)
 	}
 }

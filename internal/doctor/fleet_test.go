@@ -30,8 +30,9 @@ func TestWhatAFleetNeeds(t *testing.T) {
 		want        []string
 	}{
 		{9, true, false, []string{"the budget suffices for 9 sidecars", "about 22 small statements", "about 72 connections"}},
-		{12, true, false, []string{"need a budget of 25", "ringside shard set s2 --max-connections 25"}},
-		{100, true, false, []string{"put PgBouncer", "behind a Service", "direct_dsn: "}},
+		{12, true, false, []string{"below 25, 12 sidecars would take turns", "ringside shard set s2 --max-connections 25"}},
+		{100, true, false, []string{"max_connections from 40 to 229", "put PgBouncer", "behind a Service",
+			"direct_dsn: ", "max_client_conn must be at least 400"}},
 		{100, true, true, []string{"remove postgres: from the sidecars"}},
 		{100, false, true, []string{"suffices for 100", "s1: the pooler's max_client_conn must be at least 800"}},
 	} {
