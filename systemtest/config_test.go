@@ -52,6 +52,7 @@ func TestBadConfigurationIsOneLine(t *testing.T) {
 	// With a shard that answers, the sidecar would start from that shard's copy of the topology.
 	t.Run("unreachable catalog and shards", func(t *testing.T) {
 		text, nowhere := append([]string(nil), lines...), "postgres://ringside@"+local(ports[3])
+		text[1] = fmt.Sprintf("data_dir: %q", t.TempDir()) // the cases above have saved a topology
 		text[5] = fmt.Sprintf(`catalog: { dsn: "%s/app" }`, nowhere)
 		text[9] = fmt.Sprintf(`  - { name: s1, dsn: "%s/app" }`, nowhere)
 		text[10] = fmt.Sprintf(`  - { name: s2, dsn: "%s/app2" }`, nowhere)
