@@ -113,6 +113,8 @@ func (k *Claimant) Open(ctx context.Context, login Login) (*ClientSession, error
 		c.register(s)
 	case errors.Is(err, ErrNoConnectPermit): // the server was not asked
 		k.claim.attempt = nil
+	case isRoleLimit(err): // no denial: the session of another user, closed to make room, would not help
+		k.claim.attempt = nil
 	case IsNoSlot(err):
 		k.claim.refused(c.division(), now, rand.Float64())
 	default:

@@ -30,6 +30,13 @@ func IsNoSlot(err error) bool {
 		poolerSays(err, "no more connections allowed")
 }
 
+// isRoleLimit reports whether a login has exceeded its role's own connection limit. A full server gives the same
+// SQLSTATE, and the message is translated, so only the routine tells them apart.
+func isRoleLimit(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && pg.Code == codeTooManyConnections && pg.Routine == "InitializeSessionUserId"
+}
+
 // IsTimeout reports whether pgx or a context ran out of time.
 func IsTimeout(err error) bool {
 	return pgconn.Timeout(err) || errors.Is(err, context.DeadlineExceeded)
