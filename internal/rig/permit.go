@@ -30,6 +30,14 @@ func Busy(t testing.TB) {
 	r.permits.acquire(t)
 }
 
+// Alone is Permit for a test that needs the whole machine. It waits until no other test of the run has a permit, and
+// keeps them all. Call it after t.Parallel, so that the package's other tests go on meanwhile. Only one package may
+// call it, since a test binary keeps a slot until it ends.
+func Alone(t testing.TB) {
+	t.Helper()
+	runOf(t).permits.acquireAll(t)
+}
+
 // permits gives each test a slot of the run. A test borrows the slot of its nearest ancestor that has one, where the
 // binary is the ancestor of all. If a sibling has borrowed that, the test takes whichever comes first: that slot, or a
 // free one. So every holder can finish without a further slot, and the tests cannot deadlock.
@@ -71,21 +79,46 @@ func (p *permits) acquire(t testing.TB) int {
 	}
 	slot, release, err := p.wait(ancestor)
 	Must(t, err)
-	p.mu.Lock()
-	p.holders[t.Name()] = newPermit(slot)
-	p.mu.Unlock() // the tests that Throttle waits for need it
-	t.Cleanup(func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.holders, t.Name())
-		release()
-	})
+	p.hold(t, slot, release)
 	if name == "" && soaking() { // a subtest of a holder must not wait for a lock that its ancestor has
 		release, err := p.dir.Throttle(slots.Overloaded)
 		Must(t, err)
 		t.Cleanup(release)
 	}
 	return slot
+}
+
+// hold records a test's slot until the test ends.
+func (p *permits) hold(t testing.TB, slot int, release func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.holders[t.Name()] = newPermit(slot)
+	t.Cleanup(func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		delete(p.holders, t.Name())
+		release()
+	})
+}
+
+// acquireAll gives the test the binary's slot and all others. It keeps none while it waits, or the rest of the run
+// would have ever fewer.
+func (p *permits) acquireAll(t testing.TB) {
+	t.Helper()
+	binary, name := p.nearest(t.Name())
+	if name != "" {
+		t.Fatalf("rig.Alone comes too late: %s already has a permit", name)
+	}
+	for ; ; time.Sleep(10 * slots.PollInterval) {
+		binary.lent <- struct{}{}
+		release, err := p.dir.TryAcquireMany(slots.Count() - 1)
+		if release != nil {
+			p.hold(t, binary.slot, func() { release(); <-binary.lent })
+			return
+		}
+		<-binary.lent
+		Must(t, err)
+	}
 }
 
 func (p *permits) wait(ancestor *permit) (slot int, release func(), err error) {

@@ -13,6 +13,29 @@ import (
 
 func TestMain(m *testing.M) { Main(m) }
 
+func TestATestThatRunsAloneHasEverySlot(t *testing.T) {
+	dir := slots.Dir(t.TempDir())
+	slot, release, err := dir.TryAcquire()
+	Must(t, err)
+	t.Cleanup(release)
+	p := newPermits(dir, slot)
+	var machine sync.RWMutex
+	for i := range 3 * slots.Count() {
+		t.Run("test", func(t *testing.T) {
+			t.Parallel()
+			acquire, tryLock, unlock := func(t testing.TB) { p.acquire(t) }, machine.TryRLock, machine.RUnlock
+			if i%slots.Count() == 1 {
+				acquire, tryLock, unlock = p.acquireAll, machine.TryLock, machine.Unlock
+			}
+			if acquire(t); !tryLock() {
+				t.Fatal("a test runs beside one that needs the whole machine")
+			}
+			defer unlock()
+			time.Sleep(2 * slots.PollInterval) // long enough for the others to look for free slots
+		})
+	}
+}
+
 // More parents than slots each hold a permit while their parallel subtests want one.
 func TestNoTwoTestsHaveOneSlotAndAllEnd(t *testing.T) {
 	dir := slots.Dir(t.TempDir())

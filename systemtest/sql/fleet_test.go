@@ -81,6 +81,8 @@ func (p *pod) lightStatement(t testing.TB, round int) (err error) {
 // Guards P3 and P6 in the shape for large fleets.
 func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	rig.Soak(t)
+	t.Parallel()
+	rig.Alone(t)
 	// All pods and their servers share one machine. So few start at once, and they poll less often than by default.
 	const surge, viewTTL = 3, "3s"
 	f := startFleet(t, plan{maxConnections: 64, viewTTL: viewTTL, config: "invalidation: off", settings: map[string]string{

@@ -44,6 +44,25 @@ func (d Dir) TryAcquire() (slot int, release func(), err error) {
 	return 0, nil, nil
 }
 
+// TryAcquireMany locks n free slots. If there are fewer, it locks none, and release is nil.
+func (d Dir) TryAcquireMany(n int) (release func(), err error) {
+	var held []func()
+	release = func() {
+		for _, one := range held {
+			one()
+		}
+	}
+	for range n {
+		_, one, err := d.TryAcquire()
+		if one == nil {
+			release()
+			return nil, err
+		}
+		held = append(held, one)
+	}
+	return release, nil
+}
+
 // Lock waits for a named lock. It excludes other processes of the run, and other callers in this one.
 func (d Dir) Lock(name string) (release func(), err error) { return d.lock(name, 0) }
 
