@@ -301,7 +301,7 @@ var errNothingRead = errors.New("there is nothing to make durable")
 // durably is onPrimary for a read on which another shard will act. After a nil error the synchronous standbys have all
 // that it has seen.
 func (f *Fleet) durably(ctx context.Context, name string, read work) error {
-	if err := f.requireStandby(name); err != nil {
+	if err := requireStandby(name, f.FailoverState(name)); err != nil {
 		return err
 	}
 	return f.onPrimary(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
@@ -316,8 +316,8 @@ func (f *Fleet) durably(ctx context.Context, name string, read work) error {
 }
 
 // requireStandby spares the pool a session that would only wait for a stalled standby.
-func (f *Fleet) requireStandby(name string) error {
-	if f.FailoverState(name).Stalled {
+func requireStandby(name string, state FailoverState) error {
+	if state.Stalled {
 		return &shard.DownError{Shard: name, Err: errors.New("its commits wait for a synchronous standby")}
 	}
 	return nil

@@ -64,7 +64,7 @@ from (select ` + shard.ResolveTableSQL("$1") + `) t(id) left join lateral (
 // synchronous standbys when it returns. If the server refuses, as at the end of the sequence, the error is no
 // *shard.DownError. It may be ErrSequencesBehind.
 func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, needed, spare int) ([]int64, error) {
-	if err := f.requireStandby(name); err != nil {
+	if err := requireStandby(name, f.FailoverState(name)); err != nil {
 		return nil, err
 	}
 	var values []int64
