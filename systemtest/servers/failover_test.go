@@ -226,19 +226,20 @@ func TestSentinelFailoversNeedNoCommand(t *testing.T) {
 }
 
 // BenchmarkSentinelFailover fails unless service is back within 3 s of each promotion. Writes of rows wait for twice
-// view_ttl, and Sentinel itself notices a promotion up to a second late, so their time counts from its announcement.
-// The benchmark runs its four failovers once, whatever b.N is.
+// view_ttl after Sentinel's announcement, which comes up to a second after the promotion, so the benchmark reports
+// their time from both. It runs its ten failovers once, whatever b.N is.
 func BenchmarkSentinelFailover(b *testing.B) {
 	const bound = 3 * time.Second
 	f := (&fixture{TB: b}).startFailoverTrial()
-	var plain, rows time.Duration
-	for i := range 4 {
+	var plain, rows, paused time.Duration
+	for i := range 10 {
 		o := f.failOver(i%2 == 1)
-		plain, rows = max(plain, o.plainBack), max(rows, o.rowsBack-o.announced)
+		plain, rows, paused = max(plain, o.plainBack), max(rows, o.rowsBack), max(paused, o.rowsBack-o.announced)
 	}
 	b.ReportMetric(0, "ns/op") // leaves it out: most of the time is Sentinel's
 	b.ReportMetric(float64(plain.Milliseconds()), "plain-keys-ms")
 	b.ReportMetric(float64(rows.Milliseconds()), "row-writes-ms")
+	b.ReportMetric(float64(paused.Milliseconds()), "row-writes-since-announcement-ms")
 	if max(plain, rows) > bound {
 		b.Errorf("plain keys were back after %v, and writes of rows after %v; the bound is %v", plain, rows, bound)
 	}
