@@ -36,8 +36,8 @@
 //
 // # More sidecars than slots
 //
-// Sidecars then take turns, and none keeps an idle session of either kind (rest.go). So under a light load most slots
-// are free, and a request costs a new connection instead of a wait.
+// Sidecars then take turns, and idle sessions stay only in the first slots (rest.go). So under a light load the other
+// slots are free, and a request costs a new connection instead of a wait.
 //
 // # Settings and poolers
 //

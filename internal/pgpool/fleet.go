@@ -77,10 +77,23 @@ func (p *Pool) poolSlots() int {
 }
 
 // TakesTurns reports whether the sidecars outnumber the slots that their pools can count on. The pool then keeps no
-// idle session (rest.go), so that a sidecar with work seldom has to wait for another one to notice it.
+// idle session beyond keptSlots, so that a sidecar with work seldom has to wait for another one to notice it.
 func (p *Pool) TakesTurns() bool {
 	return p.slots.contested.Load() && !p.slots.behindPooler.Load() && p.fleet().Sidecars > p.poolSlots()
 }
+
+// keptSlots is how many of the first slots may have idle sessions while sidecars take turns.
+func (p *Pool) keptSlots() int {
+	f, slots := p.fleet(), p.slots.count()
+	if f.SQL > 0 {
+		slots = p.reservedSlots()
+	}
+	return keptSlots(slots, f.Sidecars)
+}
+
+// keptSlots falls with the shortage. If a few sidecars too many made all of them connect for each request, the server
+// would spend its time on starting processes.
+func keptSlots(slots, sidecars int) int { return slots * slots / max(sidecars, slots+1) }
 
 // clientsTakeTurns is TakesTurns for the sessions of SQL clients.
 func (p *Pool) clientsTakeTurns() bool {

@@ -10,8 +10,8 @@ import (
 const (
 	// restAfter is how long a pool must have had no caller to keep only one session, which the Monitor then shares.
 	restAfter = 5 * time.Second
-	// While sidecars take turns, a pool closes its sessions once none has been in use for poolLinger. Its Monitor then
-	// opens one for a probe only every restingProbe.
+	// While sidecars take turns, a pool closes its sessions beyond keptSlots once none has been in use for poolLinger.
+	// Its Monitor then opens one for a probe only every restingProbe.
 	poolLinger   = 150 * time.Millisecond
 	restingProbe = 4 * time.Second
 )
@@ -33,7 +33,8 @@ func (p *Pool) atRest() bool {
 
 func (p *Pool) closeUnused() {
 	if p.TakesTurns() && p.admission.stats(time.Now()).InUse == 0 {
-		p.closeIdle(func(*pgx.Conn) bool { return true })
+		kept := p.keptSlots()
+		p.closeIdle(func(conn *pgx.Conn) bool { return linkOf(conn.PgConn()).slot > kept })
 	}
 }
 
