@@ -34,6 +34,17 @@ func (d division) fair() int {
 	return (d.slots + n - 1) / n
 }
 
+// longestPause is the pause between two waits with which all sidecars together wait for half of the time. Each wait
+// occupies a connect permit.
+func (d division) longestPause() time.Duration {
+	return min(max(2*time.Duration(d.sidecars)*slotWait, 4*shortTurn), longestDenial)
+}
+
+// jittered takes a random number in [0, 1).
+func jittered(pause time.Duration, random float64) time.Duration {
+	return time.Duration(float64(pause) * (0.75 + random/2))
+}
+
 // attempt says how a new session competes for a slot.
 type attempt struct {
 	level int
@@ -51,7 +62,9 @@ type claim struct {
 	attempt *attempt // under way
 	denials int      // in a row
 	retryAt time.Time
-	invited bool // a slot is probably free, so an attempt need not wait for retryAt or for the end of a turn
+	// surplusAt is retryAt for a wait beyond the fair number. Unlike retryAt it outlasts the turns that come meanwhile.
+	surplusAt time.Time
+	invited   bool // a slot is probably free, so an attempt need not wait for retryAt or for the end of a turn
 
 	keep      int // while it sheds
 	shedUntil time.Time
@@ -100,7 +113,9 @@ func (c *claim) denied(d division) bool {
 
 // due reports whether c may wait for a slot. Without a session to share, only the turn of the next holder delays it.
 func (c *claim) due(d division, now time.Time) bool {
-	return now.Sub(c.yieldedAt) >= shortTurn && (c.level(d) == 0 || !now.Before(c.retryAt))
+	level := c.level(d)
+	paused := now.Before(c.retryAt) || level >= d.fair() && c.denials > 0 && now.Before(c.surplusAt)
+	return now.Sub(c.yieldedAt) >= shortTurn && (level == 0 || !paused)
 }
 
 func (c *claim) mayOpen(d division, now time.Time) bool {
@@ -123,20 +138,30 @@ func (c *claim) granted(waited bool, now time.Time) {
 	}
 }
 
-// refused ends an attempt that has got none. random lies in [0, 1). Each wait occupies a connect permit, so the pause
-// grows until all sidecars together wait for at most half of the time.
+// refused ends an attempt that has got none. random lies in [0, 1).
 func (c *claim) refused(d division, now time.Time, random float64) {
 	waited := c.attempt.wait
-	c.attempt = nil
+	c.failed(d, now, random)
 	switch {
 	case waited:
 		c.denials = max(c.denials+1, 2)
-		longest := min(max(2*time.Duration(d.sidecars)*slotWait, 4*shortTurn), longestDenial)
-		pause := wait.BackoffAfter(c.denials-1, 2*shortTurn, longest)
-		c.retryAt = now.Add(time.Duration(float64(pause) * (0.75 + random/2)))
+		c.retryAt = now.Add(jittered(wait.BackoffAfter(c.denials-1, 2*shortTurn, d.longestPause()), random))
 	case c.denials == 0:
 		c.denials, c.retryAt = 1, now.Add(handOverTime)
 	}
+}
+
+// failed ends an attempt that has got no slot, or no connect permit. A sidecar that has its fair number then leaves the
+// permits to those that have not. Otherwise:
+//
+//  1. Nine sidecars have one of nine slots each, and wait in turn for a second one, which none of them yields.
+//  2. Each wait occupies the only connect permit.
+//  3. The tenth sidecar seldom gets that permit, and so cannot signal that it has no session.
+func (c *claim) failed(d division, now time.Time, random float64) {
+	if c.attempt.wait && c.attempt.level >= d.fair() {
+		c.surplusAt = now.Add(jittered(d.longestPause(), random))
+	}
+	c.attempt = nil
 }
 
 // observe takes what a probe has found.

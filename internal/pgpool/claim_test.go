@@ -71,7 +71,7 @@ func TestSurplus(t *testing.T) {
 }
 
 func TestASidecarWithSessionsAsksEverMoreRarely(t *testing.T) {
-	d, now := division{slots: 9, sidecars: 10}, epoch
+	d, now := division{slots: 19, sidecars: 10}, epoch
 	c := holding(1, 0, 2, 0)
 	var pauses []time.Duration
 	for len(pauses) < 7 {
@@ -95,6 +95,42 @@ func TestASidecarWithSessionsAsksEverMoreRarely(t *testing.T) {
 	c.refused(d, now, 0.5)
 	if c.update(Usage{Held: 1, Pinned: 1, Wanted: 2}, now); !c.mayOpen(d, now) || !c.begin(d, now).wait {
 		t.Error("its clients have no session to share, and it does not wait for one")
+	}
+}
+
+func TestASidecarWithItsFairNumberLeavesTheConnectPermitToOthers(t *testing.T) {
+	d := division{slots: 9, sidecars: 10}
+	for name, fail := range map[string]func(*claim, division, time.Time, float64){
+		"no slot": (*claim).refused, "no permit": (*claim).failed,
+	} {
+		c := holding(1, 0, 2, 0)
+		c.granted(true, epoch)
+		if !c.begin(d, epoch).wait {
+			t.Fatalf("%s: it does not wait even once", name)
+		}
+		fail(c, d, epoch, 0.5)
+
+		now := epoch.Add(time.Second)
+		if c.update(Usage{Wanted: 2}, now); !c.mayOpen(d, now) || !c.begin(d, now).wait {
+			t.Errorf("%s: it has lost its session, and does not wait for another", name)
+		}
+		c.granted(true, now)
+		if c.update(Usage{Held: 1, Wanted: 2}, now); c.mayOpen(d, now) {
+			t.Errorf("%s: its turn has ended the pause", name)
+		}
+		if now = epoch.Add(d.longestPause()); !c.mayOpen(d, now) || !c.begin(d, now).wait {
+			t.Errorf("%s: it does not wait after the pause", name)
+		}
+	}
+}
+
+func TestFewerSessionsStayTheMoreSidecarsTakeTurns(t *testing.T) {
+	for _, c := range []struct{ slots, sidecars, want int }{
+		{38, 39, 37}, {38, 40, 36}, {38, 76, 19}, {38, 1000, 1}, {5, 12, 2}, {1, 2, 0}, {9, 9, 8},
+	} {
+		if got := keptSlots(c.slots, c.sidecars); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
 	}
 }
 

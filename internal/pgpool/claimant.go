@@ -112,7 +112,7 @@ func (k *Claimant) Open(ctx context.Context, login Login) (*ClientSession, error
 		k.claim.granted(s.waited, now)
 		c.register(s)
 	case errors.Is(err, ErrNoConnectPermit): // the server was not asked
-		k.claim.attempt = nil
+		k.claim.failed(c.division(), now, rand.Float64())
 	case isRoleLimit(err): // no denial: the session of another user, closed to make room, would not help
 		k.claim.attempt = nil
 	case IsNoSlot(err):

@@ -2,6 +2,7 @@ package pgpool
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 )
 
@@ -20,7 +21,8 @@ type Allowance struct {
 
 type soleClaimant struct {
 	*Claimant
-	notify atomic.Pointer[func()]
+	notify  atomic.Pointer[func()]
+	opening sync.Mutex // a Claimant opens one session at a time
 }
 
 func (c *Clients) sole() *soleClaimant {
@@ -51,7 +53,10 @@ func (c *Clients) Report(u Usage, notify func()) (Allowance, error) {
 
 // Open is Claimant.Open.
 func (c *Clients) Open(ctx context.Context, login Login) (*ClientSession, error) {
-	return c.sole().Open(ctx, login)
+	s := c.sole()
+	s.opening.Lock()
+	defer s.opening.Unlock()
+	return s.Open(ctx, login)
 }
 
 // LostSlot reports whether s has lost its slot or must leave it, which Reusable covers too.
