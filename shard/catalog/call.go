@@ -69,6 +69,8 @@ func unavailable(err error) bool {
 		"53300", // it has no connection to spare
 		"55P03", "57014", "40001", "40P01":
 		return true
+	case "55000":
+		return pg.SeverityUnlocalized == "FATAL" // the database takes no connections at present
 	}
 	return strings.HasPrefix(pg.Code, "08")
 }
