@@ -339,6 +339,26 @@ func TestAFirstStartOutwaitsTheSentinels(t *testing.T) {
 	})
 }
 
+// Guards P3 and P6: the checks of a start that use a cache server hold for one that only Sentinels can name.
+func TestAStartFindsItsCacheServerThroughSentinels(t *testing.T) {
+	rig.Soak(t)
+	r := newFixture(t)
+	set, catalog := r.newReplicaSet(1, 1).startSentinels(), r.newDatabase("catalog")
+	c := r.start(withShard(set.plan(), catalog, r.newDatabase("user")), 1)
+	const lease = "rs:carry:ringside-start:1"
+	set.primary.do("CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "100000")
+	c.add().start()
+	if !strings.Contains(set.primary.do("SLOWLOG", "GET", "-1"), lease) {
+		t.Error("a sidecar has started without a turn")
+	}
+
+	other := r.newReplicaSet(1, 1).startSentinels()
+	r.start(other.plan(), 1)
+	r.closeDatabase(catalog)
+	c.Plan.Caches[0] = other.entry()
+	c.add().wantNoStart("the cache servers to another")
+}
+
 func TestAFailoverWaitsForTheCatalog(t *testing.T) {
 	rig.Soak(t)
 	r := newFixture(t)

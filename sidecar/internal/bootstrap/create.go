@@ -13,6 +13,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/wait"
+	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/peers"
@@ -95,28 +96,34 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	return topology.Succeed(t, lost)
 }
 
-// locateAll returns the servers of the configuration, in its order, each with its address or the one that its Sentinels
-// name.
+// locateAll returns the servers of the configuration, in its order, each as locate finds it.
 func (s *Starter) locateAll(ctx context.Context) []topology.Cache {
-	cfg := s.Config
-	caches := make([]topology.Cache, len(cfg.Caches))
+	caches := make([]topology.Cache, len(s.Config.Caches))
 	var wg sync.WaitGroup
-	for i, listed := range cfg.Caches {
+	for i, listed := range s.Config.Caches {
 		wg.Go(func() {
-			c := topology.Cache{Name: listed.Name, Weight: uint32(listed.Weight), State: topology.Active}
-			found, err := deployment.Locate(ctx, cfg, listed, s.ServerConfig(c).TLS)
-			if c.Addr = found.Addr; err != nil {
-				c.Addr = topology.UnknownAddr(c.Name)
-				s.Log.Warn("a cache server has no address yet; it will be used when it has", "server", c.Name, "error", err)
+			var err error
+			if caches[i], err = s.locate(ctx, listed); err != nil {
+				s.Log.Warn("a cache server has no address yet; it will be used when it has", "server", listed.Name, "error", err)
 			}
-			if listed.Sentinel != nil {
-				c.Sentinel = topology.SentinelRecord{Master: listed.Sentinel.Master, Epoch: found.Epoch}
-			}
-			caches[i] = c
 		})
 	}
 	wg.Wait()
 	return caches
+}
+
+// locate returns a server of the configuration with its address, or the one that its Sentinels name. With an error it
+// has topology.UnknownAddr.
+func (s *Starter) locate(ctx context.Context, listed config.Cache) (topology.Cache, error) {
+	c := topology.Cache{Name: listed.Name, Weight: uint32(listed.Weight), State: topology.Active}
+	found, err := deployment.Locate(ctx, s.Config, listed, s.ServerConfig(c).TLS)
+	if c.Addr = found.Addr; err != nil {
+		c.Addr = topology.UnknownAddr(c.Name)
+	}
+	if listed.Sentinel != nil {
+		c.Sentinel = topology.SentinelRecord{Master: listed.Sentinel.Master, Epoch: found.Epoch}
+	}
+	return c, err
 }
 
 // unmarked lists the servers that a new cluster may mark, by name.

@@ -77,14 +77,12 @@ func (s *Starter) readCopies(ctx context.Context) []shardCopy {
 func (s *Starter) readMarkers(ctx context.Context) []topology.Marker {
 	markers := make([]topology.Marker, len(s.Config.Caches))
 	var wg sync.WaitGroup
-	for i, c := range s.Config.Caches {
-		if c.Addr == "" {
-			continue
-		}
+	for i, listed := range s.Config.Caches {
 		wg.Go(func() {
-			server := s.ServerConfig(topology.Cache{Name: c.Name, Addr: c.Addr})
-			survey, _ := s.Handover.Survey(ctx, server, feed.Timeout, feed.Timeout)
-			markers[i] = survey.Marker
+			if c, err := s.locate(ctx, listed); err == nil {
+				survey, _ := s.Handover.Survey(ctx, s.ServerConfig(c), feed.Timeout, feed.Timeout)
+				markers[i] = survey.Marker
+			}
 		})
 	}
 	wg.Wait()

@@ -4,12 +4,10 @@ import (
 	"context"
 	cryptorand "crypto/rand"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"time"
 
 	"ringside/internal/wait"
-	"ringside/sidecar/config"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/topology"
 )
@@ -42,12 +40,14 @@ return -1`
 // awaitTurn returns when this sidecar may connect to the catalog, at once if the first cache server of its file fails.
 // The caller calls end when the shards are set up.
 func (s *Starter) awaitTurn(ctx context.Context) (end func()) {
-	i := slices.IndexFunc(s.Config.Caches, func(c config.Cache) bool { return c.Addr != "" })
-	if i < 0 || !peers.HasSeeds(s.Config) {
+	if len(s.Config.Caches) == 0 || !peers.HasSeeds(s.Config) {
 		return func() {}
 	}
-	listed, token := s.Config.Caches[i], cryptorand.Text()
-	client := s.Servers.Open(s.ServerConfig(topology.Cache{Name: listed.Name, Addr: listed.Addr}), turnCall)
+	server, err := s.locate(ctx, s.Config.Caches[0])
+	if err != nil {
+		return func() {}
+	}
+	client, token := s.Servers.Open(s.ServerConfig(server), turnCall), cryptorand.Text()
 	run := func(script string, keys ...string) (int, error) {
 		ctx, cancel := context.WithTimeout(ctx, turnCall)
 		defer cancel()
