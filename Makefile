@@ -101,14 +101,16 @@ staticcheck: # tests too; the tag changes the files of one package only
 
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results'; SQL across shards, SCATTER='--scale 0.1'
 	@scripts/setup bench pooler
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest)
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest
-	$(GO) run ./loadtest/sidebyside $(SIDE)
-	$(GO) run ./loadtest/rowcost $(COST)
-	$(GO) run ./loadtest/movecost $(MOVE)
-	$(GO) run ./loadtest/overload $(OVERLOAD)
-	$(GO) run ./loadtest/sqlcost $(SQLCOST)
-	$(GO) run ./loadtest/scattercost $(SCATTER)
+	missed=; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest) || missed=1; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest || missed=1; \
+	$(GO) run ./loadtest/sidebyside $(SIDE) && \
+	$(GO) run ./loadtest/rowcost $(COST) && \
+	$(GO) run ./loadtest/movecost $(MOVE) && \
+	$(GO) run ./loadtest/overload $(OVERLOAD) && \
+	$(GO) run ./loadtest/sqlcost $(SQLCOST) && \
+	$(GO) run ./loadtest/scattercost $(SCATTER) && \
+	test -z "$$missed" # a benchmark over its bound fails the target, and keeps no other from running
 
 proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, and as many reads of cached results; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, RUNS=^near or RUNS=results chooses
 	@scripts/setup race
