@@ -2,6 +2,8 @@ package membership
 
 import (
 	"net"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -9,9 +11,11 @@ import (
 
 const (
 	// goodbyes is how many peers are told of our leaving directly.
-	goodbyes = 8
+	goodbyes = 64
 	// goodbyePause is how long it is listened who else leaves at this time: memberlist's goodbye would be wasted on them.
 	goodbyePause = 100 * time.Millisecond
+	// goodbyeProbes is how many of the other peers are pinged in that pause, to find some that run.
+	goodbyeProbes = 16
 	// In rounds that far apart this many peers each are sent a ping that carries memberlist's goodbye, until it has been sent often enough,
 	// for so many rounds at most.
 	goodbyeEvery  = 50 * time.Millisecond
@@ -34,8 +38,12 @@ func (g *Gossip) sayGoodbye(ml *memberlist.Memberlist) {
 	g.rebuildState()
 	g.mu.Unlock()
 	g.tell(ml)
+	pings := &pinger{ml: ml, answered: map[string]bool{}}
 	if !g.nobodyStays() {
-		time.Sleep(min(goodbyePause, g.cfg.LeaveTimeout))
+		half := min(goodbyePause, g.cfg.LeaveTimeout) / 2
+		time.Sleep(half)
+		g.carry(pings, goodbyeProbes)
+		time.Sleep(half)
 	}
 	defer g.tell(ml)              // those who were told at first may all have gone
 	_ = ml.Leave(time.Nanosecond) // queues its message; the error says that it did not wait
@@ -48,7 +56,7 @@ func (g *Gossip) sayGoodbye(ml *memberlist.Memberlist) {
 			return
 		}
 		if round < goodbyeRounds {
-			g.carry(ml)
+			g.carry(pings, goodbyeFan)
 		}
 		time.Sleep(goodbyeEvery)
 	}
@@ -64,15 +72,47 @@ func (g *Gossip) tell(ml *memberlist.Memberlist) {
 	g.sendPacket(ml, p)
 }
 
-// carry pings some of those who are alive. Nobody waits for the answers, or for the time after which memberlist gives up on them.
-func (g *Gossip) carry(ml *memberlist.Memberlist) {
+// carry pings up to n live peers, and of those only the ones that have answered, if any has. Otherwise:
+//
+//  1. Many sidecars come and go, and some crash, which takes a while to notice.
+//  2. memberlist sends its goodbye only a few times, and here to peers that are gone.
+//  3. The sidecars that stay keep probing this one, and notice the next crash later still.
+func (g *Gossip) carry(pings *pinger, n int) {
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, to := range g.someAlive(goodbyeFan, "") {
+	peers := g.someAlive(len(g.tab.members), "")
+	g.mu.Unlock()
+	if present := pings.present(peers); len(present) > 0 {
+		peers = present
+	}
+	pings.ping(peers[:min(len(peers), n)])
+}
+
+// pinger remembers which peers have answered the pings of a goodbye. Safe for concurrent use.
+type pinger struct {
+	ml *memberlist.Memberlist
+
+	mu       sync.Mutex
+	answered map[string]bool // by name
+}
+
+// ping does not wait for the answers.
+func (p *pinger) ping(peers []target) {
+	for _, to := range peers {
 		go func() {
-			_, _ = ml.Ping(to.node.Name, &net.UDPAddr{IP: to.node.Addr, Port: int(to.node.Port)})
+			if _, err := p.ml.Ping(to.node.Name, &net.UDPAddr{IP: to.node.Addr, Port: int(to.node.Port)}); err == nil {
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				p.answered[to.node.Name] = true
+			}
 		}()
 	}
+}
+
+// present returns those of the peers that have answered.
+func (p *pinger) present(peers []target) []target {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(peers), func(to target) bool { return !p.answered[to.node.Name] })
 }
 
 // goodbyeSaid reports whether our last record has been gossiped as often as any, or nobody is left to hear it.
