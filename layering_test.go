@@ -26,7 +26,9 @@ func together() map[string][]string {
 }
 
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
-func common() []string { return []string{"internal/wait", "internal/redisinfo", "internal/pgcatalog"} }
+func common() []string {
+	return []string{"internal/wait", "internal/redisinfo", "internal/pgcatalog", "internal/display"}
+}
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
 const beside = -1
