@@ -34,6 +34,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   cached_tables: [users]          # default: none. A new cluster caches the results that read only these tables;
                                   # later, `ringside table cache` and `uncache` change that
   max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
+  max_other_clients: 32           # of those, in other databases of the home shard's server; then 53300. 0 refuses all
   max_waiting: 10000              # clients of one event loop that wait for a session of one shard; then 53300
   query_wait: 3s                  # how long one of them waits; then 53300
   lock_wait: 0s                   # for a lock, in a transaction on several shards; then 40P01. 0s: as query_wait

@@ -87,7 +87,7 @@ func postgresConfig(cfg *config.Config) pgwire.Config {
 		LockWait: p.LockWait, MaxMemory: int(p.MaxMemory), WriteTimeout: cfg.Limits.ShardWriteTimeout,
 		QueueLimit: p.MaxWaiting, QueryWait: p.QueryWait, IdleTransaction: p.IdleTransaction, ViewTTL: cfg.ViewTTL,
 		ResultTTL: p.ResultTTL, ResultRate: int(p.ResultRate), VerifyRate: cfg.VerifyRate,
-		ConsistentReads: p.ConsistentReads, Loops: sqlLoops(cfg),
+		ConsistentReads: p.ConsistentReads, Loops: sqlLoops(cfg), MaxOtherClients: p.MaxOtherClients,
 	}
 	for _, u := range p.Users {
 		c.Users[u.Name] = pgwire.User{Password: string(u.Password), SessionMode: u.PoolMode == "session"}

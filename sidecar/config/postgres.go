@@ -34,6 +34,9 @@ type Postgres struct {
 	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
 	MaxStatements   int           `yaml:"max_statements"` // prepared, per client
 
+	// MaxOtherClients bounds the clients of other databases on the home shard's server. 0 refuses them.
+	MaxOtherClients int `yaml:"max_other_clients"`
+
 	// ConsistentReads keeps every read from seeing half of a transaction.
 	ConsistentReads bool `yaml:"consistent_reads"`
 
@@ -60,7 +63,7 @@ func (p *Postgres) setDefaults() {
 	p.Listen, p.SocketMode = "127.0.0.1:"+postgresPort, ownerOnly
 	p.MaxClients, p.MaxWaiting, p.MaxMessage, p.MaxStatements = 10000, 10000, 64*mib, 10000
 	p.QueryWait, p.IdleTransaction, p.MaxMemory = 3*time.Second, 5*time.Minute, 256*mib
-	p.ResultTTL, p.ResultRate = 10*time.Minute, 512<<10
+	p.ResultTTL, p.ResultRate, p.MaxOtherClients = 10*time.Minute, 512<<10, 32
 }
 
 func (u *PostgresUser) setDefaults() { u.PoolMode = "transaction" }
@@ -150,6 +153,7 @@ func (c *Config) checkPostgres(d *decoder) {
 	p.checkUsers(d)
 	p.checkCachedTables(d)
 	checkRange(d, "postgres.max_clients", p.MaxClients, 1, maxClients)
+	checkRange(d, "postgres.max_other_clients", p.MaxOtherClients, 0, maxClients)
 	checkRange(d, "postgres.max_waiting", p.MaxWaiting, 1, maxClients)
 	checkRange(d, "postgres.query_wait", p.QueryWait, time.Millisecond, time.Hour)
 	if p.LockWait != 0 {

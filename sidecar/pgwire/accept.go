@@ -23,6 +23,8 @@ const (
 	// and libpq shows a refusal only if it comes after the negotiation of TLS. Further ones are refused unread.
 	maxSurplus     = 128
 	surplusTimeout = 5 * time.Second
+
+	codeUnknownDatabase = "3D000"
 )
 
 var (
@@ -127,6 +129,11 @@ func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
 		s.cancel(*r.Cancel)
 	case r.Database == consoleDatabase:
 		s.serveConsole(s.loginCtx, r)
+	case s.relays(r.Database):
+		if refusal := s.others.serve(s.loginCtx, r); refusal != nil {
+			s.noteFailure(a.RemoteAddr(), refusal)
+			login.Refuse(r.Conn, refusal)
+		}
 	default:
 		refusal := s.handOver(r)
 		if refusal != nil {
@@ -178,6 +185,9 @@ func (s *Server) noteFailure(client net.Addr, err error) {
 // cancel returns when the request has reached the shards. Its sender waits for the close, so that the request cannot
 // hit its next statement.
 func (s *Server) cancel(key login.CancelKey) {
+	if s.others.cancel(s.loginCtx, key) {
+		return
+	}
 	done := make(chan struct{})
 	if e := s.engines.of(key.PID); !e.runner.Submit(func() { e.cancel(key, func() { close(done) }) }) {
 		return
@@ -220,11 +230,18 @@ func (s *Server) fairSlots() int {
 	return least
 }
 
+// relays reports whether the clients of a database go to the home shard's server, and not to an engine.
+func (s *Server) relays(database string) bool {
+	name, _, _ := strings.Cut(database, "/")
+	return name != s.cfg.Database && s.cfg.MaxOtherClients > 0 && len(s.deps.Topology.Current().Shards) > 0
+}
+
 // resolveDatabase checks the database that a client asks for, and returns the shard that it names, if any.
 func resolveDatabase(asked, served string, t *topology.Topology) (shard string, _ *login.Error) {
 	unknown := func(hint string, args ...any) *login.Error {
 		return &login.Error{
-			Code: "3D000", Message: fmt.Sprintf("database %q does not exist", asked), Hint: fmt.Sprintf(hint, args...),
+			Code: codeUnknownDatabase, Message: fmt.Sprintf("database %q does not exist", asked),
+			Hint: fmt.Sprintf(hint, args...),
 		}
 	}
 	name, shard, namesShard := strings.Cut(asked, "/")

@@ -41,6 +41,8 @@ type Config struct {
 	MaxStatements int // prepared, per client
 	MaxMemory     int // bytes of all large statements together; 0: no limit
 
+	MaxOtherClients int // of other databases on the home shard's server; 0: they are refused
+
 	QueueLimit      int           // clients of one loop that wait for a session of one shard
 	QueryWait       time.Duration // how long one of them waits
 	LockWait        time.Duration // for a lock, in a transaction on several shards; 0: QueryWait

@@ -19,6 +19,7 @@ type Server struct {
 	deps    Deps
 	access  atomic.Pointer[access]
 	engines *engines
+	others  *otherDatabases
 
 	snapshots snapshots
 
@@ -49,6 +50,7 @@ func New(cfg Config, deps Deps) (s *Server, err error) {
 	s = &Server{cfg: cfg, deps: deps, ready: make(chan struct{})}
 	s.Reload(cfg)
 	s.deps.User = s.user
+	s.others = &otherDatabases{cfg: &s.cfg, deps: &s.deps, cancels: map[login.CancelKey]func(context.Context) error{}}
 	if s.engines, err = newEngines(cfg, s.deps); err != nil {
 		return nil, err
 	}
