@@ -19,7 +19,8 @@ func parametersOf(st *exec.Statement) int {
 
 // endsTransaction reports whether a failed transaction accepts the statement.
 func endsTransaction(st *exec.Statement) bool {
-	return st.Is(plan.Commit) || st.Is(plan.Rollback) || st.Is(plan.RollbackTo)
+	return st.Is(plan.Commit) || st.Is(plan.Rollback) || st.Is(plan.RollbackTo) ||
+		st.Is(plan.Refused) && st.Plan.Tag == plan.PrepareTag
 }
 
 // statements are the prepared statements of one client, by the names that it gave them.

@@ -171,6 +171,8 @@ func (a *analyzer) transaction(t *ast.TransactionStmt) {
 		a.Kind, a.Tag = Release, "RELEASE"
 	case ast.TransactionStmtKind_TRANS_STMT_ROLLBACK_TO:
 		a.Kind, a.Tag = RollbackTo, "ROLLBACK"
+	case ast.TransactionStmtKind_TRANS_STMT_PREPARE:
+		a.Kind, a.Tag, a.Refusal = Refused, PrepareTag, errTwoPhase
 	default:
 		a.Kind, a.Refusal = Refused, errTwoPhase
 	}

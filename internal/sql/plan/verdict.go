@@ -75,5 +75,8 @@ func unparsable(err error) bind.Verdict {
 		Hint:   "Correct it." + bind.OrOverride}
 }
 
+// PrepareTag is the Tag of PREPARE TRANSACTION, which is refused.
+const PrepareTag = "PREPARE TRANSACTION"
+
 var errTwoPhase = &syntax.Error{Code: "0A000", Message: "prepared transactions are not supported through ringside",
 	Hint: "Use COMMIT, or connect to the shard itself."}

@@ -33,6 +33,11 @@ func (c *Client) Control(st *exec.Statement) error {
 		return x.finish()
 	case plan.RollbackTo:
 		return x.rollbackTo()
+	case plan.Refused:
+		x.committing = st.Plan.Tag == plan.PrepareTag // so that the error ends the transaction, as on a server
+		if x.committing && x.failed {
+			return x.finish()
+		}
 	}
 	if err := x.Usable(); err != nil {
 		return err
