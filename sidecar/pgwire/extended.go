@@ -87,7 +87,7 @@ func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 		return err
 	}
 	var s *txn.Session
-	if bound && !st.Plan.Unparsed {
+	if bound && !st.Plan.Unparsed && !st.Plan.ReadsLastValues() { // which decide its route
 		w.binding.Params.Types = st.Types
 		s, _, err = w.Router().Choose(st, &w.binding.Params)
 	} else {

@@ -20,7 +20,10 @@ import (
 // The answer is relayed as it arrives. txn.Transaction.Conclude waits for it at the end of the batch, and commits.
 func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	router := w.Router()
-	st, err := router.WithIDs(st, b)
+	st, err := router.WithLastValues(st, b)
+	if err == nil {
+		st, err = router.WithIDs(st, b)
+	}
 	if err != nil {
 		return portal{}, err
 	}

@@ -225,9 +225,9 @@ func insertBesideSequences(t *testing.T, c *cluster) {
 	app.want("5001", "insert into tickets default values returning id")
 	app.want("5002", "select nextval('tickets_id_seq')")
 	app.want("5003", "insert into tickets default values returning id")
-	app.wantError("0A000", "select currval('tickets_id_seq')")
-	app.wantError("0A000", "select currval(pg_get_serial_sequence('tickets', 'id'))")
-	app.wantError("0A000", "select lastval()")
+	app.want("5003", "select currval('tickets_id_seq')")
+	app.want("5003", "select currval(pg_get_serial_sequence('tickets', 'id'))")
+	app.want("5003", "select lastval()")
 	app.want("t", "select nextval('other_numbers') = currval('other_numbers')")
 
 	busy()

@@ -15,6 +15,7 @@ type behavior struct {
 	functions map[Name]overloads
 	// plainExpressions says that no operator, cast or domain calls a function that is interpreted and not harmless.
 	plainExpressions bool
+	draws            drawIndex
 }
 
 // overloads sums up the functions that have one name.
@@ -23,7 +24,7 @@ type overloads struct{ builtIn, user, harmful bool }
 func newBehavior(c pgcatalog.Snapshot) behavior {
 	b := behavior{
 		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
-		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0,
+		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0, draws: newDrawIndex(c),
 	}
 	harmless := harmlessFunctions(c)
 	for _, f := range c.Functions {

@@ -24,6 +24,8 @@ type Reach struct {
 	CallsUsers bool
 	// Unique says how it may give rows values that must be unique on all shards.
 	Unique bind.UniqueWrites
+	// Draws are the sequences that it may use besides those of its own calls of nextval and setval. nil: none.
+	Draws *bind.Draws
 }
 
 // callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
@@ -34,6 +36,7 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		Effects: s.Effects, HidesCalls: schema.HidesCalls(path, s.names.Relations),
 		Tables: qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
 	}
+	r.Draws = drawsOf(s, schema, path)
 	r.CallsUsers = s.Effects.Has(bind.Executes) || s.Kind == Query && s.names.Body != ""
 	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
 	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {

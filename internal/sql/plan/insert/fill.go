@@ -201,17 +201,3 @@ func (s *insert) keyOf(c *column, cell cell) (bind.Key, bool) {
 	}
 	return s.keys.Stored(s.relation, cell.text, c.source, false, s.Session.UTF8)
 }
-
-// ReadsDrawn reports whether a statement may ask currval or lastval for a value of one of some sequences.
-func ReadsDrawn(text []byte, backslashes bool, schema *bind.Schema, path []string, drawn []uint32) bool {
-	for r := newReader(text, backslashes); !r.ended(); {
-		name := r.Name()
-		if r.advance(); name != "currval" && name != "lastval" || !r.accept("(") {
-			continue
-		}
-		if sequence := r.sequence(schema, path); sequence == 0 || slices.Contains(drawn, sequence) {
-			return true
-		}
-	}
-	return false
-}

@@ -246,22 +246,6 @@ func TestDirect(t *testing.T) {
 	}
 }
 
-func TestReadsDrawn(t *testing.T) {
-	for sql, want := range map[string]bool{
-		`select lastval()`: true,
-		`select pg_catalog."currval"('public.T_ID_SEQ')`:    true,
-		`select currval($1)`:                                true,
-		`select currval('other' || '_seq')`:                 true,
-		`select currval('other'), currval('t_id_seq')`:      true,
-		`select currval('other'::regclass), 'lastval()'`:    false,
-		`select lastval from t where nextval('t_id_seq')>0`: false,
-	} {
-		if got := ReadsDrawn([]byte(sql), false, testSchema, []string{"public"}, []uint32{10}); got != want {
-			t.Errorf("%s: got %t", sql, got)
-		}
-	}
-}
-
 // NewDirect is given texts that no server has accepted.
 func FuzzDirect(f *testing.F) {
 	for _, sql := range []string{

@@ -90,9 +90,11 @@ type Manager struct {
 	gates     gates
 	apart     apartSequences
 	relays    relays
-	clients   map[*Client]struct{}
-	sessions  map[*Session]struct{}
-	spares    task.Spares[Transaction]
+	// unreadable has the users whose sessions are not asked for their last values, with the time until which.
+	unreadable map[string]time.Time
+	clients    map[*Client]struct{}
+	sessions   map[*Session]struct{}
+	spares     task.Spares[Transaction]
 }
 
 // NewManager returns a Manager without clients and sessions.
@@ -101,7 +103,7 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
 		Schemas: deps.Schemas,
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
-		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
+		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{}, unreadable: map[string]time.Time{},
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
 	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}

@@ -26,7 +26,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(c.sequences.watch(s, st), r.noteEffects()); err != nil {
+	if err := cmp.Or(c.sequences.watch(s, st, p), r.noteEffects()); err != nil {
 		return err
 	}
 	effects := r.route.Effects

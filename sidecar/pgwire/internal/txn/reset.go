@@ -58,6 +58,7 @@ func (s *Session) configure(wanted *settings) error {
 	}
 	sql := resetSettingsSQL
 	if s.foreign {
+		s.readValues()
 		sql += resetRestSQL(s)
 	}
 	s.quiet, s.settings = true, unknownSettings
@@ -80,6 +81,9 @@ func (s *Session) sendReset(wanted *settings) bool {
 	}
 	s.reset.from = s.Next()
 	s.Post(beginStatement, wire.NoArguments)
+	if s.foreign && s.readValues() {
+		s.Flush() // or their client would wait for the statement of this one
+	}
 	for _, st := range resetSettings {
 		s.Post(st, wire.NoArguments)
 	}

@@ -5,12 +5,10 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
 
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
-	"ringside/internal/sql/plan/insert"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard"
@@ -19,8 +17,12 @@ import (
 // sequences gives a client's new rows the values of the home shard's sequences, and keeps the client's own use of them
 // right. It implements exec.Sequences.
 type sequences struct {
-	c     *Client
-	drawn []uint32 // those from which the sidecar has drawn for the client
+	c *Client
+
+	values    lastValues
+	pending   []*sessionValues // that values lacks so far
+	statement *bind.Draws      // of the statement for which ids are drawn
+	batchAt   uint64           // the clock of values when the batch began
 }
 
 var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid)
@@ -42,9 +44,9 @@ func (q *sequences) NextInSession(r ids.Request) ([]int64, error) { return q.dra
 
 // drawAside takes values from a block, or from a session of the sidecar's own. It returns too few if that is refused.
 func (q *sequences) drawAside(r ids.Request) ([]int64, error) {
-	q.noteDrawn(r.Sequence)
 	values := q.c.m.deps.IDs.Begin(r)
 	if len(values) == r.Count {
+		q.noteDrawn(r, values)
 		return values, nil
 	}
 	var err error
@@ -59,6 +61,7 @@ func (q *sequences) drawAside(r ids.Request) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
+	q.noteDrawn(r, values)
 	return values, nil
 }
 
@@ -70,7 +73,6 @@ func (q *sequences) drawsInSession() bool {
 
 // drawInSession appends the values that are missing, from the transaction's session on the home shard.
 func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error) {
-	q.noteDrawn(r.Sequence)
 	q.c.tx.ids.inSession = true
 	home, err := q.c.tx.include(q.c.m.topology().Home())
 	switch {
@@ -85,7 +87,9 @@ func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error
 	}
 	home.effects |= bind.Traces
 	q.c.tx.limitLockWaits(home)
-	return q.c.m.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
+	q.keepLatest(home)
+	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
+	values, err = q.c.m.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
 		rows, err := home.Fetch(nextValuesStatement, wire.Int4(r.Sequence), wire.Int4(uint32(n)))
 		drawn := make([]int64, len(rows))
 		for i, row := range rows {
@@ -96,6 +100,8 @@ func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error
 		}
 		return drawn, errors.Join(err, q.c.task.Interrupted())
 	})
+	q.noteDrawn(r, values)
+	return values, err
 }
 
 // Check precedes nextval in a client's session. On the home shard it waits until the sequences are raised, if
@@ -114,15 +120,14 @@ func (q *sequences) Check(session exec.Session) (err error) {
 	return cmp.Or(err, q.c.task.Interrupted())
 }
 
-func (q *sequences) noteDrawn(sequence uint32) {
-	if !slices.Contains(q.drawn, sequence) {
-		q.drawn = append(q.drawn, sequence)
+func (q *sequences) noteDrawn(r ids.Request, values []int64) {
+	if len(values) == r.Count && r.Count > 0 {
+		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence))
 	}
 }
 
-// watch notes a statement that sets a sequence. It refuses one that asks for a value which the sidecar has
-// drawn for the client: the session would answer with an older one.
-func (q *sequences) watch(s *Session, st *exec.Statement) error {
+// watch precedes each statement, and notes what it does to sequences.
+func (q *sequences) watch(s *Session, st *exec.Statement, p exec.Placement) error {
 	if !s.sequencesChecked && st.Plan.MayCallNextval(q.c.tx.schema) {
 		if err := q.Check(s); err != nil {
 			return err
@@ -130,16 +135,7 @@ func (q *sequences) watch(s *Session, st *exec.Statement) error {
 	}
 	c := q.c
 	c.tx.setsSequence = c.tx.setsSequence || st.Plan.Calls("setval")
-	if len(q.drawn) == 0 || !st.Plan.Calls("currval") && !st.Plan.Calls("lastval") {
-		return nil
-	}
-	schema := q.c.m.Schemas.Current(q.c.m.topology())
-	if schema != nil &&
-		!insert.ReadsDrawn(st.Scanned.Text, c.dialect.Backslashes, schema, c.dialect.SearchPath, q.drawn) {
-		return nil
-	}
-	return sqlerr.Refuse(sqlerr.NotSupported, "Read the id with INSERT ... RETURNING.",
-		"currval and lastval do not know the ids that the sidecar has drawn for rows of sharded tables")
+	return q.follow(s, st, p)
 }
 
 // dropBlocks follows the end of a transaction, before the client learns of it.

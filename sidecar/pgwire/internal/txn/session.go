@@ -40,6 +40,9 @@ type Session struct {
 	reset            resetRun
 	sequencesChecked bool // see sequences.Check
 
+	values  *sessionValues // nil: it has none that a client may ask for
+	reading resetRun       // the messages of the last readValues
+
 	watched   backend.Position // Next at the last tick of its client's watchdog
 	idleLimit time.Duration    // after which the server may end it in the pool; 0: none
 
@@ -181,6 +184,7 @@ func (l *listener) Receive(m wire.Message) {
 	switch {
 	case l.relay != nil:
 		l.relay.receive(m)
+	case c == nil: // a collector has it
 	case m.Kind() == wire.Notification:
 		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
 			c.front.Notify((*Session)(l), m)
@@ -233,7 +237,10 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 }
 
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
+	(*Session)(l).noteUnreadable(pg.Code)
 	switch pg.Code {
+	case sqlerr.WrongState:
+		return (*Session)(l).explainUndefined(pg)
 	case sqlerr.LaterEpoch, sqlerr.NotOwner, sqlerr.Frozen, sqlerr.Closed:
 		if refusal := unseenReferenceWrite(l.claims.Since, pg); refusal != nil {
 			return refusal

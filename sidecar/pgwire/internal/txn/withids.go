@@ -25,6 +25,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	if direct == nil {
 		return st, err
 	}
+	r.c.sequences.statement = r.route.Draws
 	var values []int64
 	var fills []filling
 	for _, d := range direct.Draws {
