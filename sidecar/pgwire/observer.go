@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
 	"ringside/sidecar/internal/sqlstats"
 )
 
@@ -30,6 +31,7 @@ type observer struct {
 	recent [2048]struct {
 		hash  uint64
 		shape *sqlstats.Shape
+		form  *sqlstats.Form
 	}
 	seed    maphash.Seed
 	text    []byte
@@ -44,24 +46,36 @@ func newObserver(loop *evloop.Loop, counts *sqlstats.Statements, slowLog SlowLog
 	return o
 }
 
-// shapeOf returns nil for an empty statement.
-func (o *observer) shapeOf(st *exec.Statement) *sqlstats.Shape {
+// shapeOf returns no shape for an empty statement, and a form only for a query. path is the client's search path.
+func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, *sqlstats.Form) {
 	switch {
 	case st == nil:
-		return o.cursor
+		return o.cursor, nil
 	case st.Plan == nil:
-		return nil
+		return nil, nil
 	case st.Plan.Unparsed: // its quotes may be wrong, and so its strings may look like words
-		return o.unknown
+		return o.unknown, nil
 	}
 	scanned := st.Scanned.Shape
 	hash := maphash.Bytes(o.seed, scanned[:min(len(scanned), hashedShape)])
+	if hint := st.Scanned.Hint; hint.Shard != nil { // a form has the kind of its hint, which the scanner's shape lacks
+		hash++
+	} else if hint.Key != nil {
+		hash--
+	}
 	recent := &o.recent[hash%uint64(len(o.recent))]
 	if recent.hash != hash || recent.shape == nil {
 		o.text = st.Scanned.AppendNormalized(o.text[:0])
-		recent.hash, recent.shape = hash, o.table.Shape(o.text)
+		recent.hash, recent.shape, recent.form = hash, o.table.Shape(o.text), nil
 	}
-	return recent.shape
+	if st.Is(plan.Query) && (recent.form == nil || !recent.form.Serves(path)) {
+		// The code of a DO block is a literal, so its form would tell nothing.
+		if o.text = o.text[:0]; len(scanned) <= hashedShape && len(st.Scanned.Text) < exec.LongText && !st.Plan.IsBlock() {
+			o.text = st.Scanned.AppendForm(o.text)
+		}
+		recent.form = o.table.Form(o.text, path)
+	}
+	return recent.shape, recent.form
 }
 
 // add takes the record of a statement of c that has ended at a time.

@@ -99,7 +99,8 @@ func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	}
 	r.entries = append(r.entries, entry{})
 	e := r.last()
-	e.Shape, e.Route, e.statement, e.awaits, e.began = r.observer.shapeOf(st), routeOfKind(st), st, awaits, r.arrived
+	e.Shape, e.Form = r.observer.shapeOf(st, r.client.Dialect().SearchPath)
+	e.Route, e.statement, e.awaits, e.began = routeOfKind(st), st, awaits, r.arrived
 	if r.unrelated = false; !r.repeated.IsZero() {
 		e.began, r.repeated = r.repeated, time.Time{}
 	}

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/pgwire/internal/txn"
 )
 
 // newRecorder returns a recorder, and the output that it watches.
@@ -22,7 +23,7 @@ func newRecorder(t testing.TB) (*recorder, *wire.Output) {
 	}
 	t.Cleanup(loop.Stop)
 	r := &recorder{}
-	r.assign(newObserver(loop, &sqlstats.Statements{}, nil), nil)
+	r.assign(newObserver(loop, &sqlstats.Statements{}, nil), &client{Client: &txn.Client{}})
 	return r, &wire.Output{Watcher: r}
 }
 

@@ -70,6 +70,7 @@ func MergeShapes(parts []Shapes) (out Shapes) {
 	places := map[uint64]int{}
 	for _, part := range parts {
 		out.All.merge(part.All)
+		out.Forms, out.Queries = append(out.Forms, part.Forms...), out.Queries+part.Queries
 		for _, s := range part.Kept {
 			if i, known := places[s.ID]; known {
 				out.Kept[i].merge(s.Sums)

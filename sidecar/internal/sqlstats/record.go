@@ -40,6 +40,7 @@ const (
 // Record is what is known of a statement when it has ended.
 type Record struct {
 	Shape     *Shape
+	Form      *Form // nil unless it is a query
 	Route     Route
 	Lookup    Lookup
 	Continued bool // it is a further Execute of a portal, and so no call of its own

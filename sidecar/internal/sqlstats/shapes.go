@@ -71,11 +71,13 @@ func cutReason(reason string) string {
 	return reason[:maxReason] + "..."
 }
 
-// Table keeps the shapes that matter most, in bounded memory. The zero value is empty. It is for one goroutine.
+// Table keeps the shapes and the forms that matter most, in bounded memory. The zero value is empty. It is for one
+// goroutine.
 type Table struct {
 	byID    map[uint64]*Shape
 	records uint64
 	all     Sums
+	forms   forms
 }
 
 // Shape returns the shape of a normalized text. A new one enters the table with its first record. A caller may keep the
@@ -103,6 +105,7 @@ func (t *Table) Add(r *Record) {
 	s.used = t.records
 	s.add(r)
 	t.all.add(r)
+	t.forms.add(r)
 }
 
 // list returns the table's shape with the ID of s, which is s unless there is another.
@@ -157,11 +160,14 @@ func (t *Table) makeRoom() {
 type Shapes struct {
 	All  Sums // also of the shapes that were dropped
 	Kept []Shape
+
+	Forms   []Form // one may be there once for each event loop
+	Queries uint64 // the calls of all forms, also of those that were not kept
 }
 
 // Copy returns the shapes in no order.
 func (t *Table) Copy() Shapes {
-	c := Shapes{All: t.all, Kept: make([]Shape, 0, len(t.byID))}
+	c := Shapes{All: t.all, Kept: make([]Shape, 0, len(t.byID)), Forms: t.forms.copy(), Queries: t.forms.queries}
 	for _, s := range t.byID {
 		c.Kept = append(c.Kept, *s)
 	}
