@@ -313,13 +313,15 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		s.reporter.SQLStats, s.reporter.SQLShapes = s.postgres.Stats, s.postgres.Shapes
 	}
 	report := s.reporter
+	rehearsals := &operator.Rehearsals{Topology: held, Fleet: s.fleet, Shapes: report.SQLShapes}
+	rehearsals.Ask = peers.NewQuery(s.peers, peers.TopicForms, rehearsals.OwnForms).Ask
 	samples := peers.NewQuery(s.peers, peers.TopicFigures, func(struct{}) admin.Sample { return s.admin.Sample() })
 	askSamples := func(ctx context.Context) (map[string]admin.Sample, []string) { return samples.Ask(ctx, struct{}{}) }
 	s.admin, err = admin.New(adminConfig(cfg), admin.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Ready: s.isReady, Change: s.caches.Change,
-		Shards: constraints.Verifying(s.shards.Handlers()), Tables: constraints.Tables(cached.Handlers()),
+		Shards: constraints.Verifying(s.shards.Handlers()), Tables: rehearsals.Tables(constraints.Tables(cached.Handlers())),
 		Members: report.Members, Pools: report.Pools, Counts: report.Counts, Progress: report.Progress,
-		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys,
+		Invalidation: report.Invalidation, Verify: report.Verify, HotKeys: report.HotKeys, Forms: rehearsals.Forms,
 		Status: operator.NewOverseer(report, s.caches, s.isReady).Status, CacheUsage: report.CacheUsage,
 		Latency: report.Latency, Samples: askSamples, Balancer: s.balancer.Handlers(), SQL: report.SQL,
 		RestorePoint: s.shards.RestorePoint, Statements: peers.NewQuery(s.peers, peers.TopicStatements, report.Statements).Ask,

@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
+	"ringside/internal/rehearsal"
 	"ringside/sidecar/admin"
 )
 
@@ -122,6 +123,9 @@ func printSteps(env *environment, change admin.TableChange) error {
 	}
 	for _, note := range change.Notes {
 		fmt.Fprintf(&text, "note: %s\n", display.Printable(display.OneLine(note)))
+	}
+	if change.Rehearsal != nil {
+		text.WriteString(rehearsal.Text(change.Rehearsal))
 	}
 	_, err := fmt.Fprint(env.stdout, text.String())
 	return err

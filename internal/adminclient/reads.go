@@ -67,6 +67,11 @@ func (c *Client) Statements(ctx context.Context, by admin.StatementOrder, n int)
 	return get[admin.Statements](ctx, c, "/statements", url.Values{"by": {string(by)}, "n": {strconv.Itoa(n)}})
 }
 
+// StatementForms returns the forms of the cluster's queries.
+func (c *Client) StatementForms(ctx context.Context) (Answer[admin.StatementForms], error) {
+	return get[admin.StatementForms](ctx, c, "/statements/forms", nil)
+}
+
 // Progress returns the cluster's identity, its problems and the changes in progress. Its Format is 0 if the sidecar's
 // build predates formats; such a build reports no weights, cancellations or adoptions.
 func (c *Client) Progress(ctx context.Context) (Answer[admin.Progress], error) {

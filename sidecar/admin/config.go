@@ -65,6 +65,8 @@ type Deps struct {
 	Samples func(ctx context.Context) (answers map[string]Sample, silent []string)
 	// Statements asks all live sidecars for the shapes of their SQL statements, within ctx. It may be nil.
 	Statements func(ctx context.Context, q StatementQuestion) (answers map[string]Statements, silent []string)
+	// Forms asks all live sidecars for the forms of their queries, within ctx. It may be nil.
+	Forms func(ctx context.Context) StatementForms
 	// Shards is about shards and moves between them.
 	Shards Shards
 	// Tables is about the placement of tables, and flushes. It may be left empty.

@@ -145,6 +145,10 @@ var getRoutes = map[string]struct{ fields, text string }{
 			"`by=time`, `calls` or `errors`. Sums run from each sidecar's start, and `all` includes the shapes that " +
 			"are not listed. `routes` has the calls by route. `hit_ratio` is the share of all calls that the cache " +
 			"answered, or -1 if none was looked up. `silent` names sidecars that did not answer within two seconds."},
+	"/statements/forms": {refpage.Fields[StatementForms](),
+		"The cluster's most frequent queries, as a [rehearsal](../guides/sharding.md#rehearse) routes them: valid SQL " +
+			"in which 1, 2 and so on stand for all values, and lists have at most 8 elements. `calls` counts all " +
+			"statements, and `queries` those that a form stands for, listed or not."},
 	"/hotkeys": {refpage.Fields[HotKeys](),
 		"This sidecar's `n=20` busiest keys, from samples, in uses per second. `at_least` excludes the possible " +
 			"overcount. `keys` covers database 0, includes cache hits and cuts names to 256 bytes; the other lists " +

@@ -36,6 +36,7 @@ func (s *Server) newRoutes() routes {
 		"/pools":        http.HandlerFunc(s.servePools),
 		hotKeysPath:     http.HandlerFunc(s.serveHotKeys),
 		statementsPath:  http.HandlerFunc(s.serveStatements),
+		formsPath:       http.HandlerFunc(s.serveForms),
 		movesPath:       http.HandlerFunc(s.serveMoves),
 		movePlanPath:    http.HandlerFunc(s.serveMovePlan),
 		moveVerifyPath:  http.HandlerFunc(s.serveMoveVerify),

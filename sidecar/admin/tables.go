@@ -96,6 +96,8 @@ type TableChange struct {
 	Steps  []string `json:"steps"`            // what is done, or would be, in order
 	Notes  []string `json:"notes"`            // what the operator should know
 	Epoch  uint64   `json:"epoch"`
+	// Rehearsal is nil but for a dry run that shards or copies tables, while the home shard has all rows.
+	Rehearsal *Rehearsal `json:"rehearsal,omitempty"`
 }
 
 // All returns the tables that it is about.
