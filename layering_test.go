@@ -58,6 +58,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
+		"internal/rehearsal",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -188,7 +189,12 @@ func floors() map[string]place {
 			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
 			"internal/display", "internal/pgpool",
 		}, offline},
-		"internal/doctor": {5, []string{
+		"internal/rehearsal": {5, append([]string{
+			"internal/panics", "internal/sql/exec", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/plan/scatter",
+			"internal/sql/sqlerr", "internal/sql/wire", "sidecar/admin", "sidecar/topology",
+		}, bound...), "it is pure, and routes by the SQL port's own planners"},
+		"internal/doctor": {6, []string{
+			"internal/rehearsal", "sidecar/admin",
 			"internal/check", "internal/pgcatalog/fetch",
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
@@ -210,7 +216,7 @@ func floors() map[string]place {
 		"loadtest/internal/bench": {beside, []string{"resp", "internal/relay", "internal/childproc", "internal/realredis", "internal/localcluster", "loadtest/gauge"},
 			"it runs the program from outside: it must be able to measure any build"},
 		"sidecar":      {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
-		"cmd/ringside": {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
+		"cmd/ringside": {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/rehearsal", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
 		"loadtest":     {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
 		"loadtest/sidebyside": {programs, []string{"loadtest/internal/bench", "resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build of them"},
