@@ -60,6 +60,7 @@ type database struct {
 	defs *pgcatalog.Definitions // nil unless it is a shard
 	// values estimates, by table and column, how many different ones there are. It is read only on the home shard.
 	values      map[uint32]map[string]float64
+	contents    contents
 	served      map[string]served // by the name of a keyspace
 	publication cdc.PublicationReview
 }
@@ -119,6 +120,9 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		}
 	}
 	if err := db.readTables(ctx, conn, f); err != nil {
+		return err
+	}
+	if db.contents, err = f.readContents(ctx, conn, db); err != nil {
 		return err
 	}
 	if p := f.cfg.Postgres; p != nil {

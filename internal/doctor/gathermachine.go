@@ -29,6 +29,7 @@ type machine struct {
 	running    bool  // this very sidecar answers at the admin address
 	dataDirErr error // why data_dir cannot be written
 	uid        int
+	record     record // only of a sidecar that runs
 }
 
 // listener is one of the sidecar's addresses.
@@ -48,6 +49,9 @@ func gatherMachine(ctx context.Context, cfg *config.Config) machine {
 		m.listeners = append(m.listeners, listener{"postgres", p.Listen, tryListening(ctx, p.Listen, false)})
 	}
 	m.running = errors.Is(m.listeners[1].err, syscall.EADDRINUSE) && isRunning(ctx, cfg)
+	if m.running {
+		m.record = readRecord(ctx, cfg)
+	}
 	return m
 }
 
