@@ -34,7 +34,7 @@ const (
 	NullShardKey Kind = "null_key"      // the column may be null
 	OtherGuard   Kind = "other_guard"   // the table is sharded already, and not as the layout says
 	Unguarded    Kind = "unguarded"     // it lacks ringside's triggers, as a table does that has replaced another
-	GuardBroken  Kind = "guard_broken"  // its guard or its vnode index needs a repair
+	GuardBroken  Kind = "guard_broken"  // its guard needs a repair
 	Rules        Kind = "rules"         // of a reference table
 	LargeObjects Kind = "large_objects" // a column can refer to some
 	Unmutable    Kind = "enabled_triggers"

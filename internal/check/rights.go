@@ -22,12 +22,14 @@ func (j *judge) moverRights(t *pgcatalog.Table, s Sharded) {
 	if g := t.Guard; g != nil {
 		guarded, indexed = g.Complete, g.Indexed
 	}
-	if s.Planned && !(guarded && indexed) {
+	// A move builds the index itself, unless the vnode is a column.
+	builds := !indexed && (s.Planned || t.Guard != nil && !t.Guard.Stored)
+	if builds || s.Planned && !guarded {
 		j.ownership(t, "change its indexes and triggers")
 	}
 	tree := t.Tree()
 	if i := slices.IndexFunc(tree, func(part *pgcatalog.Table) bool { return !part.Access.CreatesBeside }); i >= 0 &&
-		s.Planned && !indexed {
+		builds {
 		schema := tree[i].QuotedSchema
 		j.add(NoCreate, Immovable, t, schema, "the role may not create an index for table %s", t.Quoted).
 			cure("grant it create on schema %s", schema).sql("grant create on schema %s to %s", schema, role.Quoted)

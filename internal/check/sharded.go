@@ -110,7 +110,7 @@ func (j *judge) shardKey(t *pgcatalog.Table, s Sharded, stored bool) {
 	}
 }
 
-// guard checks ringside's triggers and index on t. fit says that nothing in its definition explains a broken guard.
+// guard checks ringside's triggers on t. fit says that nothing in its definition explains a broken guard.
 func (j *judge) guard(t *pgcatalog.Table, s Sharded, fit bool) {
 	repair := ShardCommand(s.Table, s.Column)
 	switch g := t.Guard; {
@@ -129,8 +129,6 @@ func (j *judge) guard(t *pgcatalog.Table, s Sharded, fit bool) {
 	case !g.Complete:
 		j.add(GuardBroken, Immovable, t, "", "changes of table %s would not all be noted, since its trigger was "+
 			"disabled or its keys changed", t.Quoted).cure("run %s", repair)
-	case !g.Stored && !g.Indexed:
-		j.add(GuardBroken, Immovable, t, "", "table %s has no valid index on its vnodes", t.Quoted).cure("run %s", repair)
 	}
 }
 

@@ -24,7 +24,7 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	note_owner_changed() note_unknown(regclass) noted_key(text[],record) primary_key(regclass) refuse(text,text,text)
 	shard_column(regclass,text) shard_key(regclass,record) stale_indexes(regclass,name) stored_from(regclass)
 	summarize() table_tree(regclass) unchanged() unfit_column(regclass,name) unindexed(regclass,name) vnode(text)
-	vnode_argument(text) vnode_column_used(regclass) vnode_indexes(regclass)
+	vnode_argument(text) vnode_column_used(regclass) vnode_indexes(regclass) note_shard_columns()
 	cache_valid_from() incarnation_id() plan_by_index()
 	defer_guard(regclass) guard_now() put_guard(regclass,text[],boolean) row_guard(regclass) served_since(bigint)
 	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()

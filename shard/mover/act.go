@@ -1,7 +1,9 @@
 package mover
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -101,6 +103,9 @@ func (p *part) expect(ctx context.Context) error {
 	if err := p.rows.describeTables(ctx); err != nil {
 		return err
 	}
+	if err := p.rows.keepIndexes(ctx); err != nil {
+		return err
+	}
 	return p.to.step(ctx, shard.MoveExpect, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		var err error
 		if p.spec.Key != "" {
@@ -168,12 +173,26 @@ func (p *part) clean(ctx context.Context) error {
 
 // wipe deletes what was copied in vain from the destination, then forgets the part there.
 func (p *part) wipe(ctx context.Context) error {
-	if err := p.delete(ctx, p.to, shard.MoveWipe); err != nil {
+	// A part that is cancelled while it builds its indexes has copied nothing, and must not build them to find that out.
+	expected, err := p.expected(ctx)
+	if err == nil && expected {
+		err = p.delete(ctx, p.to, shard.MoveWipe)
+	}
+	if err != nil {
 		return err
 	}
 	return p.to.step(ctx, shard.MoveWipe, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		return p.settleOwners(ctx, p.to, tx, shard.MoveWipe)
 	})
+}
+
+// expected reports whether the destination has put vnodes or a key under the part. Only their rows are deleted.
+func (p *part) expected(ctx context.Context) (expected bool, err error) {
+	ctx, cancel := p.bounded(ctx)
+	defer cancel()
+	err = p.to.conn.QueryRow(ctx, `select exists (select from ringside.owner where move_id = $1)
+	or exists (select from ringside.override where move_id = $1)`, p.spec.ID).Scan(&expected)
+	return expected, p.to.blame(err)
 }
 
 // delete deletes the rows of the part from one shard, in small transactions.
@@ -193,8 +212,17 @@ func (p *part) delete(ctx context.Context, s *side, step shard.MoveStep) error {
 	if local.without, err = apart(asked, s.conn, p.spec.Vnodes); err != nil { // the same on both, once they are known there
 		return err
 	}
-	pages := p.throttle.pager(cursor{}, tables, &local, checking)
-	for {
+	var indexes indexer
+	pages := p.throttle.pager(cursor{}, tables, &local, &indexes, checking)
+	for refused := false; ; {
+		if !refused {
+			missing, err := indexes.missing(ctx, s.with(tables))
+			err = cmp.Or(err, p.buildIndexes(ctx, missing))
+			// This step cannot be called off, so it goes on slowly if the table takes no index.
+			if _, refused = errors.AsType[*TableError](err); err != nil && !refused {
+				return err
+			}
+		}
 		begun := time.Now()
 		next, ok, err := pages.plan(ctx, s)
 		if err != nil || !ok {

@@ -66,8 +66,11 @@ func (c *comparer) compareAll(ctx context.Context) error {
 		return err
 	}
 	c.touched = map[touch]struct{}{}
-	for pages := c.throttle.pager(cursor{}, c.rows.tables, &c.rows.scope, checking); ; {
+	for pages := c.throttle.pager(cursor{}, c.rows.tables, &c.rows.scope, &c.rows.indexer, checking); ; {
 		if err := c.throttle.breathe(ctx); err != nil || c.cancel.Load() {
+			return err
+		}
+		if err := c.rows.keepIndexes(ctx); err != nil {
 			return err
 		}
 		begun := time.Now()
@@ -151,6 +154,11 @@ func (c *comparer) polish(ctx context.Context) error {
 	}
 	if err := c.rows.checkTables(ctx); err != nil {
 		return err
+	}
+	if len(c.doubtful) > 0 { // the freeze finds those by their vnodes
+		if err := c.rows.keepIndexes(ctx); err != nil {
+			return err
+		}
 	}
 	if err := c.copier.catchUp(ctx); err != nil {
 		return err

@@ -78,6 +78,9 @@ type Ring struct {
 	Overrides map[string]string
 	// References are the reference tables, each as schema.name, unquoted. Read only.
 	References []string
+	// TransientIndexes says that tables have their vnode indexes only while rows move. Leave it false while an older
+	// build may drive a move: that one cannot build them.
+	TransientIndexes bool
 }
 
 // ownsAny reports whether a shard has a vnode or a shard key.

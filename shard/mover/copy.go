@@ -63,10 +63,13 @@ func (c *copier) copy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		c.pages = c.throttle.pager(at, c.rows.tables, &c.rows.scope, copying)
+		c.pages = c.throttle.pager(at, c.rows.tables, &c.rows.scope, &c.rows.indexer, copying)
 	}
 	for begun := time.Now(); time.Since(begun) < copyFor; {
 		if err := c.throttle.breathe(ctx); err != nil {
+			return err
+		}
+		if err := c.rows.keepIndexes(ctx); err != nil {
 			return err
 		}
 		begun := time.Now()

@@ -67,17 +67,55 @@ func portions(r Ring, home string, vnodes int) []portion {
 
 // source describes the table on the home shard, and divides the rows that others own.
 func (w *TableWork) source(ctx context.Context) (*table, []portion, error) {
-	db, err := fetch.Definitions(ctx, w.conns[w.Home], fetch.Parts{Guards: true, Only: []string{w.Table}})
+	t, err := w.table(ctx, w.Home)
 	if err != nil {
-		return nil, nil, onShardError(w.Home, err)
+		return nil, nil, err
+	}
+	vnodes := min(max(distributionPage*ring.Vnodes/max(t.Rows, 1), 1), maxPageVnodes)
+	if t.scanned() { // each portion reads all rows
+		vnodes = ring.Vnodes
+	}
+	return t, portions(w.mover.deps.Ring(), w.Home, int(vnodes)), nil
+}
+
+// table describes the table on one shard.
+func (w *TableWork) table(ctx context.Context, name string) (*table, error) {
+	db, err := fetch.Definitions(ctx, w.conns[name], fetch.Parts{Guards: true, Only: []string{w.Table}})
+	if err != nil {
+		return nil, onShardError(name, err)
 	}
 	def := db.Find(w.Table)
 	if def == nil || !def.HasGuard || def.Guard == nil {
-		return nil, nil, w.gone(w.Home)
+		return nil, w.gone(name)
 	}
-	t := new(newTable(def))
-	vnodes := min(max(distributionPage*ring.Vnodes/max(t.Rows, 1), 1), maxPageVnodes)
-	return t, portions(w.mover.deps.Ring(), w.Home, int(vnodes)), nil
+	return new(newTable(def)), nil
+}
+
+// requireIndexes builds the indexes that the home shard and the given ones have lost since Prepare. The function that
+// it returns fails once one is lost again, so that the step is repeated instead of scanning the table for each portion.
+func (w *TableWork) requireIndexes(ctx context.Context, owners ...string) (intact func() error, err error) {
+	var shards []shardTables
+	for _, name := range append([]string{w.Home}, owners...) {
+		t, err := w.table(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		shards = append(shards, shardTables{w.session(name), []table{*t}})
+	}
+	var indexes indexer
+	missing, err := indexes.missing(ctx, shards...)
+	for _, m := range missing {
+		if err := m.build(ctx, w.sharding(ctx, m.on.name).Waiting); err != nil {
+			return nil, onShardError(m.on.name, err)
+		}
+	}
+	return func() error {
+		missing, err := indexes.missing(ctx, shards...)
+		if len(missing) > 0 {
+			return fmt.Errorf("shard %s: table %s needs its index built again", missing[0].on.name, w.Table)
+		}
+		return err
+	}, err
 }
 
 func (w *TableWork) describe(ctx context.Context, name string) (description, *table, error) {
@@ -117,6 +155,10 @@ func (w *TableWork) anyAstray(ctx context.Context) (astray bool, err error) {
 // Copy brings the rows to the owners that have not committed them, and leaves their transactions open for Commit. The
 // error wraps a *TableError if waiting cannot help.
 func (w *TableWork) Copy(ctx context.Context) error {
+	indexesIntact, err := w.requireIndexes(ctx, w.owners()...)
+	if err != nil {
+		return err
+	}
 	t, all, err := w.source(ctx)
 	if err != nil {
 		return err
@@ -143,6 +185,9 @@ func (w *TableWork) Copy(ctx context.Context) error {
 	for _, p := range all {
 		if w.copies[p.owner] == nil {
 			continue
+		}
+		if err := indexesIntact(); err != nil {
+			return err
 		}
 		n, err := w.copyPortion(ctx, t, p)
 		if err != nil {
@@ -294,11 +339,25 @@ func (w *TableWork) owners() []string {
 
 // Clean deletes the rows that the home shard has given away, unless an owner has lost them since.
 func (w *TableWork) Clean(ctx context.Context) error {
-	astray, err := w.anyAstray(ctx)
+	err := w.deleteAstray(ctx)
 	if gone, ok := errors.AsType[*TableError](err); ok {
 		w.mover.log.Warn("rows that other shards own may remain on the home shard", "shard", w.Home, "reason", gone)
-		return nil
+	} else if err != nil {
+		return err
 	}
+	w.mover.dropIndexesAtEnd(ctx)
+	return nil
+}
+
+func (w *TableWork) deleteAstray(ctx context.Context) error {
+	indexesIntact, err := w.requireIndexes(ctx)
+	if _, refused := errors.AsType[*TableError](err); refused { // the rows must go, however slowly
+		indexesIntact, err = func() error { return nil }, nil
+	}
+	if err != nil {
+		return err
+	}
+	astray, err := w.anyAstray(ctx)
 	if err != nil || !astray {
 		return err
 	}
@@ -321,6 +380,9 @@ func (w *TableWork) Clean(ctx context.Context) error {
 		return err
 	}
 	for _, p := range all {
+		if err := indexesIntact(); err != nil {
+			return err
+		}
 		tx, err := w.begin(ctx, t, w.Home)
 		if err != nil {
 			return err

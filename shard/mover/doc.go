@@ -38,6 +38,11 @@
 //	I13 No step rests on what another server can lose to a synchronous standby. No cut-over begins, and the source
 //	    deletes no row, before the asynchronous standbys have what that rests on too (durable.go).
 //
+// # Indexes
+//
+// A table has its vnode index only while rows move, and a small one never (indexer.go, dropindexes.go). No invariant
+// rests on it.
+//
 // # Reference tables
 //
 //	R1  The home shard lists a shard in ringside.reference_copy only after that shard has committed its copy, and no

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -198,8 +197,8 @@ func (s *scope) hasKey(key string) string {
 		inScope("ringside.vnode("+key+")"), key)
 }
 
-// probeLinks looks on the source for pairs of which a row is in the scope. Large tables use up any time, so all links
-// share probeTime, and most of ctx is left to the other flows of a plan. The session must be outside a transaction.
+// probeLinks looks on the source for pairs of which a row is in the scope. The session must be outside a
+// transaction.
 func (r route) probeLinks(ctx context.Context, tables []table) error {
 	var all []pairSearch
 	for i := range tables {
@@ -207,11 +206,6 @@ func (r route) probeLinks(ctx context.Context, tables []table) error {
 			return s.child != &tables[i] || !s.child.searchable() || !s.parent.searchable()
 		})...)
 	}
-	budget := probeTime
-	if deadline, ok := ctx.Deadline(); ok {
-		budget = min(budget, time.Until(deadline)/10)
-	}
-	end := time.Now().Add(budget)
 	slices.SortStableFunc(all, func(a, b pairSearch) int { return cmp.Compare(a.child.Rows, b.child.Rows) })
 	ofKeys := r.scope.hasKey("child_key") + " or " + r.scope.hasKey("parent_key")
 	queries := make([]string, len(all))
@@ -219,9 +213,7 @@ func (r route) probeLinks(ctx context.Context, tables []table) error {
 		s.ofKeys = ofKeys
 		queries[i] = `select pg_catalog.json_agg(array[child, child_key, parent, parent_key]) from (` + s.sql() + `) found`
 	}
-	// A link that uses up its time leaves as much to the later ones.
-	share := func(left int) time.Duration { return time.Until(end) / time.Duration(min(left, 2)) }
-	answers, err := r.search(ctx, queries, share)
+	answers, err := r.search(ctx, queries, sharedLimit(ctx))
 	for i, answer := range answers {
 		if answer == "" {
 			continue

@@ -190,6 +190,15 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 		if len(parts) == 0 && len(under) == 0 {
 			return nil
 		}
+		open := len(parts)
+		report := func(id int64, state catalog.PartState, progress catalog.Progress) error {
+			if state.Ended() {
+				if open--; open == 0 {
+					m.dropIndexesAtEnd(ctx)
+				}
+			}
+			return journal.Report(ctx, token, id, state, progress)
+		}
 		for _, spec := range aside.last(parts) {
 			r := under[spec.ID]
 			switch {
@@ -197,7 +206,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				r.cancel.Store(true)
 			case r != nil:
 			case spec.Cancel && spec.State == catalog.PartWaiting:
-				if err := journal.Report(ctx, token, spec.ID, catalog.PartCancelled, spec.Progress); err != nil {
+				if err := report(spec.ID, catalog.PartCancelled, spec.Progress); err != nil {
 					return err
 				}
 			case len(under) < partsAtOnce || len(under) < pacedPartsAtOnce && spec.Pace > 0:
@@ -242,7 +251,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 					return err
 				}
 				state, progress := r.report()
-				if err := journal.Report(ctx, token, id, state, progress); err != nil {
+				if err := report(id, state, progress); err != nil {
 					return err
 				}
 				delete(under, id)

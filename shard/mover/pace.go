@@ -67,9 +67,9 @@ func timeFor(rows int64, rate int) time.Duration {
 }
 
 // pager returns a pager whose pages suit the part's pace.
-func (t *throttle) pager(at cursor, tables []table, s *scope, w work) *pager {
+func (t *throttle) pager(at cursor, tables []table, s *scope, x *indexer, w work) *pager {
 	c := newPager(at, tables, s)
-	c.longest = t.cfg.Page
+	c.longest, c.indexer = t.cfg.Page, x
 	if t.pace != nil {
 		c.most = min(max(t.pace.of(w)/pagesPerSecond, 1), maxPage)
 		c.size = min(c.size, c.most)

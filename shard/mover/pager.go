@@ -45,6 +45,8 @@ type pager struct {
 	span   int      // vnodes that are searched for the next page
 	// longest is how long a page may take for the sake of being worthwhile.
 	longest time.Duration
+	// indexer, if not nil, knows the tables that are one page each, since any page of them would read all their rows.
+	indexer *indexer
 }
 
 func newPager(at cursor, tables []table, s *scope) *pager {
@@ -63,6 +65,8 @@ type page struct {
 	where  string
 	next   cursor
 	rows   int64 // on the source, once they were compared
+	// unsized says that its size is not the pager's choice, so its time says nothing of the next one's.
+	unsized bool
 }
 
 // plan finds the next page. ok is false when there is none.
@@ -76,12 +80,23 @@ func (c *pager) plan(ctx context.Context, s *side) (p page, ok bool, err error) 
 		if !there {
 			c.After = "" // it is of a vnode before
 		}
+		if first < len(c.vnodes) && c.indexer != nil && c.indexer.small[t.Name] {
+			return c.rest(t, c.vnodes[first:]), true, nil
+		}
 		if first < len(c.vnodes) {
 			p, err = c.piece(ctx, s, t, c.vnodes[first:min(first+c.span, len(c.vnodes))])
 			return p, err == nil, err
 		}
 	}
 	return page{}, false, nil
+}
+
+// rest is the page of all that a table has of vnodes.
+func (c *pager) rest(t *table, vnodes []uint16) page {
+	return page{
+		at: c.at, table: t, vnodes: vnodes, where: t.within(vnodes) + c.scope.also(t),
+		next: cursor{Table: t.Name, Vnode: int(vnodes[len(vnodes)-1]) + 1}, unsized: true,
+	}
 }
 
 // piece is the page that begins at the cursor, of vnodes that begin there.
@@ -123,7 +138,9 @@ func (t *table) lastOf(where string, size int) string {
 
 // taken moves the cursor past a page that is done, and adapts the size of the next one to how long that took.
 func (c *pager) taken(p page, took, want time.Duration) {
-	c.cursor = p.next
+	if c.cursor = p.next; p.unsized {
+		return
+	}
 	c.span = min(max(4*len(p.vnodes), minSpan), maxSpan)
 	took = max(took, time.Millisecond)
 	size := int(float64(c.size) * min(max(float64(want)/float64(took), 0.5), 2))

@@ -34,6 +34,17 @@ func probeSQL(expression, from, where string) string {
 // probeLimit gives each query of a search probeTime.
 func probeLimit(int) time.Duration { return probeTime }
 
+// sharedLimit makes the queries of a search share probeTime, since large tables use up any time, and leaves most of ctx
+// to the rest of a plan. A query that uses up its time leaves as much to the later ones.
+func sharedLimit(ctx context.Context) func(left int) time.Duration {
+	budget := probeTime
+	if deadline, ok := ctx.Deadline(); ok {
+		budget = min(budget, time.Until(deadline)/10)
+	}
+	end := time.Now().Add(budget)
+	return func(left int) time.Duration { return time.Until(end) / time.Duration(min(left, 2)) }
+}
+
 // inScope is the condition that a vnode is one of a route's, for search. The queries share a bit for each vnode, since
 // a list of thousands would take longer to read than most tables.
 func inScope(vnode string) string {

@@ -230,8 +230,11 @@ func TestPreflightOfRoles(t *testing.T) {
 		"not a permanent table":           func(_ *shardFacts, t *pgcatalog.Table) { t.Kind = "f" },
 		"takes part in inheritance":       func(_ *shardFacts, t *pgcatalog.Table) { t.Children = []*pgcatalog.Table{{}} },
 		"would not all be noted":          func(_ *shardFacts, t *pgcatalog.Table) { t.Guard.Complete = false },
-		"no valid index on its vnodes: run ringside table shard users --by id": func(_ *shardFacts, t *pgcatalog.Table) {
+		"may not create an index for table public.users": func(_ *shardFacts, t *pgcatalog.Table) {
 			t.Guard.Indexed = false
+		},
+		"only its owner may change its indexes": func(_ *shardFacts, t *pgcatalog.Table) {
+			t.Guard.Indexed, t.Access.Owns, t.Access.CreatesBeside = false, false, true
 		},
 		"(enable always, or enable replica): x": func(_ *shardFacts, t *pgcatalog.Table) { trigger(t, "x", "A") },
 		"(enable always, or enable replica): y": func(_ *shardFacts, t *pgcatalog.Table) {

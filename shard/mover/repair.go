@@ -173,11 +173,17 @@ func (r *repair) holders(ctx context.Context, rows scope) (map[uint16][]string, 
 		if err != nil {
 			return nil, onShardError(s.Name, err)
 		}
-		found := []string{"false"}
+		found, has := []string{"false"}, map[uint16]bool{}
 		for _, t := range tables {
 			if !t.searchable() {
 				return nil, fmt.Errorf("shard %s: the rows of table %s cannot be found by their vnode: run %s",
 					s.Name, t.Name, t.attaching(nil))
+			}
+			if t.scanned() {
+				if err := scanVnodes(ctx, conn, &t, rows, has); err != nil {
+					return nil, onShardError(s.Name, err)
+				}
+				continue
 			}
 			// A scalar subquery probes the index for each vnode, where EXISTS might hash the whole table.
 			found = append(found, fmt.Sprintf(`(select true from %s r where %s = wanted.vnode%s limit 1)`,
@@ -193,10 +199,28 @@ func (r *repair) holders(ctx context.Context, rows scope) (map[uint16][]string, 
 			return nil, onShardError(s.Name, err)
 		}
 		for _, v := range vnodes {
+			has[v] = true
+		}
+		for v := range has {
 			holding[v] = append(holding[v], s.Name)
 		}
 	}
 	return holding, nil
+}
+
+// scanVnodes adds the vnodes of which a table has rows, but for the shard keys that the scope leaves out. It reads the
+// table once, for as long as ctx allows.
+func scanVnodes(ctx context.Context, conn *pgx.Conn, t *table, rows scope, has map[uint16]bool) error {
+	return pgx.BeginTxFunc(ctx, conn, pgx.TxOptions{BeginQuery: `begin; set local statement_timeout = 0`},
+		func(tx pgx.Tx) error {
+			var vnodes []uint16
+			err := tx.QueryRow(ctx, fmt.Sprintf(`select array(select distinct %s from %s where %s is not null%s)`,
+				t.vnode(), t.Name, t.ShardBy, rows.also(t))).Scan(&vnodes)
+			for _, v := range vnodes {
+				has[v] = true
+			}
+			return err
+		})
 }
 
 func (r *repair) vnodesOf(name string) (vnodes []uint16) {

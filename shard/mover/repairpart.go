@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,6 +128,10 @@ func (p *partRepair) wipeCopy(ctx context.Context, intact bool) error {
 // copyBack gives the source the rows that only the destination has.
 func (p *partRepair) copyBack(ctx context.Context) error {
 	const staged = "pg_temp.ringside_staged"
+	missing, err := p.rows.indexer.missing(ctx, p.from.with(p.rows.described[0]), p.to.with(p.rows.described[1]))
+	if err = cmp.Or(err, p.buildIndexes(ctx, missing)); err != nil {
+		return err
+	}
 	return p.from.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		for _, t := range p.rows.described[0] {
 			prepare := fmt.Sprintf(`create table %s as select %s from %s with no data`, staged, t.columns(), t.Name)

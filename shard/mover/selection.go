@@ -15,6 +15,7 @@ type selection struct {
 	tables    []table     // as the source describes them, with the destination's triggers; nil: not looked at yet
 	described [2][]table  // as each shard describes them
 	sharded   []Placement // as the catalog last had them
+	indexer   indexer
 }
 
 // within describes the tables before what needs them.

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"ringside/internal/check"
 	"ringside/internal/pgcatalog/fetch"
@@ -121,18 +123,46 @@ func askEach(
 	return tables, answers, err
 }
 
+// scanEach runs a query for each of some tables that have no index, and may use inScope. It sorts them, the smallest
+// first, because they share a time limit. An answer is empty if that was not enough.
+func scanEach(
+	ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint16, query func(*table) string,
+) ([]string, error) {
+	slices.SortStableFunc(tables, func(a, b table) int { return cmp.Compare(a.Bytes, b.Bytes) })
+	queries := make([]string, len(tables))
+	for i := range tables {
+		queries[i] = query(&tables[i])
+	}
+	return route{from: conn, scope: &scope{vnodes: vnodes}}.search(ctx, queries, sharedLimit(ctx))
+}
+
 // holding returns a table that holds rows of vnodes, but for those of keys that overrides place; empty: none does. It
 // looks for a few vnodes at a time, and rests in between: for all at once the planner alone would take a processor for
 // a tenth of a second.
 func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint16) (name string, err error) {
 	tables, answers, err := askEach(ctx, conn, tables, func(t *table) string { return probeSQL("true", t.Name, "true") })
-	var filled []table
+	if err != nil {
+		return "", err
+	}
+	var filled, scanned []table
 	for i, answer := range answers {
-		if answer != "" {
+		switch {
+		case answer == "":
+		case tables[i].scanned():
+			scanned = append(scanned, tables[i])
+		default:
 			filled = append(filled, tables[i])
 		}
 	}
-	if len(filled) == 0 {
+	// The move looks again once it has its indexes (selection.empty).
+	answers, err = scanEach(ctx, conn, scanned, vnodes, func(t *table) string {
+		return probeSQL("true", t.Name, fmt.Sprintf(
+			`%s and (%s::text collate "C") not in (select shard_key from ringside.override)`, inScope(t.vnode()), t.ShardBy))
+	})
+	if i := slices.Index(answers, "true"); i >= 0 {
+		return scanned[i].Name, nil
+	}
+	if err != nil || len(filled) == 0 {
 		return "", err
 	}
 	for some := range slices.Chunk(slices.Sorted(slices.Values(vnodes)), vnodesAtOnce) {
@@ -155,19 +185,46 @@ func holding(ctx context.Context, conn *pgx.Conn, tables []table, vnodes []uint1
 	return "", nil
 }
 
+// mayEqual is a condition that the rows of a shard key meet, and that an index of the application can serve. Pure.
+func (t *table) mayEqual(key string) string {
+	switch t.def.Column(t.ShardColumn).Base {
+	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID:
+		if n, err := strconv.ParseInt(key, 10, 64); err == nil {
+			return fmt.Sprintf("%s = %d", t.ShardBy, n)
+		}
+	case pgtype.UUIDOID:
+		var id pgtype.UUID
+		if id.Scan(key) == nil {
+			return t.ShardBy + " = " + quoteText(id.String())
+		}
+	default:
+		return t.ShardBy + "::text = " + quoteText(key)
+	}
+	return "false"
+}
+
 // lookAtKey looks at one shard key instead of at its vnode.
 func (f *shardFacts) lookAtKey(ctx context.Context, conn *pgx.Conn, key string) error {
 	vnode := ring.NewHasher().Vnode([]byte(key))
 	f.rows, f.taken = "", 0
 	s := scope{key: key}
-	tables, counts, err := askEach(ctx, conn, f.tables, func(t *table) string {
+	indexed := slices.DeleteFunc(slices.Clone(f.tables), func(t table) bool { return t.scanned() })
+	tables, counts, err := askEach(ctx, conn, indexed, func(t *table) string {
 		return fmt.Sprintf(`select count(*) from %s where %s = %d%s`, t.Name, t.vnode(), vnode, s.also(t))
 	})
 	if err != nil {
 		return err
 	}
-	for i, t := range tables {
-		n, err := strconv.ParseInt(counts[i], 10, 64)
+	scanned := slices.DeleteFunc(slices.Clone(f.tables), func(t table) bool { return !t.scanned() || !t.searchable() })
+	more, err := scanEach(ctx, conn, scanned, nil, func(t *table) string {
+		return fmt.Sprintf(`select count(*) from %s where %s%s`, t.Name, t.mayEqual(key), s.also(t))
+	})
+	if err != nil {
+		return err
+	}
+	counts = append(counts, more...)
+	for i, t := range append(tables, scanned...) {
+		n, err := strconv.ParseInt(cmp.Or(counts[i], "0"), 10, 64)
 		if err != nil {
 			return err
 		}

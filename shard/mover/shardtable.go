@@ -46,7 +46,8 @@ type Sharding struct {
 	Waiting func(what string)
 }
 
-// ShardTable gives a table on one shard the vnode index and the guard, or repairs them: see Sharding.
+// ShardTable gives a table on one shard the vnode index and the guard, or repairs them: see Sharding. Under
+// Ring.TransientIndexes the index lasts only until DropIndexes, and TableWork.Prepare does without it.
 func (m *Mover) ShardTable(ctx context.Context, shard, table, column string) error {
 	s := Sharding{Table: table, Column: column}
 	return onShard(ctx, shard, m.deps, func(ctx context.Context, conn *pgx.Conn) error {

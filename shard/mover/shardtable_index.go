@@ -73,16 +73,18 @@ func (t *tableSession) dropStale(ctx context.Context, column string, valid bool)
 		return err
 	}
 	for _, i := range stale {
-		if i.Partitioned { // the server cannot drop it concurrently
-			err = t.briefly(ctx, t.whole(), blockAll, `drop index if exists `+i.Name)
-		} else {
-			err = t.concurrently(ctx, `drop index concurrently if exists `+i.Name)
-		}
-		if err != nil {
+		if err := t.dropIndex(ctx, i.Name, i.Partitioned); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (t *tableSession) dropIndex(ctx context.Context, name string, partitioned bool) error {
+	if partitioned { // the server cannot drop it concurrently
+		return t.briefly(ctx, t.whole(), blockAll, `drop index if exists `+name)
+	}
+	return t.concurrently(ctx, `drop index concurrently if exists `+name)
 }
 
 // concurrently runs a statement that blocks no read or write, but may itself wait for any open transaction. If it

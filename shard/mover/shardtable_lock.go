@@ -43,8 +43,13 @@ func alterTable(
 		return err
 	}
 	t.waiting = waiting
+	return t.alter(ctx, do)
+}
+
+// alter is alterTable for a table that has been found.
+func (t *tableSession) alter(ctx context.Context, do func(t *tableSession) error) error {
 	var restore string
-	err = conn.QueryRow(ctx,
+	err := t.conn.QueryRow(ctx,
 		`select pg_catalog.string_agg(pg_catalog.format('set %s = %s;', name, setting), ' ') `+timeLimitsSQL).
 		Scan(&restore)
 	if err == nil {
@@ -52,7 +57,7 @@ func alterTable(
 	}
 	if err == nil {
 		defer t.unlock(ctx, restore)
-		_, err = conn.Exec(ctx, `select pg_catalog.set_config(name, '0', false) `+timeLimitsSQL)
+		_, err = t.conn.Exec(ctx, `select pg_catalog.set_config(name, '0', false) `+timeLimitsSQL)
 	}
 	if err == nil {
 		err = do(t)

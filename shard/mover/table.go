@@ -51,8 +51,11 @@ func (t *table) vnodeOf(prefix string) string {
 
 // searchable reports whether its rows can be found by their vnode. A table that fails this is refused.
 func (t *table) searchable() bool {
-	return t.ShardBy != "" && (t.Stored || t.Indexed) && t.May
+	return t.ShardBy != "" && t.May
 }
+
+// scanned reports whether a search by vnode has to compute that of every row, as it does between moves.
+func (t *table) scanned() bool { return !t.Stored && !t.Indexed }
 
 // stored returns the columns that are copied: all that the database does not compute itself.
 func (t *table) stored() []column {

@@ -125,12 +125,16 @@ func (m *Mover) CheckTable(ctx context.Context, table, column string) error {
 	return nil
 }
 
-// Prepare gives the table its index and its guard on all shards, and reports whether the home shard has rows that
-// others own. Those rows take no writes from then on. The error wraps a *TableError if waiting cannot help.
+// Prepare gives the table its guard on all shards, and reports whether the home shard has rows that others own. Those
+// rows take no writes from then on, so the indexes come first. The error wraps a *TableError if waiting cannot help.
 func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
+	distributes, err := w.distributesByIndex(ctx)
+	if err != nil {
+		return false, err
+	}
 	group, building := errgroup.WithContext(ctx)
 	for name, conn := range w.conns {
-		group.Go(func() error { return onShardError(name, w.sharding(building, name).Index(building, conn)) })
+		group.Go(func() error { return onShardError(name, w.prepareIndex(building, name, conn, distributes)) })
 	}
 	if err := group.Wait(); err != nil {
 		return false, err
@@ -146,7 +150,29 @@ func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
 	if err := w.awaitShards(ctx, syncStandbys, append([]string{w.Home}, w.others...)...); err != nil {
 		return false, err
 	}
-	return w.anyAstray(ctx)
+	if astray, err = w.anyAstray(ctx); err == nil && !astray {
+		w.mover.dropIndexesAtEnd(ctx)
+	}
+	return astray, err
+}
+
+// distributesByIndex reports whether other shards own rows, and the home shard has too many to scan them.
+func (w *TableWork) distributesByIndex(ctx context.Context) (large bool, err error) {
+	if len(w.owners()) == 0 {
+		return false, nil
+	}
+	err = w.conns[w.Home].QueryRow(ctx, `select `+isLargeSQL(shard.ResolveTableSQL("$1")), w.Table).Scan(&large)
+	return large, onShardError(w.Home, err)
+}
+
+// prepareIndex builds the index if it is to stay, or a distribution needs it.
+func (w *TableWork) prepareIndex(ctx context.Context, name string, conn *pgx.Conn, distributes bool) error {
+	s := w.sharding(ctx, name)
+	state, err := s.Check(ctx, conn)
+	if err != nil || !distributes && !state.Stored && w.mover.deps.Ring().TransientIndexes {
+		return err
+	}
+	return s.Index(ctx, conn)
 }
 
 func (w *TableWork) sharding(ctx context.Context, name string) Sharding {
@@ -198,7 +224,7 @@ type ListedTable struct {
 	Visible bool   // its name without the schema leads to it too
 	Rows    int64  // as estimated
 	Column  string // the shard key of its guard; empty: it has none
-	Movable bool   // its guard and its index are in order
+	Movable bool   // its guard is in order
 
 	// Of its last change.
 	Begun          int64
@@ -209,7 +235,7 @@ type ListedTable struct {
 var listTablesSQL = `select n.nspname || '.' || c.relname, c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `,
 	(select coalesce(sum(greatest(l.reltuples, 0)), 0)::bigint from ringside.table_tree(c.oid) p(rel)
 		join pg_catalog.pg_class l on l.oid = p.rel and l.relkind = 'r'),
-	coalesce(s.shard_by::text, ''), coalesce(s.guarded and s.indexed, false),
+	coalesce(s.shard_by::text, ''), coalesce(s.guarded and (s.indexed or not s.stored), false),
 	coalesce(x.begun, 0), coalesce(x.copied, 0), coalesce(x.to_copy, 0), coalesce(x.waiting, '')
 from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 left join ringside.sharded_table s on s.tbl = c.oid

@@ -8,7 +8,14 @@ import (
 // Guards P4: rows that the guard has skipped are committed only where it would have let them pass without a note.
 func TestABulkLoadIsCheckedAtCommit(t *testing.T) {
 	t.Parallel()
+	t.Run("by the index", func(t *testing.T) { checkBulkLoads(t, `select`) })
+	t.Run("by a scan", func(t *testing.T) { checkBulkLoads(t, `drop index events_ringside_idx`) })
+}
+
+func checkBulkLoads(t *testing.T, prepare string) {
+	t.Parallel()
 	f := newDeferred(t)
+	f.exec(prepare)
 	client := endpointSession(t, f.dsn)
 	vnode := vnodeOf("a")
 	begin := func(table string, want bool) {

@@ -149,7 +149,7 @@ insert into T values (1, 7, 2, 0)`))
 			if stored {
 				f.exec(`select ringside.attach($1::text::regclass, 'tenant')`, table)
 			} else {
-				f.shardBy(table, "tenant")
+				f.exec(`select ringside.guard_table($1::text::regclass, 'tenant')`, table) // no index tells of a rename
 			}
 			write := named(`update T set n = n + 1 where n is not null`)
 			f.wantNoted(old, write, named(`T["1"]`))
@@ -174,7 +174,7 @@ where tbl = $1::text::regclass`, table)
 func TestAWriterWithAnOldSnapshotNotesARenamedKey(t *testing.T) {
 	t.Parallel()
 	f := newGuest(t, rig.Postgres(t), `create table flags (tenant text, flag boolean, primary key (tenant, flag))`)
-	f.shardBy("flags", "tenant")
+	f.exec(`select ringside.guard_table('flags', 'tenant')`)
 	f.part(1, "owned", true, vnodeOf("a"))
 	old := rig.Connect(t, f.dsn)
 	f.wantNoted(old, `begin isolation level repeatable read; select 1`, ``)

@@ -79,6 +79,11 @@ func TestClusterUpgradeToFormat3(t *testing.T) {
 		c, old := newCluster(t, release, catalog)
 		kept := slices.Concat(c.loaded(), c.data(1, "release", 10))
 		kept.write(t, old)
+		var indexes func() int // of tables that were sharded in format 2; the release moves rows by them
+		if catalog {
+			indexes = c.createTwoTables(t)
+			c.change(t, release, old, "table", "shard", "by_release", "--by", "id")
+		}
 		before := rig.Decode[identity](t, old.Page("/topology"))
 		stop(t, old)
 		current := c.add(t, present) // with an empty data_dir, and no peer to ask
@@ -95,11 +100,18 @@ func TestClusterUpgradeToFormat3(t *testing.T) {
 
 		stop(t, old)
 		awaitDeparture(t, []string{old.Name}, current)
+		if catalog {
+			c.change(t, present, current, "table", "shard", "by_present", "--by", "id")
+			if got, want := indexes(), 2*len(c.shardDSNs); got != want {
+				t.Fatalf("the shards have %d indexes of ringside's in format 2, want %d", got, want)
+			}
+		}
 		current.MustRun("cluster", "upgrade")
 		if id := awaitNewestFormat(t, current); id != before.ID {
 			t.Fatalf("the upgrade has changed the id from %s to %s", before.ID, id)
 		}
 		if catalog {
+			rig.Await(t, "the indexes are dropped", func() bool { return indexes() == 0 })
 			c.change(t, present, current, "table", "cache", "users")
 		}
 		rig.Await(t, "markers of format 3", func() bool {
@@ -115,6 +127,21 @@ func TestClusterUpgradeToFormat3(t *testing.T) {
 		}
 		slices.Concat(kept, rewritten).check(t, current)
 	})
+}
+
+// createTwoTables makes the tables by_release and by_present, and returns a count of ringside's indexes on them.
+func (c *cluster) createTwoTables(t *testing.T) (indexes func() int) {
+	t.Helper()
+	for _, dsn := range c.shardDSNs {
+		query(t, dsn, "create table public.by_release (id int primary key)")
+		query(t, dsn, "create table public.by_present (id int primary key)")
+	}
+	return func() (n int) {
+		for _, dsn := range c.shardDSNs {
+			n += len(query(t, dsn, "select indexname::text from pg_indexes where indexname ~ '^by_.*_ringside_idx'"))
+		}
+		return n
+	}
 }
 
 // wantRefusal wants exit code 1, and an error that has these words.

@@ -86,7 +86,7 @@ func shardUnderWrites(b *testing.B, table, open string) {
 	if after := shape(); after != before {
 		b.Errorf("columns and files were %s, and are %s", before, after)
 	}
-	if got := db.query(`select (guarded and indexed)::text from ringside.sharded_table`); got != "true" {
-		b.Error("the table lacks its guard or its index")
+	if got := db.query(`select (guarded and not indexed)::text from ringside.sharded_table`); got != "true" {
+		b.Error("the table lacks its guard, or has an index")
 	}
 }

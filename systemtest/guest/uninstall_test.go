@@ -110,7 +110,7 @@ redis.call('SET', 'rs:driver:7', 'Ayrton', 'EX', 9000) return redis.call('SADD',
 	rig.Must(t, a1.Kill())
 	installed := d.whole()
 	a1.uninstall("yes\n", "--dry-run").Succeeds("the publication ringside", "the replication slot ringside_s1_",
-		"the trigger ringside_guard on public.payment", "the index public.customer_ringside_idx",
+		"the trigger ringside_guard on public.payment",
 		`the column ringside_vnode of public."Rental"`, "1 large object", "the file topology", "4 keys of yours")
 	a1.uninstall("").Fails("the answer was not yes")
 	a1.uninstall("y\nyes\n").Fails("the answer was not yes")

@@ -1,5 +1,5 @@
--- What the system catalogs say of sharded tables. Nothing else records them on a shard, so migrations, dumps and
--- restores have nothing to keep in step.
+-- What the system catalogs say of sharded tables. Nothing else decides on a shard which those are, so migrations, dumps
+-- and restores have nothing to keep in step.
 --
 -- A table is sharded if it has the trigger ringside_guard, in one of two forms:
 --   ringside.guard('', column)  the vnode is computed from the shard column
@@ -88,17 +88,34 @@ language sql stable rows 1 set search_path = pg_catalog, pg_temp set quote_all_i
 	where x.indrelid = tbl and (d.first = 'ringside_vnode' or ringside.vnode_argument(d.first) is not null)
 $$;
 
+-- The number of each guard's shard column, by which the column is found once it has been renamed. Whatever could depend
+-- on the column instead would show in the application's schema, or forbid ALTER COLUMN TYPE. A dump renumbers columns,
+-- so a row holds only for the trigger and the table that have its OIDs.
+create table if not exists ringside.shard_column_number (
+	guard  oid primary key,
+	tbl    oid not null,
+	attnum smallint not null
+);
+grant select on ringside.shard_column_number to public;
+
 -- shard_column(table, name) is the present name of the shard column that the guard was given. If the table has no
--- column of that name any more, the vnode index tells what it was renamed to. Null: it is gone. The name comes first,
--- since a migration that fills a new column and swaps the names means the new one.
+-- column of that name any more, its number or a vnode index tells what it was renamed to. Null: it is gone. The name
+-- comes first, since a migration that fills a new column and swaps the names means the new one.
 create or replace function ringside.shard_column(tbl regclass, given text) returns name
 language plpgsql stable as $$
 begin
 	if ringside.has_column(tbl, given) then
 		return given;
 	end if;
-	return (select i.shard_by from ringside.vnode_indexes(ringside.guard_root(tbl)) i
-		where i.shard_by is not null order by i.own desc, i.idx desc limit 1);
+	tbl := ringside.guard_root(tbl);
+	return coalesce(( -- these functions ask the present catalog, as has_column does
+		select (pg_catalog.pg_identify_object_as_address('pg_catalog.pg_class'::pg_catalog.regclass, n.tbl, n.attnum)
+			).object_names[3]::name
+		from ringside.shard_column_number n join pg_catalog.pg_trigger g on (g.oid, g.tgrelid) = (n.guard, n.tbl)
+		where n.tbl = shard_column.tbl and g.tgname = 'ringside_guard'
+			and pg_catalog.has_column_privilege(n.tbl, n.attnum, 'select') is not null), (
+		select i.shard_by from ringside.vnode_indexes(shard_column.tbl) i
+		where i.shard_by is not null order by i.own desc, i.idx desc limit 1));
 end $$;
 
 -- stored_from(table) is the column that ringside_vnode is generated from; null if it is not ringside.vnode of one
@@ -160,7 +177,7 @@ $$;
 --   stored    the vnode is the column ringside_vnode, not ringside.vnode(shard_by::text)
 --   guarded   every change of a row, in any partition, is checked, and noted by the present primary key. A partition
 --             that was made later has no trigger for TRUNCATE: like DROP and DETACH, that shows in its file only.
---   indexed   it has a valid index on the vnode and the primary key
+--   indexed   it has a valid index on the vnode and the primary key. Unless stored, it needs one only during a move.
 create or replace view ringside.sharded_table as
 select g.tbl, s.shard_by, g.stored,
 	s.shard_by is not null and (g.stored or ringside.unfit_column(g.tbl, s.shard_by) is null)
@@ -188,3 +205,22 @@ cross join lateral (select case when g.computed
 	else ringside.stored_from(g.tbl) end) as s(shard_by);
 -- The owners of tables read it through ringside.attach. It shows nothing that the system catalogs do not.
 grant select on ringside.sharded_table to public;
+
+-- note_shard_columns() brings shard_column_number in line with the guards. It writes only what the system catalogs say,
+-- so the owner of any table may have it run.
+create or replace function ringside.note_shard_columns() returns void
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set jit = off as $$
+begin
+	delete from ringside.shard_column_number where guard in (
+		select n.guard from ringside.shard_column_number n
+		where not exists (select from pg_trigger g where g.oid = n.guard) for update skip locked);
+	insert into ringside.shard_column_number
+	select * from (
+		select g.oid, g.tgrelid, a.attnum from ringside.sharded_table s
+		join pg_trigger g on g.tgrelid = s.tbl and g.tgname = 'ringside_guard'
+		join pg_attribute a on a.attrelid = s.tbl and a.attname = s.shard_by
+		where not s.stored
+		except select * from ringside.shard_column_number) changed order by 1
+	on conflict (guard) do update set tbl = excluded.tbl, attnum = excluded.attnum;
+end $$;
+grant execute on function ringside.note_shard_columns() to public; -- default privileges may withhold this

@@ -1,9 +1,9 @@
 -- Bulk loads by COPY through the SQL endpoint (bulkload.go).
 --
 -- The guard costs a load many times what storing the rows does. So a transaction may have it skip one table, by the
--- local setting ringside.loading, in exchange for one check at commit. That check trusts no sidecar: it looks in the
--- table's vnode index for rows of this transaction that the shard does not own. Like the deferred guard it takes its
--- locks only then, so a load holds up no move.
+-- local setting ringside.loading, in exchange for one check at commit. That check trusts no sidecar: it looks for rows
+-- of this transaction that the shard does not own, in the table's vnode index or else in the whole table. Like the
+-- deferred guard it takes its locks only then, so a load holds up no move.
 --
 -- All but fence_load run as the client's role, since planning a query of a table may run functions of its owner.
 
@@ -41,12 +41,19 @@ begin
 		if current_setting('ringside.loading', true) = root::oid::text then
 			return true;
 		end if;
-		select s.shard_by, s.stored into t from ringside.sharded_table s where s.tbl = root and s.guarded and s.indexed;
+		select s.shard_by, s.stored, s.indexed into t from ringside.sharded_table s
+		where s.tbl = root and s.guarded and (s.indexed or not s.stored);
 		if not found or ringside.has_snapshot() or not ringside.at_rest() or exists (
 			select from ringside.table_tree(root) p(rel) join pg_class c on c.oid = p.rel
 			where c.relkind = 'f' or row_security_active(c.oid)
 				or not has_table_privilege(c.oid, 'select') or not has_schema_privilege(c.relnamespace, 'usage')) then
 			return false;
+		end if;
+		-- Reading a larger table could take much longer than guarding the load. A shard that owns everything reads none.
+		if not t.indexed and (select sum(pg_relation_size(p.rel)) from ringside.table_tree(root) p(rel)) > 128 << 20 then
+			if (select count(*) from ringside.plain_vnode) < 65536 then
+				return false;
+			end if;
 		end if;
 	exception when insufficient_privilege then
 		return false; -- default privileges have withheld one of these functions
@@ -84,15 +91,30 @@ declare
 	vnode text := case when new.stored then 't.ringside_vnode' else format('ringside.vnode(t.%I::text)', new.shard_by) end;
 	doubtful int[];
 	leaf regclass;
+	scans boolean := not exists (select from ringside.sharded_table s where s.tbl = new.tbl and s.indexed);
 begin
 	perform set_config('ringside.loading', '', true);
 	perform ringside.fence_load();
 	doubtful := array(select n from generate_series(0, 65535) n
 		where not exists (select from ringside.plain_vnode p where p.vnode = n));
+	if scans then
+		if doubtful = '{}' and exists (select from pg_attribute a
+			where a.attrelid = new.tbl and a.attname = new.shard_by and a.attnotnull) then
+			return null;
+		end if;
+		perform set_config('enable_seqscan', 'on', true); -- until this function returns
+	end if;
 	for leaf in
 		select c.oid from ringside.table_tree(new.tbl) p(rel) join pg_class c on c.oid = p.rel and c.relkind = 'r'
 		where c.oid in (select l.relation from pg_locks l where l.pid = pg_backend_pid() and l.mode = 'RowExclusiveLock')
 	loop
+		if scans then
+			execute format('select count(ringside.serves_key(k.vnode, convert_to(k.key, ''UTF8''))::text) from (
+				select ringside.vnode(d.key), d.key
+				from (select distinct t.%I::text collate "C" from only %s t where age(t.xmin) <= 0) d(key) offset 0
+			) k(vnode, key) where k.vnode is null or k.vnode in (select unnest($1))', new.shard_by, leaf) using doubtful;
+			continue;
+		end if;
 		-- The subquery keeps the planner from estimating each of thousands of vnodes.
 		execute format('select count(ringside.serves_key(k.vnode, convert_to(k.key, ''UTF8''))::text) from (
 			select %1$s, t.%2$I::text from only %3$s t where %1$s = any ((select $1)::int[]) and age(t.xmin) <= 0

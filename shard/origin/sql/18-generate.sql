@@ -62,12 +62,14 @@ end $body$;
 
 -- generate() renews the generated code, if the caller's role may. It locks no table and waits for nobody: of two
 -- replacements at once one would fail, so it leaves the work to a later call if another transaction is at it. Sidecars
--- call it when they start, and whenever they look for what the endpoint needs.
+-- call it when they start, and whenever they look for what the endpoint needs. The numbers of the shard columns become
+-- outdated on the same occasions, so it renews those too.
 create or replace function ringside.generate() returns void
 language plpgsql volatile as $$
 declare
 	statement text;
 begin
+	perform ringside.note_shard_columns();
 	if (select pg_catalog.pg_has_role(p.proowner, 'usage') and pg_catalog.has_schema_privilege(p.pronamespace, 'create')
 		from pg_catalog.pg_proc p where p.oid = 'ringside.guard()'::pg_catalog.regprocedure)
 		and exists (select from ringside.regenerated()) then

@@ -55,7 +55,7 @@ func names(tables []topology.Table) []string {
 	return out
 }
 
-// prepared returns the record of a table that has its index and its guard. astray says that the home shard has rows
+// prepared returns the record of a table that has its guard. astray says that the home shard has rows
 // that other shards own.
 func prepared(table topology.Table, astray, homeOwnsAll bool) topology.Table {
 	switch {
