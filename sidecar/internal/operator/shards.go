@@ -133,6 +133,7 @@ func (s *Shards) Run(ctx context.Context) error {
 	group.Go(func() error { return s.mover.Run(ctx) })
 	group.Go(func() error { return s.tables.Run(ctx) })
 	group.Go(func() error { return s.tables.KeepCopies(ctx) })
+	group.Go(func() error { return s.tables.DropIndexes(ctx) })
 	for wait.Sleep(ctx, movesPoll) == nil {
 		if s.feed.Polls() {
 			s.mover.Wake()
@@ -152,7 +153,7 @@ func (s *Shards) currentRing() mover.Ring {
 		return r.ring
 	}
 	r := mover.Ring{Epoch: t.Epoch, Settled: !t.Changing(), Owners: t.ShardTable(), Overrides: map[string]string{}}
-	r.Home, r.References = t.Home(), t.References()
+	r.Home, r.References, r.TransientIndexes = t.Home(), t.References(), t.Format() >= topology.Format3
 	for _, sh := range t.Shards {
 		r.Shards, r.Weights = append(r.Shards, sh.Name), append(r.Weights, sh.Weight)
 	}
