@@ -18,7 +18,7 @@ const (
 	eofGrace = time.Second
 	// skipGrace is how long a client may pause in a message that is refused, before its connection is closed.
 	skipGrace = time.Second
-	// maxNotifications bounds the bytes of the notifications that wait for the end of a client's transaction.
+	// maxNotifications bounds the bytes of the notifications that wait for a client to read, or to end its transaction.
 	maxNotifications = 8 << 20
 )
 
@@ -286,8 +286,9 @@ func (c *client) Notify(s *txn.Session, m wire.Message) {
 			s.PauseRead()
 		}
 	case len(c.notifications) > maxNotifications:
-		c.Disconnect(sqlerr.Refuse(sqlerr.LimitExceeded, "Listen on a connection that runs no long transactions.",
-			"too many notifications wait for the end of the transaction"))
+		c.Disconnect(sqlerr.Refuse(sqlerr.LimitExceeded,
+			"Listen on a connection that reads at once and runs no long transactions, or use pool_mode: session.",
+			"too many notifications wait for the client"))
 	default:
 		c.notifications = append(c.notifications, m...)
 	}

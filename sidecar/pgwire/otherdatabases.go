@@ -97,7 +97,7 @@ func (o *otherDatabases) refusal(home string, err error) *login.Error {
 	}
 	refusal := &login.Error{Code: pg.Code, Message: pg.Message, Hint: pg.Hint}
 	if pg.Code == codeUnknownDatabase {
-		refusal.Hint = fmt.Sprintf("This port serves the database %q, and relays to the others on the server of shard %s.",
+		refusal.Hint = fmt.Sprintf("This port serves the database %q, and the others on the server of shard %s.",
 			o.cfg.Database, home)
 	}
 	return refusal

@@ -12,7 +12,8 @@ import (
 func TestOtherDatabasesOfTheHomeServer(t *testing.T) {
 	t.Parallel()
 	c := startServers(t, plan{
-		maxConnections: 12, settings: map[string]string{"max_connections": "30"}, endpoint: []string{"max_other_clients: 3"},
+		maxConnections: 12, settings: map[string]string{"max_connections": "30"},
+		endpoint: []string{"max_other_clients: 3"},
 	}, 1)
 	server := fmt.Sprintf("127.0.0.1:%d", c.shards[0].Port())
 	admin := connect(t, dsn(server, "postgres", "postgres"))
@@ -22,7 +23,7 @@ func TestOtherDatabasesOfTheHomeServer(t *testing.T) {
 	c.Plan.SQL[1] = "database: shop" // so the shard's own name, app, is that of another database
 	c.Add().MustStart()
 	port := func(database string) string { return dsn(c.First().Postgres, "app", database) }
-	const sessions = "select count(*) from pg_stat_activity where datname = 'shop_test' and backend_type = 'client backend'"
+	const sessions = "select count(*) from pg_stat_activity where datname = 'shop_test' and usename is not null"
 	owner := connect(t, port("postgres"))
 	owner.exec("create database shop_test")
 

@@ -113,8 +113,17 @@ func (tx *Transaction) standingOverride() exec.Override {
 // fails. COPY and DDL send a session more behind a Sync, which the server would not skip.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
-	return c.acquireWith(shard, c.settings,
+	return c.acquireForTransaction(shard,
 		c.batch.Repeatable() && !c.batch.resetFailed && !tx.effects.Has(bind.CopyIn|bind.Alters))
+}
+
+// acquireForTransaction is acquireWith for a session that has the client's settings and channels.
+func (c *Client) acquireForTransaction(shard string, pipelined bool) (*Session, error) {
+	s, err := c.acquireWith(shard, c.settings, pipelined && !c.listening.needs(shard))
+	if err == nil && c.listening.needs(shard) && !c.listening.takeOver(s) {
+		return nil, sqlerr.ErrGone
+	}
+	return s, err
 }
 
 // join begins the transaction in a session.

@@ -62,6 +62,7 @@ type Client struct {
 	dialect   dialect
 	cursors   map[string]string // the shard of each cursor, by name
 	sequences sequences
+	listening listening
 	watchdog  watchdog
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
@@ -76,6 +77,7 @@ type Client struct {
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
 	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.deps.Memory.Account(&c.task, m.later)
+	c.listening.c = c
 	m.clients[c] = struct{}{}
 	return c
 }
@@ -84,6 +86,7 @@ func (m *Manager) NewClient(l Login, front Frontend) *Client {
 func (c *Client) Remove() {
 	delete(c.m.clients, c)
 	delete(c.m.relays.listeners, c) // the next poll follows
+	c.listening.leave()
 	c.watchdog.stop()
 	c.Memory.Close()
 }
@@ -180,6 +183,7 @@ func (c *Client) Leave() {
 		c.tx.rollback()
 		_ = c.tx.end() // no client is left to tell
 	}
+	c.listening.forget()
 	for _, s := range slices.Clone(c.held) {
 		c.discardState(s)
 		c.Release(s)

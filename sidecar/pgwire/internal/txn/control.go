@@ -292,6 +292,7 @@ func (x controller) discardAll() error {
 	if err := x.Conclude(); err != nil {
 		return err
 	}
+	c.listening.forget()
 	for _, s := range slices.Clone(c.held) {
 		if c.discardState(s); c.SessionMode && s.Lost() == nil {
 			s.kept = true

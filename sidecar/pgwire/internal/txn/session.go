@@ -187,7 +187,7 @@ func (l *listener) Receive(m wire.Message) {
 	case c == nil: // a collector has it
 	case m.Kind() == wire.Notification:
 		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
-			c.front.Notify((*Session)(l), m)
+			c.listening.receive((*Session)(l), m)
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():

@@ -155,7 +155,7 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 		if v.missing[name] != nil {
 			continue
 		}
-		s, err := c.acquireWith(name, c.settings, false)
+		s, err := c.acquireForTransaction(name, false)
 		if interrupted := c.task.Interrupted(); err != nil && interrupted != nil {
 			return interrupted
 		} else if err != nil {

@@ -27,11 +27,10 @@ var (
 	retakeSlotStatement = wire.Own("select " + retakeSlotSQL)
 )
 
-// inspectStatement says whether the session has its slot, whether it has state of the client, and the names of its
-// temporary relations and of its channels, with zero bytes between them.
+// inspectStatement says whether the session has its slot, whether it has state of the client other than channels, and
+// the names of its temporary relations and of its channels, with zero bytes between them.
 var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
-exists (select from pg_catalog.pg_listening_channels())
-or exists (select from pg_catalog.pg_cursors where is_holdable)
+exists (select from pg_catalog.pg_cursors where is_holdable)
 or exists (select from pg_catalog.pg_prepared_statements where from_sql)
 or exists (select from pg_catalog.pg_depend where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass
 	and refobjid = pg_catalog.pg_my_temp_schema())
@@ -61,9 +60,10 @@ func (s *Session) inspect() {
 	case !wire.IsTrue(rows[0][0]):
 		s.End(errors.New("a function has released its slot of the budget"))
 	default:
-		s.kept, s.temporary = wire.IsTrue(rows[0][1]), splitNames(rows[0][2])
+		otherState, channels := wire.IsTrue(rows[0][1]), splitNames(rows[0][3])
+		s.kept, s.temporary = otherState || len(channels) > 0, splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
-			c.m.relays.listen(c, splitNames(rows[0][3]))
+			c.listening.learn(s, channels, otherState)
 		}
 	}
 }
@@ -79,7 +79,6 @@ func splitNames(joined []byte) []string {
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept, s.temporary, s.quiet = false, nil, true
-	c.m.relays.listen(c, nil)
 	sql := resetSettingsSQL + resetRestSQL(s)
 	if c.hasPreparedInSQL || s.dirty {
 		sql += "deallocate all"

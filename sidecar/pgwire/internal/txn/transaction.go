@@ -189,6 +189,9 @@ func (tx *Transaction) giveBack(s *Session) {
 	if tx.mayLeaveState(s) && s.Lost() == nil {
 		s.inspect()
 	}
+	if adopted := tx.c.listening.handOver(s); adopted {
+		return
+	}
 	if s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode); !s.kept {
 		tx.c.Release(s)
 	}
