@@ -113,8 +113,7 @@ func countCommands(t *testing.T, groups int) map[string]int64 {
 	a := c.first()
 	a.MustStart()
 	// This is what `table shard` leaves. That command works on one table after the other, for a second or so.
-	c.exec(strings.Join(each(`create index acct_#_ringside_idx on acct_# (ringside.vnode(id::text), id);
-		create index item_#_ringside_idx on item_# (ringside.vnode(id::text), id, no);
+	c.exec(strings.Join(each(`
 		select ringside.guard_table('acct_#', 'id'), ringside.guard_table('item_#', 'id'); commit;`), ""))
 	a.MustRun(slices.Concat([]string{"table", "reference"}, each("ref_#"))...)
 	rig.Must(t, rig.Poll(time.Duration(1+groups/25)*rig.Limit, func() error {
