@@ -1,8 +1,8 @@
 // Package schemacopy gives an empty database the schema of the home shard, for `ringside shard add --copy-schema`.
 //
 // It runs in the command, not in the sidecar: the sidecar's image has no pg_dump, and owners and extensions may need a
-// role that a sidecar should not have. The dump includes the definitions in the schema ringside, because the guard and
-// the index of a sharded table refer to them. It has no rows, so the new database is no shard until a sidecar has
+// role that a sidecar should not have. The dump includes the definitions in the schema ringside, because the guard of
+// a sharded table refers to them. It has no rows, so the new database is no shard until a sidecar has
 // installed it.
 //
 // It keeps these invariants:
