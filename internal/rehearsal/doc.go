@@ -11,5 +11,6 @@
 //     when it names its tenant twice.
 //   - The rows of one INSERT have one shard key, unless that is their primary key.
 //
-// It does not foresee refusals that depend on rows or on the session, such as for too many gathered rows.
+// It does not foresee refusals that depend on rows or on the session, such as for too many gathered rows, nor those of
+// a statement that a plan makes from the rows of another.
 package rehearsal

@@ -82,6 +82,8 @@ func TestWhatAStatementComesTo(t *testing.T) {
 		"insert into users (email) values ($1)":                                      "1.00 1.00 0.00 0.00",
 		"insert into files values ($1), ($2)":                                        "0.75 0.75 0.00 0.00",
 		"insert into posts (user_id) select id from labels":                          "1.50 0.50 0.00 0.00",
+		"update posts set id = default where label = 7":                              "1.00 0.00 0.00 1.00",
+		"insert into posts (user_id, unknown) values (7, 8)":                         "1.00 0.00 0.00 1.00",
 		"explain select * from posts":                                                "1.00 0.00 0.00 1.00",
 		"explain select * from posts where user_id in (7, 8)":                        "0.75 0.25 0.00 0.50",
 	}

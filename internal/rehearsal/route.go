@@ -104,14 +104,18 @@ func (r router) route(st *statement) (outcome, error) {
 			route.Keys[i].Vnode = vnode
 		}
 		o, err := r.place(st, &route)
-		if err != nil && sqlerr.StateOf(err) != sqlerr.NotSupported {
-			return sum, err
-		} else if err != nil { // its load stays, so that a layout gains nothing by refusals
+		if isRefusal(err) { // its load stays, so that a layout gains nothing by refusals
 			o = outcome{home: 1, refused: 1, refusal: sqlerr.ForClient(err).Message}
+		} else if err != nil {
+			return sum, err
 		}
 		sum.add(o, f.chance)
 	}
 	return sum, nil
+}
+
+func isRefusal(err error) bool {
+	return err != nil && sqlerr.ForClient(err).Code == sqlerr.NotSupported
 }
 
 // place follows a statement whose keys have their shards.
@@ -135,7 +139,11 @@ func (r router) place(st *statement, route *plan.Route) (o outcome, err error) {
 	case plan.Cursor:
 		o, err = r.declare(st, route)
 	case plan.Insert:
-		o, err = r.insert(st, route)
+		if o, err = r.insert(st, route); isRefusal(err) {
+			if built, refusal := r.build(st, false); refusal == nil && len(built.Parts) == 0 { // its queries can run first
+				o, err = scattered(st, route, built), nil
+			}
+		}
 	default:
 		o.home, o.other = 1, 1
 	}
@@ -187,6 +195,10 @@ func scattered(st *statement, route *plan.Route, built *scatter.GenericPlan) out
 	o := outcome{scattered: 1, reason: route.Reason}
 	if route.Target == plan.ByKey {
 		o.reason = "it names several shard keys"
+	}
+	if len(built.Parts) == 0 && built.Final == nil { // it runs as several statements, of which two are counted
+		o.home, o.other = 2, 2
+		return o
 	}
 	var reader bind.KeyReader
 	each := onShardsOf(1)
