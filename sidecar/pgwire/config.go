@@ -78,8 +78,9 @@ type Deps struct {
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
 	// ReadCatalogs is origin.Fleet.ReadCatalogs. Nil: migrations are not reviewed, and no sequence counts as set apart.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	// FollowTables changes the records of the tables that a migration has dropped or renamed. Nil: an operator must.
-	FollowTables func(ctx context.Context, vacated []string) error
+	// FollowTables changes the records of the tables that a migration has dropped or renamed. vacated has
+	// their former names, with their OIDs on the home shard. Nil: an operator must.
+	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.

@@ -45,7 +45,7 @@ type Deps struct {
 	Keyspaces    *keyspace.Set
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	FollowTables func(ctx context.Context, vacated []string) error
+	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	Broadcast    func(ctx context.Context, message []byte) // to Receive, on this sidecar too
 	GateSQL      func(shard string) string
 	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
