@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/display"
 	"ringside/internal/pgcatalog"
 )
 
@@ -51,7 +52,7 @@ func (j *judge) foreignKey(k *pgcatalog.ForeignKey) {
 	case j.reference[k.From]:
 		add(ToHome, Wrong, "foreign key %s leads from table %s to %s, which is not a reference table",
 			k.Name, k.From.Plain(), k.To.Root().Plain()).
-			cure("drop the key, or make these reference tables too: %s", strings.Join(j.neededBy(k.From), " "))
+			cure("drop the key, or make these reference tables too: %s", display.ShellLine(j.neededBy(k.From)...))
 	case from.root == nil && to.root == nil:
 	case from.root == nil:
 		add(ToSharded, Wrong, "foreign key %s refers from table %s, which is not sharded, to rows of table %s, "+

@@ -117,12 +117,12 @@ func ShardCommand(table, column string) string {
 	if column == "" {
 		column = "COLUMN"
 	}
-	return fmt.Sprintf("ringside table shard %s --by %s (in format 1: ringside shard attach %[1]s)",
-		display.ShellWord(table), display.ShellWord(column))
+	return fmt.Sprintf("%s (in format 1: %s)",
+		display.Command("table", "shard", table, "--by", column), display.Command("shard", "attach", table))
 }
 
 // DetachCommand returns the command that makes a table a home table.
-func DetachCommand(table string) string { return "ringside table detach " + display.ShellWord(table) }
+func DetachCommand(table string) string { return display.Command("table", "detach", table) }
 
 // argument returns the shortest name by which a command finds a table.
 func (j *judge) argument(t *pgcatalog.Table) string {

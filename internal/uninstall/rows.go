@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/display"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -41,8 +42,8 @@ func (s *survey) refuseUnfinishedWork(ctx context.Context) {
 	for _, table := range t.Tables() {
 		switch table.Step {
 		case topology.TableCopying, topology.TableCommitting, topology.TableSwitching, topology.TableCleaning:
-			s.plan.refuse("the rows of table %s are being distributed: start a sidecar, and let it end or run "+
-				"`ringside table detach %[1]s --wait`", table.Name)
+			s.plan.refuse("the rows of table %s are being distributed: start a sidecar, and let it end or run `%s`",
+				table.Name, display.Command("table", "detach", table.Name, "--wait"))
 		case topology.TableReplicating, topology.TableReleasing:
 			s.plan.refuse("the copies of table %s are being made or deleted: start a sidecar, and let it end", table.Name)
 		}

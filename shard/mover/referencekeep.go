@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/check"
 	"ringside/internal/wait"
 	"ringside/shard"
 )
@@ -218,7 +219,7 @@ func (d Deps) missingCopies(ctx context.Context, name string) (lacking []string,
 }
 
 func goneReference(table string) string {
-	return fmt.Sprintf("reference table %s was dropped or renamed: run ringside table detach %[1]s", table)
+	return fmt.Sprintf("reference table %s was dropped or renamed: run %s", table, check.DetachCommand(table))
 }
 
 // copyRefusals says why destinations of a move cannot get their copies of the reference tables.

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/check"
+	"ringside/internal/display"
 	"ringside/internal/wait"
 )
 
@@ -148,8 +149,10 @@ func (m *Mover) verifyCopies(ctx context.Context, r Ring) (faults []string) {
 }
 
 func unattachedReference(shard, table string) string {
-	return fmt.Sprintf("shard %s: reference table %s lacks its triggers: run ringside table reference %[2]s", shard, table)
+	return fmt.Sprintf("shard %s: reference table %s lacks its triggers: run %s", shard, table, referenceCommand(table))
 }
+
+func referenceCommand(table string) string { return display.Command("table", "reference", table) }
 
 // homeFaults judges the reference tables on the home shard. Pure.
 func homeFaults(name string, states []copyState) (faults []string) {
@@ -176,7 +179,7 @@ func copyFaults(name string, owns bool, home, there []copyState) (copied, faults
 			}
 		case owns:
 			faults = append(faults, fmt.Sprintf(
-				"shard %s has no copy of reference table %s: run ringside table reference %[2]s", name, s.Table))
+				"shard %s has no copy of reference table %s: run %s", name, s.Table, referenceCommand(s.Table)))
 		}
 	}
 	return copied, faults
@@ -224,7 +227,7 @@ func (m *Mover) compareCopies(ctx context.Context, r replica, tables []string) (
 		}
 		if rows := d.String(); rows != "" {
 			faults = append(faults, fmt.Sprintf("shard %s: rows of reference table %s differ from those on shard %s (%s): "+
-				"run ringside table reference %s.%s", r.to.name, t.Name, r.home.name, rows, t.Schema, t.Relation))
+				"run %s", r.to.name, t.Name, r.home.name, rows, referenceCommand(t.Schema+"."+t.Relation)))
 		}
 	}
 	return faults, nil

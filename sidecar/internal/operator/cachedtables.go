@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/internal/nearcache"
 	"ringside/internal/tabletoken"
 	"ringside/shard/cdc"
@@ -208,7 +209,7 @@ func describeCache(record topology.CachedTable, on tables.CacheCandidate, silent
 		return &admin.TableCache{State: admin.TableLeaving, Waiting: dropWait(on)}
 	}
 	out := admin.NewTableCache(record)
-	uncache := fmt.Sprintf("run `ringside table uncache %s`", record.Name)
+	uncache := "run `" + display.Command("table", "uncache", record.Name) + "`"
 	switch {
 	case record.State == topology.CacheLeaving:
 	case silent != nil:

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/display"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/topology"
@@ -42,7 +43,7 @@ func (c *Caches) straysWarning(ctx context.Context, t *topology.Topology, want a
 	}
 	cure := "`ringside cache adopt`"
 	if want.Verb == admin.RemoveCache {
-		cure = fmt.Sprintf("`ringside cache add %s %s --adopt --wait`, then %s", server.Name, server.Addr, cure)
+		cure = "`" + display.Command("cache", "add", server.Name, server.Addr, "--adopt", "--wait") + "`, then " + cure
 	}
 	return fmt.Sprintf("%s keeps at least %s in database 0 that it does not own (%s). To take them along: %s",
 		server.Name, countKeys(strays.Count), strays.Names, cure)
@@ -69,7 +70,7 @@ func unusedWarning(survey databases.Survey, t *topology.Topology, want admin.Cha
 	cure := fmt.Sprintf("`ringside database move %s --to SERVER`", first)
 	if want.Verb == admin.RemoveCache {
 		addr := t.Caches[t.CacheIndex(want.Name)].Addr
-		cure = fmt.Sprintf("`ringside cache add %s %s --weight 0 --wait`, then %s", want.Name, addr, cure)
+		cure = "`" + display.Command("cache", "add", want.Name, addr, "--weight", "0", "--wait") + "`, then " + cure
 	}
 	if t.Format() == topology.Format1 {
 		cure = "`ringside cluster upgrade`, then " + cure

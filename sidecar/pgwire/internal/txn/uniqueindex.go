@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/display"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
@@ -125,7 +126,8 @@ func (n *newIndexes) known(index unique.Index) bool {
 
 func (n *newIndexes) compare(index unique.Index) error {
 	if index.Obstacle != "" && !n.known(index) && !n.scope.Alone() {
-		return sqlerr.Refuse(sqlerr.NotSupported, "First "+index.Cure+", or run `ringside table unique "+index.Index+" --per-shard`.",
+		accept := display.Command("table", "unique", index.Index, "--per-shard")
+		return sqlerr.Refuse(sqlerr.NotSupported, "First "+index.Cure+", or run `"+accept+"`.",
 			"%s could not be enforced across shards: %s", index.Index, index.Obstacle)
 	}
 	var moves sqlerr.Retry
