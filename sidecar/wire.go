@@ -250,6 +250,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return struct{}{}
 	})
 	if cfg.Postgres != nil {
+		migrations := &tables.Follower{
+			Registry: registry, ReadCatalogs: s.fleet.ReadCatalogs, AllHave: s.peers.AllHave,
+			KeyspacesDiffer: s.peers.KeyspacesDiffer,
+		}
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
 			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
@@ -261,8 +265,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			HomeCatalog: origin.HomeCatalog{Fleet: s.fleet}, Rank: s.peers.SQLRank,
 			NewReader:    func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
-			ReadCatalogs: s.fleet.ReadCatalogs,
-			Keyspaces:    cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			ReadCatalogs: s.fleet.ReadCatalogs, FollowTables: migrations.Follow,
+			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 		})
 		if err != nil {
 			return nil, err

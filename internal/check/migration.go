@@ -54,9 +54,6 @@ func Detached(before, after *Placed) (tables []Sharded) {
 // Stranded is the kind of finding for a table whose rows are on several shards, and that would count as a home table.
 const Stranded Kind = "stranded"
 
-// Renamed is the kind of finding for a reference table that the cluster knows by another name.
-const Renamed Kind = "renamed"
-
 // Migrated returns the findings that a migration has added, and that its author must hear of. It leaves out that a
 // table is missing or lacks ringside's triggers: a sidecar adds these to the table that takes its place.
 func Migrated(before, after *Placed) []Finding {
@@ -69,17 +66,6 @@ func Migrated(before, after *Placed) []Finding {
 			Message: fmt.Sprintf("table %s has rows on several shards, and would no longer be sharded", t.Quoted),
 			Cure:    "keep it out of tables that are not sharded, and keep its primary key and its shard key"})
 	})
-	for _, r := range before.Layout.Reference {
-		was := before.Find(r.Table)
-		if was == nil {
-			continue
-		}
-		if t := after.Table(was.OID); t != nil && t.Plain() != was.Plain() {
-			found = append(found, Finding{Kind: Renamed, Level: Immovable, Table: t.Plain(),
-				Message: fmt.Sprintf("the reference table %s cannot be written under its new name %s yet", was.Quoted, t.Quoted),
-				Cure:    "run ringside table reference " + display.ShellWord(t.Plain())})
-		}
-	}
 	return found
 }
 
@@ -104,7 +90,7 @@ func (f Finding) MigrationCure() string {
 	case ToSharded:
 		return "Create the table without that key, shard it by the same key with ringside table shard, and then add the key."
 	case ToHome:
-		return "First run ringside table reference " + f.Other + ", or shard that table by the same key."
+		return "First run " + display.Command("table", "reference", f.Other) + ", or shard that table by the same key."
 	}
 	return "To cure that, " + f.Cure + "."
 }

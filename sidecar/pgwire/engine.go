@@ -75,7 +75,8 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
-		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, Schemas: all.schemas, Memory: all.memory,
+		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, FollowTables: deps.FollowTables,
+		Schemas: all.schemas, Memory: all.memory,
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{

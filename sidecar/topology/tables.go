@@ -64,6 +64,9 @@ type Table struct {
 	// TableReleasing it says that the table was a reference table.
 	Guarded bool   `json:"guarded,omitempty"`
 	Failure string `json:"failure,omitempty"` // why the last change was called off
+	// Gone says that a migration has dropped or renamed the table. The record only keeps the flush generation for a
+	// later table of that name, and is of the kind HomeTable. Only format 3 has such records.
+	Gone bool `json:"gone,omitempty"`
 }
 
 // MayHaveCopies reports whether a write of the table must look for copies on other shards. Reads may use them only if
@@ -87,8 +90,8 @@ func (t *Topology) HomeOwnsAll() bool { return t.homeOwnsAll }
 // Tables returns the recorded tables, sorted by name. The slice is shared: read only.
 func (t *Topology) Tables() []Table { return t.content.Tables }
 
-// Table returns the record of a table, named with its schema or as a keyspace may name it; nil if there is none. It is
-// shared: read only.
+// Table returns the record of a table, named with its schema or as a keyspace may name it; nil if there is none, or it
+// is Gone. It is shared: read only.
 func (t *Topology) Table(name string) *Table { return t.tables[name] }
 
 // References returns the names of the reference tables, sorted.
@@ -200,6 +203,9 @@ func (t *Topology) indexTables() {
 	t.tables = map[string]*Table{}
 	for i := range t.content.Tables {
 		table := &t.content.Tables[i]
+		if table.Gone {
+			continue
+		}
 		t.tables[table.Name] = table
 		if _, bare, _ := strings.Cut(table.Name, "."); table.Visible {
 			t.tables[bare] = table

@@ -118,13 +118,6 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 			r.wantError("0A000", r.ids.Replace(joined+rest))
 		}
 	})
-	run("a new name comes with its cure", func(r referenceTest) {
-		w := dial(r.t, r.endpoint())
-		defer r.exec("alter table examples rename to samples")
-		if got := w.query("alter table samples rename to examples"); !strings.Contains(got, "Notice") {
-			r.t.Errorf("no warning in %s", got)
-		}
-	})
 	run("triggers act once", func(r referenceTest) {
 		r.exec("insert into films (id, kind, sequel, place) values (1, 1, 2, 1), (2, 1, null, 2), (3, 2, null, 3)")
 		r.exec("update films set place = place - 1")

@@ -20,6 +20,11 @@ func (s *Schema) Rerouted(earlier *Schema) (words []string) {
 			words = append(words, longestWord(name.Name))
 		}
 	}
+	for name, was := range earlier.relations {
+		if s.relations[name] == nil && (was.kind == shardedRelation || was.copied) { // a new table may take its name
+			words = append(words, longestWord(name.Name))
+		}
+	}
 	for name, f := range s.functions {
 		if was, ok := earlier.functions[name]; ok && f.user && s.routingOfCall(name, f) != earlier.routingOfCall(name, was) {
 			words = append(words, longestWord(name.Name))

@@ -6,6 +6,7 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
+	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
 
@@ -54,7 +55,7 @@ func checkBudget(n int64) error {
 
 // attachColumn returns the column by which the keyspaces shard a table.
 func attachColumn(keyspaces []*keyspace.Keyspace, table string) (string, error) {
-	cure := fmt.Sprintf("`ringside table shard %s --by COLUMN`", table)
+	cure := tables.ShardCommand(table, "COLUMN")
 	column := ""
 	for _, ks := range keyspaces {
 		switch {

@@ -261,7 +261,7 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 		for _, ks := range s.keyspaces.Keyspaces() {
 			if name == t.Home() && t.OnHome(ks) && !t.MayHaveCopies(ks) {
 				return nil, &topology.Refusal{Reason: fmt.Sprintf("shard %s is the home shard, and has all rows of keyspace %s: "+
-					"run `ringside table shard %s --by %s` first", name, ks.Name, ks.Table, ks.ShardBy)}
+					"run %s first", name, ks.Name, tables.ShardCommand(ks.Table, ks.ShardBy))}
 			}
 		}
 		if err := s.requireNoTableChange(); err != nil {
@@ -365,7 +365,7 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 	}
 	if record := s.topology.Current().Table(table); record != nil && (record.Kind.OnHome() || record.Step != "") {
 		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
-			"table %s is not sharded, or is being changed: run `ringside table shard %[1]s --by %s`", table, column)}
+			"table %s is not sharded, or is being changed: run %s", table, tables.ShardCommand(table, column))}
 	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {

@@ -115,7 +115,7 @@ func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
 		records[name] = tables.Implied(name, listed.Visible, listed.Column, s.keyspaces)
 	}
 	for _, table := range t.Tables() {
-		if _, exists := records[table.Name]; exists || table.Kind != topology.HomeTable || table.Step != "" {
+		if _, exists := records[table.Name]; exists && !table.Gone || table.Kind != topology.HomeTable || table.Step != "" {
 			records[table.Name] = table
 		}
 	}
@@ -179,9 +179,9 @@ func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.S
 		out.State = admin.TableUnguarded
 	case len(on.immovable) > 0:
 		out.State = admin.TableUnguarded
-		cure := fmt.Sprintf("it cannot move until `ringside table shard %s --by %s` has run", table.Name, table.Column)
+		cure := "it cannot move until " + tables.ShardCommand(table.Name, table.Column) + " has run"
 		if on.home.Name == "" {
-			cure = fmt.Sprintf("it was dropped or renamed: run `ringside table detach %s`", table.Name)
+			cure = "it was dropped or renamed: run " + tables.DetachCommand(table.Name)
 		}
 		out.Problem = cmp.Or(out.Problem, cure)
 	}
@@ -191,7 +191,7 @@ func describeTable(table topology.Table, on tableOnShards, keyspaces *keyspace.S
 // referenceState returns the state and the problem of a reference table that no operator's change is under way for.
 func referenceState(table topology.Table, on tableOnShards) (state, problem string) {
 	if on.gone {
-		return admin.TableIncomplete, fmt.Sprintf("it was dropped or renamed: run `ringside table detach %s`", table.Name)
+		return admin.TableIncomplete, "it was dropped or renamed: run " + tables.DetachCommand(table.Name)
 	}
 	if table.Failure != "" {
 		return admin.TableIncomplete, table.Failure

@@ -77,11 +77,13 @@ func Disagreement(t *topology.Topology, ks *keyspace.Keyspace) string {
 			"give the keyspace `sharded: false`", ks.Name, t.Home(), table.Name)
 	case table.Kind == topology.HomeTable:
 		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a home table: "+
-			"give the keyspace `sharded: false`, or run `ringside table shard %[3]s --by %[4]s`",
-			ks.Name, t.Home(), table.Name, ks.ShardBy)
+			"give the keyspace `sharded: false`, or run %s",
+			ks.Name, t.Home(), table.Name, ShardCommand(table.Name, ks.ShardBy))
+	case ks.Home && table.Column == ks.ShardBy: // an operator has sharded the table since, and the record decides (T1)
+		return ""
 	case ks.Home:
 		return fmt.Sprintf("keyspace %s says `sharded: false`, but table %s is sharded by %s, and is served so: "+
-			"remove that setting, or run `ringside table detach %[2]s`", ks.Name, table.Name, table.Column)
+			"remove that setting, or run %s", ks.Name, table.Name, table.Column, DetachCommand(table.Name))
 	}
 	return fmt.Sprintf("table %s is sharded by %s, and keyspace %s by %s: its rows cannot move while they differ",
 		table.Name, table.Column, ks.Name, ks.ShardBy)

@@ -2,9 +2,10 @@
 //
 // A Registry records the table of each keyspace before the keyspace is served. A Reconciler carries out the changes
 // that operators have recorded: sharding a table, which includes distributing its rows, making reference tables, and
-// detaching either. It also gives a new shard its copies of the reference tables. A Supplier adds the triggers and
-// grants that the SQL endpoint and the cascades of row writes need. A CacheSurvey says which tables' results can be
-// cached, and a Backoff pauses those that are written more than read.
+// detaching either. It also gives a new shard its copies of the reference tables. A Follower changes the records of
+// the tables that a migration has dropped or renamed. A Supplier adds the triggers and grants that the SQL endpoint and
+// the cascades of row writes need. A CacheSurvey says which tables' results can be cached, and a Backoff pauses those
+// that are written more than read.
 //
 // # Invariants
 //
@@ -17,4 +18,5 @@
 //	T6  The home shard deletes rows only after each of their owners has confirmed that it committed them.
 //	T7  A table's kind is topology.ReferenceTable only after every shard has its copy, and the copies are deleted only
 //	    after every sidecar has stopped acting by that kind.
+//	T8  A migration ends a record only if no shard has the table and no keyspace names it, so no row gets out of reach.
 package tables

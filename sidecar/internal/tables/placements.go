@@ -16,7 +16,9 @@ func Placements(t *topology.Topology, keyspaces []*keyspace.Keyspace) []mover.Pl
 		all = append(all, mover.Placement{Table: ks.Table, Column: ks.ShardBy})
 	}
 	for _, table := range t.Tables() {
-		all = append(all, mover.Placement{Table: table.Name, Column: table.Column, Home: table.Kind.OnHome()})
+		if !table.Gone {
+			all = append(all, mover.Placement{Table: table.Name, Column: table.Column, Home: table.Kind.OnHome()})
+		}
 	}
 	return all
 }

@@ -91,10 +91,11 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		return err
 	}
 	for {
-		table := *r.Topology.Current().Table(work.Table)
-		if table.Step == "" || table.Begun != work.Begun {
+		record := r.Topology.Current().Table(work.Table)
+		if record == nil || record.Step == "" || record.Begun != work.Begun {
 			return nil
 		}
+		table := *record
 		group := together(r.Topology.Current(), table)
 		if len(group) == 0 {
 			return errSuperseded
@@ -163,7 +164,7 @@ func (r *Reconciler) while(ctx context.Context, group []topology.Table) (_ conte
 func sameStep(t *topology.Topology, group []topology.Table) bool {
 	return !slices.ContainsFunc(group, func(table topology.Table) bool {
 		now := t.Table(table.Name)
-		return now.Step != table.Step || now.Begun != table.Begun
+		return now == nil || now.Step != table.Step || now.Begun != table.Begun
 	})
 }
 

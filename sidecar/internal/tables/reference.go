@@ -49,8 +49,8 @@ func planReference(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspac
 		return tablePlan{}, refuse("another change of table %s is under way (%s): see `ringside table list`",
 			table.Name, table.Step)
 	case table.Kind == topology.ShardedTable:
-		return tablePlan{}, refuse("table %s is sharded by %s: give its keyspaces `sharded: false`, and run "+
-			"`ringside table detach %[1]s --wait` first", table.Name, table.Column)
+		return tablePlan{}, refuse("table %s is sharded by %s: give its keyspaces `sharded: false`, and run %s first",
+			table.Name, table.Column, DetachCommand(table.Name, "--wait"))
 	}
 	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableReplicating, t.Epoch+1, false, ""
 	p := tablePlan{Table: table, Steps: []string{

@@ -89,7 +89,7 @@ func (r *Registry) Admit(ctx context.Context, keyspaces []*keyspace.Keyspace) er
 			return &KeyspaceError{ks.Name, t.Misplaces(ks)}
 		case ks.Home && !table.Kind.OnHome():
 			return &KeyspaceError{ks.Name, fmt.Errorf(
-				"table %s is sharded by %s: run `ringside table detach %[1]s` first", table.Name, table.Column)}
+				"table %s is sharded by %s: run %s first", table.Name, table.Column, DetachCommand(table.Name))}
 		}
 	}
 	return nil

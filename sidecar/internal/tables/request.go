@@ -1,12 +1,14 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"ringside/internal/display"
 	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
@@ -65,6 +67,16 @@ func refuse(format string, args ...any) error {
 	return &topology.Refusal{Reason: fmt.Sprintf(format, args...)}
 }
 
+// ShardCommand returns the command that shards a table, set off for a message.
+func ShardCommand(table, column string) string {
+	return "`" + display.Command("table", "shard", table, "--by", column) + "`"
+}
+
+// DetachCommand returns the command that makes a table a home table, set off for a message.
+func DetachCommand(table string, flags ...string) string {
+	return "`" + display.Command(append([]string{"table", "detach", table}, flags...)...) + "`"
+}
+
 // asRefusal turns what the mover has found against a table into a *topology.Refusal, and leaves other errors alone.
 func asRefusal(err error) error {
 	if _, refused := errors.AsType[*mover.TableError](err); refused {
@@ -89,7 +101,7 @@ func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, 
 		var named []string
 		for _, s := range surveys {
 			if record := t.Table(s.Name); record != nil && record.MayHaveCopies() {
-				return Plan{}, refuse("table %s is a reference table: run `ringside table detach %[1]s --wait` first", s.Name)
+				return Plan{}, refuse("table %s is a reference table: run %s first", s.Name, DetachCommand(s.Name, "--wait"))
 			}
 			named = append(named, s.Name)
 		}
@@ -124,6 +136,9 @@ func (r *Reconciler) Detach(ctx context.Context, tables []string, dryRun bool) (
 	o := order{tables: tables, dryRun: dryRun, recorded: true}
 	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
 		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
+			if gone := goneRecord(t, s.Name); gone != nil && s.Root == "" {
+				return tablePlan{Table: *gone, Notes: []string{"a migration has dropped or renamed it already"}}, nil
+			}
 			table := recordOf(t, s, r.keyspacesOf(s))
 			if table.MayHaveCopies() {
 				return planRelease(t, table), nil
@@ -191,7 +206,7 @@ func (r *Registry) surveyOrder(ctx context.Context, t *topology.Topology, o orde
 		return nil, err
 	}
 	for i, s := range surveys {
-		if record := t.Table(o.tables[i]); s.Name == "" && o.recorded && record != nil {
+		if record := cmp.Or(t.Table(o.tables[i]), goneRecord(t, o.tables[i])); s.Name == "" && o.recorded && record != nil {
 			s.Name, s.Visible = record.Name, record.Visible
 		}
 		switch {
@@ -317,11 +332,6 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 	if !t.HomeOwnsAll() {
 		p.Notes = append(p.Notes, "a direct connection to a shard will see only that shard's rows, use its sequences, "+
 			"and have unique values checked only there")
-	}
-	for _, ks := range keyspaces {
-		if ks.Home {
-			p.Notes = append(p.Notes, fmt.Sprintf("keyspace %s follows the table: remove its `sharded: false`", ks.Name))
-		}
 	}
 	return p, nil
 }

@@ -3,13 +3,16 @@ package txn
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"strings"
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/topology"
 )
 
 // schemaChange follows what a transaction's DDL does to routing. By their polls alone, the sidecars' schemas would lack
@@ -106,6 +109,7 @@ func (c *schemaChange) afterEnd(tx *Transaction) (err error) {
 	}
 	if (c.ran || c.possible) && (needsSchema(tx.m.topology()) || tx.m.Schemas.Wanted()) {
 		_ = tx.c.reloadSchema() // a later statement that finds a name unknown tries again
+		c.followTables(tx)
 		c.publish(tx)
 	}
 	if tx.migration != nil {
@@ -115,6 +119,46 @@ func (c *schemaChange) afterEnd(tx *Transaction) (err error) {
 		tx.m.deps.Altered() // it may have revoked a right
 	}
 	return err
+}
+
+// followTables has the cluster's records follow the tables that the DDL has dropped or renamed. It precedes publish, so
+// that the fence keeps statements off these names until all sidecars route them by the new records.
+func (c *schemaChange) followTables(tx *Transaction) {
+	t := tx.m.topology()
+	oids := vacated(t, tx.schema, tx.m.Schemas.Current(t))
+	if len(oids) == 0 || tx.m.deps.FollowTables == nil {
+		return
+	}
+	var err error
+	tx.c.task.Offload(func(ctx context.Context) { err = tx.m.deps.FollowTables(ctx, oids) })
+	_ = tx.c.reloadSchema() // for the new records; a later statement tries again
+	if err == nil {
+		return
+	}
+	names := slices.Sorted(maps.Keys(oids))
+	tx.m.deps.Log.Warn("the records of tables have not followed a migration", "tables", names, "error", err)
+	if tx.c.batch != nil {
+		tx.warn("`ringside table list` shows what is left to do.", "the cluster has not followed the change of %s: %v",
+			strings.Join(names, ", "), err)
+	}
+}
+
+// vacated returns the recorded names whose tables have gone from them, or have become partitions, with the OIDs of
+// those tables. A schema may be nil.
+func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32 {
+	if before == nil || after == nil || before == after {
+		return nil
+	}
+	oids := map[string]uint32{}
+	for _, record := range t.Tables() {
+		schema, name, _ := strings.Cut(record.Name, ".")
+		was, _ := before.Lookup(nil, schema, name)
+		is, _ := after.Lookup(nil, schema, name)
+		if !record.Gone && was.OID != 0 && (is.OID != was.OID || len(is.Parents) > len(was.Parents)) {
+			oids[record.Name] = was.OID
+		}
+	}
+	return oids
 }
 
 // publish follows a reload of the schema. It warns the client of each new bind.Policy, and returns when the other
