@@ -11,6 +11,7 @@ import (
 
 	"ringside/cache"
 	"ringside/membership"
+	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/databases"
@@ -193,7 +194,7 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 	result := preflight{flush: foreign || candidate.Keys > 0}
 	process := topology.Process{RunID: candidate.RunID, Kept: handover.KeepReasonOf(survey.Facts)}
 	joined, err := topology.Join(added, map[string]topology.Process{want.Name: process})
-	result.warning = absenceWarning(t, want.Name)
+	result.warning = joinWarnings([]string{absenceWarning(t, want.Name), wholeWarning(t, want)})
 	if err != nil {
 		return result, nil // it joins when the change under way is done, and is tried then
 	}
@@ -201,6 +202,15 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 		return result, nil // no source is there to be tried
 	}
 	return result, c.tryHandovers(ctx, joined, &handover.Newcomer{ServerConfig: server, Emptied: result.flush})
+}
+
+// wholeWarning returns a warning if a server is added with a share of plain keys that it will not get.
+func wholeWarning(t *topology.Topology, want admin.Change) string {
+	if t.DatabaseOf(0) == ring.None || want.Weight == 0 {
+		return ""
+	}
+	return fmt.Sprintf("database 0 is whole on %s, so %s gets none of its plain keys until `ringside database spread 0`",
+		t.Caches[t.DatabaseOf(0)].Name, want.Name)
 }
 
 // absenceWarning returns a warning if a server is added while all servers with a share of plain keys are away.
