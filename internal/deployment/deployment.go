@@ -3,7 +3,10 @@ package deployment
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
+	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/display"
 	"ringside/internal/pgpool"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -80,6 +84,23 @@ func CatalogDSN(cfg *config.Config) string {
 		}
 	}
 	return string(cfg.Catalog.DSN)
+}
+
+// AdminAddr returns the address at which a command on the sidecar's machine reaches its admin port.
+func AdminAddr(cfg *config.Config) string {
+	if addr, err := netip.ParseAddrPort(cfg.Admin.Listen); err == nil && addr.Addr().IsUnspecified() {
+		return fmt.Sprintf("127.0.0.1:%d", addr.Port())
+	}
+	return cfg.Admin.Listen
+}
+
+// ScriptCommand returns the pipeline that runs doctor's script for a file on the PostgreSQL server at an address.
+func ScriptCommand(file, host string, port uint16) string {
+	psql := []string{"psql", "-h", host, "-U", "postgres"}
+	if ip, _ := netip.ParseAddr(host); ip.IsLoopback() || host == "localhost" || strings.HasPrefix(host, "/") {
+		psql = []string{"sudo", "-u", "postgres", "psql"} // the superuser of a Linux package has no password
+	}
+	return fmt.Sprintf("%s | %s -p %d", display.Command("doctor", "-c", file, "--script"), display.ShellLine(psql...), port)
 }
 
 // Session says how a session differs from the plainest one.

@@ -4,6 +4,7 @@
 // pure functions (judge*.go); endpoint.go has both for the SQL endpoint.
 // Where the sidecar has a rule that works without the schema ringside, the facts hold that
 // rule's verdict, so that the two cannot disagree.
+// Script turns the same facts into one script for the administrator of a PostgreSQL server.
 //
 // It keeps these invariants:
 //
@@ -11,5 +12,5 @@
 //	    only briefly. Cache servers get no write command.
 //	I2  A server that fails or hangs costs one finding, and hides nothing about the others.
 //	I3  A cause is one finding, however many servers and tables have it, and its consequences are not reported.
-//	I4  No finding shows a password.
+//	I4  No finding and no script shows a password.
 package doctor

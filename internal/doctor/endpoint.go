@@ -111,11 +111,11 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
 		case code(u.refusal) == codePrivilege:
 			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", name).
-				sql(superuser, fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
+				grant(fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
 		case len(u.Ungranted) > 0:
 			all.add(Fault, "sql_rights", db.name,
 				"users of the SQL port need USAGE on the schema ringside, which the role may not grant", name).
-				sql(superuser, fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
+				grant(fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
 		case u.refusal != nil:
 			all.add(Warning, "sql_users", db.name, "a user of the SQL port could not log in",
 				name+": "+shard.Cause(u.refusal)).
@@ -149,7 +149,7 @@ func (f *facts) judgeReaping(all *findings, db *database) {
 				file("postgres.users", "name: ROLE").remark("naming a role that is no superuser")
 		default:
 			warn("the role may not end the sessions of users of the SQL port", name).
-				sql(superuser, fmt.Sprintf("grant %s to %s;", name, db.Role)).
+				grant(fmt.Sprintf("grant %s to %s;", name, db.Role)).
 				remark("the role must have INHERIT")
 		}
 	}

@@ -23,6 +23,8 @@ type facts struct {
 	file string
 	// sidecars is the size of the fleet that the user has asked about; 0: none.
 	sidecars int
+	// forScript says that the home shard's template is wanted.
+	forScript bool
 	// topology is the cluster's if exists is set, else the one that the first start would create.
 	topology *topology.Topology
 	exists   bool
@@ -38,13 +40,21 @@ type facts struct {
 // Unless sidecars is 0, the report says what so many need. The error is a fault of the configuration itself, or that of
 // ctx.
 func Examine(ctx context.Context, cfg *config.Config, file string, sidecars int, timeout time.Duration) (*Report, error) {
-	d, err := deployment.New(cfg)
-	if err != nil {
+	f := &facts{cfg: cfg, file: file, sidecars: sidecars}
+	if err := f.gather(ctx, timeout); err != nil {
 		return nil, err
 	}
-	f := &facts{cfg: cfg, file: file, sidecars: sidecars}
+	return f.judge(), nil
+}
+
+// gather asks all servers at once.
+func (f *facts) gather(ctx context.Context, timeout time.Duration) error {
+	d, err := deployment.New(f.cfg)
+	if err != nil {
+		return err
+	}
 	if err := f.readTopology(ctx, d, timeout); err != nil {
-		return nil, err
+		return err
 	}
 	f.listServers()
 	var wg sync.WaitGroup
@@ -55,7 +65,7 @@ func Examine(ctx context.Context, cfg *config.Config, file string, sidecars int,
 			gather(ctx)
 		})
 	}
-	start(func(ctx context.Context) { f.machine = gatherMachine(ctx, cfg) })
+	start(func(ctx context.Context) { f.machine = gatherMachine(ctx, f.cfg) })
 	for i := range f.caches {
 		start(func(ctx context.Context) { f.caches[i].err = f.caches[i].gather(ctx, d, f.topology) })
 	}
@@ -63,10 +73,7 @@ func Examine(ctx context.Context, cfg *config.Config, file string, sidecars int,
 		start(func(ctx context.Context) { f.databases[i].err = f.databases[i].gather(ctx, d, f) })
 	}
 	wg.Wait()
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	return f.judge(), nil
+	return ctx.Err()
 }
 
 func (f *facts) readTopology(ctx context.Context, d *deployment.Deployment, timeout time.Duration) (err error) {

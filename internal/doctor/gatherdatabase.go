@@ -57,6 +57,8 @@ type database struct {
 
 	sqlUsers []sqlUser // of the SQL endpoint
 
+	template pgcatalog.Template // only of the home shard, and for Script
+
 	defs *pgcatalog.Definitions // nil unless it is a shard
 	// values estimates, by table and column, how many different ones there are. It is read only on the home shard.
 	values      map[uint32]map[string]float64
@@ -113,6 +115,12 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	})
 	if err != nil || !db.shard {
 		return err
+	}
+	if f.forScript && db.name == f.topology.Home() {
+		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.template, pgcatalog.TemplateSQL, users) })
+		if err != nil {
+			return err
+		}
 	}
 	if db.Schema != nil && db.Schema.AsShard && db.usable() {
 		if err := read(ctx, conn, func() error { return db.readView(ctx, conn) }); err != nil {

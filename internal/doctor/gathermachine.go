@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ringside/internal/adminclient"
+	"ringside/internal/deployment"
 	"ringside/sidecar/config"
 )
 
@@ -106,17 +106,9 @@ func mayWrite(dir string) error {
 	return nil
 }
 
-// adminAddr returns the address at which this machine reaches the sidecar's admin API.
-func adminAddr(cfg *config.Config) string {
-	if addr, err := netip.ParseAddrPort(cfg.Admin.Listen); err == nil && addr.Addr().IsUnspecified() {
-		return fmt.Sprintf("127.0.0.1:%d", addr.Port())
-	}
-	return cfg.Admin.Listen
-}
-
 // isRunning reports whether a sidecar of the configuration's name answers at its admin address.
 func isRunning(ctx context.Context, cfg *config.Config) bool {
-	client := adminclient.New(&url.URL{Scheme: "http", Host: adminAddr(cfg)}, string(cfg.Admin.Token), adminTimeout)
+	client := adminclient.New(&url.URL{Scheme: "http", Host: deployment.AdminAddr(cfg)}, string(cfg.Admin.Token), adminTimeout)
 	members, _ := client.Members(ctx) // another program has no members
 	for _, m := range members.Value.Members {
 		if m.Self {

@@ -56,8 +56,8 @@ func (f *facts) judge() *Report {
 		}
 	}
 	f.judgeFleet(&all, usable)
-	r.Findings, r.Installs = all.merged(), f.installs(usable)
-	r.Summary = f.summary(r)
+	r.Findings, r.Installs, r.scripted = all.merged(), f.installs(usable), all.scripted()
+	r.Script, r.Summary = f.scriptCommand(usable), f.summary(r)
 	return r
 }
 
@@ -65,7 +65,8 @@ func (f *facts) judge() *Report {
 func (f *facts) judgeFormat(all *findings) {
 	if p := f.cfg.Postgres; p != nil && len(p.CachedTables) > 0 && f.identity().Format < topology.Format3 {
 		all.add(Warning, "format", "", "postgres.cached_tables has no effect, since cached results need cluster format 3").
-			shell("", "ringside cluster upgrade", "ringside table cache --all").remark("once all sidecars run this build")
+			shell("", f.command("cluster", "upgrade"), f.command("table", "cache", "--all")).
+			remark("once all sidecars run this build")
 	}
 }
 
@@ -155,7 +156,7 @@ func (f *facts) judgeTopology(all *findings) {
 		case c.Sentinel == nil && f.topology.Caches[i].Addr != c.Addr:
 			all.add(Warning, "address", c.Name, "the file has another address than the cluster, which counts").
 				file(f.caches[i].entry, "addr: "+strconv.Quote(f.topology.Caches[i].Addr)).
-				remark("or, if the server has moved, run: ringside " + shellLine("cache", "set", c.Name, "--addr", c.Addr))
+				remark("or, if the server has moved, run: " + f.command("cache", "set", c.Name, "--addr", c.Addr))
 		}
 	}
 	for _, sh := range f.cfg.Shards {
@@ -168,10 +169,15 @@ func (f *facts) judgeTopology(all *findings) {
 
 // ask returns the cure that is a command to the configuration's sidecar.
 func (f *facts) ask(words ...string) Cure {
-	if addr := adminAddr(f.cfg); addr != config.Default().Admin.Listen {
-		words = append(words, "--admin", addr)
+	return Cure{Language: Shell, Later: !f.machine.running, Commands: []string{f.command(words...)}}
+}
+
+// command returns a command with the flag that gives it the address and the token of the configuration's sidecar.
+func (f *facts) command(words ...string) string {
+	if f.cfg.Admin.Token != "" || deployment.AdminAddr(f.cfg) != config.Default().Admin.Listen {
+		words = append(slices.Clip(words), "-c", f.file)
 	}
-	return Cure{Language: Shell, Later: !f.machine.running, Commands: []string{"ringside " + shellLine(words...)}}
+	return display.Command(words...)
 }
 
 // socketName proposes a name for a listener's socket. PostgreSQL's clients find theirs only by its port.
@@ -302,7 +308,7 @@ func (f *facts) summary(r *Report) string {
 	case faulty:
 		return counts + ". Next: the fixes need a running sidecar, so run: ringside serve -c " + file
 	case f.machine.running:
-		return counts + ". Next: " + f.ask("status").Commands[0]
+		return counts + ". Next: " + f.command("status")
 	}
 	return counts + ". Next: ringside serve -c " + file
 }
@@ -312,13 +318,4 @@ var notInVariable = regexp.MustCompile(`\W`)
 // variable proposes the name of an environment variable for a secret of a server, such as DSN_S1.
 func variable(key, server string) string {
 	return strings.ToUpper(key + "_" + notInVariable.ReplaceAllString(server, "_"))
-}
-
-// shellLine joins the words of a command.
-func shellLine(words ...string) string {
-	quoted := make([]string, len(words))
-	for i, word := range words {
-		quoted[i] = display.ShellWord(word)
-	}
-	return strings.Join(quoted, " ")
 }

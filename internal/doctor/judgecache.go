@@ -58,7 +58,7 @@ func (c *cacheServer) cli(words ...string) string {
 	if c.access.Password != "" && c.access.Username == "" {
 		line = append(line, "--askpass")
 	}
-	return shellLine(append(line, words...)...)
+	return display.ShellLine(append(line, words...)...)
 }
 
 // judgeServer reports whether the server can be used at all. earlier are those before it that can.

@@ -168,7 +168,7 @@ func (f *facts) judgeSchema(all *findings, db *database) {
 		case !s.AsShard && !s.AsCatalog:
 			x.sql(superuser, "alter schema ringside owner to "+db.Role+";")
 		case !s.OwnerIsSuperuser:
-			x.sql(superuser, fmt.Sprintf("grant %s to %s;", s.Owner, db.Role))
+			x.grant(fmt.Sprintf("grant %s to %s;", s.Owner, db.Role))
 		default:
 			at := db.at
 			at.role = strings.Trim(s.Owner, `"`)
@@ -239,17 +239,16 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 	const what = "the shards' max_connections in the file let ringside open more sessions than PostgreSQL allows"
 	if free := db.Connections - db.Reserved - db.Others; ofServer > free {
 		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against %d that are free", ofServer, free)).
-			sql(superuser, fmt.Sprintf("alter system set max_connections = %d;", db.Connections+ofServer)).
-			remark(thenRestart)
+			raise("max_connections", db.Connections+ofServer)
 	}
 	if db.RoleLimit >= 0 && ofRole > db.RoleLimit {
 		all.add(Warning, "connections", db.name, what, fmt.Sprintf("%d against the role's %d", ofRole, db.RoleLimit)).
-			sql(superuser, fmt.Sprintf("alter role %s connection limit %d;", db.Role, db.RoleLimit+ofRole))
+			grant(fmt.Sprintf("alter role %s connection limit %d;", db.Role, db.RoleLimit+ofRole))
 	}
 	if db.DatabaseLimit >= 0 && ofDatabase > db.DatabaseLimit {
 		all.add(Warning, "connections", db.name, what,
 			fmt.Sprintf("%d against the database's %d", ofDatabase, db.DatabaseLimit)).
-			sql(superuser, fmt.Sprintf("alter database %s connection limit %d;", db.Database,
+			grant(fmt.Sprintf("alter database %s connection limit %d;", db.Database,
 				db.DatabaseLimit+ofDatabase))
 	}
 }
@@ -334,11 +333,11 @@ func (f *facts) judgeSlots(all *findings, db *database, usable []*database) {
 	const spare = 4
 	if slots > db.MaxSlots {
 		all.add(Fault, "slots", db.name, "too few replication slots are free: each shard needs one").
-			sql(superuser, fmt.Sprintf("alter system set max_replication_slots = %d;", slots+spare)).remark(thenRestart)
+			raise("max_replication_slots", slots+spare)
 	}
 	if senders > db.MaxSenders {
 		all.add(Fault, "senders", db.name, "too few WAL senders are free: each shard needs one").
-			sql(superuser, fmt.Sprintf("alter system set max_wal_senders = %d;", senders+spare)).remark(thenRestart)
+			raise("max_wal_senders", senders+spare)
 	}
 	for _, s := range db.Slots {
 		if strings.HasPrefix(s.Name, "ringside_") && s.Here && !s.Active && s != f.ownSlot(db) && f.known() &&

@@ -37,7 +37,7 @@ func (f *facts) judgeKeyspace(all *findings, db *database, ks *keyspace.Keyspace
 	}
 	if !t.Access.UsesSchema {
 		all.add(Fault, "rights", db.name, "the role lacks USAGE on schemas", t.QuotedSchema).
-			sql(superuser, fmt.Sprintf("grant usage on schema %s to %s;", t.QuotedSchema, db.Role))
+			grant(fmt.Sprintf("grant usage on schema %s to %s;", t.QuotedSchema, db.Role))
 	}
 	unreadable := slices.Contains(t.Access.Lacks, "select")
 	grant := fmt.Sprintf("grant %s on %s to %s;", strings.Join(t.Access.Lacks, ", "), t.Quoted, db.Role)
@@ -210,14 +210,14 @@ func (f *facts) judgePlacement(all *findings, db *database, ks *keyspace.Keyspac
 	switch {
 	case ks.Home && f.topology.RecordsTables() != nil:
 		all.add(Fault, "format", "", "sharded: false needs cluster format 2", ks.Name).
-			shell("", "ringside cluster upgrade").remark("while sidecars run without that setting")
+			shell("", f.command("cluster", "upgrade")).remark("while sidecars run without that setting")
 	case record == nil && f.staysHome(db, ks),
 		record != nil && record.Step == "" && record.Kind == topology.HomeTable && !ks.Home:
 		all.add(Fault, "placement", "", "tables are to be sharded, but all their rows are on "+db.name+
 			", where they stay until you run ringside table shard", ks.Table).
 			file(at, "sharded: false").remark("for the time being")
 	case record == nil, record.Step != "", record.Kind.OnHome():
-	case ks.Home && (db.served[ks.Name].table.Root().HasGuard || !f.topology.HomeOwnsAll()):
+	case ks.Home && record.Column != ks.ShardBy && (db.served[ks.Name].table.Root().HasGuard || !f.topology.HomeOwnsAll()):
 		all.add(Fault, "placement", "", "keyspaces say sharded: false, but the cluster has sharded their tables",
 			ks.Name).
 			file(at, "sharded: true")

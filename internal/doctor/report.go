@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strconv"
 )
 
 // Report is the result of Examine, and the JSON of `ringside doctor`.
@@ -14,7 +16,11 @@ type Report struct {
 	Installs []Install `json:"installs"`
 	Tables   []Table   `json:"tables"`
 	Proposal *Proposal `json:"proposal,omitempty"`
-	Summary  string    `json:"summary"` // the counts and the next step
+	// Script is the command that prepares the home shard's server with one restart; empty if that needs none.
+	Script  string `json:"script,omitempty"`
+	Summary string `json:"summary"` // the counts and the next step
+
+	scripted map[string][]string // the statements of cures that Script has too, by server
 }
 
 // Server describes a server that has answered.
@@ -43,6 +49,8 @@ type Finding struct {
 	What    string   `json:"what"`
 	Items   []string `json:"items,omitempty"` // the tables, keys or errors concerned
 	Cures   []Cure   `json:"cures,omitempty"` // all of them are needed
+
+	scripted []string // see Report
 }
 
 // Language says where the commands of a cure are typed.
@@ -117,6 +125,29 @@ func (all findings) has(kind, item string) bool {
 
 func (f *Finding) sql(role string, commands ...string) *Finding {
 	return f.cure(Cure{Language: SQL, As: role, On: f.Servers, Commands: commands})
+}
+
+// grant adds a superuser's cure that may be repeated and takes nothing away, so that Script can have it too.
+func (f *Finding) grant(statement string) *Finding {
+	f.scripted = append(f.scripted, statement)
+	return f.sql(superuser, statement)
+}
+
+// raise adds the cure that gives a setting of the server a higher value.
+func (f *Finding) raise(setting string, to int) *Finding {
+	f.scripted = append(f.scripted, raiseSQL(setting, strconv.Itoa(to)))
+	return f.sql(superuser, fmt.Sprintf("alter system set %s = %d;", setting, to)).remark(thenRestart)
+}
+
+// scripted returns Report.scripted.
+func (all findings) scripted() map[string][]string {
+	byServer := map[string][]string{}
+	for _, f := range all {
+		for _, server := range f.Servers {
+			byServer[server] = append(byServer[server], f.scripted...)
+		}
+	}
+	return byServer
 }
 
 func (f *Finding) shell(user string, commands ...string) *Finding {

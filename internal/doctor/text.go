@@ -44,11 +44,26 @@ func (r *Report) WriteText(w io.Writer) error {
 	for _, in := range r.Installs {
 		out.wrap("  ", "    ", abridge(in.Servers, shownItems)+": "+in.What)
 	}
+	if r.Script != "" {
+		out.WriteString("\nThis makes all of PostgreSQL's settings and grants, also those for more shards, so that it restarts once:\n")
+		out.commands("    ", []string{r.Script}, false)
+	}
 	out.proposal(r.Proposal)
 	if err := out.sharding(r.Tables, sharding, r.Proposal != nil); err != nil {
 		return err
 	}
 	fmt.Fprintf(&out, "\n%s\n", r.Summary)
+	_, err := out.WriteTo(w)
+	return err
+}
+
+// WriteProposal prints that part of the text, if anything of it is left to do.
+func (r *Report) WriteProposal(w io.Writer) error {
+	var out page
+	if r.Proposal != nil && len(r.Proposal.Commands) > 0 {
+		out.proposal(r.Proposal)
+		out.WriteByte('\n')
+	}
 	_, err := out.WriteTo(w)
 	return err
 }

@@ -25,6 +25,9 @@ type Server struct {
 	RoleLimit, DatabaseLimit      int // of connections; -1: none
 }
 
+// NeedsRestart reports whether the server lacks a setting that takes a restart, to be followed or to have more shards.
+func (s Server) NeedsRestart() bool { return s.WALLevel != "logical" || s.MaxPrepared == 0 }
+
 // OwnSchema is the schema ringside.
 type OwnSchema struct {
 	Owner              string
