@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"time"
 
@@ -22,11 +23,16 @@ type doctorCmd struct {
 	JSON     bool          `help:"Print the report as JSON."`
 	Timeout  time.Duration `default:"20s" help:"Time limit for checking each server."`
 	Sidecars *int          `placeholder:"N" help:"Also say what N sidecars with this file need of the servers."`
+	Script   bool          `help:"Print a script for psql that gives a PostgreSQL server all that it needs to be a shard."`
+	For      string        `placeholder:"SHARD" help:"With --script, take the role and the database from this shard of the file, or from this connection string."`
 }
 
 func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	if c.Timeout <= 0 {
 		return misusef("--timeout must be above 0")
+	}
+	if c.Script && (c.JSON || c.Sidecars != nil) || !c.Script && c.For != "" {
+		return misusef("--for needs --script, and --json and --sidecars do not go with it")
 	}
 	sidecars := 0
 	if c.Sidecars != nil {
@@ -38,7 +44,15 @@ func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	cache.LogRedis(slog.New(slog.DiscardHandler)) // the report says why a server does not answer
+	quietRedis()
+	if c.Script {
+		script, report, err := doctor.Script(ctx, cfg, c.Config, c.For, c.Timeout)
+		if err == nil {
+			_ = report.WriteProposal(env.stderr) // the script must not fail for it
+			_, err = io.WriteString(env.stdout, script)
+		}
+		return err
+	}
 	report, err := doctor.Examine(ctx, cfg, c.Config, sidecars, c.Timeout)
 	if err != nil {
 		return err
@@ -53,3 +67,6 @@ func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	}
 	return err
 }
+
+// quietRedis keeps the Redis client from logging, since doctor's report says why a server does not answer.
+func quietRedis() { cache.LogRedis(slog.New(slog.DiscardHandler)) }

@@ -10,8 +10,9 @@ import (
 
 const description = `A Redis and PostgreSQL proxy that caches rows and shards tables.
 
-Most commands talk to one sidecar: --admin HOST:PORT, else RINGSIDE_ADMIN, else ` + defaultAdmin + `. ` +
-	`Changes need RINGSIDE_TOKEN. Exit codes: 0 success, 1 failure, 2 usage error.`
+Most commands talk to one sidecar: --admin HOST:PORT, else that of -c FILE, else RINGSIDE_ADMIN, else ` +
+	defaultAdmin + `. Changes need the token of that file, or RINGSIDE_TOKEN. ` +
+	`Exit codes: 0 success, 1 failure, 2 usage error.`
 
 //go:embed help.txt
 var longHelp string

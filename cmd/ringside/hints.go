@@ -20,9 +20,7 @@ const configFlag = `unknown flag (-c|-f|--config|--file)`
 
 // hints are tried in order.
 var hints = []hint{
-	{asksASidecar, wholeMessage(configFlag + `|unexpected argument .*\.ya?ml`),
-		"this command reads no configuration file; it asks a running sidecar, " +
-			"named by --admin HOST:PORT or RINGSIDE_ADMIN"},
+	{asksASidecar, wholeMessage(configFlag + `|unexpected argument .*\.ya?ml`), "name the configuration file with -c FILE"},
 	{isCommand("check-config"), wholeMessage(configFlag),
 		"name the file without a flag: ringside check-config FILE"},
 	{isCommand("init"), wholeMessage(configFlag + `|unknown flag (-o|--output)|unexpected argument .*\.ya?ml`),

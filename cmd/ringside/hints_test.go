@@ -9,18 +9,13 @@ import (
 // The command lines are only parsed, so that none can reach a server.
 func TestHints(t *testing.T) {
 	const (
-		asks = ": this command reads no configuration file; it asks a running sidecar, " +
-			"named by --admin HOST:PORT or RINGSIDE_ADMIN"
 		withFlag    = ": name the configuration file with -c FILE"
 		withoutFlag = ": name the file without a flag: ringside check-config FILE"
 		ofInit      = ": that is a flag of ringside init, which prints the configuration file that this command needs"
 	)
 	for _, c := range []struct{ command, rest, want string }{
-		{"status", "-c r.yaml", "unknown flag -c" + asks},
-		{"status", "r.yaml", "unexpected argument r.yaml" + asks},
-		{"top", "--config=r.yaml", "unknown flag --config" + asks},
-		{"health", "-c r.yaml", "unknown flag -c" + asks},
-		{"cache drain", "c1 -c r.yaml", "unknown flag -c" + asks},
+		{"status", "r.yaml", "unexpected argument r.yaml" + withFlag},
+		{"cache drain", "c1 -f r.yaml", "unknown flag -f" + withFlag},
 		{"serve", "r.yaml", "unexpected argument r.yaml" + withFlag},
 		{"serve", "-f r.yaml", "unknown flag -f" + withFlag},
 		{"doctor", "/etc/ringside/conf", "unexpected argument /etc/ringside/conf" + withFlag},

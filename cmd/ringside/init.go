@@ -4,9 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"os"
+	"slices"
 
 	"ringside/cache"
+	"ringside/internal/display"
 	"ringside/internal/propose"
 )
 
@@ -38,6 +42,9 @@ func (c *initCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return blameInput(err)
 	}
+	if p.Secret && !makePrivate(env.stdout) {
+		p.Steps = slices.Insert(p.Steps, 0, propose.Step{Command: display.ShellLine("chmod", "600", p.File), Why: "it has a secret"})
+	}
 	if _, err := env.stdout.Write(p.Text); err != nil {
 		return err
 	}
@@ -56,6 +63,19 @@ func (c *initCmd) Run(ctx context.Context, env *environment) error {
 		}
 	}
 	return nil
+}
+
+// makePrivate keeps other users from reading the file that the output goes to. It reports false for any other output.
+func makePrivate(out io.Writer) bool {
+	if n, ok := out.(*noted); ok {
+		out = n.Writer
+	}
+	file, ok := out.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular() && file.Chmod(0o600) == nil
 }
 
 // blameInput makes a fault of the flags a misuse.

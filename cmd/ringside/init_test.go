@@ -300,7 +300,7 @@ func TestInitFromTwemproxy(t *testing.T) {
 	s, path, got := proposed(t, map[string]string{"RINGSIDE_TOKEN": "token"}, "--from-twemproxy", files[0])
 	wantSaid(t, got.stdout, "lie by another hash", "plain_keys: keep", `token: "${RINGSIDE_TOKEN}"`)
 	wantSaid(t, got.stderr, "3 Redis servers with 300 keys", "no counterpart: backlog, distribution, hash, ",
-		"ringside cache adopt --admin "+s.admin)
+		"ringside cache adopt -c ringside.yaml")
 	s.start(t, path)
 	s.expect(t, "cache adopt", 0, "…", "…")
 	if got := commandIn(t, s.redis, 0, mget...); got != fmt.Sprint(want) {

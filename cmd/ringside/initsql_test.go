@@ -65,6 +65,6 @@ func TestInitForASQLApplication(t *testing.T) {
 		if len(cfg.Postgres.CachedTables) > 0 {
 			t.Errorf("%v", got)
 		}
-		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --wait --admin ")
+		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --wait -c ringside.yaml")
 	})
 }

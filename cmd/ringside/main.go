@@ -63,6 +63,8 @@ type environment struct {
 	getenv         func(string) string
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	// adder completes the commands in a sidecar's messages. stdout does that by itself.
+	adder fileAdder
 }
 
 // The exit codes.
@@ -97,11 +99,13 @@ func run(ctx context.Context, args []string, getenv func(string) string, stdout,
 		fmt.Fprintf(stderr, "ringside: %v\nringside: try %s --help\n", withoutPasswords(err, args), asFarAs(err))
 		return exitUsage
 	}
+	env.adder = command.fileAdder()
+	env.stdout = env.adder.to(printed)
 	if err := withoutPasswords(command.Run(ctx, env), args); err != nil {
 		if command.wantsJSON() && !printed.any {
 			_ = json.NewEncoder(stdout).Encode(map[string]string{"error": err.Error()}) // as the sidecars say it; stderr has it too
 		}
-		report(stderr, err)
+		report(env.adder.to(stderr), err)
 		if _, wrongly := errors.AsType[misuse](err); wrongly {
 			return exitUsage
 		}

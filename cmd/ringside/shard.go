@@ -1,16 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
 
 	"ringside/internal/adminclient"
 	"ringside/internal/display"
-	"ringside/internal/schemacopy"
 	"ringside/sidecar/admin"
-	"ringside/sidecar/config"
 )
 
 type shardCmd struct {
@@ -19,96 +16,6 @@ type shardCmd struct {
 	Set    shardSetCmd    `cmd:"" help:"Change a shard's connection budget."`
 	Remove shardRemoveCmd `cmd:"" help:"Remove a shard that has weight 0 and owns no rows."`
 	Attach shardAttachCmd `cmd:"" help:"Make a keyspace's table movable by adding a column. Prefer ringside table shard."`
-}
-
-type shardAddCmd struct {
-	Name           string      `arg:"" type:"name" help:"A permanent name."`
-	DSN            string      `arg:"" help:"Connection string, without a password."`
-	Weight         int64       `default:"1" placeholder:"1" help:"Relative share of the rows, after a move (default: 1)."`
-	MaxConnections int64       `default:"64" placeholder:"64" help:"Connection budget, for all sidecars together (default: 64)."`
-	DirectDSN      string      `name:"direct-dsn" placeholder:"DSN" help:"Direct connection string, without a password, if the DSN leads to a transaction pooler."`
-	CopySchema     bool        `help:"First copy the home shard's schema into the empty database. Runs pg_dump locally, using PGPASSWORD or ~/.pgpass."`
-	CopyAs         string      `placeholder:"ROLE" help:"Role for copying the schema, if the sidecars' role lacks the privileges."`
-	CopyFrom       string      `placeholder:"DSN" help:"Connection string of the home shard, without a password, if this host cannot use the sidecars' one."`
-	Change         changeFlags `embed:""`
-}
-
-// Run adds the shard. With --wait it returns when the shard has been set up, and with --copy-schema
-// when it has the rows of the reference tables too.
-func (c *shardAddCmd) Run(ctx context.Context, env *environment) error {
-	if !c.CopySchema && c.CopyAs+c.CopyFrom != "" {
-		return misusef("--copy-as and --copy-from need --copy-schema")
-	}
-	// The sidecar checks the same, but a password must not be sent to it.
-	dsn, err := config.ParseSharedDSN(c.DSN)
-	if err != nil {
-		return fmt.Errorf("dsn %w", err)
-	}
-	shard := admin.NewShard{Name: c.Name, DSN: dsn, Weight: c.Weight, MaxConnections: c.MaxConnections}
-	if c.DirectDSN != "" {
-		if shard.DirectDSN, err = config.ParseSharedDSN(c.DirectDSN); err != nil {
-			return fmt.Errorf("direct_dsn %w", err)
-		}
-	}
-	return c.Change.shard(ctx, env, c.Name, func(client *adminclient.Client) (shardChanged, error) {
-		if c.CopySchema {
-			if err := c.copySchema(ctx, env, client, shard); err != nil {
-				return shardChanged{}, err
-			}
-		}
-		answer, err := client.AddShard(ctx, shard)
-		if err != nil || !c.Change.Wait || !c.CopySchema { // without the tables, their rows would never come
-			return answer, err
-		}
-		return answer, c.awaitReferenceTables(ctx, env, client, answer.Value.Epoch)
-	})
-}
-
-// awaitReferenceTables waits until the shard, which was added in an epoch, has the rows of the reference tables.
-func (c *shardAddCmd) awaitReferenceTables(
-	ctx context.Context, env *environment, client *adminclient.Client, epoch uint64,
-) error {
-	if err := client.AwaitShard(ctx, c.Name, epoch, c.Change.WaitLimit); err != nil {
-		return err
-	}
-	wait, end := c.Change.waiting(env)
-	defer end()
-	tables, err := client.AwaitTables(ctx, wait)
-	if err != nil {
-		return err
-	}
-	for _, t := range tables.Value.Tables {
-		if t.State == admin.TableIncomplete {
-			return fmt.Errorf("shard %s was added, but reference table %s is not on every shard: %s",
-				c.Name, t.Name, t.Problem)
-		}
-	}
-	return nil
-}
-
-// copySchema asks the sidecar first, so that a shard which it would refuse is left empty.
-func (c *shardAddCmd) copySchema(
-	ctx context.Context, env *environment, client *adminclient.Client, shard admin.NewShard,
-) error {
-	source, err := client.CheckShard(ctx, shard)
-	if err != nil {
-		return err
-	}
-	from, err := config.ParseSharedDSN(cmp.Or(c.CopyFrom, source.Value.DSN))
-	if err != nil {
-		return fmt.Errorf("--copy-from %w", err)
-	}
-	home := source.Value.Home
-	copied, err := schemacopy.Copy(ctx,
-		schemacopy.Request{Home: home, From: from, To: cmp.Or(shard.DirectDSN, shard.DSN), Role: c.CopyAs})
-	switch {
-	case err != nil || c.Change.JSON:
-	case copied:
-		_, err = fmt.Fprintf(env.stdout, "the schema of shard %s was copied\n", display.Printable(home))
-	default:
-		_, err = fmt.Fprintf(env.stdout, "the schema of shard %s is there already\n", display.Printable(home))
-	}
-	return err
 }
 
 type shardWeightCmd struct {

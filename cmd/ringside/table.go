@@ -16,6 +16,7 @@ import (
 type tableCmd struct {
 	Shard     tableShardCmd     `cmd:"" help:"Distribute the rows of tables over the shards by one column."`
 	Reference tableReferenceCmd `cmd:"" help:"Keep a copy of tables on every shard, or repair the copies."`
+	Apply     tableApplyCmd     `cmd:"" help:"Shard tables, and make reference tables, as ringside doctor proposes."`
 	Detach    tableDetachCmd    `cmd:"" help:"Turn tables back into home tables, or cancel a running change."`
 	Cache     tableCacheCmd     `cmd:"" help:"Cache the results of SELECTs that read only cached tables."`
 	Uncache   tableUncacheCmd   `cmd:"" help:"Stop caching the results that read tables."`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -19,6 +20,7 @@ func valueMappers() kong.Option {
 			kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 			kong.KindMapper(reflect.String, kong.MapperFunc(decodeString)),
 			kong.NamedMapper("name", kong.MapperFunc(decodeName)),
+			kong.NamedMapper("file", kong.MapperFunc(decodeFile)),
 		} {
 			if err := option.Apply(k); err != nil {
 				return err
@@ -57,6 +59,15 @@ func decodeString(ctx *kong.DecodeContext, target reflect.Value) error {
 func decodeName(ctx *kong.DecodeContext, target reflect.Value) error {
 	err := decodeString(ctx, target)
 	target.SetString(config.FoldName(target.String()))
+	return err
+}
+
+// decodeFile refuses an empty name, so that an unset shell variable does not send a change to the default sidecar.
+func decodeFile(ctx *kong.DecodeContext, target reflect.Value) error {
+	err := decodeString(ctx, target)
+	if err == nil && target.String() == "" {
+		return errors.New("the name of the file is empty")
+	}
 	return err
 }
 

@@ -135,7 +135,7 @@ caches: [{ name: C1, addr: "redis://default:${PW}@${C1}/0" }]
 }
 
 func TestShardAddSaysWhereThePasswordGoes(t *testing.T) {
-	ringside(t, nil, "shard", "add", "s2", "postgres://u:p@ss/word@h/app", "--admin", nobody).want(t, 1, "",
-		"ringside: dsn carries a password, which must not travel: put the shard with its password under shards in every "+
-			"sidecar's file, send each SIGHUP, and then add it here without the password\n")
+	ringside(t, nil, "shard", "add", "s2", "postgres://u:p@ss/word@h/app", "--copy-schema", "--admin", nobody).want(t, 1, "",
+		"ringside: dsn carries a password, which must not travel: add `- { name: s2, dsn: \"postgres://u:***@h/app\" }` under "+
+			"shards in every sidecar's file, with the password, and run `ringside shard add s2 -c FILE --copy-schema`\n")
 }

@@ -43,6 +43,10 @@ type database struct {
 	dsn    string
 	scalar string // stands for dsn in the text, and has no password
 
+	role, host       string // of dsn
+	port             uint16
+	passwordVariable string // that has the role's password, or is to have it
+
 	app *sqlApp // nil: without --sql
 
 	sessions   int                // the shard's max_connections; 0 before the survey
@@ -77,7 +81,13 @@ func (d *draft) parseDatabase(flag string) error {
 	}
 	dsn := string(parsed)
 	hasPassword := func(dsn string) bool { return config.DSN(dsn).HasPassword() || config.Redact(dsn) != dsn }
-	d.database = &database{dsn: dsn}
+	d.database = &database{dsn: dsn, passwordVariable: postgresPasswordVariable}
+	if login, err := pgconn.ParseConfig(dsn); err == nil { // connecting reports the error, without the password
+		d.database.role, d.database.host, d.database.port = login.User, login.Host, login.Port
+		if login.Password != "" && login.Password == d.getenv("PGPASSWORD") {
+			d.database.passwordVariable = "PGPASSWORD"
+		}
+	}
 	switch before, password, after := splitPassword(dsn); {
 	case name != "":
 		d.database.scalar = reference(name)

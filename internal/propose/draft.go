@@ -51,6 +51,7 @@ type draft struct {
 	pool     *pool     // nil: not from twemproxy
 
 	password  string // the variable with the clients' password; empty: they need none
+	token     string // for the text, unless the environment has one; empty: the text has none
 	keep      bool   // plain_keys: keep
 	whole     bool   // database 0 is whole on the only server
 	stateDir  string // data_dir as it stands in the text, unless Options.DataDir is given; empty: the default

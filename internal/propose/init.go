@@ -2,6 +2,7 @@ package propose
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"hash/crc32"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/internal/display"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
 )
@@ -28,6 +30,7 @@ type Sources struct {
 // Proposal is the outcome of Init.
 type Proposal struct {
 	Text     []byte   // the configuration file
+	Secret   bool     // it has a token or a password
 	File     string   // a name for it
 	Summary  string   // what was found
 	Warnings []string // Text has them too
@@ -42,7 +45,7 @@ type Step struct {
 
 // Init looks at the servers and proposes a configuration for them. The error is an InputError if no server was asked.
 func Init(ctx context.Context, o Options, from Sources, getenv func(string) string) (*Proposal, error) {
-	d := &draft{Options: o, getenv: getenv}
+	d := &draft{Options: o, getenv: getenv, token: rand.Text()}
 	if err := d.parseSources(from); err != nil {
 		return nil, err
 	}
@@ -77,6 +80,7 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	}
 	return &Proposal{
 		Text: d.render(), File: d.fileName(), Summary: d.summary(), Warnings: warnings, Steps: d.steps(),
+		Secret: getenv(tokenVariable) == "" || d.app() != nil && d.app().madePassword,
 	}, nil
 }
 
@@ -209,22 +213,19 @@ func (d *draft) steps() []Step {
 			add("export "+v.name+"=...", printable(v.what))
 		}
 	}
-	admin := ""
-	if d.Admin != config.Default().Admin.Listen {
-		admin = " --admin " + d.Admin
-	}
 	adopt := d.needsAdoption() || d.hadOtherRing()
-	switch {
-	case d.getenv(tokenVariable) != "":
-	case d.app() != nil:
-		add("chmod 600 "+d.fileName(), "it has the admin token, which commands take from "+tokenVariable)
-	case adopt || slices.ContainsFunc(d.servers, d.isForeign):
-		add("export "+tokenVariable+"=$(openssl rand -hex 16)", "and uncomment admin.token in the file")
-	}
 	if d.database != nil && slices.ContainsFunc(d.database.tables, table.enabled) {
 		add("", "Read the keyspaces in the file: SET of such a key writes a row, and DEL deletes it.")
 	}
-	add("ringside doctor -c "+d.fileName(), "what will be installed, and what is missing")
+	if db := d.database; db != nil && db.cluster == nil && db.server.NeedsRestart() {
+		add(deployment.ScriptCommand(d.fileName(), db.host, db.port), "settings and grants, also for more shards")
+		if db.app == nil && db.unfollowed != "" {
+			add("", "Restart PostgreSQL, and repeat this command for a file that follows direct writes.")
+		} else {
+			add("", "Restart PostgreSQL.")
+		}
+	}
+	add(d.command("doctor"), "what will be installed, and what is missing")
 	if d.pool != nil {
 		add("", "Stop the application's traffic, then twemproxy.")
 	} else if adopt {
@@ -233,18 +234,18 @@ func (d *draft) steps() []Step {
 	if n := d.spreadDatabase(); n != 0 {
 		add("", fmt.Sprintf("Run SWAPDB 0 %d on each Redis server.", n))
 	}
-	add("ringside serve -c "+d.fileName(), "keeps running")
+	add(d.command("serve"), "keeps running")
 	for _, s := range d.servers {
 		if d.isForeign(s) {
-			add("ringside cache claim "+s.Name+admin, "keeps its keys")
+			add(d.command("cache", "claim", s.Name), "keeps its keys")
 		}
 	}
 	if adopt {
-		add("ringside cache adopt"+admin, "the keys lie by another hash: this carries each to its owner")
+		add(d.command("cache", "adopt"), "the keys lie by another hash: this carries each to its owner")
 	}
-	add("ringside status"+admin, "")
+	add(d.command("status"), "")
 	if d.app() != nil {
-		return append(steps, d.sqlSteps(admin)...)
+		return append(steps, d.sqlSteps()...)
 	}
 	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && host != "unix" {
 		cli := "redis-cli"
@@ -252,7 +253,7 @@ func (d *draft) steps() []Step {
 			cli = `REDISCLI_AUTH="$` + d.password + `" ` + cli
 		}
 		if key := d.database.exampleKey(); key != "" {
-			add(fmt.Sprintf("%s -h %s -p %s GET %s", cli, host, port, key), "a row, if the table has that one")
+			add(cli+" "+display.ShellLine("-h", host, "-p", port, "GET", key), "a row, if the table has that one")
 		}
 	}
 	target := d.clientURL()
@@ -261,6 +262,11 @@ func (d *draft) steps() []Step {
 	}
 	add("", "Point the application at "+target+".")
 	return steps
+}
+
+// command returns a command that reads the saved text.
+func (d *draft) command(words ...string) string {
+	return display.Command(append(words, "-c", d.fileName())...)
 }
 
 // exampleKey returns a key that probably names a row, or "". db may be nil.

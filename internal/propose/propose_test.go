@@ -111,8 +111,7 @@ func TestThePortKeepsTheServersPassword(t *testing.T) {
 
 func TestTokenAndPasswordComeFromTheEnvironment(t *testing.T) {
 	o := Options{Redis: []string{"127.0.0.1"}}
-	if d, cfg := loaded(t, o, Sources{}, nil); cfg.Admin.Token != "" || len(d.variables) > 0 ||
-		!strings.Contains(string(d.render()), `# token: "${RINGSIDE_TOKEN}"`) {
+	if d, cfg := loaded(t, o, Sources{}, nil); cfg.Admin.Token != "" || len(d.variables) > 0 {
 		t.Errorf("with an empty environment:\n%s", d.render())
 	}
 	d, cfg := loaded(t, o, Sources{}, map[string]string{tokenVariable: "zq7t", passwordVariable: "zq7p"})

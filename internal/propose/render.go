@@ -114,12 +114,9 @@ func (d *draft) renderSidecar(p *page) {
 	p.linef("admin:\n  listen: %s", quote(d.Admin))
 	if d.getenv(tokenVariable) != "" {
 		p.linef("  token: %s", reference(tokenVariable))
-	} else if app := d.app(); app != nil {
-		p.comment("  ", "Commands that change the cluster take this from "+tokenVariable+". The default is random: keep it secret.")
-		p.linef("  token: %s", withDefault(tokenVariable, app.token))
-	} else {
-		p.comment("  ", "Commands that change the cluster, such as `ringside cache adopt` and `cache add`, need a token.")
-		p.linef("  # token: %s", reference(tokenVariable))
+	} else if d.token != "" {
+		p.comment("  ", "Commands that change the cluster read this with -c FILE. The default is random: keep it secret.")
+		p.linef("  token: %s", withDefault(tokenVariable, d.token))
 	}
 
 	p.section("Other sidecars connect here. Those on other machines need an address that they reach, `join` and `keys`.")
@@ -217,17 +214,17 @@ func (db *database) render(p *page) {
 			"short. Once that is fixed, remove this line, and raise each ttl to " + longTTL + " or so.")
 		p.linef("invalidation: off")
 	}
-	renderEndpoint(p)
+	db.renderEndpoint(p)
 	db.renderKeyspaces(p, ttl)
 	db.renderUnfit(p)
 }
 
 // renderEndpoint leaves the endpoint off, since it changes the tables and needs the password of the application's role.
-func renderEndpoint(p *page) {
+func (db *database) renderEndpoint(p *page) {
 	p.section("With this section the application can send its SQL through the sidecar too (docs/guides/sql.md). It adds " +
 		"triggers to the tables of the keyspaces, also with `sharded: false`. Each user is a role of the database.")
 	p.linef("# postgres:\n#   listen: \"127.0.0.1:6432\"")
-	p.linef("#   users: [{ name: app, password: \"env:APP_PASSWORD\" }]")
+	p.linef("#   users: [{ name: %s, password: %s }]", word(db.role), reference(db.passwordVariable))
 }
 
 func (db *database) renderKeyspaces(p *page, ttl string) {

@@ -30,7 +30,6 @@ type sqlApp struct {
 	listen, role, database string
 	password               string // as it stands in the text
 	madePassword           bool   // the role has none, so the text has one for the clients
-	token                  string // for the text, unless the environment has one
 
 	cacheable []string // tables, as the role names them
 	passed    []string // the other tables, each with the reason
@@ -48,7 +47,7 @@ func (d *draft) parseSQL(listen string) error {
 	}
 	app := &sqlApp{
 		listen: cmp.Or(listen, freeLoopback(defaultSQLPort, taken)),
-		role:   login.User, database: cmp.Or(login.Database, login.User), token: rand.Text(),
+		role:   login.User, database: cmp.Or(login.Database, login.User),
 	}
 	switch {
 	case login.Password == "":
@@ -92,7 +91,7 @@ func (d *draft) surveySQL(ctx context.Context, conn *pgx.Conn, dsn string) error
 	if err == nil && outlook.Hindrance != "" {
 		db.unfollowed = cmp.Or(db.walCure(), outlook.Advice, outlook.Hindrance)
 		d.warnf("no table is cached yet, because changes that other programs make cannot be followed: %s. Then run `%s`",
-			db.unfollowed, cacheAllCommand)
+			db.unfollowed, d.command("table", "cache", "--all", "--wait"))
 	}
 	return err
 }
@@ -151,8 +150,8 @@ func (db *database) renderSQL(p *page) {
 	}
 }
 
-// sqlSteps are those that follow the start. admin is the flag that leads commands to the sidecar, if they need one.
-func (d *draft) sqlSteps(admin string) (steps []Step) {
+// sqlSteps are those that follow the start.
+func (d *draft) sqlSteps() (steps []Step) {
 	db, a := d.database, d.database.app
 	if len(db.cachedFromStart()) == 0 {
 		why := "caches the results of SELECTs"
@@ -162,7 +161,7 @@ func (d *draft) sqlSteps(admin string) (steps []Step) {
 		case len(a.cacheable) == 0:
 			why += ", once the tables exist"
 		}
-		steps = append(steps, Step{cacheAllCommand + admin, why})
+		steps = append(steps, Step{d.command("table", "cache", "--all", "--wait"), why})
 	}
 	target := url.URL{Scheme: "postgres", User: url.User(a.role), Host: a.listen, Path: "/" + a.database}
 	if path, ok := strings.CutPrefix(a.listen, "unix:"); ok {
@@ -172,5 +171,13 @@ func (d *draft) sqlSteps(admin string) (steps []Step) {
 	if a.madePassword {
 		password = "the password under postgres.users in the file"
 	}
-	return append(steps, Step{Why: fmt.Sprintf("Point the application at %s, with %s.", &target, password)})
+	steps = append(steps, Step{Why: fmt.Sprintf("Point the application at %s, with %s.", &target, password)})
+	if db.cluster != nil {
+		return steps
+	}
+	return append(steps,
+		Step{Why: "For a second shard (docs/guides/sharding.md), list it as s2 under shards once the sidecar runs, with its password."},
+		Step{d.command("doctor", "--script", "--for", "s2") + " | psql -h HOST -U postgres", "on the new server; restart that"},
+		Step{d.command("table", "apply"), "shards the tables as doctor proposes"},
+		Step{d.command("shard", "add", "s2", "--copy-schema", "--move", "--wait"), ""})
 }

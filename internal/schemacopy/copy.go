@@ -26,18 +26,21 @@ type Request struct {
 	Home     string // the name of the home shard
 	From, To string
 	Role     string // logs in to both databases; empty: the roles of From and To do
+	// FromSecret and ToSecret are connection strings that may have the passwords for From and To. Each counts only if it
+	// names the role that logs in, and may be empty.
+	FromSecret, ToSecret string
 }
 
 // Copy copies the schema. copied is false if the target has this very schema from an earlier copy. An error names the
 // cause and the cure, and unless it is that of the commit, nothing has changed.
 func Copy(ctx context.Context, r Request) (copied bool, err error) {
-	home, _, err := r.connect(ctx, r.From)
+	home, _, err := r.connect(ctx, r.From, r.FromSecret)
 	if err != nil {
 		return false, fmt.Errorf("home shard %s: %w%s", r.Home, err,
 			connectCure(err, ": if this host reaches it by another address, give that in --copy-from"))
 	}
 	defer func() { _ = home.Close(ctx) }() // it has only read
-	target, sidecarRole, err := r.connect(ctx, r.To)
+	target, sidecarRole, err := r.connect(ctx, r.To, r.ToSecret)
 	if err != nil {
 		return false, fmt.Errorf("the new database: %w%s", err, connectCure(err, ""))
 	}
@@ -77,7 +80,7 @@ func Copy(ctx context.Context, r Request) (copied bool, err error) {
 }
 
 // connect also returns the role that dsn names.
-func (r Request) connect(ctx context.Context, dsn string) (conn *pgx.Conn, role string, err error) {
+func (r Request) connect(ctx context.Context, dsn, secret string) (conn *pgx.Conn, role string, err error) {
 	login, role, err := r.login(dsn)
 	if err != nil {
 		return nil, "", err
@@ -89,8 +92,18 @@ func (r Request) connect(ctx context.Context, dsn string) (conn *pgx.Conn, role 
 	if err != nil {
 		return nil, "", err
 	}
+	conf.ConnConfig.Password = cmp.Or(passwordOf(cmp.Or(r.Role, role), secret), conf.ConnConfig.Password)
 	conn, err = pgx.ConnectConfig(ctx, conf.ConnConfig)
 	return conn, role, err
+}
+
+// passwordOf returns the password with which a connection string would log in as role; empty if it names another.
+func passwordOf(role, dsn string) string {
+	conf, err := pgpool.Configure(dsn, pgpool.Options{})
+	if dsn == "" || err != nil || conf.ConnConfig.User != role {
+		return ""
+	}
+	return conf.ConnConfig.Password
 }
 
 // login returns the connection string with Role in place of its own role, and that role.
@@ -180,7 +193,7 @@ func privilegeCure(err error) string {
 
 func connectCure(err error, otherwise string) string {
 	if code(err) == "28P01" {
-		return ": this command takes passwords from PGPASSWORD or ~/.pgpass"
+		return ": this command takes passwords from the file that -c names, else from PGPASSWORD or ~/.pgpass"
 	}
 	return otherwise
 }

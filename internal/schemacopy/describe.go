@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard/origin"
 )
 
@@ -40,43 +41,22 @@ type target struct {
 }
 
 const (
-	// localeSQL reads the columns of ICU and the built-in provider by JSON, since their names depend on the version.
-	localeSQL = `(select format('encoding %L lc_collate %L lc_ctype %L', getdatabaseencoding(), d.datcollate, d.datctype)
-		|| case j ->> 'datlocprovider'
-			when 'i' then format(' locale_provider icu icu_locale %L', coalesce(j ->> 'datlocale', j ->> 'daticulocale'))
-			when 'b' then format(' locale_provider builtin builtin_locale %L', j ->> 'datlocale') else '' end
-		from pg_database d, to_jsonb(d) j where d.datname = current_database())`
-
-	// objectsSQL lists what is in the user's schemas, apart from extensions.
-	objectsSQL = `select d.classid, d.objid from pg_depend d join pg_namespace n on n.oid = d.refobjid
-		where d.refclassid = 'pg_namespace'::regclass and n.nspname !~ '^(pg_|information_schema$)'
-			and d.classid not in ('pg_extension'::regclass, 'pg_default_acl'::regclass)
-			and not exists (select from pg_depend e where (e.classid, e.objid, e.deptype) = (d.classid, d.objid, 'e'))`
-
-	// homeSQL asks the catalogs for owners too, since pg_shdepend omits the role that initdb has made.
-	homeSQL = `with object as (` + objectsSQL + `),
-here as (select oid from pg_database where datname = current_database())
+	homeSQL = `with here as (select oid from pg_database where datname = current_database())
 select json_build_object('shard', (select shard from ringside.view),
-	'major', current_setting('server_version_num')::int / 10000, 'locale', ` + localeSQL + `,
-	'roles', array(select quote_ident(rolname) from pg_roles where oid in (
-		select s.refobjid from pg_shdepend s where s.dbid = (table here) and s.refclassid = 'pg_authid'::regclass
-			and s.classid <> all ('{pg_largeobject,pg_publication,pg_subscription,pg_extension}'::regclass[])
-			and not exists (select from pg_depend e where (e.classid, e.objid, e.deptype) = (s.classid, s.objid, 'e'))
-		union select relowner from pg_class where (tableoid, oid) in (table object)
-		union select proowner from pg_proc where (tableoid, oid) in (table object)
-		union select setrole from pg_db_role_setting where setdatabase = (table here)) order by 1),
+	'major', current_setting('server_version_num')::int / 10000, 'locale', ` + pgcatalog.LocaleSQL + `,
+	'roles', array(select quote_ident(rolname) from pg_roles where oid in ` + pgcatalog.RolesSQL + ` order by 1),
 	'extensions', array(select quote_ident(extname) from pg_extension order by 1),
 	'installer', (select relowner::regrole from pg_class where oid = 'ringside.view'::regclass),
 	'settings', (select json_agg(json_build_object('role', coalesce(nullif(s.setrole, 0)::regrole::text, ''),
 			'name', split_part(c, '=', 1), 'value', substr(c, strpos(c, '=') + 1)))
 		from pg_db_role_setting s, unnest(s.setconfig) c where s.setdatabase = (table here)))::text`
 
-	targetSQL = `select json_build_object('database', quote_ident(current_database()), 'locale', ` + localeSQL + `,
+	targetSQL = `select json_build_object('database', quote_ident(current_database()), 'locale', ` + pgcatalog.LocaleSQL + `,
 	'owner', (select datdba::regrole from pg_database where datname = current_database()),
 	'roles', array(select quote_ident(rolname) from pg_roles),
 	'extensions', array(select quote_ident(name) from pg_available_extensions),
 	'schemas', array(select quote_ident(nspname) from pg_namespace),
-	'objects', array(select i.type || ' ' || i.identity from (` + objectsSQL + `) o,
+	'objects', array(select i.type || ' ' || i.identity from (` + pgcatalog.ObjectsSQL + `) o,
 		pg_identify_object(o.classid, o.objid, 0) i order by i.schema = 'ringside', i.type <> 'table', 1 limit 3),
 	'sidecarRole', quote_ident($1),
 	'sidecarRights', array(select quote_ident(r.rolname) from pg_roles r, pg_roles s

@@ -10,5 +10,5 @@
 //	I1  The home shard is only read.
 //	I2  The target changes in one transaction, and only if it is empty.
 //	I3  That transaction records a digest of the dump, by which a repeated copy finds its work done.
-//	I4  It is given no password and passes none. The driver and pg_dump both read PGPASSWORD and the password file.
+//	I4  No password stands in an error or in the arguments of pg_dump, which the process list shows.
 package schemacopy

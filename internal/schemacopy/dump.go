@@ -1,6 +1,7 @@
 package schemacopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,15 +17,16 @@ import (
 
 // dump returns the home shard's schema as SQL. The same schema gives the same text.
 func (r Request) dump(ctx context.Context, from home) (string, error) {
-	version, err := pgDump(ctx, "--version")
+	version, err := pgDump(ctx, "", "--version")
 	if err := judgeProgram(version, err, from.Major); err != nil {
 		return "", err
 	}
-	login, _, err := r.login(r.From)
+	login, role, err := r.login(r.From)
 	if err != nil {
 		return "", err
 	}
-	text, err := pgDump(ctx, "--schema-only", "--no-publications", "--no-subscriptions", "--no-tablespaces",
+	text, err := pgDump(ctx, passwordOf(cmp.Or(r.Role, role), r.FromSecret),
+		"--schema-only", "--no-publications", "--no-subscriptions", "--no-tablespaces",
 		"--encoding=UTF8", "--no-password", fmt.Sprintf("--lock-wait-timeout=%d", lockTimeout.Milliseconds()),
 		"--dbname="+withParameter(login, "options", "-c standard_conforming_strings=on"))
 	switch {
@@ -39,10 +41,13 @@ func (r Request) dump(ctx context.Context, from home) (string, error) {
 	return "", err
 }
 
-// pgDump returns the program's output. An error has what it printed.
-func pgDump(ctx context.Context, arguments ...string) (string, error) {
+// pgDump returns the program's output. An error has what it printed. password may be empty.
+func pgDump(ctx context.Context, password string, arguments ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "pg_dump", arguments...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGCONNECT_TIMEOUT="+strconv.Itoa(int(connectTimeout.Seconds())))
+	if password != "" {
+		cmd.Env = append(cmd.Env, "PGPASSWORD="+password)
+	}
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("pg_dump has failed (%w): %s", exit, display.OneLine(string(exit.Stderr)))

@@ -40,10 +40,15 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 		}
 		return checkKeyspaceTables(ctx, conn, keyspaces)
 	})
-	const invalidPassword = "28P01"
-	if refused, ok := errors.AsType[*pgconn.PgError](err); ok && refused.Code == invalidPassword {
-		return fmt.Errorf("shard %s: %w: list it with the right password under shards: in every sidecar's file, "+
-			"and send each sidecar SIGHUP", name, refused)
+	const invalidPassword, noLogin, noDatabase = "28P01", "28000", "3D000"
+	prepare := "`ringside doctor -c FILE --script` prints what prepares a new server"
+	switch refused, _ := errors.AsType[*pgconn.PgError](err); {
+	case refused == nil:
+	case refused.Code == invalidPassword: // also for a role that does not exist
+		return fmt.Errorf("shard %s: %w: list it with the right password under shards: in every sidecar's file, which "+
+			"the sidecar reloads when it changes, or at SIGHUP; if the role is missing, %s", name, refused, prepare)
+	case refused.Code == noLogin, refused.Code == noDatabase:
+		return fmt.Errorf("%w: %s", err, prepare)
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func ParseSharedDSN(text string) (string, error) {
 	}
 	if dsn.HasPassword() {
 		return "", errors.New("carries a password, which must not travel: put the shard with its password under shards " +
-			"in every sidecar's file, send each SIGHUP, and then add it here without the password")
+			"in every sidecar's file, and then add it without the password")
 	}
 	return string(dsn), nil
 }
