@@ -40,15 +40,10 @@ type ownServers struct {
 func startOwnServers(t *testing.T) *ownServers {
 	t.Helper()
 	const password = "redis-secret"
-	s := &ownServers{
-		redis:   redis.NewClient(&redis.Options{Addr: rig.Redis(t, "--requirepass", password).Addr(), Password: password}),
-		dataDir: filepath.Join(t.TempDir(), "data"),
-	}
+	s := startBarePostgres(t)
+	s.redis = redis.NewClient(&redis.Options{Addr: rig.Redis(t, "--requirepass", password).Addr(), Password: password})
 	t.Cleanup(func() { _ = s.redis.Close() }) // nothing is left to send
-	s.startPostgres(t, 0, "replica")
-	write(t, filepath.Join(s.dataDir, "pg_hba.conf"),
-		"host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n", 0o600)
-	s.asSuperuser(t, "select pg_reload_conf()", "create role app login password 'app-secret'",
+	s.asSuperuser(t, "create role app login password 'app-secret'",
 		"create database shop owner app", `\connect shop`, "set role app", application)
 	for _, command := range [][]any{
 		{"set", "session:1", "a", "ex", 86400}, {"rpush", "queue", "a", "b"}, {"hset", "settings", "theme", "dark"},
@@ -57,6 +52,17 @@ func startOwnServers(t *testing.T) *ownServers {
 			t.Fatal(err)
 		}
 	}
+	return s
+}
+
+// startBarePostgres returns a PostgreSQL as it is installed, which asks all roles but the superuser for a password.
+func startBarePostgres(t *testing.T) *ownServers {
+	t.Helper()
+	s := &ownServers{dataDir: filepath.Join(t.TempDir(), "data")}
+	s.startPostgres(t, 0, "replica")
+	write(t, filepath.Join(s.dataDir, "pg_hba.conf"),
+		"host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 scram-sha-256\n", 0o600)
+	s.asSuperuser(t, "select pg_reload_conf()")
 	return s
 }
 

@@ -28,7 +28,7 @@ func TestTheTutorialRunsAsPrinted(t *testing.T) {
 		rig.Soak(t)
 		t.Parallel()
 		said(t, section[1], "you can still do steps 2, 3 and 6")
-		newTutorialUser(t).leavesNoTrace(t, section[2], section[3], section[6])
+		newTutorialUser(t).leavesNoTrace(t, section[0], section[2], section[3], section[6])
 	})
 }
 
@@ -81,11 +81,11 @@ func (u *tutorialUser) leavesNoTrace(t *testing.T, sections ...string) {
 // enter runs one command and returns what it printed.
 func (u *tutorialUser) enter(t *testing.T, line string) string {
 	t.Helper()
-	const asSuperuser, inBackground = "sudo -u postgres psql ", " 2> ringside.log &"
+	const asSuperuser, inBackground = " | sudo -u postgres psql", " 2> ringside.log &"
 	switch program, _, _ := strings.Cut(line, " "); {
-	case strings.HasPrefix(line, asSuperuser):
-		psql := fmt.Sprintf("psql -h 127.0.0.1 -p %d -U postgres ", u.own.postgres.Port())
-		return u.term.run(t, psql+strings.TrimPrefix(line, asSuperuser))
+	case strings.HasSuffix(line, asSuperuser):
+		psql := fmt.Sprintf(" | psql -h 127.0.0.1 -p %d -U postgres", u.own.postgres.Port())
+		return u.term.run(t, strings.TrimSuffix(line, asSuperuser)+psql)
 	case line == "sudo systemctl restart postgresql":
 		u.own.restartPostgres(t)
 	case program == "export":
