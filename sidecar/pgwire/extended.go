@@ -87,7 +87,8 @@ func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 		return err
 	}
 	var s *txn.Session
-	if bound && !st.Plan.Unparsed && !st.Plan.ReadsLastValues() { // which decide its route
+	rewritten := st.Plan.ReadsLastValues() || st.Plan.Signals() // at Bind, and then it has another route
+	if bound && !st.Plan.Unparsed && !rewritten {
 		w.binding.Params.Types = st.Types
 		s, _, err = w.Router().Choose(st, &w.binding.Params)
 	} else {

@@ -22,6 +22,9 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	router := w.Router()
 	st, err := router.WithLastValues(st, b)
 	if err == nil {
+		st, err = router.WithProcessIDs(st, b)
+	}
+	if err == nil {
 		st, err = router.WithIDs(st, b)
 	}
 	if err != nil {

@@ -48,7 +48,7 @@ func TestConsolePairsAClientWithItsSession(t *testing.T) {
 	console := connect(t, dsn(c.First().Postgres, "other", "pgbouncer"))
 	a := connect(t, c.endpoint()+"&application_name=console_test")
 	a.exec("begin")
-	pid, _, _ := strings.Cut(a.exec("select pg_backend_pid(), 'private text'"), "|")
+	pid, _, _ := strings.Cut(a.exec("select pid, 'private text' from pg_backend_pid() pid"), "|")
 
 	session := consoleRow(t, console, "show servers",
 		map[string]string{"remote_pid": pid, "database": "app/s1", "user": "app", "state": "active", "addr": "127.0.0.1"})

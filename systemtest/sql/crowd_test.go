@@ -43,7 +43,7 @@ func TestACrowdDecidesTheSession(t *testing.T) {
 	c := fewSessions(t)
 	others := newCrowd(c, 1)
 	a, b := connect(t, c.endpoint()), connect(t, c.endpoint())
-	const session = "select pg_backend_pid()"
+	const session = "select pid from pg_backend_pid() pid"
 	first := a.exec(session)
 	b.want(first, session)
 	others.shuffle()

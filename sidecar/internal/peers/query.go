@@ -22,6 +22,7 @@ const (
 	TopicStatements Topic = 5 // the shapes of each sidecar's SQL statements
 	TopicUsage      Topic = 6 // each sidecar's commits and hits of the cached tables
 	TopicForms      Topic = 7 // the forms of each sidecar's queries
+	TopicSQLClients Topic = 8 // the SQL client that has a process id
 )
 
 // longestQuery bounds a query whose context does not.

@@ -47,6 +47,7 @@ type Deps struct {
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	Broadcast    func(ctx context.Context, message []byte) // to Receive, on this sidecar too
+	Peers        Peers
 	GateSQL      func(shard string) string
 	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	EndCatalog   func(ctx context.Context, r *origin.Report) error
