@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -88,6 +89,7 @@ func (c *client) outcome(sql string, args ...any) string {
 
 // P10: currval and lastval give what one server gives, whichever session the client gets and whichever draws the ids.
 func TestLastValuesAreThoseOfOneServer(t *testing.T) {
+	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, spares: 1, maxConnections: 5, schema: numbered, config: "invalidation: off",
@@ -122,7 +124,19 @@ func TestLastValuesAreThoseOfOneServer(t *testing.T) {
 		a.close()
 	}
 
-	a := connect(t, c.endpoint())
+	// A client gets a session that has its new settings, and the one with its values stays in the pool.
+	a, tuned := connect(t, c.endpoint()), connect(t, c.endpoint()+"&work_mem=7168")
+	tuned.exec("begin; select from notes")
+	left, pid, _ := strings.Cut(a.exec("insert into labels (name) values ('left') returning id, pg_backend_pid()"), "|")
+	tuned.exec("commit")
+	a.exec("begin /* ringside: shard=s2 */; set work_mem = 7168; commit")
+	a.want(left+"|f", "select lastval(), pg_backend_pid() = "+pid)
+
+	left = a.exec("insert into labels (name) values ('listening') returning id")
+	a.exec("listen labels") // its session may become that of all listeners
+	a.want(left, "select lastval()")
+	a.exec("unlisten *")
+
 	id := a.exec("insert into labels (name) values ('code') returning id")
 	a.want(id, "select last_id()")
 	id = a.exec("insert into people (name) values ('code') returning id")
@@ -138,6 +152,32 @@ func TestLastValuesAreThoseOfOneServer(t *testing.T) {
 	a.wantError("0A000", "select currval('posts_id_seq')")
 	a.exec("set role other")
 	a.wantError("42501", "select currval('people_id_seq')")
+}
+
+// The pool closes a session to make room for another user, and clients take each other's sessions all the time.
+func TestLastValuesOutliveTheirSession(t *testing.T) {
+	c := fewSessions(t)
+	newCrowd(c, 1)
+	a := connect(t, c.endpoint())
+	a.exec("create table outliving (id serial)")
+	defer a.exec("drop table outliving")
+	id := a.exec("insert into outliving default values returning id")
+	connect(t, dsn(c.First().Postgres, "other", "app")).exec("select 1")
+	a.want(id+"|"+id, "select lastval(), currval('outliving_id_seq')")
+
+	var clients sync.WaitGroup
+	for range 4 {
+		b := connect(t, c.endpoint())
+		clients.Go(func() {
+			for range 25 {
+				id := b.outcome("insert into outliving default values returning id")
+				if err := differ("lastval", b.outcome("select lastval()"), id); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	clients.Wait()
 }
 
 // One server ends the transaction when PREPARE TRANSACTION fails.

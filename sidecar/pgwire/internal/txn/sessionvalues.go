@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/task"
@@ -109,9 +110,9 @@ func (s *Session) readValues() bool {
 
 // noteUnreadable takes the SQLSTATE of each error of the session.
 func (s *Session) noteUnreadable(state string) {
-	const notPermitted, undefinedFunction = "42501", "42883"
+	const undefinedFunction = "42883"
 	if s.Answering() >= s.reading.from && s.Answering() < s.reading.until &&
-		(state == notPermitted || state == undefinedFunction) {
+		(state == sqlerr.NoPrivilege || state == undefinedFunction) {
 		s.m.unreadable[s.User] = s.m.now().Add(unreadableFor)
 	}
 }
@@ -239,9 +240,15 @@ func (q *sequences) gather(home *Session) error {
 	}
 }
 
-// collectIdle reads the values of a session in the pool. If the pool refuses, it is about to give the session to
-// another client or to close it, and either reads them too.
+// collectIdle reads the values of a session that a relay or the pool has. If the pool refuses, it is about to give the
+// session to another client or to close it, and either reads them too.
 func (m *Manager) collectIdle(wanted *Session) {
+	if wanted.relay != nil {
+		if wanted.readValues() {
+			wanted.Sync()
+		}
+		return
+	}
 	s, ok := m.Pools.TryAcquire(wanted.Shard(), wanted.User, wanted, nil)
 	release := func() {
 		if s.Lost() == nil {
