@@ -249,6 +249,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		}
 		return struct{}{}
 	})
+	sqlClients := peers.NewQuery(s.peers, peers.TopicSQLClients, func(question []byte) []byte {
+		if s.postgres == nil {
+			return nil
+		}
+		return s.postgres.Answer(question)
+	})
 	if cfg.Postgres != nil {
 		migrations := &tables.Follower{
 			Registry: registry, ReadCatalogs: s.fleet.ReadCatalogs, AllHave: s.peers.AllHave,
@@ -267,6 +273,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
 			ReadCatalogs: s.fleet.ReadCatalogs, FollowTables: migrations.Follow,
 			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
+			AskAll: func(ctx context.Context, question []byte) ([][]byte, bool) {
+				answers, silent := sqlClients.Ask(ctx, question)
+				return slices.Collect(maps.Values(answers)), len(silent) == 0
+			},
 		})
 		if err != nil {
 			return nil, err

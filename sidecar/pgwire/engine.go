@@ -45,7 +45,6 @@ type engine struct {
 
 	clients map[uint32]*client
 	load    atomic.Int64 // its clients, and those on their way to it; any goroutine
-	lastID  uint32
 	workers task.Spares[worker]
 
 	closing bool   // no client is taken any more
@@ -71,7 +70,7 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		ConsistentReads: cfg.ConsistentReads,
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: watchedShards{deps.Shards, deps.Down},
-		Rows: deps.Rows, IDs: deps.IDs,
+		Rows: deps.Rows, IDs: deps.IDs, Peers: allClients{local: all, askAll: deps.AskAll},
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
@@ -124,14 +123,10 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	c.Wake()
 }
 
-// highestPID is Linux's limit. The ids of clients are above it, so pg_cancel_backend of one hits no server process.
-const highestPID = 1 << 22
-
-// newID returns what a client takes for its process id: positive as an int4, unused, and such that engines.of finds e.
+// newID returns what a client takes for its process id.
 func (e *engine) newID() uint32 {
-	for n := uint32(len(e.each)); ; {
-		e.lastID = max((e.lastID+1)%(math.MaxInt32/n), highestPID/n+1)
-		if id := e.lastID*n + uint32(e.index); e.clients[id] == nil {
+	for {
+		if id := randomID(e.index, len(e.each)); e.clients[id] == nil {
 			return id
 		}
 	}
