@@ -206,6 +206,13 @@ var undoneWrites = append([]string{
 	`delete from tenants t where not exists (select from facts where tenant = t.id) returning id`,
 	`update facts f set icu = upper(icu), n = n * 1.0, i2 = null where {f} returning icu, n`,
 	`update remarks set id = id + 1000 where stars < 3 returning id`,
+	`update remarks set tenant = tenant + 1, stars = stars + 0.6 where stars < 3 returning *`,
+	`update remarks set tenant = 2, id = id + 1000 where id in (3, 4, 60, 61)`,
+	`merge into vacant e using tenants t on t.id = e.tenant and {t} when not matched then insert (tenant) values (t.id)`,
+	`merge into vacant e using (values (1), (2), (3), (4), (5)) s (k) on e.tenant = s.k
+		when not matched then insert (tenant, v) values (k, k)`,
+	`merge into remarks r using regions g on g.id = r.stars when matched and g.open then delete
+		when matched then update set seen = true`,
 	`insert into vacant (tenant, v) values (1, 1), (2, null), (3, 3), (4, 4), (5, 5), (6, 6) returning tenant, v`,
 }, lastingWrites...)
 

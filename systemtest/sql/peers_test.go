@@ -108,12 +108,13 @@ create function asleep(n int) returns int immutable language plpgsql as 'begin p
 		}
 		r.exec("commit")
 	})
-	run("13 an UPDATE may repeat the key but not change it", func(r routingTest) {
+	run("13 an UPDATE may repeat the key or change it", func(r routingTest) {
 		const save = "update t set id = $1, x = x where id = $2 returning name"
 		r.want("a", save, r.fill("$b1"), r.fill("$b1"))
-		r.wantError("0A000", save, r.keysOn(0, 100, 1)[0], r.fill("$b1"))
-		r.wantError("0A000", "update t set id = id + 100")
-		r.wantError("0A000", "update t set (x, id) = (1, 100) where name = 'a'")
+		r.want("a", save, r.keysOn(0, 100, 1)[0], r.fill("$b1"))
+		r.exec("update t set id = id + 100")
+		r.exec(r.fill("update t set (x, id) = (x, $b1 + 100) where name = 'a'"))
+		r.exec("update t set id = id - 100")
 		r.gives(lines("$b1 $c1 $a2 $c2 $b2 $a1"), "select id from t order by name")
 	})
 	run("18 a cancel reaches every shard of a scatter", func(r routingTest) {

@@ -159,12 +159,12 @@ func TestRoutingNeverAnswersFromOneOfSeveralShards(t *testing.T) {
 	r.shardsGive("1", "1", "select sum(visits) from users where id in ($a1, $b1, $b2)")
 }
 
-func TestRoutingLetsAnUpdateRepeatItsKeyButNotChangeIt(t *testing.T) {
+func TestRoutingLetsAnUpdateRepeatItsKey(t *testing.T) {
 	r := newRoutingTest(t, 303_000)
 	const save = "update users set id = $1, name = 'saved' where id = $2 returning name"
 	r.want("saved", save, r.fill("$b1"), r.fill("$b1"))
-	r.wantError("0A000", save, r.fill("$a1"), r.fill("$b2"))
-	r.refuses("shard key", "update users set id = id + 1 where id = $b2")
+	r.wantError("23505", save, r.fill("$a1"), r.fill("$b2"))
+	r.refuses("shard key", "update users set id = default where id = $b2")
 	r.shardsGive("a1", "saved\nb2", "select name from users where id in ($a1, $b1, $b2) order by id")
 }
 
@@ -205,7 +205,7 @@ func TestExplainRoute(t *testing.T) {
 	r.gives("s2|$b1|the client names the key", "/* ringside: key=$b1 */ explain (route) select * from users")
 	r.want(r.fill("s2|$b1|by public.users.id"), "explain (route) select * from users where id = $1", r.fill("$b1"))
 	r.gives("s1, s2|NULL|scattered and merged", "explain (route) select * from users")
-	const merge = "explain (route) merge into users u using notes n on u.name = n.body when matched then delete"
+	const merge = "explain (route) insert into notes select id, name from users"
 	if row := r.exec(merge); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "ringside table reference") {
 		t.Errorf("a statement that would be refused is explained as %q", row)
 	}

@@ -71,7 +71,7 @@ func TestEveryStatementIsVisible(t *testing.T) {
 		app.exec("select id from users where name = 'secret'")
 		app.exec("select name, avg(id) from users group by 1")
 		app.exec("begin; update users set visits = 1; commit")
-		app.wantError("0A000", "update users set id = 5 where name = 'secret'")
+		app.wantError("0A000", "update users set (id) = (select 5) where name = 'secret'")
 		app.wantError("22P02", "select 'secret'::int")
 		app.wantError("42601", "select 'it's secret'")
 		app.exec("alter role app password 'secret'")
@@ -83,10 +83,10 @@ func TestEveryStatementIsVisible(t *testing.T) {
 			"select name from users where id = ?":               "2 2 0 shard",
 			"select id from users where name = ?":               "1 2 0 streamed",
 			"select name, avg(id) from users group by ?":        "1 1 0 gathered",
-			"begin":                                  "1 0 0 control",
-			"update users set visits = ?":            "1 2 0 streamed",
-			"commit":                                 "1 0 0 two_phase",
-			"update users set id = ? where name = ?": "1 0 1 refused refused: the statement changes the shard key of a row",
+			"begin":                       "1 0 0 control",
+			"update users set visits = ?": "1 2 0 streamed",
+			"commit":                      "1 0 0 two_phase",
+			"update users set (id) = (select ?) where name = ?": "1 0 1 refused refused: the statement may change the shard key id",
 			"update notes set body = ? from users": "1 0 1 refused refused: a write of notes, which is not sharded, " +
 				"cannot read several shards",
 			"select ?::int":             "1 0 1 shard last error: 22P02",

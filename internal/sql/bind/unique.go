@@ -21,6 +21,7 @@ type UniqueIndex struct {
 type UniqueWrites struct {
 	Inserted []UniqueIndex // by rows that it inserts
 	Changed  []UniqueIndex // by its assignments
+	Moved    []UniqueIndex // by rows that its assignments may take to another shard, unless it runs on one
 	Random   []UniqueIndex // by rows that it inserts, and in which a column is left to gen_random_uuid()
 	Cascades bool          // the action of a foreign key may do so
 	Exist    bool          // the schema has such an index, which server code may write
@@ -81,6 +82,8 @@ func (u *UniqueWrites) add(s *Schema, w *write, r *relation) {
 		ofPartition := index.Relation.Table != r.row.OID // which any assignment may move a row to
 		if slices.ContainsFunc(index.Involves, changes) || ofPartition && len(w.assignments) > 0 {
 			u.Changed = append(u.Changed, index)
+		} else if len(w.insertions) == 0 && changes(r.table.Column) {
+			u.Moved = append(u.Moved, index)
 		}
 		random := func(column string) bool { return columnOf(r.row, column).Random && w.omits(r, column) }
 		switch {

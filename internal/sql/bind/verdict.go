@@ -37,7 +37,7 @@ var (
 	computedKey = Verdict{"the statement computes {column}, the shard key of the new rows of {table}",
 		"Compute it first, and pass it as a literal or a parameter." + OrOverride}
 	changedKey = Verdict{"the statement may change {column}, the shard key of {table}",
-		"Leave {column} out of SET. To give a row another key, delete the old row and insert the new one."}
+		"Leave {column} out of SET. To give a row another key, use a plain UPDATE."}
 	foreignConflict = Verdict{"ON CONFLICT may meet a row of {table} that has another {column}, on another shard",
 		"Name a conflict target that includes {column}. It needs a unique index on those columns."}
 )

@@ -5,8 +5,9 @@
 //	Place      decides, for one execution, the shard of a routed statement or its method (place.go)
 //	Execution  is one run of a statement that has a method, from Bind to its last row (execution.go)
 //
-// The operators are scatter.go with parts.go, merge.go, gather.go and lockrows.go for SELECT, UPDATE and DELETE;
-// insert.go; copy*.go; declare.go; and reference.go for the writes of reference tables.
+// The operators are scatter.go with parts.go, merge.go, gather.go and lockrows.go for SELECT, UPDATE, DELETE and
+// MERGE; rekey.go with keystamps.go for rows that change their shard; insert.go; copy*.go; declare.go; and
+// reference.go for the writes of reference tables.
 //
 // # Invariants
 //

@@ -82,8 +82,12 @@ func (s *scattered) sendParts() error {
 			return err
 		}
 	}
-	// ends says that the shards will have run all of the client's statement when they have answered.
-	ends := s.text == &s.statement.Scanned && !s.gathers() && r.Fetch == 0 && !r.Paused
+	s.submitParts(s.text == &s.statement.Scanned && !s.gathers() && !s.moves() && r.Fetch == 0 && !r.Paused)
+	return nil
+}
+
+// submitParts has the shards answer. ends says that they will then have run all of the client's statement.
+func (s *scattered) submitParts(ends bool) {
 	for _, session := range s.withHome() {
 		switch {
 		case session == s.home && s.gathers():
@@ -94,7 +98,6 @@ func (s *scattered) sendParts() error {
 			session.Submit()
 		}
 	}
-	return nil
 }
 
 func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) error {
@@ -102,6 +105,9 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 		if err := s.sendCheck(session); err != nil || !r.Paused {
 			return err
 		}
+	}
+	if err := s.askStamps(session); err != nil {
+		return err
 	}
 	r.Arguments, r.Bound = s.argumentsOn(session).Encode(formats), s.openBarrier(session)
 	opensItself := s.barrier != nil && s.prepared.Writes
@@ -117,6 +123,9 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 	}
 	if s.parts = append(s.parts, c); opensItself {
 		s.barrier.Open(session)
+	}
+	if s.prepared.Writes || r.Fetch == 0 && !r.Paused { // the part has then changed or locked all its rows
+		return s.askStamps(session)
 	}
 	return nil
 }
@@ -148,7 +157,7 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 			formats = append(formats, part.travel.formats...)
 		}
 		return r, formats
-	case p.SumsCounts:
+	case p.SumsCounts, s.moves():
 		return r, []int16{wire.BinaryFormat}
 	case p.Locking == scatter.LockInTurn:
 		r.Paused = true
@@ -172,12 +181,16 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 
 func (s *scattered) sqlOfParts() []byte {
 	p := s.prepared
-	switch {
-	case len(p.Parts) > 1:
+	if len(p.Parts) > 1 {
 		sql, _ := s.unite(0, len(p.Parts))
 		return []byte(sql)
-	case s.barrier == nil || !p.Writes:
-		return s.partSQL(0)
+	}
+	part := p.Parts[0].SQL
+	if s.moves() {
+		part = p.Rekey.Select
+	}
+	if s.barrier == nil || !p.Writes {
+		return part.Append(nil, &s.fill)
 	}
 	// A write takes its snapshot at Execute, and must not wait for a row while the barrier is closed. So it opens the
 	// barrier itself, by a condition that the server evaluates once, before the first row.
@@ -185,7 +198,7 @@ func (s *scattered) sqlOfParts() []byte {
 	fill.Confine = func(key, vnode string) string {
 		return "(select ringside.open_barrier()) and " + s.fill.Confine(key, vnode)
 	}
-	return p.Parts[0].SQL.Append(nil, &fill)
+	return part.Append(nil, &fill)
 }
 
 // unite returns one query for some parts. Each row has the number of its part, and then the columns of all of them, of

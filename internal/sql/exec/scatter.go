@@ -50,6 +50,8 @@ type scattered struct {
 	saved    []Session // that have a savepoint from before the attempt
 	asked    []*Cursor // for each answer that a kept plan rests on
 	stamp    *Cursor   // of the home shard's functions, if the plan calls any
+	stamps   []*Cursor // see keystamps.go
+	changes  *keyChanges
 
 	// These are set by start.
 	columns []wire.Column
@@ -83,12 +85,14 @@ func (x *Execution) scatterSelect(sql string, formats []int16, result []wire.Col
 // that meets a move or a migration, from a savepoint if the batch cannot be repeated.
 func (x *Execution) startScatter(q query) (*scattered, error) {
 	var attempts sqlerr.Retry
-	held := x.holds
+	held, changes := x.holds, keyChanges{began: x.Now()}
 	for {
 		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
-		x.kept, x.holds = nil, held
-		err := s.start()
+		x.kept, x.holds, s.changes = nil, held, &changes
+		again, err := s.repeatsForKeys(s.start())
 		switch {
+		case again:
+			continue
 		case err == nil:
 			return s, nil
 		case !x.described.described: // the client's own statement has failed
@@ -146,6 +150,9 @@ func (s *scattered) start() error {
 	if err := s.combine(); err != nil {
 		return err
 	}
+	if err := s.followKeys(); err != nil {
+		return err
+	}
 	if s.result != nil && !slices.EqualFunc(s.columns, s.result, sameType) {
 		return misfit("Cast the columns of the result to the types that you want.",
 			"the statement needs several shards, and its result would have other types")
@@ -157,7 +164,7 @@ func (s *scattered) start() error {
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable()
+	saves := !s.Sessions.Repeatable() || s.savesForKeys()
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
 	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
 		s.Sessions.NeedsBarrier() {
@@ -228,6 +235,9 @@ func (s *scattered) completeFill() error {
 		}
 		s.fill.Now = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[0])
 		s.fill.StatementTime = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[1])
+	}
+	if s.prepared.SplitsSource {
+		s.confinement.check = byFilter
 	}
 	s.fill.Confine = s.confinement.after(len(s.times.Values))
 	return nil

@@ -49,6 +49,7 @@ type shares struct {
 	topology                 *topology.Topology
 	byShard                  map[string]*share
 	bitmapUntil, filterUntil time.Time
+	savesUntil               time.Time // see savesFor
 }
 
 func (s *shares) of(t *topology.Topology, shard string) *share {

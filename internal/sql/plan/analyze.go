@@ -54,6 +54,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.method = Insert
 		a.query(tree)
 	case *ast.Node_MergeStmt:
+		a.method = Scatter
 		a.query(tree)
 	case *ast.Node_TransactionStmt:
 		a.transaction(n.TransactionStmt)

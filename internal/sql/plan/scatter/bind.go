@@ -244,7 +244,12 @@ func (b *binder) bindWrite(w write, table bind.Relation) {
 	if w.returning != nil {
 		w.returning.Exprs, _, _ = b.bindTargets(w.returning.Exprs, sc)
 	}
-	for _, n := range *w.assignments {
+	unpackAssignments(*w.assignments)
+}
+
+// unpackAssignments turns (a, b) = (x, y) into a = x, b = y.
+func unpackAssignments(assignments []*ast.Node) {
+	for _, n := range assignments {
 		t := n.GetResTarget()
 		several := t.Val.GetMultiAssignRef()
 		if values := several.GetSource().GetRowExpr().GetArgs(); several != nil && len(values) == int(several.Ncolumns) {

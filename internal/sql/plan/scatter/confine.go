@@ -86,17 +86,21 @@ func (p *planner) confineJoins(item *ast.Node) (tables []*ast.Node) {
 	case ast.JoinType_JOIN_RIGHT:
 		j.Quals, left = p.confined(j.Quals, left), nil
 	case ast.JoinType_JOIN_FULL:
-		// Neither ON nor WHERE drops a row before this join. Elsewhere a subquery is avoided, as it is no table: it
-		// has no primary key and no row type.
-		for _, table := range slices.Concat(left, right) {
-			alias, inner := table.GetRangeVar().Alias.Aliasname, &ast.Node{Node: table.Node}
-			condition := p.confined(nil, []*ast.Node{inner})
-			q := newSelect([]*ast.Node{star(alias)}, []*ast.Node{inner}, []*ast.Node{condition})
-			take(table, subselect(q, &ast.Alias{Aliasname: alias}))
-		}
+		p.confineApart(slices.Concat(left, right)) // neither ON nor WHERE drops a row before this join
 		return nil
 	}
 	return slices.Concat(left, right)
+}
+
+// confineApart confines each table in a subquery. Where a condition will do that is avoided, as a subquery is no table:
+// it has no primary key and no row type.
+func (p *planner) confineApart(tables []*ast.Node) {
+	for _, table := range tables {
+		alias, inner := table.GetRangeVar().Alias.Aliasname, &ast.Node{Node: table.Node}
+		condition := p.confined(nil, []*ast.Node{inner})
+		q := newSelect([]*ast.Node{star(alias)}, []*ast.Node{inner}, []*ast.Node{condition})
+		take(table, subselect(q, &ast.Alias{Aliasname: alias}))
+	}
 }
 
 // confined returns a condition, which may be nil, together with those that confine tables.

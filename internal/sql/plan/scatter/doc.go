@@ -51,8 +51,10 @@
 //
 // # The plans
 //
-// A write must have one free anchor (write.go). A query that has one, but for its own ORDER BY, LIMIT and OFFSET, is
-// streamed (stream.go): each of the first limit + offset rows of all is among the first limit + offset of its shard.
+// A write must have one free anchor (write.go, merge.go). rekey.go plans for the rows that it takes to other shards.
+//
+// A query that has one free anchor, but for its own ORDER BY, LIMIT and OFFSET, is streamed (stream.go): each of
+// the first limit + offset rows of all is among the first limit + offset of its shard.
 //
 // If it locks rows, the shards must not lock those which one server would not reach (locks.go).
 //

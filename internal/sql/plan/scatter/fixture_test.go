@@ -55,6 +55,9 @@ create aggregate product(numeric) (sfunc = numeric_mul, stype = numeric);
 create schema ringside;
 create function ringside.same_key(old anyelement, unchanged bool) returns anyelement language plpgsql as
 	'begin if not unchanged then raise feature_not_supported; end if; return old; end';
+create function ringside.staying_key(key anyelement, value anycompatible) returns anyelement language plpgsql as
+	'declare old text := key; begin key := value; if key::text is distinct from old then raise feature_not_supported;
+	end if; return key; end';
 create function ringside.keeps_key(regclass, text[], text[]) returns bool stable language sql as 'select true'`
 
 const catalogSQL = `select json_build_object('relations', (

@@ -77,8 +77,14 @@ type GenericPlan struct {
 	Views   bool     // a view was replaced by its definition
 	// UserFunctions says that it calls functions of users, and so rests on what the schema has of them.
 	UserFunctions bool
-	// Writes says that it is an UPDATE or a DELETE.
+	// Writes says that it is an UPDATE, a DELETE or a MERGE.
 	Writes bool
+	// Changed are the sharded tables whose rows it may change or lock, as sorted schema.name of their roots.
+	Changed []string
+	// Rekey is nil unless it is an UPDATE that may give a row another shard key.
+	Rekey *Rekey
+	// SplitsSource says that Fill.Confine is also applied to values of no table, so it must test each key.
+	SplitsSource bool
 	// Volatile says that it writes or locks rows, or may call a function that writes or changes the session.
 	Volatile bool
 	// UsesNow and UsesStatementTime say which of the times a Fill needs.
@@ -132,7 +138,7 @@ func (p *GenericPlan) Size() int {
 	for i := range p.Answers {
 		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
 	}
-	return size
+	return size + p.Rekey.size()
 }
 
 // String describes the plan in several lines, of which none is indented. Holes are in braces.
@@ -169,6 +175,11 @@ func (p *GenericPlan) String() string {
 		add("limit and offset from the home shard: %s", p.BoundsSQL)
 	case p.BoundsSQL != nil:
 		add("limit %s offset %s", p.limit, p.offset)
+	}
+	if r := p.Rekey; r != nil && r.Obstacle == "" {
+		add("if a row changes its shard, on each shard: %s", r.Select)
+		add("then for rows that stay: %s", r.Update)
+		add("and for rows that arrive: %s", r.Insert)
 	}
 	if p.FinalReads {
 		add("the final step reads tables")

@@ -68,7 +68,8 @@ func (p *planner) parseStatement() *ast.Node {
 }
 
 func (p *planner) planSelect(q *ast.SelectStmt) {
-	if p.binder.bindSelect(q, nil); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
+	p.binder.bindSelect(q, nil)
+	if p.noteLocked(q); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
 		return
 	}
 	if p.traitsOf(q)&locks != 0 {

@@ -188,6 +188,10 @@ var writes = []string{
 		where n.tenant = orders.tenant`,
 	`update orders set small = 0 where id in (select o.id
 		from orders o join regions r on r.id = o.region and r.rate > 0)`,
+	`merge into orders o using users u on u.id = o.tenant when matched and u.name = 'u1' then delete
+		when matched then update set small = u.region`,
+	`merge into labels l using (values ('7'), ('900'), ('901'), ('902')) s (c) on l.code = s.c
+		when matched then update set weight = 0 when not matched then insert (code) values (c)`,
 	`delete from orders`,
 	`delete from orders o using items i left join events e using (tenant)
 		where i.tenant = o.tenant and e.day is null returning o.id`,
@@ -217,7 +221,11 @@ var refusals = [][2]string{
 	{`select j from (users join regions using (id)) j`, "whole row"},
 	{"select 'caf\xe9' from users", "UTF-8"},
 	{`with gone as (delete from users returning id) select * from gone`, "WITH query that writes"},
-	{`insert into notes select id from users`, "only SELECT, UPDATE and DELETE"},
+	{`insert into notes select id from users`, "only SELECT, UPDATE, DELETE and MERGE"},
+	{`merge into users u using items i on i.id = u.id when matched then delete`, "same shard key"},
+	{`merge into labels l using (select random()::text) s (c) on l.code = s.c when matched then delete`, "same shard key"},
+	{`merge into labels l using (select '1') s (c) on l.code > s.c when not matched then insert values (c)`, "ON equates"},
+	{`merge into users u using (select 1) s (i) on u.id = s.i when not matched then insert (id) values (i)`, "a sequence"},
 	{`update notes set body = name from users where users.id = notes.id`, "not sharded"},
 	{`update paid set id = 1`, "reaches a sharded table"},
 	{`update users set name = body from notes where users.id = notes.id`, "only the home shard"},

@@ -20,15 +20,23 @@ type write struct {
 	returning   *ast.ReturningClause
 }
 
-// planWrite plans an UPDATE or a DELETE that each shard can run on its own rows, and refuses any other statement.
+// items returns the target and the other relations.
+func (w write) items() []*ast.Node {
+	return append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
+}
+
+// planWrite plans a write that each shard can run on its own rows, and refuses any other statement.
 func (p *planner) planWrite(statement *ast.Node) {
 	var w write
 	if u := statement.GetUpdateStmt(); u != nil {
 		w = write{u.Relation, &u.WithClause, &u.TargetList, u.FromClause, &u.WhereClause, u.ReturningClause}
 	} else if d := statement.GetDeleteStmt(); d != nil {
 		w = write{d.Relation, &d.WithClause, new([]*ast.Node), d.UsingClause, &d.WhereClause, d.ReturningClause}
+	} else if statement.GetMergeStmt() != nil {
+		p.planMerge(statement)
+		return
 	} else {
-		p.refuse("only SELECT, UPDATE and DELETE can read several shards", giveKey)
+		p.refuse("only SELECT, UPDATE, DELETE and MERGE can read several shards", giveKey)
 		return
 	}
 	table, _ := p.in.Schema.Lookup(p.in.Path, w.table.Schemaname, w.table.Relname)
@@ -36,25 +44,31 @@ func (p *planner) planWrite(statement *ast.Node) {
 	if p.binder.bindWrite(w, table); p.err != nil || len(p.questions) > 0 {
 		return
 	}
-	items := append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
-	s, ok := p.locality.fromSpread(items, conjuncts(*w.where), nil)
+	s, ok := p.locality.fromSpread(w.items(), conjuncts(*w.where), nil)
 	computed := list(slices.Concat(*w.assignments, w.returning.GetExprs())...)
+	p.checkWrite(statement, ok && len(s.free) == 1 && p.locality.local(computed, s.keys))
+	p.confineQueries(statement)
+	*w.where = p.confineFrom(w.items(), *w.where)
+	alias := w.table.Alias.Aliasname
+	p.plan.Rekey = rekeyer{p.facts, w, table, alias}.rekey()
+	for _, n := range *w.assignments {
+		p.checkAssignment(n.GetResTarget(), alias, table)
+	}
+	p.plan.Volatile, p.plan.Changed = true, []string{table.Root}
+	p.plan.Parts = []Part{{SQL: p.print(statement)}}
+}
+
+// checkWrite refuses a write that shards cannot run. local says that each has all rows which its own rows need.
+func (p *planner) checkWrite(statement *ast.Node, local bool) {
 	switch {
 	case p.traitsOf(statement)&needsHome != 0:
 		p.refuse("a write on several shards cannot use what only the home shard computes: home tables, sequences, "+
 			"advisory locks, or a WITH query that is recursive or must be evaluated once",
 			"Read the values first, and pass them as parameters.")
-	case !ok || len(s.free) != 1 || !p.locality.local(computed, s.keys):
+	case !local:
 		p.refuse("a write on several shards can use other rows only if they have the same shard key, or are the same on "+
 			"every shard", "Join on the shard key, or select the rows first and write them by their keys.")
 	}
-	for _, n := range *w.assignments {
-		p.checkAssignment(n.GetResTarget(), w.table.Alias.Aliasname, table)
-	}
-	p.plan.Volatile = true
-	p.confineQueries(statement)
-	*w.where = p.confineFrom(items, *w.where)
-	p.plan.Parts = []Part{{SQL: p.print(statement)}}
 }
 
 func (p *planner) checkTarget(name string, table bind.Relation) {
@@ -68,22 +82,28 @@ func (p *planner) checkTarget(name string, table bind.Relation) {
 }
 
 // checkAssignment refuses a default that a shard cannot compute, and makes an assignment of the shard key fail for each
-// row whose key it would change. ORMs assign all columns, changed or not.
+// row that it would take to another shard. ORMs assign all columns, changed or not.
 func (p *planner) checkAssignment(t *ast.ResTarget, alias string, table bind.Relation) {
 	isDefault := t.Val.GetSetToDefault() != nil
 	drawsID := func(c pgcatalog.Column) bool { return c.Name == t.Name && c.UsesSequence }
 	old := columnRef(alias, table.Column)
 	switch {
 	case isDefault && slices.ContainsFunc(table.Columns, drawsID):
-		p.refuse("the default of "+t.Name+" uses a sequence, which only the home shard has", "Call nextval first.")
+		p.refuseSequence(t.Name)
 	case t.Name != table.Column || syntax.Equal(old, t.Val):
 	case isDefault || t.Val.GetMultiAssignRef() != nil || len(t.Indirection) > 0:
 		p.refuse("the statement may change the shard key "+t.Name, "Delete the old row and insert the new one.")
-	case table.SameKey(table) && !table.TextKey():
+	case keyTypeName(table) != "":
+		t.Val = expr("ringside.staying_key($1, $2)", old, t.Val)
+	case table.SameKey(table): // the text of the new value may not be that of the stored one, so any change fails
 		t.Val = expr("ringside.same_key($1, $1 is not distinct from $2)", old, t.Val)
 	default:
 		// A value of any type can be assigned to text, but not compared with it.
 		t.Val = expr(`ringside.same_key($1, $1::pg_catalog.text collate pg_catalog."C" is not distinct from
 			$2::pg_catalog.text)`, old, t.Val)
 	}
+}
+
+func (p *planner) refuseSequence(column string) {
+	p.refuse("the default of "+column+" uses a sequence, which only the home shard has", "Call nextval first.")
 }

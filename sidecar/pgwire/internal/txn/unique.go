@@ -73,6 +73,10 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
 		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
 	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
+	if p.Method == plan.Scatter && len(route.Unique.Moved) > 0 {
+		// Another writer of the same value could probe the row's new shard before the move, and its old one after.
+		need.writes.Changed = slices.Concat(route.Unique.Changed, route.Unique.Moved)
+	}
 	need.catches = route.Code.Catches
 	need.hidden = reaches && (unknown || route.Unique.Exist && (route.RunsTriggers || route.Unique.Cascades))
 	switch {

@@ -1,0 +1,142 @@
+package scatter
+
+import (
+	"slices"
+
+	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// merger plans a MERGE, which is an outer join of its source with its target. A shard can tell that a source row has
+// no match only if it has all rows that could match, and only one shard may then insert a row for it. So either
+//
+//   - the source has one free anchor, to which ON ties the target, and a shard has its own source rows; or
+//   - each shard computes the whole source, and matches its own target rows. To insert, ON must equate the shard key
+//     with a column of the source, and a shard passes over the source rows whose column leads to another one.
+type merger struct {
+	*planner
+	*ast.MergeStmt
+	target bind.Relation
+}
+
+func (p *planner) planMerge(statement *ast.Node) {
+	m := merger{planner: p, MergeStmt: statement.GetMergeStmt()}
+	m.target, _ = p.in.Schema.Lookup(p.in.Path, m.Relation.Schemaname, m.Relation.Relname)
+	p.checkTarget(m.Relation.Relname, m.target)
+	if m.bind(); p.err != nil || len(p.questions) > 0 {
+		return
+	}
+	own := &ast.Node{Node: &ast.Node_RangeVar{RangeVar: m.Relation}}
+	source, sourceOK := p.locality.itemSpread(m.SourceRelation, nil)
+	target, targetOK := p.locality.fromSpread([]*ast.Node{own}, conjuncts(m.JoinCondition), source.keys)
+	computed := list(slices.Concat(m.MergeWhenClauses, m.ReturningClause.GetExprs())...)
+	p.checkWrite(statement, sourceOK && targetOK && len(source.free)+len(target.free) == 1 &&
+		p.locality.local(computed, source.keys.with(target.keys)))
+	var splitBy *ast.Node
+	for _, n := range m.MergeWhenClauses {
+		switch when := n.GetMergeWhenClause(); when.CommandType {
+		case ast.CmdType_CMD_UPDATE:
+			for _, t := range when.TargetList {
+				p.checkAssignment(t.GetResTarget(), m.Relation.Alias.Aliasname, m.target)
+			}
+		case ast.CmdType_CMD_INSERT:
+			value := m.insertedKey(when)
+			if splitBy == nil && len(source.free) == 0 {
+				splitBy = value
+			}
+			m.checkInsertedKey(value, splitBy, source, target)
+		}
+	}
+	if p.err != nil {
+		return
+	}
+	p.confineQueries(statement)
+	p.confineApart(p.confineJoins(m.SourceRelation))
+	m.JoinCondition = p.confined(m.JoinCondition, []*ast.Node{own})
+	if splitBy != nil {
+		m.splitSource(splitBy)
+	}
+	p.plan.Volatile, p.plan.Changed = true, []string{m.target.Root}
+	p.plan.Parts = []Part{{SQL: p.print(statement)}}
+}
+
+func (m merger) bind() {
+	b := m.binder
+	own := b.bindTable(m.Relation, m.target)
+	outer := b.bindWith(&m.WithClause, nil)
+	unmatched := &scope{outer: outer, sources: b.bindItem(m.SourceRelation, nil, outer)}
+	matched := &scope{outer: outer, sources: append(slices.Clip(unmatched.sources), own)}
+	b.bindExprs(m.JoinCondition, matched)
+	for _, n := range m.MergeWhenClauses {
+		switch when := n.GetMergeWhenClause(); when.MatchKind {
+		case ast.MergeMatchKind_MERGE_WHEN_MATCHED:
+			b.bindExprs(when, matched)
+			unpackAssignments(when.TargetList)
+		case ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_SOURCE:
+			b.unsupported("WHEN NOT MATCHED BY SOURCE")
+		default:
+			b.bindExprs(list(when.Condition), unmatched)
+			when.Values = b.bindRow(when.Values, unmatched)
+		}
+	}
+	if m.ReturningClause != nil {
+		m.ReturningClause.Exprs, _, _ = b.bindTargets(m.ReturningClause.Exprs, matched)
+	}
+}
+
+// insertedKey returns the shard key of the row that a clause inserts, or nil if that is its default. It refuses a
+// default that a shard cannot compute.
+func (m merger) insertedKey(when *ast.MergeWhenClause) (key *ast.Node) {
+	for i, c := range m.target.Columns {
+		if len(when.TargetList) > 0 {
+			i = slices.IndexFunc(when.TargetList, func(n *ast.Node) bool { return n.GetResTarget().Name == c.Name })
+		}
+		given := i >= 0 && i < len(when.Values) && when.Values[i].GetSetToDefault() == nil &&
+			(c.Identity == "" || when.Override != ast.OverridingKind_OVERRIDING_USER_VALUE)
+		switch {
+		case !given && c.UsesSequence:
+			m.refuseSequence(c.Name)
+		case given && c.Name == m.target.Column:
+			key = when.Values[i]
+		}
+	}
+	return key
+}
+
+// checkInsertedKey refuses a key that may not belong to the shard which has the source row.
+func (m merger) checkInsertedKey(value, splitBy *ast.Node, source, target spread) {
+	own := columnRef(m.Relation.Alias.Aliasname, m.target.Column)
+	equates := func(c *ast.Node) bool {
+		e := c.GetAExpr()
+		return e.GetKind() == ast.A_Expr_Kind_AEXPR_OP && isBuiltIn(e.Name, "=") &&
+			(syntax.Equal(e.Lexpr, own) && syntax.Equal(e.Rexpr, value) ||
+				syntax.Equal(e.Rexpr, own) && syntax.Equal(e.Lexpr, value))
+	}
+	ok := value != nil
+	if _, isColumn := columnIDOf(value); ok && len(source.free) == 0 {
+		ok = isColumn && syntax.Equal(value, splitBy) && keyTypeName(m.target) != "" &&
+			slices.ContainsFunc(conjuncts(m.JoinCondition), equates)
+	} else if ok {
+		k, stored := source.keys.of(value), target.keys.of(own)
+		ok = k.joins(stored) && k.anchor.root() == stored.anchor.root()
+	}
+	if !ok {
+		m.refuse("a MERGE on several shards can insert a row only if its shard key "+m.target.Column+
+			" is the column of the source that ON equates with it", "Use INSERT ... ON CONFLICT, or give the shard key.")
+	}
+}
+
+// splitSource has a shard insert only for the source rows whose key is in its share. NULL counts as the empty key.
+func (m merger) splitSource(key *ast.Node) {
+	id, _ := columnIDOf(key)
+	text := "coalesce(" + syntax.Quote(id.alias, id.name) + "::" + keyTypeName(m.target) + "::pg_catalog.text, '')"
+	others := &ast.MergeWhenClause{
+		MatchKind: ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_TARGET, CommandType: ast.CmdType_CMD_NOTHING,
+		Condition: expr("not $1", m.markers.constant(hole{kind: confineHole, key: text})),
+	}
+	first := &ast.Node{Node: &ast.Node_MergeWhenClause{MergeWhenClause: others}}
+	m.MergeWhenClauses = slices.Insert(m.MergeWhenClauses, 0, first)
+	m.plan.SplitsSource = true
+}
