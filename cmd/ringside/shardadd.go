@@ -110,7 +110,7 @@ func (c *shardAddCmd) listIt(dsn string) string {
 		c.Name, strconv.Quote(dsn), display.Command(words...))
 }
 
-// prepare does what precedes the change. It asks the sidecar first, so that a shard which it would refuse is left empty.
+// prepare precedes the change. It asks the sidecar first, so that a shard which it would refuse is left empty.
 func (c *shardAddCmd) prepare(
 	ctx context.Context, env *environment, client *adminclient.Client, shard admin.NewShard, file *config.Config,
 ) error {
