@@ -49,6 +49,11 @@ func testNewIndexes(u uniqueCluster) {
 	c.exec(`create unique index concurrently people_n on people (n)`)
 	writer.wantError("23505", u.sql(`update people set n = 1 where k = :b1`))
 	c.exec(`drop index people_n, teams_code`)
+
+	// A schema tool drops the index of a move, which only the shards of that move have.
+	u.admin(0, `create index people_ringside_idx on people (n)`)
+	c.exec(`drop index people_ringside_idx`)
+	rig.Must(u, differ("the index of a move", u.admin(0, `select to_regclass('people_ringside_idx')`), "NULL"))
 }
 
 // testPerShard accepts the weaker rule for one of the indexes of a table, and takes that back.

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -15,6 +16,8 @@ type Alteration struct {
 	Attaches bind.Name // the table that becomes a partition of it, if any
 	Detaches bool      // a partition leaves it
 	View     bool      // it defines a view, which only the home shard needs
+	// DropsVnodeIndex says that it drops only the indexes of a move, which the shards that take no part in it lack.
+	DropsVnodeIndex bool
 
 	functions   []bind.Name // that it calls for existing rows
 	foreignKeys []foreignKey
@@ -23,6 +26,14 @@ type Alteration struct {
 type foreignKey struct {
 	to                bind.Name
 	columns, referred []string // the latter empty for the primary key
+}
+
+// dropsVnodeIndex reports whether all objects are indexes with the names that the mover gives.
+func dropsVnodeIndex(drop *ast.DropStmt) bool {
+	return drop.RemoveType == ast.ObjectType_OBJECT_INDEX && !slices.ContainsFunc(drop.Objects, func(o *ast.Node) bool {
+		name := bind.QualifiedName(o.GetList().GetItems()).Name
+		return !strings.HasSuffix(strings.TrimRight(name, "0123456789"), "_ringside_idx")
+	})
 }
 
 func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {

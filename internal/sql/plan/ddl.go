@@ -83,6 +83,7 @@ func (a *analyzer) noteObjects(node syntax.Message) {
 	case *ast.VariableSetStmt:
 		a.refuseReserved(n)
 	case *ast.DropStmt:
+		a.Alteration.DropsVnodeIndex = dropsVnodeIndex(n)
 		for _, object := range n.Objects {
 			a.noteRelationOf(n.RemoveType, object)
 		}

@@ -72,7 +72,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		return err
 	}
 	route := &router.route
-	d.required = (route.Sharded || route.Copied) && !alteration.View
+	d.required = (route.Sharded || route.Copied) && !alteration.View && !alteration.DropsVnodeIndex
 	tx.pinned, tx.ddl.ran, tx.ddl.namedSharded = true, true, tx.ddl.namedSharded || route.Sharded
 	tx.ddl.everywhere = tx.ddl.everywhere || p.Every
 	if !tx.open() {
