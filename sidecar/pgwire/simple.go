@@ -47,6 +47,9 @@ func (w *worker) query(m wire.Message) error {
 		return w.runSimple(&w.current)
 	}
 	w.Block = true
+	if served, err := serveCaughtInsert(w, sql); served {
+		return err
+	}
 	if err := w.eachStatement(sql, w.checkSyntax); err != nil { // a server runs none of them then
 		return err
 	}
