@@ -74,6 +74,7 @@ case "$*" in
 		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
 		sysbench) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "sysbench")+` ;;
 		ruby-sidekiq | ruby-activerecord) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
+		php-pgsql) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "php")+` ;;
 		default-jdk-headless) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "javac")+` ;;
 		libpostgresql-jdbc-java) mkdir -p "$SETUP_ROOT"/usr/share/java
 			: >"$SETUP_ROOT"/usr/share/java/postgresql.jar ;;
@@ -165,7 +166,7 @@ func TestSetupFindsCeleryWithTheSystemsPython(t *testing.T) {
 
 func TestSetupInstallsTheClientsOfTheSQLEndpoint(t *testing.T) {
 	for words, packages := range map[string]string{
-		"clients sql": "nodejs npm python3-django python3-psycopg2",
+		"clients sql": "nodejs npm python3-django python3-psycopg2 php-cli php-pgsql",
 		"drivers": "python3-asyncpg python3-psycopg python3-psycopg2 default-jdk-headless libpostgresql-jdbc-java " +
 			"ruby-activerecord ruby-pg",
 	} {
