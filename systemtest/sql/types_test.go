@@ -94,6 +94,27 @@ func TestClientsSeeTheTypesOfTheHomeShard(t *testing.T) {
 			direct.query(fmt.Sprintf(cursor, ""))))
 	})
 
+	t.Run("a type that the transaction has created", func(t *testing.T) {
+		app := connect(t, c.endpoint())
+		for _, create := range []string{"create type pitch as enum ('flat', 'sharp')",
+			"do $$ begin create type pitch as enum ('flat', 'sharp'); end $$"} {
+			app.exec("begin; " + create + "; alter table pets add pitch pitch")
+			pitch := app.exec("select 'pitch'::regtype::oid")
+			for _, sql := range []string{
+				"update pets set pitch = $1 where id in ($a, $b, $c) returning pitch",
+				"select pitch from pets where id = $c and pitch = $1",
+				"insert into pets (id, pitch) values ($b, $1) on conflict (id) do update set pitch = $1 returning pitch",
+			} {
+				got := app.PgConn().ExecParams(t.Context(), r.fill(sql), [][]byte{[]byte("sharp")}, nil, nil, nil).Read()
+				if got.Err != nil || len(got.Rows) == 0 || rowText(got.Rows[0]) != "sharp" ||
+					fmt.Sprint(got.FieldDescriptions[0].DataTypeOID) != pitch {
+					t.Fatalf("%s: got %+v, want rows of the type %s", sql, got, pitch)
+				}
+			}
+			app.exec("rollback")
+		}
+	})
+
 	t.Run("a type that one shard lacks", func(t *testing.T) {
 		app := routingTest{cluster: c.handle(t), client: connect(t, c.endpoint())}
 		app.wantError("0A000", "/* ringside: shard=s2 */ select 'here'::only_0")

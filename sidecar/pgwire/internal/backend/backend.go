@@ -59,6 +59,8 @@ type Backend struct {
 	listener Listener
 	client   Client // nil while it is in the pool
 
+	uncommitted *UncommittedTypes // of its present transaction; may be nil
+
 	prepared preparedSet
 	unnamed  *wire.Statement // nil: none, or not a client's
 	portals  uint64          // numbers those of cursors

@@ -48,19 +48,19 @@ func (r *receiver) translate(m wire.Message) bool {
 		if owed.portal == nil || owed.portal.nested == nil {
 			return true
 		}
-		change.types = r.types.of(r.shard)
+		change.types = r.backend().typeMap()
 		change.row(m, owed.portal.nested)
 	case wire.RowDescription:
 		if !hasNestingType(m) || !r.client.Translates(r.shard) {
 			return true
 		}
-		change.types = r.types.of(r.shard)
+		change.types = r.backend().typeMap()
 		nested = change.columns(m)
 	case wire.ParameterDescription:
 		if change.parameters(m); change.unknown == 0 || !r.client.Translates(r.shard) {
 			return true
 		}
-		change = rewriting{types: r.types.of(r.shard)}
+		change = rewriting{types: r.backend().typeMap()}
 		change.parameters(m)
 	default:
 		return true
@@ -86,7 +86,7 @@ func (r *receiver) awaitType(oid uint32) {
 	be.conn.PauseRead()
 	be.types.read(be.shard, func(err error) {
 		be.conn.ResumeRead()
-		if _, known := be.types.of(be.shard).toHome[oid]; known || !be.Busy() {
+		if be.typeMap().homeOID(oid) != 0 || !be.Busy() {
 			return
 		}
 		be.failAt(cmp.Or[error](err, sqlerr.Refuse(sqlerr.NotSupported, cureOfTypes,

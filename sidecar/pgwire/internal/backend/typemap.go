@@ -19,6 +19,23 @@ const (
 type typeMap struct {
 	toHome, toShard map[uint32]uint32
 	ofHome          map[uint32]origin.UserType
+	uncommitted     *typeMap // has what the maps lack, as a transaction with DDL has seen it; may be nil
+}
+
+// homeOID returns the home shard's OID for the shard's, or 0.
+func (m typeMap) homeOID(oid uint32) uint32 {
+	if home, ok := m.toHome[oid]; ok || m.uncommitted == nil {
+		return home
+	}
+	return m.uncommitted.toHome[oid]
+}
+
+// shardOID is the reverse of homeOID.
+func (m typeMap) shardOID(home uint32) uint32 {
+	if oid, ok := m.toShard[home]; ok || m.uncommitted == nil {
+		return oid
+	}
+	return m.uncommitted.toShard[home]
 }
 
 // layout says how a type's binary values are made of others.
@@ -55,7 +72,7 @@ func (m typeMap) onShard(home []uint32) (types []uint32, unknown uint32) {
 	types = slices.Clone(home)
 	for i, oid := range home {
 		if wire.IsUserType(oid) {
-			if types[i] = m.toShard[oid]; types[i] == 0 {
+			if types[i] = m.shardOID(oid); types[i] == 0 {
 				return nil, oid
 			}
 		}
@@ -65,7 +82,11 @@ func (m typeMap) onShard(home []uint32) (types []uint32, unknown uint32) {
 
 // layoutOf takes the home shard's OID. The kind is empty if the type's values contain no OID that differs by shard.
 func (m typeMap) layoutOf(oid uint32) layout {
-	switch t := m.ofHome[oid]; {
+	t, known := m.ofHome[oid]
+	if !known && m.uncommitted != nil {
+		t = m.uncommitted.ofHome[oid]
+	}
+	switch {
 	case oid == oidRecord:
 		return layout{kind: kindComposite}
 	case oid == oidRecordArray:
@@ -106,8 +127,8 @@ func (r *rewriting) oid(f *wire.Fields) uint32 {
 	if oid < wire.FirstUserOID {
 		return oid
 	}
-	home, ok := r.types.toHome[oid]
-	if r.found = append(r.found, at); !ok {
+	home := r.types.homeOID(oid)
+	if r.found = append(r.found, at); home == 0 {
 		r.unknown = oid
 	}
 	return home
@@ -115,7 +136,7 @@ func (r *rewriting) oid(f *wire.Fields) uint32 {
 
 func (r *rewriting) apply() {
 	for _, at := range r.found {
-		binary.BigEndian.PutUint32(at, r.types.toHome[binary.BigEndian.Uint32(at)])
+		binary.BigEndian.PutUint32(at, r.types.homeOID(binary.BigEndian.Uint32(at)))
 	}
 }
 

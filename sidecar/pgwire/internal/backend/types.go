@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"sync"
@@ -30,7 +31,7 @@ const (
 // downPoll is how often a read of the home shard's types looks whether it waits in vain.
 const downPoll = 100 * time.Millisecond
 
-const cureOfTypes = "Create the type on every shard under one name, and commit that before you use it."
+const cureOfTypes = "Create the type through the SQL port, or on every shard under one name."
 
 // TypeReader lists the types of a shard that are not built in.
 type TypeReader interface {
@@ -151,12 +152,37 @@ func (t *Types) readHome(ctx context.Context, home string) (types []origin.UserT
 		cmp.Or(t.reader.Down(home), err))
 }
 
+// UncommittedTypes relates the types of a shard to the home shard's, as the two sessions of one transaction see them.
+// Types cannot read those that the transaction has created.
+type UncommittedTypes struct{ types typeMap }
+
+// NewUncommittedTypes takes the values of pgcatalog.UserTypesSQL in both sessions. Any goroutine may call it.
+func NewUncommittedTypes(home, shard []byte) (*UncommittedTypes, error) {
+	var ofHome, ofShard []origin.UserType
+	if err := cmp.Or(json.Unmarshal(home, &ofHome), json.Unmarshal(shard, &ofShard)); err != nil {
+		return nil, fmt.Errorf("reading the transaction's types: %w", err)
+	}
+	return &UncommittedTypes{newTypeMap(ofHome, ofShard)}, nil
+}
+
+// UseTypes has the session translate these types too. nil takes that back.
+func (be *Backend) UseTypes(u *UncommittedTypes) { be.uncommitted = u }
+
+// typeMap returns all that is known of the session's types.
+func (be *Backend) typeMap() typeMap {
+	m := be.types.of(be.shard)
+	if be.uncommitted != nil {
+		m.uncommitted = &be.uncommitted.types
+	}
+	return m
+}
+
 // on returns the OIDs that a session has for its client's types. It waits only if it has to read the shard's types.
 func (t *Types) on(be *Backend, home []uint32) ([]uint32, error) {
 	if !slices.ContainsFunc(home, wire.IsUserType) || !be.client.Translates(be.shard) {
 		return home, nil
 	}
-	types, unknown := t.of(be.shard).onShard(home)
+	types, unknown := be.typeMap().onShard(home)
 	if unknown == 0 {
 		return types, nil
 	}
@@ -169,7 +195,7 @@ func (t *Types) on(be *Backend, home []uint32) ([]uint32, error) {
 	for !done && waiter.Interrupted() == nil {
 		waiter.Suspend()
 	}
-	if types, unknown = t.of(be.shard).onShard(home); unknown == 0 {
+	if types, unknown = be.typeMap().onShard(home); unknown == 0 {
 		return types, nil
 	}
 	return nil, cmp.Or[error](waiter.Interrupted(), err, sqlerr.Refuse(sqlerr.NotSupported, cureOfTypes,

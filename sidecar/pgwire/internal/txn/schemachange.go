@@ -31,6 +31,7 @@ type schemaChange struct {
 	hidden     bool // some of it was inside code
 	catches    bool // which may handle a unique violation
 	review     review
+	types      newTypes
 }
 
 var catalogStatement = wire.Own(pgcatalog.ClientSQL)
@@ -51,6 +52,9 @@ func (c *schemaChange) follow(
 		return p, nil
 	}
 	schema, err := c.schemaOf(tx)
+	if err == nil && c.everywhere {
+		err = c.types.share(tx, schema, p)
+	}
 	if err != nil {
 		return p, err
 	}

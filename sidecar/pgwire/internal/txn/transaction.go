@@ -181,6 +181,7 @@ func (tx *Transaction) detach() {
 
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
+	s.UseTypes(nil)
 	s.quiet = false
 	s.dirty = s.dirty || tx.effects != 0 || tx.mayLeaveTraces
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
