@@ -1,22 +1,45 @@
 import { PrismaPg } from '@prisma/adapter-pg'
 import pg from 'pg'
 
-// The adapter knows neither "char" nor name, which the catalogs of any server have. It is told that they are text.
-const asText = { 18: 25, 19: 25, 1002: 1009, 1003: 1009 }
+const [char, name, text, charArray, nameArray, textArray] = [18, 19, 25, 1002, 1003, 1009] // OIDs
+const asText = { [char]: text, [name]: text, [charArray]: textArray, [nameArray]: textArray }
+const prismaCharacter = 6 // in its ColumnTypeEnum
 
-async function adapter() {
-  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, allowExitOnIdle: true })
-  pool.on('connect', ({ connection }) => connection.prependListener('rowDescription', ({ fields }) => {
-    for (const field of fields) field.dataTypeID = asText[field.dataTypeID] ?? field.dataTypeID
-  }))
-  return new PrismaPg(pool)
+// CatalogAdapter adds the types "char" and name, without which PrismaPg cannot read the catalogs of any server.
+class CatalogAdapter extends PrismaPg {
+  #charColumns = new Set()
+
+  constructor() {
+    const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL, allowExitOnIdle: true })
+    super(pool)
+    pool.on('connect', ({ connection }) => connection.prependListener('rowDescription', ({ fields }) => {
+      for (const field of fields) {
+        if (field.dataTypeID === char) this.#charColumns.add(field.name)
+        field.dataTypeID = asText[field.dataTypeID] ?? field.dataTypeID
+      }
+    }))
+  }
+
+  async connect() {
+    const adapter = await super.connect()
+    const queryRaw = adapter.queryRaw.bind(adapter)
+    adapter.queryRaw = async (query) => {
+      this.#charColumns.clear()
+      const result = await queryRaw(query)
+      result.columnNames.forEach((column, i) => {
+        if (this.#charColumns.has(column)) result.columnTypes[i] = prismaCharacter
+      })
+      return result
+    }
+    return adapter
+  }
 }
 
 // With a driver adapter, and engineType "client" in the schemas, Prisma needs none of the programs that it downloads.
 export default {
   experimental: { adapter: true },
   engine: 'js',
-  adapter,
+  adapter: async () => new CatalogAdapter(),
   schema: `prisma/release${process.env.RELEASE}.prisma`,
   migrations: { path: 'prisma/migrations' },
 }
