@@ -35,6 +35,13 @@ class CatalogAdapter extends PrismaPg {
   }
 }
 
+// The command line leaves a timer of a minute behind, which must not delay its exit.
+const { setTimeout } = globalThis
+globalThis.setTimeout = (action, ms, ...args) => {
+  const timer = setTimeout(action, ms, ...args)
+  return ms >= 60_000 ? timer.unref() : timer
+}
+
 // With a driver adapter, and engineType "client" in the schemas, Prisma needs none of the programs that it downloads.
 export default {
   experimental: { adapter: true },
