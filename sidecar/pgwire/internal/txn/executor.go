@@ -2,6 +2,7 @@ package txn
 
 import (
 	"cmp"
+	"fmt"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
@@ -18,8 +19,12 @@ type executor struct{ tx *Transaction }
 func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
+	parsing := tx.c.Parsing()
+	if own := tx.ddl.own; own != nil { // a plan has types and columns, which a rollback of the DDL would take away
+		parsing = fmt.Sprint(parsing, " schema ", own.Serial())
+	}
 	return exec.New(tx.env(), exec.Call{
-		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: tx.c.Parsing(), Arguments: arguments,
+		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: parsing, Arguments: arguments,
 		Effects: tx.c.batch.router.route.Effects, Home: home, Described: home.DescribeNamed(name),
 	})
 }
