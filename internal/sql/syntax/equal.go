@@ -16,7 +16,7 @@ func equalValues(a, b reflect.Value) bool {
 	switch a.Kind() {
 	case reflect.Interface, reflect.Pointer:
 		if a.IsNil() || b.IsNil() {
-			return a.IsNil() && b.IsNil()
+			return isAbsent(a) && isAbsent(b)
 		}
 		if a.Elem().Type() != b.Elem().Type() {
 			return false
@@ -54,6 +54,12 @@ func equalValues(a, b reflect.Value) bool {
 		}
 	}
 	return a.Equal(b)
+}
+
+// isAbsent reports whether a value is nil, or the empty node that Clone makes of nil in a list.
+func isAbsent(v reflect.Value) bool {
+	n, isNode := reflect.TypeAssert[*ast.Node](v)
+	return v.IsNil() || isNode && n.Node == nil
 }
 
 func isPosition(field string) bool {
