@@ -76,7 +76,7 @@ func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Stat
 		}
 	}
 	several := len(c.m.topology().Shards) > 1
-	if named || c.SessionMode && !several { // the process of its session is the right one
+	if named || (c.SessionMode || c.tx.explicit) && !several { // the process of its session is the right one
 		return st, nil
 	}
 	if database := text.SignalledDatabase(); database != nil && several {
