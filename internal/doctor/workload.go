@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/adminclient"
+	"ringside/internal/deployment"
 	"ringside/internal/rehearsal"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -62,7 +63,7 @@ type record struct {
 
 // readRecord asks the configuration's sidecar.
 func readRecord(ctx context.Context, cfg *config.Config) record {
-	sidecar := &url.URL{Scheme: "http", Host: cfg.Admin.Listen}
+	sidecar := &url.URL{Scheme: "http", Host: deployment.AdminAddr(cfg)}
 	answer, err := adminclient.New(sidecar, string(cfg.Admin.Token), 2*adminTimeout).StatementForms(ctx)
 	return record{answer.Value, err}
 }
