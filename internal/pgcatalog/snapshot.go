@@ -34,6 +34,8 @@ type Relation struct {
 	RunsAs string `json:"runs_as"`
 	// SecurityBarrier is the option of a view.
 	SecurityBarrier bool `json:"security_barrier"`
+	// Checked says that a view is defined WITH CHECK OPTION.
+	Checked bool `json:"checked"`
 
 	Table uint32 `json:"table"` // of an index
 	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.

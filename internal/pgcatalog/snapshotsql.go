@@ -149,6 +149,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 			then pg_get_userbyid(r.relowner) end,
 		'security_barrier', (select o.option_value::bool from pg_options_to_table(r.reloptions) o
 			where o.option_name = 'security_barrier'),
+		'checked', (select true from pg_options_to_table(r.reloptions) o where o.option_name = 'check_option'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
 		'code', e.list, 'actions', o.list,
 		'reacts', nullif(r.relhastriggers and exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid

@@ -140,7 +140,7 @@ func (r router) place(st *statement, route *plan.Route) (o outcome, err error) {
 		o, err = r.declare(st, route)
 	case plan.Insert:
 		if o, err = r.insert(st, route); isRefusal(err) {
-			if built, refusal := r.build(st, false); refusal == nil && len(built.Parts) == 0 { // its queries can run first
+			if built, refusal := r.build(st, false); refusal == nil && built.Staged() { // its queries can run first
 				o, err = scattered(st, route, built), nil
 			}
 		}
@@ -196,7 +196,7 @@ func scattered(st *statement, route *plan.Route, built *scatter.GenericPlan) out
 	if route.Target == plan.ByKey {
 		o.reason = "it names several shard keys"
 	}
-	if len(built.Parts) == 0 && built.Final == nil { // it runs as several statements, of which two are counted
+	if built.Staged() { // it runs as several statements, of which two are counted
 		o.home, o.other = 2, 2
 		return o
 	}
@@ -223,6 +223,7 @@ var errUnknown = errors.New("the statement cannot be rehearsed")
 // and so changes no figure.
 func (r router) build(st *statement, onServer bool) (*scatter.GenericPlan, error) {
 	in := scatter.Request{Text: &st.text, Schema: r.schema, Path: st.session.SearchPath, OnServer: onServer}
+	in.Whole = onServer
 	for {
 		built, questions, err := scatter.Build(in)
 		if built != nil || err != nil {

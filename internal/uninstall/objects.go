@@ -53,7 +53,7 @@ var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	id_bound(oid,bigint) note_draw(oid,bigint) recall_rows(jsonb) was_given(bytea,bytea,bigint,boolean)
 	assigned(anyelement,anycompatible) hold_key_stamps(bytea[],bigint) key_stamps(bytea[]) pack_row(record)
 	remove_rows(regclass,oid[],tid[]) staying_key(anyelement,anycompatible) unpack_row(anyelement,bytea)
-	why_not_moved(regclass,oid[],tid[])
+	unchanged(boolean) why_not_moved(regclass,oid[],tid[])
 	check_key_kept(regclass,text,text[],regclass,tid) keeps_key(regclass,text[],text[])
 	in_share(text,record) is_own(xid) lacks_unique_trigger(regclass,jsonb) list_indexes(jsonb)
 	locate_rows(jsonb,record) may_see_key(bytea) note_unique() owns_all() pop_rows(text) portable_text(anyelement)

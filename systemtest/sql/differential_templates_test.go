@@ -49,6 +49,11 @@ var answeredQueries = []string{
 	`select count(*) from (select distinct f.icu from facts f where {f}) sub`,
 	`select count(*), max(n) from (select mood, count(*) as n from facts f where {f} group by mood) sub`,
 	`select avg(facts), max(total) from tenant_totals`,
+	// Joins that look up few rows.
+	`select f.id, t.name, u.name from facts f join tenants t on t.id = f.region left join tenants u on u.id = t.home
+		where f.tenant in (2, 5, 10) and {f}`,
+	`select t.id, (select count(*) from facts f where f.region = t.home and {f}) from tenants t where t.tier = 'ok'`,
+	`select count(*) from facts f where region in (select home from tenants t where {t})`,
 	`select * from named_facts ORDER BY name, id limit 10 offset 10`,
 	`select * from mood_totals ORDER BY mood`,
 	`table tenants ORDER BY id`,
@@ -194,6 +199,8 @@ var lastingWrites = []string{
 	`update tenants t set home = (select count(*) % 6 from facts where tenant = t.id and ok) where {t} returning t.*`,
 	`update remarks set seen = not seen where stars > 2 returning tenant, id, seen`,
 	`update vacant set v = 1`,
+	`update facts f set hits = (coalesce(hits, 0) + (select count(*) from tenants t where {t})) % 6 where {f} returning hits`,
+	`with u as (update facts f set ok = not ok where {f} returning ok) select count(*) filter (where ok) from u`,
 }
 
 // undoneWrites are rolled back. None may be refused.
@@ -214,20 +221,36 @@ var undoneWrites = append([]string{
 	`merge into remarks r using regions g on g.id = r.stars when matched and g.open then delete
 		when matched then update set seen = true`,
 	`insert into vacant (tenant, v) values (1, 1), (2, null), (3, 3), (4, 4), (5, 5), (6, 6) returning tenant, v`,
+	`insert into vacant (tenant, v) select tenant, count(*) from facts group by tenant returning tenant, v`,
+	`insert into vacant (tenant) select id + 1 from tenants returning tenant`,
+	// These run in stages, or on the home shard over gathered rows.
+	`delete from facts where id in (select id from facts order by id limit 5) returning id`,
+	`delete from facts where (tenant, id) in (select tenant, id from facts f where {f} order by id limit 5) returning id`,
+	`delete from facts f using remarks r where r.id = f.id and {f} returning f.id, r.body`,
+	`delete from facts f where {f} and region not in (select stars from remarks where seen and stars < 3) returning id`,
+	`update facts f set i4 = (select max(stars) from remarks where id < 4) where {f} returning id, i4`,
+	`update facts f set icu = t.name, mood = t.tier from tenants t where t.id = f.region and {t} returning f.*`,
+	`update tenants t set (name, home) = (select max(icu), count(*) from facts where region = t.home) where {t} returning *`,
+	`update tenants set home = 0 where id = 3 returning (select count(*) from tenants)`,
+	`update regions g set open = exists (select from remarks where stars = g.id and id < 6) returning *`,
+	`insert into notes select id, icu from facts f where {f} returning *`,
+	`insert into vacant (tenant, v) values (1, (select count(*) from facts f where {f})), (2, 2), (3, 3) returning *`,
+	`with gone as (delete from facts f where {f} returning price) select count(*), sum(price) from gone`,
+	`with gone as (delete from facts f where {f} returning *) select * from gone ORDER BY icu, id limit 9`,
+	`with gone as (delete from remarks returning 1) select 1`,
+	`with gone as (delete from facts f where {f} returning id, icu) insert into notes table gone returning *`,
+	`with u as (update facts f set hits = 9 where {f} returning id) select f.id, f.hits from facts f join u using (id)`,
+	`with u as (update tenants t set home = 5 where {t} returning id) update facts set hits = 0 where region in (table u)`,
+	`merge into vacant e using (select home, count(*) from tenants t where {t} and home > 0 group by home) s
+		on s.home = e.tenant when not matched then insert (tenant, v) values (s.home, s.count)`,
+	`create temporary table kept as select id, icu, mood from facts f where {f}`,
+	`select id from facts f where {f} and region in (select home from tenants where id = 4) ORDER BY id for update`,
+	`select f.id, g.label from facts f join regions g on g.id = f.region where {f} ORDER BY f.id limit 6 for update`,
 }, lastingWrites...)
 
 // exoticWrites are rolled back, and may be refused.
 var exoticWrites = []string{
-	`delete from facts where id in (select id from facts order by id limit 5) returning id`,
-	`delete from facts where (tenant, id) in (select tenant, id from facts order by id limit 5) returning id`,
-	`delete from facts f using remarks r where r.id = f.id returning f.id`,
-	`update facts f set i4 = (select max(stars) from remarks where id < 4) where {f} returning id, i4`,
-	`update tenants set home = 0 where id = 3 returning (select count(*) from tenants)`,
 	`update good_facts f set hits = 0 where {f} returning id`,
-	`update regions g set open = exists (select from remarks where stars = g.id and id < 6) returning *`,
-	`with gone as (delete from facts f where {f} returning price) select count(*), sum(price) from gone`,
-	`with gone as (delete from remarks returning 1) select 1`,
-	`insert into vacant (tenant, v) select tenant, count(*) from facts group by tenant returning tenant, v`,
-	`insert into vacant (tenant) select id + 1 from tenants returning tenant`,
+	`with gone as (delete from facts f where {f}) update facts set hits = 0 where id < 9`,
 	`merge into vacant e using tenants t on t.id = e.tenant when not matched then insert (tenant) values (t.id)`,
 }

@@ -128,6 +128,9 @@ func (o *Outliner) expr(tree *ast.Node) expr {
 		}
 		return expr{kind: operandExpr, operand: &value}
 	}
+	if old := KeptKey(tree); old != nil {
+		return o.expr(old)
+	}
 	switch n := tree.GetNode().(type) {
 	case *ast.Node_ColumnRef:
 		parts := syntax.Names(n.ColumnRef.Fields)
@@ -158,6 +161,14 @@ func (o *Outliner) expr(tree *ast.Node) expr {
 		}
 	}
 	return expr{}
+}
+
+// KeptKey returns x for a call ringside.same_key(x, ...), which gives x or fails. For any other node it returns nil.
+func KeptKey(tree *ast.Node) *ast.Node {
+	if call := tree.GetFuncCall(); len(call.GetArgs()) == 2 && QualifiedName(call.Funcname) == (Name{"ringside", "same_key"}) {
+		return call.Args[0]
+	}
+	return nil
 }
 
 func columnCastOf(t *ast.TypeName) columnCast {

@@ -75,6 +75,16 @@ func (s *Schema) Sharded() bool { return s.sharded }
 // ByOID returns the relation that has an OID on the home shard, or nil.
 func (s *Schema) ByOID(oid uint32) *pgcatalog.Relation { return s.rows[oid] }
 
+// Children returns the partitions of a table, or the tables that inherit from it.
+func (s *Schema) Children(table *pgcatalog.Relation) (children []*pgcatalog.Relation) {
+	if r := s.relationByOID(table.OID); r != nil {
+		for _, child := range r.children {
+			children = append(children, child.row)
+		}
+	}
+	return children
+}
+
 // SameKey reports whether rows of two sharded relations are on one shard if their shard keys are equal.
 func (r Relation) SameKey(other Relation) bool { return r.key.joins(other.key) }
 

@@ -68,6 +68,7 @@ type Execution struct {
 	barrier   Barrier         // of the last attempt to scatter; nil: none
 	gathered  bool
 	announced bool // the client has the description that it is owed
+	inner
 
 	// A client can ask for the rows in portions.
 	limit, sent int          // rows of the present Execute; a limit of 0 is none
@@ -119,7 +120,7 @@ func (x *Execution) Run(limit int) error {
 		x.Close()
 	}
 	err = x.Sessions.SettleAll()
-	if x.endBarrier(); err != nil {
+	if x.endBarrier(); err != nil || x.sink != nil {
 		return err
 	}
 	if out := x.Client.Output(); x.full() {
@@ -142,7 +143,7 @@ func (x *Execution) awaitTurn() (err error) {
 		if x.topology, x.schema, err = x.Sessions.Layout(); err != nil {
 			return err
 		}
-		if x.kept = x.plans.find(x.statement, x.planSource()); x.kept != nil {
+		if x.kept = x.plans.find(x.statement, x.planSource()); x.kept != nil && len(x.kept.Lookups) == 0 {
 			return nil
 		}
 	}
@@ -201,12 +202,16 @@ func (x *Execution) begin() error {
 	if _, err := x.Sessions.Join(x.home.Shard()); err != nil { // the client may have used other shards since Bind
 		return err
 	}
-	if text := &x.statement.Scanned; len(text.Text) < LongText {
+	switch text := &x.statement.Scanned; {
+	case x.sink != nil: // it has those of the client's statement
+	case len(text.Text) < LongText:
 		x.comments = text.Comments()
-	} else {
+	default:
 		x.Task.Offload(func(context.Context) { x.comments = text.Comments() })
 	}
 	switch x.method {
+	case plan.NoMethod:
+		return x.runAtHome()
 	case plan.Insert:
 		return x.insert()
 	case plan.Copy:
@@ -270,6 +275,9 @@ func (x *Execution) full() bool { return x.limit > 0 && x.sent == x.limit }
 
 // emit gives the client a DataRow. It waits while the client does not read.
 func (x *Execution) emit(row wire.Message) error {
+	if x.sink != nil {
+		return x.sink(row)
+	}
 	if x.full() {
 		if x.held = append(x.held, row...); len(x.held) > maxGathered {
 			return sqlerr.Refuse(sqlerr.NotSupported, "Fetch all rows at once.",

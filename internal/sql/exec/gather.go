@@ -30,7 +30,9 @@ var arrayOfType = map[uint32]uint32{
 	1266: 1270, 1700: 1231, 2950: 2951, 3802: 3807,
 }
 
-var typeNamesStatement = wire.Own(`select pg_catalog.format_type(u.oid, -1)
+// typeNamesStatement also says whether the session writes every value in a form that reads back the same.
+var typeNamesStatement = wire.Own(`select pg_catalog.format_type(u.oid, -1),
+pg_catalog.current_setting('DateStyle') like 'ISO%' and pg_catalog.current_setting('extra_float_digits')::pg_catalog.int4 > 0
 from pg_catalog.unnest($1::pg_catalog.oid[]) with ordinality u(oid, n) order by u.n`)
 
 // travel says how the values of some columns get to the home shard.
@@ -38,6 +40,7 @@ type travel struct {
 	elements []uint32 // the type in which each column travels
 	formats  []int16
 	casts    []string // the name of its own type, if that is another
+	suffixes []string // what follows each value in a select list; nil: nothing
 }
 
 // columnArrays collects rows, column by column.
@@ -60,6 +63,8 @@ func (t travel) newArrays() *columnArrays {
 	return &columnArrays{travel: t, values: make([][]byte, len(t.elements))}
 }
 
+func (t travel) hasText() bool { return slices.Contains(t.formats, wire.TextFormat) }
+
 // travelOf takes columns of the home shard.
 func (x *Execution) travelOf(columns []wire.Column) (travel, error) {
 	n := len(columns)
@@ -75,6 +80,11 @@ func (x *Execution) travelOf(columns []wire.Column) (travel, error) {
 		return a, nil
 	}
 	names, err := x.Sessions.Fetch(x.home, typeNamesStatement, wire.Array(wire.OIDOID, others))
+	if err == nil && x.stores && !wire.IsTrue(names[0][1]) {
+		err = sqlerr.Refuse(sqlerr.NotSupported, "Set DateStyle to ISO, and extra_float_digits to 1.",
+			"a write on several shards passes values of type %s as text, which this session would not read back exactly",
+			names[0][0])
+	}
 	for i := 0; err == nil && i < n; i++ {
 		if a.formats[i] == wire.TextFormat {
 			a.casts[i], names = string(names[0][0]), names[1:]
@@ -90,22 +100,88 @@ func (a *columnArrays) add(row [][]byte) {
 	a.rows++
 }
 
-// take empties the arrays into parameters, and returns the select list that turns these into rows again.
-func (a *columnArrays) take(into *wire.Arguments) string {
+// addTo adds the arrays to some parameters, and returns the select list that turns these into rows again.
+func (a *columnArrays) addTo(into *wire.Arguments) string {
 	list := make([]string, len(a.values))
 	for i, element := range a.elements {
-		array := make([]byte, 0, 20+len(a.values[i]))
-		for _, n := range []uint32{1, 1, element, uint32(a.rows), 1} { // dimensions, flags, type, length, base
-			array = binary.BigEndian.AppendUint32(array, n)
-		}
-		parameter := into.Add(arrayOfType[element], wire.BinaryFormat, append(array, a.values[i]...))
-		list[i] = "pg_catalog.unnest(" + parameter + ")"
-		if a.values[i] = a.values[i][:0]; a.casts[i] != "" {
+		list[i] = "pg_catalog.unnest(" + into.Add(arrayOfType[element], wire.BinaryFormat, a.array(i)) + ")"
+		if a.casts[i] != "" {
 			list[i] += "::" + a.casts[i]
 		}
+		if a.suffixes != nil {
+			list[i] += a.suffixes[i]
+		}
+	}
+	return strings.Join(list, ", ")
+}
+
+// array returns a column in the binary form of an array.
+func (a *columnArrays) array(column int) []byte {
+	array := make([]byte, 0, 20+len(a.values[column]))
+	for _, n := range []uint32{1, 1, a.elements[column], uint32(a.rows), 1} { // dimensions, flags, type, length, base
+		array = binary.BigEndian.AppendUint32(array, n)
+	}
+	return append(array, a.values[column]...)
+}
+
+// take is addTo that empties the arrays.
+func (a *columnArrays) take(into *wire.Arguments) string {
+	list := a.addTo(into)
+	for i := range a.values {
+		a.values[i] = a.values[i][:0]
 	}
 	a.rows = 0
-	return strings.Join(list, ", ")
+	return list
+}
+
+// collector sorts the rows of some queries, which unite has made one if they are several, into arrays.
+type collector struct {
+	x      *Execution
+	arrays []*columnArrays
+	values [][]byte
+	size   int
+}
+
+func (x *Execution) newCollector(parts []partColumns) *collector {
+	c := &collector{x: x}
+	for _, part := range parts {
+		c.arrays = append(c.arrays, part.travel.newArrays())
+	}
+	return c
+}
+
+// travelFormats returns those in which a collector takes its rows.
+func travelFormats(parts []partColumns) (formats []int16) {
+	if len(parts) > 1 {
+		formats = []int16{wire.BinaryFormat}
+	}
+	for _, part := range parts {
+		formats = append(formats, part.travel.formats...)
+	}
+	return formats
+}
+
+func (c *collector) add(row wire.Message) error {
+	c.values = row.Values(c.values[:0])
+	own, arrays := c.values, c.arrays
+	if len(arrays) > 1 {
+		number := binary.BigEndian.Uint32(own[0])
+		own = own[1:]
+		for _, before := range arrays[:number] {
+			own = own[len(before.values):]
+		}
+		arrays = arrays[number:]
+	}
+	own = own[:len(arrays[0].values)]
+	bytes := wire.HeaderSize + 2
+	for _, value := range own {
+		bytes += 4 + len(value)
+	}
+	if c.size += bytes; c.size > maxGathered {
+		return errTooManyRows
+	}
+	arrays[0].add(own)
+	return c.x.holdRows(bytes)
 }
 
 // gather reads all rows of the parts, and then has the home shard finish the statement.
@@ -139,48 +215,39 @@ func (s *scattered) gather() error {
 	if s.runsPartsInFinal(s.home) {
 		r.Bound = s.openBarrier(s.home)
 	}
-	c, err := s.submit(s.home, r)
-	if err == nil {
-		err = s.Sessions.Wait(c.ready)
+	// A write takes its snapshot at Execute, so the barrier stays closed until it has run.
+	opensLate := s.prepared.FinalWrites && s.barrier != nil
+	if opensLate {
+		r.Bound = nil
 	}
+	c, err := s.open(s.home, r)
 	if err != nil {
 		return err
 	}
-	s.columns, s.rows = c.columns, func() (wire.Message, error) { return s.next(c) }
+	if opensLate {
+		s.openBarrier(s.home)()
+	}
+	s.home.Submit()
+	if err := s.Sessions.Wait(c.ready); err != nil {
+		return err
+	}
+	s.final, s.columns, s.rows = c, c.columns, func() (wire.Message, error) { return s.next(c) }
 	return nil
 }
 
 // gatherParts returns the rows of each part.
 func (s *scattered) gatherParts() ([]*columnArrays, error) {
-	parts := s.prepared.parts
-	arrays, starts := make([]*columnArrays, len(parts)), make([]int, len(parts))
-	start := min(len(parts)-1, 1) // after the part's number, if there is one
-	for i, part := range parts {
-		arrays[i], starts[i], start = part.travel.newArrays(), start, start+len(part.columns)
-	}
+	c := s.newCollector(s.prepared.parts)
 	if len(s.parts) == 0 {
-		return arrays, nil
+		return c.arrays, nil
 	}
-	var values [][]byte
-	for rows, size := s.anyRow(s.parts), 0; ; {
+	for rows := s.anyRow(s.parts); ; {
 		row, err := rows()
 		if row == nil {
-			return arrays, err
+			return c.arrays, err
 		}
-		i, bytes := 0, wire.HeaderSize+2
-		if values = row.Values(values[:0]); len(parts) > 1 {
-			i = int(binary.BigEndian.Uint32(values[0]))
-		}
-		own := values[starts[i]:][:len(parts[i].columns)]
-		for _, value := range own {
-			bytes += 4 + len(value)
-		}
-		if size += bytes; size > maxGathered {
-			return nil, errTooManyRows
-		}
-		if err := s.holdRows(bytes); err != nil {
+		if err := c.add(row); err != nil {
 			return nil, err
 		}
-		arrays[i].add(own)
 	}
 }

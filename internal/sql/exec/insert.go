@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 
@@ -11,6 +12,7 @@ import (
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/insert"
 	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 )
 
@@ -19,13 +21,15 @@ func (x *Execution) insert() error { return ofRewritten(x.splitInsert(), false) 
 
 func (x *Execution) splitInsert() error {
 	split, err := x.planInsert()
-	if err != nil {
+	if _, refused := errors.AsType[*syntax.Error](err); refused {
+		return x.insertInStages(err)
+	} else if err != nil {
 		return err
 	}
 	shards, checks := make([]string, len(split.Parts)), make([]Placement, len(split.Parts))
 	for i, part := range split.Parts {
 		if checks[i], err = x.checkOf(part); err != nil {
-			return err
+			return x.insertInStages(err)
 		}
 		shards[i] = part.Shard
 	}
@@ -56,6 +60,21 @@ func (x *Execution) splitInsert() error {
 		}
 	}
 	return x.answerInsert(split, parts)
+}
+
+// insertInStages follows the refusal of an INSERT of which no row has been sent. It returns that unless stages help.
+func (x *Execution) insertInStages(refusal error) error {
+	// A function that may write could have run by now, and must not run twice.
+	if sqlerr.ForClient(refusal).Code != sqlerr.NotSupported || x.evaluated {
+		return refusal
+	}
+	built, err := x.build(&x.statement.Scanned, true)
+	if _, refused := errors.AsType[*syntax.Error](err); refused {
+		return refusal
+	} else if err != nil {
+		return err
+	}
+	return x.runStages(built)
 }
 
 // planInsert works off the loop where that may take long.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"slices"
 
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
@@ -15,7 +16,19 @@ import (
 
 // This file answers what package insert asks of a server while it plans.
 
-func (x *Execution) draw(d insert.Draw) ([]int64, error) {
+// draw first takes the ids that the same INSERT has drawn before it was given stages.
+func (x *Execution) draw(d insert.Draw) (values []int64, err error) {
+	if i := slices.IndexFunc(x.spareIDs, func(s drawnIDs) bool { return s.Draw == d }); i >= 0 && x.sink != nil {
+		values, x.spareIDs = x.spareIDs[i].values, slices.Delete(slices.Clone(x.spareIDs), i, i+1)
+		return values, nil
+	}
+	if values, err = x.drawNew(d); x.sink == nil {
+		x.spareIDs = append(x.spareIDs, drawnIDs{d, values})
+	}
+	return values, err
+}
+
+func (x *Execution) drawNew(d insert.Draw) ([]int64, error) {
 	r := ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey}
 	if d.Foreign {
 		return x.Sequences.NextInSession(r)
@@ -66,6 +79,7 @@ func (x *Execution) evaluate(q insert.Query) (result insert.Result, err error) {
 	if err != nil {
 		return result, err
 	}
+	x.evaluated = x.evaluated || r.Effects.Has(bind.Opaque)
 	var columns []wire.Column
 	var rows []wire.Message
 	switch p.Method {

@@ -20,6 +20,9 @@ func misfit(hint, format string, args ...any) error {
 	return misfitError{sqlerr.Refuse(sqlerr.NotSupported, hint, format, args...)}
 }
 
+var errOtherTypes = misfit("Cast the columns of the result to the types that you want.",
+	"the statement needs several shards, and its result would have other types")
+
 // ofRewritten restates an error for the client, which has never seen the text that it is about. The client's own
 // statement is valid, so a server's complaint about the text means that the plan does not fit it. views says that the
 // text has the definitions of views.

@@ -92,7 +92,7 @@ func (s *scattered) submitParts(ends bool) {
 		switch {
 		case session == s.home && s.gathers():
 			session.Flush() // the last step belongs to the same transaction
-		case ends && s.effects.Has(bind.Writes):
+		case ends && s.effects.Has(bind.Writes) && s.sink == nil:
 			session.AskWrote()
 		default:
 			session.Submit()
@@ -149,14 +149,8 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 	sql := s.sqlOfParts()
 	r.Statement = s.statementOf(s.comments.AppendTo(sql), s.argumentsOn(s.home).Types)
 	switch {
-	case s.gathers() && len(p.parts) == 1:
-		return r, p.parts[0].travel.formats
 	case s.gathers():
-		formats = []int16{wire.BinaryFormat}
-		for _, part := range p.parts {
-			formats = append(formats, part.travel.formats...)
-		}
-		return r, formats
+		return r, travelFormats(p.parts)
 	case p.SumsCounts, s.moves():
 		return r, []int16{wire.BinaryFormat}
 	case p.Locking == scatter.LockInTurn:
@@ -182,7 +176,11 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 func (s *scattered) sqlOfParts() []byte {
 	p := s.prepared
 	if len(p.Parts) > 1 {
-		sql, _ := s.unite(0, len(p.Parts))
+		queries, columns := make([]string, len(p.Parts)), make([]int, len(p.Parts))
+		for i := range p.Parts {
+			queries[i], columns[i] = string(s.partSQL(i)), len(p.parts[i].columns)
+		}
+		sql, _ := unite(queries, columns, 0)
 		return []byte(sql)
 	}
 	part := p.Parts[0].SQL
@@ -201,14 +199,16 @@ func (s *scattered) sqlOfParts() []byte {
 	return part.Append(nil, &fill)
 }
 
-// unite returns one query for some parts. Each row has the number of its part, and then the columns of all of them, of
-// which those of the others are NULL. A NULL takes the other arm's type only in a union of two.
-func (s *scattered) unite(from, to int) (sql string, columns int) {
-	if to-from == 1 {
-		return fmt.Sprintf("select %d, * from (%s) part", from, s.partSQL(from)), len(s.prepared.parts[from].columns)
+// unite returns one query for some that have so many columns, and of which the first has a number. Each row has the
+// number of its query, and then the columns of all of them, of which those of the others are NULL. A NULL takes the
+// other arm's type only in a union of two.
+func unite(queries []string, columns []int, first int) (sql string, all int) {
+	if len(queries) == 1 {
+		return fmt.Sprintf("select %d, * from (%s) part", first, queries[0]), columns[0]
 	}
-	left, l := s.unite(from, (from+to)/2)
-	right, r := s.unite((from+to)/2, to)
+	half := len(queries) / 2
+	left, l := unite(queries[:half], columns[:half], first)
+	right, r := unite(queries[half:], columns[half:], first+half)
 	names := strings.Join(columnNames(r), ", ")
 	return fmt.Sprintf("select *%s from (%s) l union all select n%s, %s from (%s) r (n, %[4]s)",
 		strings.Repeat(", null", r), left, strings.Repeat(", null", l), names, right), l + r

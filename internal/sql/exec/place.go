@@ -90,15 +90,16 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 			p.Check = CheckAll
 		}
 		return p, nil
-	case r.Method == plan.Reference:
-		return Placement{}, needsSeveral(r)
-	case r.Method == plan.Insert && r.DrawsIDs && !t.HomeOwnsAll():
+	case r.Method == plan.Reference: // it reads sharded tables, in a stage before its write
+		return Placement{Shard: t.Home(), Method: plan.Scatter, Reason: plan.Scatter.String()}, nil
+	case r.Method != plan.NoMethod && r.DrawsIDs && !t.HomeOwnsAll():
 		return spread(t, r), nil
 	case own.Key != nil:
 		return placeNamedKey(t, own.Key)
 	case r.Target == plan.ByKey:
 		p, err := placeKeys(t, r.Keys)
-		if err != nil && r.Method != plan.NoMethod {
+		locksCopy := r.Code.LocksCopy != "" && r.Method == plan.Scatter && p.Shard != t.Home() && standing.Key == nil
+		if err != nil && r.Method != plan.NoMethod || locksCopy {
 			return spread(t, r), nil
 		}
 		return p, err

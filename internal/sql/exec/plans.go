@@ -59,7 +59,7 @@ func (c *plans) keep(st *Statement, source planSource, described *Cursor, p *pre
 	}
 	c.kept++
 	p.source, p.types, p.result = source, described.types, described.description
-	if mayBeNamed(st, len(p.types)) {
+	if mayBeNamed(st, len(p.types)) && len(p.Lookups) == 0 { // a generic plan could not use their keys
 		p.text, p.id = bytes.Clone(st.Scanned.Text), "part "+strconv.FormatUint(c.kept, 10)
 	}
 	if variants := c.byShape[st.Plan]; len(variants) == maxVariants {

@@ -49,9 +49,10 @@ func (x *Execution) scan(sql string) (*syntax.Scanned, error) {
 	return text, err
 }
 
-// build plans a statement off the loop.
-func (x *Execution) build(text *syntax.Scanned) (*scatter.GenericPlan, error) {
+// build plans a statement off the loop. staged says that the plan may have stages.
+func (x *Execution) build(text *syntax.Scanned, staged bool) (*scatter.GenericPlan, error) {
 	in := scatter.Request{Text: text, Schema: x.schema, Path: x.dialect.SearchPath, OnServer: x.method == plan.Cursor}
+	in.Whole = !staged || x.depth == maxDepth
 	var cost int
 	if len(text.Text) < LongText {
 		cost = scatter.Cost(text)
@@ -165,9 +166,9 @@ func Explain(env Env, call Call, sql string) (_ Explanation, err error) {
 	if err != nil {
 		return Explanation{}, err
 	}
-	built, err := x.build(text)
+	built, err := x.build(text, true)
 	if err != nil {
 		return Explanation{}, err
 	}
-	return Explanation{Text: built.String(), Gathers: built.Final != nil}, nil
+	return Explanation{Text: built.String(), Gathers: built.Final != nil || built.Staged()}, nil
 }

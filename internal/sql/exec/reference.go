@@ -37,7 +37,7 @@ func (x *Execution) writeReference() error {
 	x.home.Affect(x.statement.Plan.Effects)
 	x.home.Post(writeReferencesStatement, wire.NoArguments)
 	run := x.emitAtHome
-	if x.described.description == nil && len(x.arguments.Values) == 0 {
+	if x.described.description == nil && len(x.arguments.Values) == 0 && x.sink == nil {
 		run = x.relayAtHome
 	}
 	tag, err := run()

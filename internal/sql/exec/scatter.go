@@ -32,6 +32,8 @@ type query struct {
 	fetch   int     // how many rows the client takes at a time; 0: all
 	// result has the columns that the result must have the types of; nil: any.
 	result []wire.Column
+	// unnarrowed says that a lookup has missed a value, so that the plan runs without their keys.
+	unnarrowed bool
 }
 
 // scattered is one attempt to run a query.
@@ -43,7 +45,7 @@ type scattered struct {
 
 	confinement confinement
 	fill        scatter.Fill
-	times       wire.Arguments // the client's parameters, and then now() and statement_timestamp() if the plan uses them
+	times       wire.Arguments // the client's parameters, and then the times and the keys that the plan uses
 	limit       bounds
 
 	sessions []Session // that run the parts
@@ -57,16 +59,20 @@ type scattered struct {
 	columns []wire.Column
 	parts   []*Cursor                    // of each session that is sent the parts
 	checks  []*Cursor                    // see sendCheck
+	final   *Cursor                      // of the last step of a plan that gathers
 	rows    func() (wire.Message, error) // nil after the last; a row is valid until the next call
 }
 
 // scatter runs the client's statement.
 func (x *Execution) scatter() error {
 	s, err := x.startScatter(query{text: &x.statement.Scanned, formats: x.formats, fetch: x.limit, result: x.columns})
-	if err == nil {
-		err = s.send()
+	switch {
+	case err != nil:
+		return err
+	case s.prepared.Staged():
+		return x.runStages(s.prepared.GenericPlan)
 	}
-	if err == nil {
+	if err = s.send(); err == nil {
 		s.keep()
 	}
 	return err
@@ -97,6 +103,8 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 			return s, nil
 		case !x.described.described: // the client's own statement has failed
 			return nil, err
+		case isOutdated(err) && s.saved != nil && len(s.prepared.Lookups) > 0 && !q.unnarrowed:
+			q.unnarrowed, err = true, sqlerr.Conflict(s.home.Shard(), "the keys of a join have changed")
 		case sqlerr.IsConflict(err):
 			x.shares.failed(s.confinement, x.Now())
 		default:
@@ -132,15 +140,18 @@ func (s *scattered) replanAfter(err error) error {
 
 func (s *scattered) start() error {
 	if !s.kept {
-		built, err := s.build(s.text)
+		built, err := s.build(s.text, s.text == &s.statement.Scanned)
 		if err != nil {
 			return err
 		}
-		s.prepared = &prepared{GenericPlan: built}
+		if s.prepared = (&prepared{GenericPlan: built}); built.Staged() {
+			return nil
+		}
 	}
 	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy
 	steps := []func() error{
-		s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.closeBarrier, s.sendParts, s.confirm,
+		s.lookUp, s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.closeBarrier, s.sendParts,
+		s.confirm,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -154,8 +165,7 @@ func (s *scattered) start() error {
 		return err
 	}
 	if s.result != nil && !slices.EqualFunc(s.columns, s.result, sameType) {
-		return misfit("Cast the columns of the result to the types that you want.",
-			"the statement needs several shards, and its result would have other types")
+		return errOtherTypes
 	}
 	return nil
 }
@@ -164,7 +174,7 @@ func (s *scattered) start() error {
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable() || s.savesForKeys()
+	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.savesForKeys()
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
 	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
 		s.Sessions.NeedsBarrier() {
@@ -172,7 +182,12 @@ func (s *scattered) enlistShards() error {
 	}
 	all := s.shardsOfParts(&params)
 	var err error
-	if s.sessions, err = s.enlist(all...); err != nil {
+	if !p.FinalWrites {
+		s.sessions, err = s.enlist(all...)
+	} else if _, err = s.enlist(s.home.Shard()); err == nil { // the other shards only read
+		s.sessions, err = s.Sessions.Enlist(0, all...)
+	}
+	if err != nil {
 		return err
 	}
 	// Each shard is sent the parts and the parameters, and the home shard the last step too.
@@ -224,17 +239,12 @@ func (s *scattered) withHome() []Session {
 	return append(slices.Clip(s.sessions), s.home)
 }
 
-// completeFill gives the plan's templates what this execution puts into them. The times are the home shard's, so that
-// they are the same on all shards.
-func (s *scattered) completeFill() error {
-	s.times, s.fill.Text = s.arguments, s.text
-	if s.prepared.UsesNow || s.prepared.UsesStatementTime {
-		row, err := s.rowAtHome(Request{Statement: timesStatement, Arguments: wire.NoArguments})
-		if err != nil {
+// completeFill gives the plan's templates what this execution puts into them.
+func (s *scattered) completeFill() (err error) {
+	if s.fill.Text == nil { // else lookUp has begun it
+		if s.fill, s.times, err = s.fillOf(s.prepared.GenericPlan, s.text); err != nil {
 			return err
 		}
-		s.fill.Now = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[0])
-		s.fill.StatementTime = s.times.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[1])
 	}
 	if s.prepared.SplitsSource {
 		s.confinement.check = byFilter
@@ -243,11 +253,25 @@ func (s *scattered) completeFill() error {
 	return nil
 }
 
+// fillOf returns the literals and the times for a plan, and the client's parameters with those of the times. The times
+// are the home shard's, so that they are the same on all shards.
+func (x *Execution) fillOf(p *scatter.GenericPlan, text *syntax.Scanned) (f scatter.Fill, a wire.Arguments, _ error) {
+	if a, f.Text = x.arguments, text; p.UsesNow || p.UsesStatementTime {
+		row, err := x.rowAtHome(Request{Statement: timesStatement, Arguments: wire.NoArguments})
+		if err != nil {
+			return f, a, err
+		}
+		f.Now = a.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[0])
+		f.StatementTime = a.Add(wire.OIDTimestamptz, wire.BinaryFormat, row[1])
+	}
+	return f, a, nil
+}
+
 // rowAtHome returns the one row of a request. It sends no Sync, which would end an implicit transaction.
-func (s *scattered) rowAtHome(r Request) ([][]byte, error) {
-	c, err := s.open(s.home, r)
+func (x *Execution) rowAtHome(r Request) ([][]byte, error) {
+	c, err := x.open(x.home, r)
 	if err == nil {
-		err = s.awaitHome(func() bool { return c.done })
+		err = x.awaitHome(func() bool { return c.done })
 	}
 	if err != nil {
 		return nil, err
@@ -260,8 +284,11 @@ func (s *scattered) completePlan() error {
 	if s.kept {
 		return nil
 	}
+	s.stores = s.stores || s.prepared.FinalWrites
 	err := s.describeParts()
-	if err == nil && s.text == &s.statement.Scanned {
+	// Each execution that stores texts must check the session's settings.
+	checks := s.stores && slices.ContainsFunc(s.prepared.parts, func(p partColumns) bool { return p.travel.hasText() })
+	if err == nil && s.text == &s.statement.Scanned && !checks {
 		s.plans.keep(s.statement, s.planSource(), s.described, s.prepared)
 	}
 	return err
@@ -359,6 +386,9 @@ func (s *scattered) send() error {
 }
 
 func (s *scattered) tag() string {
+	if s.prepared.FinalWrites {
+		return s.final.tag
+	}
 	if s.gathers() || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
 		return "SELECT 0" // portionTag has the number
 	}

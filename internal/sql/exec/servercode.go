@@ -71,7 +71,7 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 	if at.Lenient {
 		return v, nil
 	}
-	if code.LocksCopy != "" && !homeOnly && !at.Hinted {
+	if code.LocksCopy != "" && !homeOnly && !at.Hinted && at.Method != plan.Scatter { // whose plan locks them at home
 		return v, sqlerr.Refuse(sqlerr.NotSupported,
 			"Name the sharded tables in FOR UPDATE OF, and lock the reference table in a statement of its own.",
 			"the statement would lock rows of the reference table %s in one shard's copy only", code.LocksCopy)

@@ -55,7 +55,7 @@ func TestJudgeCode(t *testing.T) {
 		{plan.Route{Unknown: true}, home, "audit sharded"},
 		{locksCopy, home, "run"},
 		{locksCopy, away, "refuse"},
-		{locksCopy, spread, "refuse"},
+		{locksCopy, spread, "run"}, // the plan locks the home shard's copy
 		{locksCopy, hinted, "run"},
 		{locksCopy, released, "run"},
 	} {

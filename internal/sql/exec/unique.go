@@ -35,11 +35,21 @@ func (noUniques) Inserts() bool                             { return false }
 func (noUniques) Locate(*unique.Proposed) ([][]byte, error) { return nil, nil }
 func (noUniques) Take(Session)                              {}
 
+// innerUniques is the Uniques of one of several writes of a statement. What it knows does not hold for the others.
+type innerUniques struct{ Uniques }
+
+func (innerUniques) Filled(string, uint32, []int64) {}
+func (innerUniques) Take(Session)                   {}
+
 func (x *Execution) uniques() Uniques {
-	if u, ok := x.Sessions.(Uniques); ok {
-		return u
+	u, ok := x.Sessions.(Uniques)
+	switch {
+	case !ok:
+		return noUniques{}
+	case x.sink != nil:
+		return innerUniques{u}
 	}
-	return noUniques{}
+	return u
 }
 
 // locate is insert.Input.Locate. The home shard computes the rows, under the client's settings.
@@ -71,4 +81,5 @@ func (x *Execution) noteRandom(table bind.Relation, given []string) {
 func (x *Execution) Again() {
 	x.Close()
 	x.begun, x.announced, x.kept, x.held, x.holds, x.tag = false, false, nil, nil, 0, ""
+	x.spareIDs = nil
 }

@@ -52,7 +52,10 @@ func (a *analyzer) statement(tree *ast.Node) {
 		}
 	case *ast.Node_InsertStmt:
 		a.method = Insert
-		a.query(tree)
+		if a.query(tree); len(a.names.Written) > 1 { // its WITH clause writes
+			a.method = Scatter
+		}
+		a.noteRowCalls(n.InsertStmt.SelectStmt.GetSelectStmt().GetValuesLists())
 	case *ast.Node_MergeStmt:
 		a.method = Scatter
 		a.query(tree)
@@ -105,6 +108,9 @@ func (a *analyzer) statement(tree *ast.Node) {
 	case *ast.Node_CreateTableAsStmt:
 		a.query(n.CreateTableAsStmt.Query)
 		a.into(n.CreateTableAsStmt.Into)
+		if n.CreateTableAsStmt.Objtype != ast.ObjectType_OBJECT_TABLE || a.Effects.Has(bind.Executes) {
+			a.method = NoMethod
+		}
 	case *ast.Node_RefreshMatViewStmt:
 		a.collect(tree, nil)
 		a.Effects, a.refreshes, a.home = bind.Writes, true, bind.HomeMaterializedViews
@@ -130,6 +136,20 @@ func (a *analyzer) query(tree *ast.Node) {
 	a.collect(tree, o)
 }
 
+// noteRowCalls takes the rows of an INSERT's VALUES.
+func (a *analyzer) noteRowCalls(rows []*ast.Node) {
+	if len(rows) != 1 {
+		return
+	}
+	syntax.Walk(rows[0], func(node syntax.Message) bool {
+		if call, ok := node.(*ast.FuncCall); ok {
+			a.rowCalls = append(a.rowCalls, bind.QualifiedName(call.Funcname))
+		}
+		_, subquery := node.(*ast.SelectStmt)
+		return !subquery
+	})
+}
+
 // block analyzes DO.
 func (a *analyzer) block(do *ast.DoStmt) {
 	option := func(name string) string { return syntax.Option(do.Args, name).GetArg().GetString_().GetSval() }
@@ -142,7 +162,7 @@ func (a *analyzer) block(do *ast.DoStmt) {
 
 // into notes that the statement stores its result in a new relation.
 func (a *analyzer) into(into *ast.IntoClause) {
-	a.Effects, a.method = a.Effects|bind.Writes, NoMethod
+	a.Effects, a.method = a.Effects|bind.Writes, Scatter
 	a.outline, a.unconfined, a.home = nil, storedResult, "it creates a relation on the home shard"
 	if isTemporary(into.Rel) {
 		a.Effects |= bind.SessionState

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -12,7 +13,7 @@ type Method uint8
 // The methods of running a statement on several shards.
 const (
 	NoMethod  Method = iota // it is refused
-	Scatter                 // SELECT, UPDATE or DELETE, on each shard that can have rows
+	Scatter                 // a query or a write, by a plan of package scatter
 	Insert                  // INSERT into a sharded table, split by the keys of its rows
 	Copy                    // COPY from or to the client
 	Lock                    // LOCK, on each shard
@@ -43,9 +44,17 @@ func (p *planner) chooseMethod(s *Statement) {
 	case p.method == Reference && p.sharded:
 		p.target, p.Verdict = AllRows, referenceFromSharded
 	case p.method == Reference:
-	case !p.sharded, s.Effects.Has(bind.UsesCursor), s.Effects.Has(bind.SessionState) && s.method != Cursor:
-	case s.method == Insert && (len(written) == 0 || written[0].Placement != bind.PlacedSharded):
+	case !p.sharded, p.hides, s.Effects.Has(bind.UsesCursor):
+	case s.Effects.Has(bind.SessionState) && s.method != Cursor && s.temporary == "":
+	case s.method == Insert && (len(written) == 0 || written[0].Placement != bind.PlacedSharded),
+		s.method == Insert && slices.ContainsFunc(s.rowCalls, p.returnsSet):
+		p.method = Scatter
 	default:
 		p.method = s.method
 	}
+}
+
+func (p *planner) returnsSet(name bind.Name) bool {
+	f, _ := p.schema.Function(p.path, name.Schema, name.Name)
+	return slices.ContainsFunc(f.Overloads, func(f *pgcatalog.Function) bool { return f.ReturnsSet })
 }

@@ -39,6 +39,7 @@ type planner struct {
 	function string       // the first function that may use home tables
 	userCode string       // the first function that runs on any shard, but is taken to the home shard if no key is given
 
+	hides        bool // the relation that it creates would take the name of a sharded table
 	homeRelation bool // it names a relation that only the home shard is sure to have
 	ownCatalog   bool // it names a system catalog that differs from shard to shard
 }
@@ -64,10 +65,12 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	if s.temporary != "" {
 		if r, _ := schema.Lookup(path, "", s.temporary); r.Placement == bind.PlacedSharded {
 			p.refuse(hiddenTable, r.Table, "")
+			p.hides = true
 		}
 	}
 	if r, _ := schema.Lookup(path, s.created.Schema, s.created.Name); r.Placement == bind.PlacedSharded && r.OID == 0 {
 		p.refuse(storedAsSharded, r.Table, "")
+		p.hides = true
 	}
 	p.policies, p.code = s.Policies(schema, path), s.Code(schema, path)
 	p.decide(s)

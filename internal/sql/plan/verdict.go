@@ -28,7 +28,7 @@ var (
 		Hint:   "Use the prepared statements of your driver."}
 	storedResult = bind.Verdict{
 		Reason: "the statement stores rows of the sharded table {table} in a relation on the home shard",
-		Hint:   "Read the rows by key, and insert them in a statement of their own."}
+		Hint:   "Use a table or a plain view in place of a materialized view."}
 	refreshed = bind.Verdict{
 		Reason: "the materialized view {name} stores rows of the sharded table {table} on the home shard",
 		Hint:   "Make it a plain view, or a table that you fill with the result of its query."}

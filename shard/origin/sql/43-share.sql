@@ -88,5 +88,16 @@ begin
 		hint = 'To give a row another key, insert the new row and delete the old one.';
 end $$;
 
-grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean),
+-- unchanged(same) is true, or says that what an earlier step of the client's statement has read is out of date.
+create or replace function ringside.unchanged(same boolean) returns boolean
+language plpgsql stable parallel safe as $$
+begin
+	if same then
+		return true;
+	end if;
+	raise serialization_failure using message = 'could not serialize access due to concurrent update',
+		constraint = 'ringside_unchanged';
+end $$;
+
+grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean), ringside.unchanged(boolean),
 	ringside.serves_digest(bytea), ringside.function_stamp(), ringside.same_key(anyelement, boolean) to public;

@@ -235,16 +235,18 @@ func (b *binder) shapesRows(e *ast.Node) (found bool) {
 	return found
 }
 
-func (b *binder) bindWrite(w write, table bind.Relation) {
+// bindChange binds an UPDATE or a DELETE, and returns the names of the columns of RETURNING.
+func (b *binder) bindChange(w write, table bind.Relation, outer *scope) (names []string) {
 	// The table comes first, so that it keeps its name.
 	own := b.bindTable(w.table, table)
-	sc := &scope{outer: b.bindWith(w.with, nil)}
+	sc := &scope{outer: b.bindWith(w.with, outer)}
 	sc.sources = append([]*source{own}, b.bindFrom(w.from, nil, sc.outer)...)
 	b.bindExprs(list(slices.Concat(*w.assignments, []*ast.Node{*w.where})...), sc)
 	if w.returning != nil {
-		w.returning.Exprs, _, _ = b.bindTargets(w.returning.Exprs, sc)
+		w.returning.Exprs, names, _ = b.bindTargets(w.returning.Exprs, sc)
 	}
 	unpackAssignments(*w.assignments)
+	return names
 }
 
 // unpackAssignments turns (a, b) = (x, y) into a = x, b = y.

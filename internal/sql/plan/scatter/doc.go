@@ -1,6 +1,6 @@
-// Package scatter plans a SELECT, UPDATE or DELETE whose rows are on several shards. The plan gives what one
-// PostgreSQL with all rows would give, or Build refuses with 0A000. The package does no I/O, and it computes no value:
-// it rewrites SQL, and servers evaluate it. It imports bind and syntax.
+// Package scatter plans a query or a write whose rows are on several shards. The plan gives what one PostgreSQL with
+// all rows would give, or Build refuses with 0A000. The package does no I/O, and it computes no value: it rewrites
+// SQL, and servers evaluate it. It imports bind and syntax.
 //
 // # Use
 //
@@ -64,5 +64,8 @@
 // becomes a Part, whose gathered rows are the true rows of that piece. What is left has no sharded table, and the home
 // shard has all other tables, so it gives the true result whatever it contains. The rest only makes the Parts smaller:
 // they take the conditions on them and the columns in use, and begin the aggregates that can be combined (groups.go,
-// aggregates.go, early.go).
+// aggregates.go, early.go), and leave out rows that can have no partner (lookup.go). A write of a home table is
+// gathered likewise (homewrite.go).
+//
+// What none of these can plan is rewritten into several statements that they can (stages.go).
 package scatter

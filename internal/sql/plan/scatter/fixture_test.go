@@ -58,6 +58,8 @@ create function ringside.same_key(old anyelement, unchanged bool) returns anyele
 create function ringside.staying_key(key anyelement, value anycompatible) returns anyelement language plpgsql as
 	'declare old text := key; begin key := value; if key::text is distinct from old then raise feature_not_supported;
 	end if; return key; end';
+create function ringside.unchanged(same bool) returns bool stable language plpgsql as
+	'begin if not same then raise serialization_failure; end if; return true; end';
 create function ringside.keeps_key(regclass, text[], text[]) returns bool stable language sql as 'select true'`
 
 const catalogSQL = `select json_build_object('relations', (
@@ -245,6 +247,9 @@ func onShard(shard int, sql string) string { return fmt.Sprintf("set test.shard 
 
 // query does with a plan what the engine does. It also returns how many rows the shards have given.
 func (f fixture) query(plan *execution) (a answer, gathered int64) {
+	for _, l := range plan.Lookups {
+		plan.Keys = append(plan.Keys, "'"+f.run("select array(" + plan.sql(l.Keys) + ")").rows[0]+"'")
+	}
 	for i, part := range plan.GenericPlan.Parts {
 		table, columns, sql := fmt.Sprint("part", i), "", plan.sql(part.SQL)
 		if plan.Locking == LockInOrder {

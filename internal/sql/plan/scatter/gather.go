@@ -179,16 +179,7 @@ func (p *planner) gatherItem(q *ast.SelectStmt, item *ast.Node, conditions []*as
 	if j == nil {
 		return
 	}
-	var left, right []*ast.Node
-	switch on := conjuncts(j.Quals); j.Jointype {
-	case ast.JoinType_JOIN_INNER:
-		left = slices.Concat(conditions, on)
-		right = left
-	case ast.JoinType_JOIN_LEFT:
-		left, right = conditions, on
-	case ast.JoinType_JOIN_RIGHT:
-		left, right = on, conditions
-	}
+	left, right := conditionsOfSides(j, conditions)
 	p.gatherItem(q, j.Larg, left)
 	p.gatherItem(q, j.Rarg, right)
 }

@@ -21,7 +21,7 @@ const (
 )
 
 func corpus() []string {
-	return slices.Concat(streamedQueries, reducedQueries, gatheredQueries, writes, longLists())
+	return slices.Concat(streamedQueries, reducedQueries, gatheredQueries, writes, longLists(), stagedStatements)
 }
 
 // recording is what a server has said of the fixture, so that tests can plan without one.

@@ -21,13 +21,8 @@ type merger struct {
 	target bind.Relation
 }
 
-func (p *planner) planMerge(statement *ast.Node) {
-	m := merger{planner: p, MergeStmt: statement.GetMergeStmt()}
-	m.target, _ = p.in.Schema.Lookup(p.in.Path, m.Relation.Schemaname, m.Relation.Relname)
-	p.checkTarget(m.Relation.Relname, m.target)
-	if m.bind(); p.err != nil || len(p.questions) > 0 {
-		return
-	}
+func (m merger) planMerge(statement *ast.Node) {
+	p := m.planner
 	own := &ast.Node{Node: &ast.Node_RangeVar{RangeVar: m.Relation}}
 	source, sourceOK := p.locality.itemSpread(m.SourceRelation, nil)
 	target, targetOK := p.locality.fromSpread([]*ast.Node{own}, conjuncts(m.JoinCondition), source.keys)
@@ -36,7 +31,11 @@ func (p *planner) planMerge(statement *ast.Node) {
 		p.locality.local(computed, source.keys.with(target.keys)))
 	var splitBy *ast.Node
 	for _, n := range m.MergeWhenClauses {
-		switch when := n.GetMergeWhenClause(); when.CommandType {
+		when := n.GetMergeWhenClause()
+		if when.MatchKind == ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_SOURCE {
+			p.unsupported("WHEN NOT MATCHED BY SOURCE")
+		}
+		switch when.CommandType {
 		case ast.CmdType_CMD_UPDATE:
 			for _, t := range when.TargetList {
 				p.checkAssignment(t.GetResTarget(), m.Relation.Alias.Aliasname, m.target)
@@ -60,30 +59,6 @@ func (p *planner) planMerge(statement *ast.Node) {
 	}
 	p.plan.Volatile, p.plan.Changed = true, []string{m.target.Root}
 	p.plan.Parts = []Part{{SQL: p.print(statement)}}
-}
-
-func (m merger) bind() {
-	b := m.binder
-	own := b.bindTable(m.Relation, m.target)
-	outer := b.bindWith(&m.WithClause, nil)
-	unmatched := &scope{outer: outer, sources: b.bindItem(m.SourceRelation, nil, outer)}
-	matched := &scope{outer: outer, sources: append(slices.Clip(unmatched.sources), own)}
-	b.bindExprs(m.JoinCondition, matched)
-	for _, n := range m.MergeWhenClauses {
-		switch when := n.GetMergeWhenClause(); when.MatchKind {
-		case ast.MergeMatchKind_MERGE_WHEN_MATCHED:
-			b.bindExprs(when, matched)
-			unpackAssignments(when.TargetList)
-		case ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_SOURCE:
-			b.unsupported("WHEN NOT MATCHED BY SOURCE")
-		default:
-			b.bindExprs(list(when.Condition), unmatched)
-			when.Values = b.bindRow(when.Values, unmatched)
-		}
-	}
-	if m.ReturningClause != nil {
-		m.ReturningClause.Exprs, _, _ = b.bindTargets(m.ReturningClause.Exprs, matched)
-	}
 }
 
 // insertedKey returns the shard key of the row that a clause inserts, or nil if that is its default. It refuses a

@@ -163,3 +163,29 @@ func isBuiltIn(names []*ast.Node, name string) bool {
 	schema, last := syntax.QualifiedName(names)
 	return last == name && (schema == "" || schema == "pg_catalog")
 }
+
+// numberedAlias returns an alias that gives so many columns their numbers as names.
+func numberedAlias(name string, columns int) *ast.Alias {
+	alias := &ast.Alias{Aliasname: name}
+	for i := range columns {
+		alias.Colnames = append(alias.Colnames, syntax.NameList(numbered(i))...)
+	}
+	return alias
+}
+
+func subLink(kind ast.SubLinkType, tested *ast.Node, q *ast.SelectStmt) *ast.Node {
+	link := &ast.SubLink{SubLinkType: kind, Testexpr: tested, Subselect: selectNode(q)}
+	return &ast.Node{Node: &ast.Node_SubLink{SubLink: link}}
+}
+
+func exists(q *ast.SelectStmt) *ast.Node { return subLink(ast.SubLinkType_EXISTS_SUBLINK, nil, q) }
+
+// among returns (values) IN (q).
+func among(values []*ast.Node, q *ast.SelectStmt) *ast.Node {
+	tested := values[0]
+	if len(values) > 1 {
+		row := &ast.RowExpr{Args: values, RowFormat: ast.CoercionForm_COERCE_IMPLICIT_CAST}
+		tested = &ast.Node{Node: &ast.Node_RowExpr{RowExpr: row}}
+	}
+	return subLink(ast.SubLinkType_ANY_SUBLINK, syntax.Clone(tested), q)
+}

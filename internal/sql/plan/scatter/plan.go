@@ -9,7 +9,7 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// Request is a SELECT, UPDATE or DELETE that the server has found valid, and what Build needs to know of its session.
+// Request is a statement that the server has found valid, and what Build needs to know of its session.
 type Request struct {
 	Text    *syntax.Scanned
 	Schema  *bind.Schema
@@ -17,6 +17,8 @@ type Request struct {
 	Answers []Answer // to the questions of earlier calls of Build with this Text
 	// OnServer says that the result must be that of a query, as for a cursor. The plan then never SumsCounts.
 	OnServer bool
+	// Whole says that the caller cannot run Stages.
+	Whole bool
 }
 
 // QuestionKind says what a Question asks for.
@@ -60,6 +62,10 @@ type GenericPlan struct {
 	Final *Template
 	// FinalReads says that Final may read tables besides the gathered rows.
 	FinalReads bool
+	// FinalWrites says that Final is a write, whose tag is the answer.
+	FinalWrites bool
+	// Lookups run before the Parts, and give Fill.Keys.
+	Lookups []Lookup
 	// Locking says how a Part that locks rows must be fetched.
 	Locking Locking
 	// NeverWaits says that a Part with LockInOrder skips a locked row, or fails.
@@ -71,6 +77,15 @@ type GenericPlan struct {
 	// BoundsSQL is a SELECT of the limit and the offset as int8, either of which may be NULL. It is nil if there are
 	// none, or if Final has them. The Part limits itself to their sum.
 	BoundsSQL *Template
+
+	// Stages and Creates take the place of all the above.
+	Stages  []Stage
+	Creates *Creation
+	// WritesView says that a Stage writes a table in the place of a view, so the client's right to the view is unchecked.
+	WritesView bool
+	// Recounts is nil, or an index in Fill.Parts. If the last Stage has fewer rows than that Part, a row has changed
+	// before it was locked. The engine then discards the answer, and runs all Stages again.
+	Recounts *int
 
 	Tables  []string // schema.name of the tables and views that it reads or writes, sorted
 	Answers []Answer // that it rests on
@@ -124,6 +139,9 @@ func (k SortKey) String() string {
 	return direction + " nulls " + nulls
 }
 
+// Staged reports whether the plan has stages, and so no Parts.
+func (p *GenericPlan) Staged() bool { return len(p.Stages) > 0 || p.Creates != nil }
+
 // Fits reports whether the plan is the one that Build would return for a text. Its templates then also have the same
 // column types for both texts. Fits allocates nothing for plain numbers and strings.
 func (p *GenericPlan) Fits(text *syntax.Scanned) bool { return p.pattern.fits(text) }
@@ -134,6 +152,9 @@ func (p *GenericPlan) Size() int {
 	size := overhead + p.Final.size() + p.BoundsSQL.size() + p.pattern.size() + perName*len(p.Tables)
 	for i := range p.Parts {
 		size += p.Parts[i].SQL.size() + p.Parts[i].proof.Size()
+	}
+	for i := range p.Lookups {
+		size += p.Lookups[i].Keys.size()
 	}
 	for i := range p.Answers {
 		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
@@ -152,6 +173,10 @@ func (p *GenericPlan) String() string {
 			add("assumes: the type %d of %s", a.Type, a.Select)
 		}
 	}
+	for i, l := range p.Lookups {
+		add("keys %d: %s", i+1, l.Keys)
+	}
+	lines = append(lines, p.describeStages()...)
 	for i, part := range p.Parts {
 		where := "each shard"
 		if part.proof != nil {

@@ -20,6 +20,19 @@ type planner struct {
 // Build returns the plan for a statement, or else the questions that the caller must answer before it calls again. The
 // error is a *syntax.Error with the code 0A000. Build is slow, and may run on any goroutine.
 func Build(in Request) (*GenericPlan, []Question, error) {
+	plan, questions, refusal := rewrite(in, planWhole)
+	if refusal == nil || in.Whole {
+		return plan, questions, refusal
+	}
+	plan, questions, err := rewrite(in, func(p *planner, statement *ast.Node) { (&stager{planner: p}).planStages(statement) })
+	if plan != nil && !plan.Staged() {
+		return nil, nil, refusal
+	}
+	return plan, questions, err
+}
+
+// rewrite parses the statement, and has a function turn its tree into the plan.
+func rewrite(in Request, by func(*planner, *ast.Node)) (*GenericPlan, []Question, error) {
 	f := &facts{
 		in: in, markers: newMarkers(), aliases: map[string]bool{}, tables: map[string]bind.Relation{},
 		types: map[columnID]uint32{},
@@ -30,13 +43,7 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 		return nil, nil, p.err
 	}
 	p.binder = newBinder(f, statement)
-	if q := statement.GetSelectStmt(); q != nil {
-		p.planSelect(q)
-	} else {
-		p.plan.Writes = true
-		p.planWrite(statement)
-	}
-	switch {
+	switch by(p, statement); {
 	case len(p.questions) > 0: // a failure may come from a guess
 		return nil, p.questions, nil
 	case p.err != nil:
@@ -45,6 +52,25 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 	slices.Sort(p.plan.Tables)
 	p.plan.Tables = slices.Compact(p.plan.Tables)
 	return new(p.plan), nil, nil
+}
+
+// planWhole plans a statement without stages.
+func planWhole(p *planner, statement *ast.Node) {
+	switch d, writes := dmlOf(statement); {
+	case statement.GetSelectStmt() != nil:
+		p.planSelect(statement.GetSelectStmt())
+	case !writes:
+		p.refuse("only a query, a write or CREATE TABLE AS can read several shards", giveKey)
+	case writesAtHome(p.targetOf(d)):
+		planHomeWrite(p, d)
+	default:
+		p.plan.Writes = true
+		p.planWrite(d)
+	}
+	if p.err == nil && p.locksCopy(statement) {
+		p.refuse("the statement would lock rows of a reference table in each shard's copy",
+			"Name the sharded tables in FOR UPDATE OF, and lock the reference table in a statement of its own.")
+	}
 }
 
 // parseStatement returns the tree of the client's statement, with markers in the place of its literals.
@@ -72,20 +98,34 @@ func (p *planner) planSelect(q *ast.SelectStmt) {
 	if p.noteLocked(q); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
 		return
 	}
-	if p.traitsOf(q)&locks != 0 {
-		p.refuse("a query that locks rows on several shards cannot combine rows of different shard keys",
+	gatherAll(p, q)
+	p.setFinal(selectNode(q))
+	p.plan.FinalReads = p.readsTables(q)
+}
+
+// gatherAll is gather for a whole query, with its lookups.
+func gatherAll(p *planner, q *ast.SelectStmt) {
+	p.refuseGatheredLocks(q)
+	check := planLookups(p.facts, q)
+	if p.gather(q); check != nil {
+		checking := newSelect([]*ast.Node{check}, nil, nil)
+		p.gather(checking)
+		// The server evaluates a condition without columns once, before it reads a row.
+		q.WhereClause = and(expr("ringside.unchanged($1)", outputs(checking)[0]), q.WhereClause)
+	}
+}
+
+func (fs *facts) refuseGatheredLocks(q *ast.SelectStmt) {
+	if fs.traitsOf(q)&locks != 0 {
+		fs.refuse("a query that locks rows on several shards cannot combine rows of different shard keys",
 			"Select the keys first, then lock those rows with a plain SELECT.")
 	}
-	p.gather(q)
-	p.plan.Final, p.plan.FinalReads = new(p.print(selectNode(q))), p.readsTables(q)
-	uses := make([]int, len(p.plan.Parts))
-	for _, h := range p.plan.Final.holes {
-		if h.kind == partHole {
-			uses[h.first]++
-		}
-	}
-	if slices.ContainsFunc(uses, func(n int) bool { return n != 1 }) {
-		p.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
+}
+
+func (fs *facts) setFinal(statement *ast.Node) {
+	fs.plan.Final = new(fs.print(statement))
+	if used := fs.plan.Final.Parts(); len(used) != len(fs.plan.Parts) || len(slices.Compact(used)) != len(used) {
+		fs.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)
 	}
 }
 

@@ -171,6 +171,11 @@ var gatheredQueries = []string{
 	`select count(distinct x) from (select (select random()) as x from users) s`,
 	`select count(distinct x) from users, random() x`,
 	`select count(distinct pg_backend_pid()) from users`,
+	`select o.id, u.name, n.body from orders o join users u on u.id = o.small join notes n on n.id = u.region where o.id = 8`,
+	`select n.id, (select count(*) from orders where small = n.id) from notes n where n.body = 'n2'`,
+	`select n.id, u.id, i.id from notes n left join users u on u.region = n.id left join items i on i.qty = u.region
+		where n.id in (1, 8)`,
+	`select id from users where region in (select qty from items where id < 3)`,
 	`select c.relname, u.id from pg_class c join users u on u.id = c.relnatts where c.relname = 'orders'`,
 }
 
@@ -199,6 +204,28 @@ var writes = []string{
 		where id = tenant)`,
 }
 
+// stagedStatements have stages, or are finished by a write on the home shard. systemtest/sql runs such plans.
+var stagedStatements = []string{
+	`merge into users u using items i on i.id = u.id when matched then delete`,
+	`select u.id from users u join items i on i.id = u.id for update`,
+	`with gone as (delete from users returning id) select * from gone`,
+	`insert into notes select id from users`,
+	`update notes set body = name from users where users.id = notes.id`,
+	`update users set name = body from notes where users.id = notes.id`,
+	`update users set region = nextval('users_serial_seq')`,
+	`update users set region = (select max(qty) from items)`,
+	`update users set region = (select id from regions limit 1)`,
+	`update users set region = (select random())`,
+	`delete from orders where tenant in (select id from users limit 1)`,
+	`delete from orders o using items i where i.id = o.id`,
+	`update orders set note = 'x' where id = (select id from orders order by id limit 1 for update skip locked)`,
+	`select o.id from orders o join regions r on r.id = o.region order by o.id limit 2 for update`,
+	`with u as (update orders set paid = true where small = 1 returning id) select o.paid from orders o join u using (id)`,
+	`with a as (delete from items where qty = 0) delete from orders where small = 1`,
+	`insert into regions select id, name, '1' from users`,
+	`create table totals_now as select * from totals`,
+}
+
 // refusals have a statement, and a part of the reason.
 var refusals = [][2]string{
 	{`select spent(id) from users`, "sharded table public.orders"},
@@ -207,11 +234,10 @@ var refusals = [][2]string{
 	{`select * from users tablesample system (50)`, "TABLESAMPLE"},
 	{`table barrier`, "security barrier"},
 	{`table exposed`, "row security"},
-	{`select u.id from users u join items i on i.id = u.id for update`, "locks rows"},
-	{`select day from events order by day limit 1 for update`, "no primary key"},
+	{`select day from events order by day limit 1 for update`, "without a primary key"},
 	{`select id from users where random() < 0.5 order by id limit 1 for update`, "volatile"},
-	{`select u.id from users u, generate_series(1, 2) g order by u.id limit 1 for update of u`, "function in FROM"},
-	{`select p::text from paid p order by id limit 1 for update`, "whole row"},
+	{`select u.id from users u, generate_series(1, 2) g order by u.id offset 1 for update of u`, "OFFSET"},
+	{`select p::text from paid p order by id limit 1 for update`, "of a view"},
 	{`select id from users u where exists (select from items where tenant = u.id for share) order by id limit 1`,
 		"subquery locks"},
 	{`with r as (table regions) select u.id from users u, r for update`, "must name the tables"},
@@ -220,22 +246,11 @@ var refusals = [][2]string{
 	{`select * from users, unnest(array[1]) order by 1`, "columns that * stands for"},
 	{`select j from (users join regions using (id)) j`, "whole row"},
 	{"select 'caf\xe9' from users", "UTF-8"},
-	{`with gone as (delete from users returning id) select * from gone`, "WITH query that writes"},
-	{`insert into notes select id from users`, "only SELECT, UPDATE, DELETE and MERGE"},
-	{`merge into users u using items i on i.id = u.id when matched then delete`, "same shard key"},
 	{`merge into labels l using (select random()::text) s (c) on l.code = s.c when matched then delete`, "same shard key"},
 	{`merge into labels l using (select '1') s (c) on l.code > s.c when not matched then insert values (c)`, "ON equates"},
 	{`merge into users u using (select 1) s (i) on u.id = s.i when not matched then insert (id) values (i)`, "a sequence"},
-	{`update notes set body = name from users where users.id = notes.id`, "not sharded"},
 	{`update paid set id = 1`, "reaches a sharded table"},
-	{`update users set name = body from notes where users.id = notes.id`, "only the home shard"},
-	{`update users set region = nextval('users_serial_seq')`, "only the home shard"},
 	{`update users set serial = default`, "uses a sequence"},
 	{`update users set id = default`, "may change the shard key"},
-	{`update users set (name, id) = (select 'x', 1)`, "may change the shard key"},
-	{`update users set region = (select max(qty) from items)`, "same shard key"},
-	{`update users set region = (select id from regions limit 1)`, "same shard key"},
-	{`update users set region = (select random())`, "same shard key"},
-	{`delete from orders where tenant in (select id from users limit 1)`, "same shard key"},
-	{`delete from orders o using items i where i.id = o.id`, "same shard key"},
+	{`update users set (name, id) = (select note, id from orders limit 1)`, "may pick any row"},
 }

@@ -3,6 +3,7 @@ package scatter
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,8 +24,11 @@ type Fill struct {
 	Confine func(key, vnode string) string
 	// Now and StatementTime are SQL for now() and statement_timestamp(): constants, or parameters of type timestamptz.
 	Now, StatementTime string
-	// Parts are for Final. Each is a SELECT that has the rows of a Part with its column names, types and collations.
+	// Parts are for Final and for Stages. Each is a SELECT that has the rows of a Part with its column names, types and
+	// collations.
 	Parts []string
+	// Keys are SQL for the array of each Lookup. One that is missing is NULL.
+	Keys []string
 }
 
 // Append appends the SQL for one execution.
@@ -35,6 +39,17 @@ func (t Template) Append(dst []byte, f *Fill) []byte {
 		dst, at = h.append(append(dst, t.text[at:h.at]...), f), h.at
 	}
 	return append(dst, t.text[at:]...)
+}
+
+// Parts returns the index in Fill.Parts for each use of one, in ascending order.
+func (t Template) Parts() (used []int) {
+	for _, h := range t.holes {
+		if h.kind == partHole {
+			used = append(used, int(h.first))
+		}
+	}
+	slices.Sort(used)
+	return used
 }
 
 // String returns the SQL with a description in braces for each hole.
@@ -65,6 +80,7 @@ const (
 	nowHole
 	statementTimeHole
 	partHole // first is the index of the Part
+	keysHole // first is the index of the Lookup
 )
 
 type hole struct {
@@ -101,6 +117,10 @@ func (h *hole) append(dst []byte, f *Fill) []byte {
 		enclosed = f.StatementTime
 	case partHole:
 		enclosed = f.Parts[h.first]
+	case keysHole:
+		if enclosed = "null"; int(h.first) < len(f.Keys) {
+			enclosed = f.Keys[h.first]
+		}
 	}
 	return append(append(append(dst, '('), enclosed...), ')')
 }
@@ -119,6 +139,8 @@ func (h hole) String() string {
 		return "now"
 	case h.kind == statementTimeHole:
 		return "statement time"
+	case h.kind == keysHole:
+		return fmt.Sprint("keys ", h.first+1)
 	}
 	return fmt.Sprint("part ", h.first+1)
 }

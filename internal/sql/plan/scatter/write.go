@@ -25,23 +25,17 @@ func (w write) items() []*ast.Node {
 	return append([]*ast.Node{{Node: &ast.Node_RangeVar{RangeVar: w.table}}}, w.from...)
 }
 
-// planWrite plans a write that each shard can run on its own rows, and refuses any other statement.
-func (p *planner) planWrite(statement *ast.Node) {
-	var w write
-	if u := statement.GetUpdateStmt(); u != nil {
-		w = write{u.Relation, &u.WithClause, &u.TargetList, u.FromClause, &u.WhereClause, u.ReturningClause}
-	} else if d := statement.GetDeleteStmt(); d != nil {
-		w = write{d.Relation, &d.WithClause, new([]*ast.Node), d.UsingClause, &d.WhereClause, d.ReturningClause}
-	} else if statement.GetMergeStmt() != nil {
-		p.planMerge(statement)
-		return
-	} else {
-		p.refuse("only SELECT, UPDATE, DELETE and MERGE can read several shards", giveKey)
+// planWrite plans a write that each shard can run on its own rows, and refuses any other.
+func (p *planner) planWrite(w dml) {
+	table, statement := p.targetOf(w), w.statement
+	if p.checkTarget(w.table.Relname, table); statement.GetInsertStmt() != nil {
+		p.refuse("the INSERT cannot be split among the shards", "Use VALUES, or a plain INSERT ... SELECT.")
+	}
+	if p.binder.bindDML(w, nil); p.err != nil || len(p.questions) > 0 {
 		return
 	}
-	table, _ := p.in.Schema.Lookup(p.in.Path, w.table.Schemaname, w.table.Relname)
-	p.checkTarget(w.table.Relname, table)
-	if p.binder.bindWrite(w, table); p.err != nil || len(p.questions) > 0 {
+	if statement.GetMergeStmt() != nil {
+		merger{p, statement.GetMergeStmt(), table}.planMerge(statement)
 		return
 	}
 	s, ok := p.locality.fromSpread(w.items(), conjuncts(*w.where), nil)
@@ -50,7 +44,7 @@ func (p *planner) planWrite(statement *ast.Node) {
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(w.items(), *w.where)
 	alias := w.table.Alias.Aliasname
-	p.plan.Rekey = rekeyer{p.facts, w, table, alias}.rekey()
+	p.plan.Rekey = rekeyer{p.facts, w.write, table, alias}.rekey()
 	for _, n := range *w.assignments {
 		p.checkAssignment(n.GetResTarget(), alias, table)
 	}
