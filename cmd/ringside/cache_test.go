@@ -252,7 +252,7 @@ func TestChangesNeedTheToken(t *testing.T) {
 	s.refused(t, s.admin+" wants a token: set RINGSIDE_TOKEN, or --token", "drain", "c1")
 	s.refused(t, s.admin+" refuses the token: the token is wrong", "drain", "c1", "--token", "other")
 	open := serve(t, 1, "")
-	open.refused(t, open.admin+" takes no changes: no admin.token is configured, so nothing can be changed: configure one and restart the sidecar", "drain", "c1")
+	open.refused(t, open.admin+" takes no changes: no admin.token is configured, so nothing can be changed: configure one and send SIGHUP", "drain", "c1")
 }
 
 func TestProgressLine(t *testing.T) {

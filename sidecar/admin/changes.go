@@ -196,7 +196,7 @@ func admitChange(r *http.Request, token string) *refusal {
 	given, hasToken := bearer(r.Header.Get("Authorization"))
 	switch {
 	case token == "":
-		return &refusal{http.StatusForbidden, "no admin.token is configured, so nothing can be changed: configure one and restart the sidecar"}
+		return &refusal{http.StatusForbidden, "no admin.token is configured, so nothing can be changed: configure one and send SIGHUP"}
 	case !hasToken:
 		return &refusal{http.StatusUnauthorized, "changes need the token (Authorization: Bearer TOKEN)"}
 	case !sameToken(given, token):
