@@ -36,8 +36,8 @@ const (
 			and d.classid not in ('pg_extension'::regclass, 'pg_default_acl'::regclass)
 			and not exists (select from pg_depend e where (e.classid, e.objid, e.deptype) = (d.classid, d.objid, 'e'))`
 
-	// RolesSQL lists the OIDs of the roles that the schema names. It asks the catalogs for owners too, since pg_shdepend
-	// omits the role that initdb has made.
+	// RolesSQL lists the OIDs of the roles that the schema names. It asks the catalogs for owners too, since
+	// pg_shdepend omits the role that initdb has made.
 	RolesSQL = `(with object as (` + ObjectsSQL + `),
 		here as (select oid from pg_database where datname = current_database())
 		select s.refobjid from pg_shdepend s where s.dbid = (table here) and s.refclassid = 'pg_authid'::regclass

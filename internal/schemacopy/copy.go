@@ -26,8 +26,8 @@ type Request struct {
 	Home     string // the name of the home shard
 	From, To string
 	Role     string // logs in to both databases; empty: the roles of From and To do
-	// FromSecret and ToSecret are connection strings that may have the passwords for From and To. Each counts only if it
-	// names the role that logs in, and may be empty.
+	// FromSecret and ToSecret are connection strings that may have the passwords for From and To. Each counts only if
+	// it names the role that logs in, and may be empty.
 	FromSecret, ToSecret string
 }
 

@@ -173,7 +173,7 @@ func (p *part) clean(ctx context.Context) error {
 
 // wipe deletes what was copied in vain from the destination, then forgets the part there.
 func (p *part) wipe(ctx context.Context) error {
-	// A part that is cancelled while it builds its indexes has copied nothing, and must not build them to find that out.
+	// A part that is cancelled while it builds its indexes has copied nothing, and must not build them to learn that.
 	expected, err := p.expected(ctx)
 	if err == nil && expected {
 		err = p.delete(ctx, p.to, shard.MoveWipe)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// dropPatience bounds the drop of one table's index, which waits for every open transaction that has used the table.
-	// A migration of that table waits behind it.
+	// dropPatience bounds the drop of one table's index, which waits for every open transaction that has used the
+	// table. A migration of that table waits behind it.
 	dropPatience = 3 * time.Second
 	// endPatience bounds how long the end of a move or a distribution waits for all indexes to be dropped.
 	endPatience = 10 * time.Second

@@ -12,7 +12,7 @@ import (
 	"ringside/shard/catalog"
 )
 
-// newUnindexed has three sharded tables without an index: notes and the partitioned events are large, and tags is small.
+// newUnindexed has three sharded tables without an index: notes and the partitioned events are large, tags is small.
 func newUnindexed(t *testing.T) plainFixture {
 	t.Helper()
 	r := newPlainFixture(t, 0, notesTable, partitionedEvents, `create table early partition of events default`,

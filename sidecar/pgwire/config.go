@@ -86,8 +86,8 @@ type Deps struct {
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
 	// Nil: there is no other.
 	Broadcast func(ctx context.Context, message []byte)
-	// AskAll gives a question to Server.Answer on all sidecars, this one included. complete says that all have answered.
-	// Nil: there is no other.
+	// AskAll gives a question to Server.Answer on all sidecars, this one included. complete says that all have
+	// answered. Nil: there is no other.
 	AskAll func(ctx context.Context, question []byte) (answers [][]byte, complete bool)
 	// Down is origin.Fleet.Down. Nil: only a statement's own failure tells of an outage.
 	Down func(shard string) error

@@ -34,7 +34,7 @@ create table history (aid int, id uuid default gen_random_uuid(), delta int, pri
 	for table, column := range map[string]string{"users": "id", "orders": "tenant", "accounts": "aid", "history": "aid"} {
 		c.First().MustRun("table", "shard", table, "--by", column, "--wait")
 	}
-	// pgbench makes these tables large, and a move that had to build their indexes would wait for the idle transactions.
+	// pgbench makes these tables large, and a move that had to build their indexes would wait for idle transactions.
 	for shard := range 2 {
 		connect(t, c.direct(shard, "ringside")).exec(`create index on accounts (ringside.vnode(aid::text), aid);
 create index on history (ringside.vnode(aid::text), aid, id)`)

@@ -81,7 +81,7 @@ type GenericPlan struct {
 	// Stages and Creates take the place of all the above.
 	Stages  []Stage
 	Creates *Creation
-	// WritesView says that a Stage writes a table in the place of a view, so the client's right to the view is unchecked.
+	// WritesView says that a Stage writes a table in place of a view, so the client's right to the view is unchecked.
 	WritesView bool
 	// Recounts is nil, or an index in Fill.Parts. If the last Stage has fewer rows than that Part, a row has changed
 	// before it was locked. The engine then discards the answer, and runs all Stages again.

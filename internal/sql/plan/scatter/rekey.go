@@ -20,8 +20,8 @@ type Rekey struct {
 	// Select locks the rows. It gives the oid of each one's table, its tid, and as bytea its new key and the new row.
 	// It may give a row several times.
 	Select Template
-	// Update stores rows that stay, and Insert those that arrive. Both have the client's RETURNING. Fill.Parts has their
-	// rows: the oid, the tid, and the new row in the table's type.
+	// Update stores rows that stay, and Insert those that arrive. Both have the client's RETURNING. Fill.Parts has
+	// their rows: the oid, the tid, and the new row in the table's type.
 	Update, Insert Template
 }
 

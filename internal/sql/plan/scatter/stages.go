@@ -10,8 +10,8 @@ import (
 )
 
 // This file plans a statement that no shard can run on its own rows as several simpler ones. Each Stage is ordinary
-// SQL, which the engine routes and plans again, so it may have stages itself. Later stages have the rows of earlier ones
-// in the place of a Part. The other files stage*.go have the rewrites.
+// SQL, which the engine routes and plans again, so it may have stages itself. Later stages have the rows of earlier
+// ones in the place of a Part. The other files stage*.go have the rewrites.
 
 // Stage is one statement of a plan that has several.
 type Stage struct {

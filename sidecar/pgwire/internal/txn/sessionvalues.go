@@ -265,7 +265,7 @@ func (q *sequences) elsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 
-// discard forgets the client's values, but for those in a session that is about to discard them itself. That may be nil.
+// discard forgets the client's values, but for those in except, which is about to discard them itself and may be nil.
 func (q *sequences) discard(except *sessionValues) {
 	q.values = lastValues{clock: q.values.clock}
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
