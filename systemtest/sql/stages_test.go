@@ -206,6 +206,39 @@ func TestStatementsInStages(t *testing.T) {
 	}
 	t.Run("the answers and rows of one server", func(t *testing.T) { compare(t, stagedStatements, stagedContents) })
 	t.Run("the tables of one server", func(t *testing.T) { compare(t, createdTables, madeContents) })
+	t.Run("a migration uses the tables as it has made them", func(t *testing.T) {
+		defer func() { single.earlier, port.earlier = "", "" }()
+		const migration = `; alter table topics add rank int default 2; create table made (id serial, a int, b int)`
+		single.earlier, port.earlier = migration, migration
+		compare(t, []string{
+			`insert into made (a, b) select id, rank from topics order by id`,
+			`insert into made (a) values (1), (2) returning id`,
+			`update topics set rank = 3 where id not in (select a from made)`,
+		}, madeContents)
+		const altered = `; alter table events drop marks; alter table events add x int default 5, add marks int;
+			alter table tags add n int default 3; create table made (like events)`
+		single.earlier, port.earlier = altered, altered
+		compare(t, []string{
+			`with gone as (delete from events returning *) insert into made select * from gone`,
+			`insert into made select * from events`,
+			`update events set person = person + 1 returning *`,
+			`update people set boss = 1 where exists (select from tags where n = 3) returning id`,
+			`select * from events join tags on tags.id = person`,
+			`create table made as select * from events`,
+		}, madeContents)
+		port.after = ""
+		for earlier, sql := range map[string]string{
+			`; create view made as select * from events`:                             `select count(*) from made`,
+			`; alter table events rename to made`:                                    `delete from made`,
+			`; alter table events rename to made; alter table kinds rename to sorts`: `delete from sorts`,
+			`; alter table events rename to gone; create table events (like gone); create table made (like gone)`: `
+				insert into events select * from made`,
+		} {
+			if port.earlier = earlier; !strings.Contains(port.run(sample{sql: sql}, delivery{}).message, "has created") {
+				t.Errorf("%s; %s: want a refusal", earlier, sql)
+			}
+		}
+	})
 	t.Run("refusals", func(t *testing.T) {
 		port.after = ""
 		for _, r := range refusedStages {
@@ -218,6 +251,27 @@ func TestStatementsInStages(t *testing.T) {
 	t.Run("no update is lost", func(t *testing.T) { losesNoUpdate(c.handle(t)) })
 	t.Run("a locked row that no longer qualifies gives way to the next", func(t *testing.T) { locksTheNextRow(c.handle(t)) })
 	t.Run("a join finds a partner that its lookup has missed", func(t *testing.T) { findsNewPartner(c.handle(t)) })
+	t.Run("a column that the schema lacks is not lost", func(t *testing.T) { keepsNewColumn(c.handle(t)) })
+}
+
+// keepsNewColumn adds columns behind the sidecar, which plans by its old schema until it looks again.
+func keepsNewColumn(c *cluster) {
+	port := connect(c, c.endpoint())
+	port.exec(`create table archive (like events)`)
+	for i, sql := range []string{
+		`insert into archive select * from events`,
+		`insert into archive select * from events`, // by the kept plan
+		`with gone as (delete from events returning *) insert into archive select * from gone`,
+	} {
+		for shard := range 2 {
+			connect(c, c.direct(shard, "ringside")).exec(fmt.Sprintf(
+				`alter table events add x%d int default 5; alter table archive add x%[1]d int; truncate archive`, i))
+		}
+		port.exec(sql)
+		if got := port.exec(fmt.Sprintf(`select bool_and(x%d is not null) from archive`, i)); got != "t" {
+			c.Errorf("%s: all rows have the new column's value: %q", sql, got)
+		}
+	}
 }
 
 // describeDifference leaves out the rows that both answers have.

@@ -74,6 +74,9 @@ func (x *Execution) insertInStages(refusal error) error {
 	} else if err != nil {
 		return err
 	}
+	if err := x.confirmColumns(built); err != nil {
+		return err
+	}
 	return x.runStages(built)
 }
 

@@ -36,7 +36,7 @@ func ofRewritten(err error, views bool) error {
 	case pg.Code == sqlerr.NoPrivilege && views:
 		return sqlerr.Refuse(sqlerr.NotSupported, "Grant the role SELECT on the tables of the view.",
 			"a view over several shards is read with the client's own rights: %s", pg.Message)
-	case strings.HasPrefix(pg.Code, "42") && pg.Code != sqlerr.NoPrivilege && pg.Where == "":
+	case strings.HasPrefix(pg.Code, "42") && pg.Code != sqlerr.NoPrivilege && !isTaken(pg.Code) && pg.Where == "":
 		return misfit("Add a condition on the shard key, or simplify the statement.",
 			"the statement needs several shards, and cannot be split: %s", pg.Message)
 	}
@@ -44,6 +44,9 @@ func ofRewritten(err error, views bool) error {
 	restated.Position = 0
 	return &restated
 }
+
+// isTaken reports whether a SQLSTATE says that the name of a new table, or of its row type, exists.
+func isTaken(state string) bool { return state == "42P07" || state == "42710" }
 
 // sameType compares columns of different shards, on which the types of users have different OIDs.
 func sameType(a, b wire.Column) bool {

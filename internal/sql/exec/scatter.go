@@ -144,8 +144,12 @@ func (s *scattered) start() error {
 		if err != nil {
 			return err
 		}
-		if s.prepared = (&prepared{GenericPlan: built}); built.Staged() {
-			return nil
+		s.prepared = &prepared{GenericPlan: built}
+	}
+	// Other plans fail by themselves if their result does not fit the client's statement.
+	if p := s.prepared; p.Staged() || p.FinalWrites || s.moves() || len(p.Lookups) > 0 && !s.kept {
+		if err := s.confirmColumns(p.GenericPlan); err != nil || p.Staged() {
+			return err
 		}
 	}
 	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy

@@ -117,6 +117,24 @@ func (s *Statement) Amend(schema *bind.Schema, path []string, text *syntax.Scann
 	return own.policies
 }
 
+// UnknownsAreNewTables reports whether each name that committed lacks is a new home table in own, the schema of a
+// transaction that has run DDL, and all other names have kept their meaning. The route by committed is right then.
+func (s *Statement) UnknownsAreNewTables(committed, own *bind.Schema, path []string) bool {
+	for _, name := range s.names.Functions {
+		if _, known := committed.Function(path, name.Schema, name.Name); !known && bind.BuiltinOf(name).Unlisted() {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(s.names.Relations, func(name bind.Name) bool {
+		before, known := committed.Lookup(path, name.Schema, name.Name)
+		now, exists := own.Lookup(path, name.Schema, name.Name)
+		if known {
+			return !exists || now.OID != before.OID || now.Placement != before.Placement
+		}
+		return !exists || now.Kind != "r" || now.Placement != bind.PlacedHome || committed.ByOID(now.OID) != nil
+	})
+}
+
 // Hide corrects r, as Route has filled it, for a session that has temporary relations of these names. The server would
 // take such a relation for the sharded or reference table of its name, and only one shard has it.
 func (s *Statement) Hide(schema *bind.Schema, temporary []string, r *Route) {

@@ -73,6 +73,8 @@ func (b *binder) bindTable(r *ast.RangeVar, table bind.Relation) *source {
 	r.Alias = &ast.Alias{Aliasname: s.alias}
 	if len(table.Columns) == 0 {
 		s.open, s.columns, r.Alias.Colnames = []string{s.alias}, columnsOf(s.alias, visible), syntax.NameList(visible...)
+	} else if !slices.Contains(b.plan.Relations, table.Relation) {
+		b.plan.Relations = append(b.plan.Relations, table.Relation)
 	}
 	for i, c := range table.Columns {
 		s.columns = append(s.columns, column{c.Name, columnRef(s.alias, c.Name)})

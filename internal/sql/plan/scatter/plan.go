@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -90,6 +91,8 @@ type GenericPlan struct {
 	Tables  []string // schema.name of the tables and views that it reads or writes, sorted
 	Answers []Answer // that it rests on
 	Views   bool     // a view was replaced by its definition
+	// Relations are those of Tables whose columns it has taken from the schema.
+	Relations []*pgcatalog.Relation
 	// UserFunctions says that it calls functions of users, and so rests on what the schema has of them.
 	UserFunctions bool
 	// Writes says that it is an UPDATE, a DELETE or a MERGE.

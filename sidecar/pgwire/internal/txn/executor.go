@@ -65,14 +65,18 @@ func (e executor) MustResume(home exec.Session) bool {
 }
 
 func (e executor) RenewSchema(old *bind.Schema) bool {
-	return e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
+	return old != e.tx.ddl.own && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 	for tx := e.tx; ; {
 		t := tx.m.topology()
 		if schema := tx.m.Schemas.Current(t); schema != nil {
-			return t, schema, tx.confirmChanges()
+			err := tx.confirmChanges()
+			if err == nil && tx.ddl.possible && tx.open() && !t.HomeOwnsAll() { // plans spell out the tables' columns
+				schema, err = tx.ddl.schemaOf(tx)
+			}
+			return t, schema, err
 		}
 		if err := cmp.Or(tx.c.loadSchema(), tx.c.task.Interrupted()); err != nil {
 			return nil, nil, err

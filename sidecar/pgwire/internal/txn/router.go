@@ -96,8 +96,9 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 		route.Target = plan.AllRows
 		route.Reason, route.Hint = "PREPARE has named a sharded table", "Let the driver prepare it."
 	case route.Unknown && c.tx.ddl.namedSharded && route.Target != plan.EveryShard:
-		route.Target, route.Method = plan.AllRows, plan.NoMethod
-		route.Reason, route.Hint = "it names what this transaction has created", "Commit first."
+		if err := c.tx.ddl.judgeUnknown(c.tx, schema, st, route); err != nil {
+			return exec.Placement{}, err
+		}
 	}
 	for _, s := range c.held {
 		st.Plan.Hide(schema, s.temporary, route)

@@ -62,6 +62,22 @@ func (c *schemaChange) follow(
 	return p.WithPolicies(t, st.Plan.Amend(schema, tx.c.dialect.SearchPath, &st.Scanned, route)), nil
 }
 
+// judgeUnknown refuses the route of a statement with names that the committed schema lacks, since the transaction's DDL
+// may have led them to a sharded table. A new home table passes, so that a migration can fill it.
+func (c *schemaChange) judgeUnknown(
+	tx *Transaction, committed *bind.Schema, st *exec.Statement, route *plan.Route,
+) error {
+	if c.possible && tx.open() && tx.Usable() == nil && !tx.m.topology().HomeOwnsAll() {
+		own, err := c.schemaOf(tx)
+		if err != nil || st.Plan.UnknownsAreNewTables(committed, own, tx.c.dialect.SearchPath) {
+			return err
+		}
+	}
+	route.Target, route.Method = plan.AllRows, plan.NoMethod
+	route.Reason, route.Hint = "it names what this transaction has created", "Commit first."
+	return nil
+}
+
 // noteHidden follows DDL that code has run.
 func (c *schemaChange) noteHidden() {
 	c.ran, c.possible, c.everywhere, c.hidden, c.own = true, true, true, true, nil
