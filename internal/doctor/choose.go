@@ -68,6 +68,7 @@ type chooser struct {
 	workload   *rehearsal.Workload
 	recorded   rehearsal.Layout // that the cluster has
 	uncopyable map[*table]bool
+	writes     map[string]float64 // see rehearsal.Workload.Writes
 }
 
 // choose returns the cheapest layout that relieves the home shard. If none does, it keeps the key that the schema
@@ -77,6 +78,7 @@ func (c *chooser) choose(candidates []*layout) *layout {
 	if c.rehearse(suggested).Missing != "" {
 		return suggested
 	}
+	c.writes = c.workload.Writes(c.placements(suggested))
 	slices.SortStableFunc(others, func(a, b *layout) int { return cmp.Compare(c.cost(a), c.cost(b)) })
 	best := c.refine(suggested)
 	for _, l := range others[:min(len(others), refined)] {
@@ -109,11 +111,18 @@ func (c *chooser) placements(l *layout) rehearsal.Layout {
 }
 
 // cost is the load of the busier shard, with surcharges for what the application would have to change. A refusal breaks
-// a feature, however rare the statement is.
+// a feature, however rare the statement is. A write of a reference table costs more than its queries: it commits in two
+// phases, and fails while any shard is down.
 func (c *chooser) cost(l *layout) float64 {
-	const perRefusedCall, perChange = 5, 2 * gain
+	const perRefusedCall, perCopiedWrite, perChange = 5, 5, 2 * gain
 	r := c.rehearse(l)
-	return max(r.HomeLoad, r.OtherLoad) + perRefusedCall*r.Refused + perChange*float64(len(r.Refusals)+len(l.blocking))
+	cost := max(r.HomeLoad, r.OtherLoad) + perRefusedCall*r.Refused + perChange*float64(len(r.Refusals)+len(l.blocking))
+	for _, t := range c.tables {
+		if l.reference[t] {
+			cost += perCopiedWrite * c.writes[t.Plain()]
+		}
+	}
+	return cost
 }
 
 // refine finds the tables that are better left at home, or made reference tables.

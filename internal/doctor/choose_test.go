@@ -74,6 +74,11 @@ func TestTheRecordedStatementsChooseTheLayout(t *testing.T) {
 			"select * from issues i, counters c where project_id = $1 and c.id = label":                                 1,
 			"update counters set id = $1": 100,
 		}, byProject + " [labels projects] true [{news its project_id allows NULL}]"},
+		{"a table that is often written is not copied", map[string]uint64{
+			"select * from issues where project_id = $1":                                300,
+			"select * from issues i, counters c where project_id = $1 and c.id = label": 80,
+			"update counters set id = $1":                                               20,
+		}, byProject + " [] true [{news its project_id allows NULL}]"},
 		{"no key helps", map[string]uint64{"select * from issues where id = $1": 50, "select * from log": 50},
 			byProject + " [] false [{news its project_id allows NULL}]"},
 	} {

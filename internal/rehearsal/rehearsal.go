@@ -118,6 +118,17 @@ func (w *Workload) Companions(l Layout) map[string]bool {
 	return names
 }
 
+// Writes returns for each table, by schema.name, the share of the statements that write it.
+func (w *Workload) Writes(l Layout) map[string]float64 {
+	shares := map[string]float64{}
+	w.each(l, func(st *statement, o outcome) {
+		for _, name := range o.written {
+			shares[name] += float64(st.calls) / float64(max(w.record.Queries, st.calls))
+		}
+	})
+	return shares
+}
+
 // each calls visit for the statements that can be routed.
 func (w *Workload) each(l Layout, visit func(*statement, outcome)) {
 	var sharded []bind.ShardedTable

@@ -26,6 +26,7 @@ type outcome struct {
 
 	sharded bool     // it uses a sharded table
 	tables  []string // that it names
+	written []string // those of them that it writes
 }
 
 func (o *outcome) add(more outcome, weight float64) {
@@ -86,7 +87,7 @@ func (r router) route(st *statement) (outcome, error) {
 	if err := st.plan.Route(r.schema, &st.session, &st.text, &st.params, &route); err != nil {
 		return outcome{}, err
 	}
-	sum := outcome{sharded: route.Sharded, tables: route.Tables}
+	sum := outcome{sharded: route.Sharded, tables: route.Tables, written: route.Written}
 	keys := len(route.Keys)
 	if st.plan.Inserts() {
 		keys = r.keysOfRows(st, &route, keys)
