@@ -218,10 +218,10 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
 	const want = "at_rest true, begin_definition true, close_barrier true, decide true, defer_reports true, " +
 		"describe_branch true, fence_load true, forget_references true, function_stamp true, guard true, " +
-		"guard_reference true, guard_truncate true, hold_references true, hold_view true, id_bound true, " +
-		"kept_since true, mute_copies true, note_draw true, note_owner_changed false, note_reference_row true, " +
-		"note_unique true, " +
-		"open_barrier true, owns_key true, pass_barrier true, prepare_commit true, refuse_copy true, " +
+		"guard_reference true, guard_truncate true, hold_key_stamps true, hold_references true, hold_view true, " +
+		"id_bound true, kept_since true, key_stamps true, mute_copies true, note_draw true, " +
+		"note_owner_changed false, note_reference_row true, note_shard_columns true, note_unique true, " +
+		"open_barrier true, owns_key true, pack_row true, pass_barrier true, prepare_commit true, refuse_copy true, " +
 		"release_barrier true, remember_keys true, report true, report_change true, served_since true, " +
 		"serves_all true, serves_digest true, serves_epoch true, serves_key true, serves_keys true, " +
 		"serves_share true, shard_keys true, stage_references true, staged_rows true, " +

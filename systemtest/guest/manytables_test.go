@@ -142,7 +142,7 @@ func countCommands(t *testing.T, groups int) map[string]int64 {
 	}, 0, "item_"+last+" (other key to acct_"+last)
 	measure("table shard --dry-run", func() rig.Result {
 		return a.Run(slices.Concat([]string{"table", "shard", "--by", "id", "--dry-run"}, each("home_#"))...)
-	}, 0, "keyspace h"+last+" follows")
+	}, 0, "add the triggers that refuse rows of other shards")
 	measure("move plan that sequences refuse", plan, 1, "alter sequence public.item_"+last+"_no_seq")
 	c.databases[1].exec(strings.Join(each(`alter sequence item_#_no_seq restart 1000000;`), ""))
 	measure("move plan", plan, 0, "item_"+last+"_peer_fkey does not include the shard key")

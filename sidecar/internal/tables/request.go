@@ -316,10 +316,14 @@ func planShard(t *topology.Topology, s Survey, column string, keyspaces []*keysp
 	}
 	table.Column, table.Step, table.Begun = column, topology.TablePreparing, t.Epoch+1
 	table.Guarded, table.Failure = s.GuardedBy != "", ""
-	p := tablePlan{Table: table, Steps: []string{
-		fmt.Sprintf("on each shard, index the vnode of %s while reads and writes go on", column),
-		"on each shard, add the triggers that refuse rows of other shards",
-	}}
+	p := tablePlan{Table: table}
+	switch index := fmt.Sprintf("on each shard, index the vnode of %s while reads and writes go on", column); {
+	case t.Format() < topology.Format3:
+		p.Steps = append(p.Steps, index)
+	case s.Astray:
+		p.Steps = append(p.Steps, index+", if the table is large; the index is dropped at the end")
+	}
+	p.Steps = append(p.Steps, "on each shard, add the triggers that refuse rows of other shards")
 	if s.Astray {
 		p.Steps = append(p.Steps,
 			fmt.Sprintf("copy the rows that shard %s does not own to their owners; writes of those rows are refused meanwhile", t.Home()),
