@@ -205,8 +205,9 @@ func TestExplainRoute(t *testing.T) {
 	r.gives("s2|$b1|the client names the key", "/* ringside: key=$b1 */ explain (route) select * from users")
 	r.want(r.fill("s2|$b1|by public.users.id"), "explain (route) select * from users where id = $1", r.fill("$b1"))
 	r.gives("s1, s2|NULL|scattered and merged", "explain (route) select * from users")
-	const merge = "explain (route) insert into notes select id, name from users"
-	if row := r.exec(merge); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "ringside table reference") {
+	r.gives("s1, s2|NULL|scattered, and gathered on the home shard", "explain (route) insert into notes select id, name from users")
+	const refused = "explain (route) select query_to_xml('table users', true, true, '')"
+	if row := r.exec(refused); !strings.HasPrefix(row, "NULL|NULL|") || !strings.Contains(row, "several shards") {
 		t.Errorf("a statement that would be refused is explained as %q", row)
 	}
 	rig.Must(t, differ("the columns", dial(t, r.endpoint()).query("explain (route) select 1"),

@@ -177,9 +177,10 @@ func TestRowLocksAcrossShards(t *testing.T) {
 			s.client.exec("update steps set n = 1 where id = 4 and n = 9")
 		}
 	})
-	t.Run("what cannot be right is refused", func(t *testing.T) {
+	t.Run("a join with a list locks the first rows of its order", func(t *testing.T) {
 		const listed = "select id from jobs join unnest(array[2, 1]) u (n) on id = n order by id %s for update of jobs"
-		sides[1].client.wantError("0A000", fmt.Sprintf(listed, "limit 1"))
+		sides[1].client.want("1", fmt.Sprintf(listed, "limit 1"))
+		sides[1].client.wantError("0A000", fmt.Sprintf(listed, "offset 1"))
 		sides[1].client.want("1\n2", fmt.Sprintf(listed, ""))
 	})
 	t.Run("one order has no deadlocks", func(t *testing.T) {

@@ -71,13 +71,13 @@ func TestEveryStatementIsVisible(t *testing.T) {
 		app.exec("select id from users where name = 'secret'")
 		app.exec("select name, avg(id) from users group by 1")
 		app.exec("begin; update users set visits = 1; commit")
-		app.wantError("0A000", "update users set (id) = (select 5) where name = 'secret'")
+		app.wantError("0A000", "update users set id = default where name = 'secret'")
 		app.wantError("22P02", "select 'secret'::int")
 		app.wantError("42601", "select 'it's secret'")
 		app.exec("alter role app password 'secret'")
 		app.exec("do $$ begin perform 'secret'; end $$")
 		app.exec("set app.token = secret")
-		app.wantError("0A000", "update notes set body = 'secret' from users")
+		app.wantError("0A000", "update users set name = 'secret' where ctid = '(0,1)'")
 		awaitStatements(c, map[string]string{
 			"insert into users (id, name) values (?, ...), ...": "1 2 0 two_phase",
 			"select name from users where id = ?":               "2 2 0 shard",
@@ -86,9 +86,9 @@ func TestEveryStatementIsVisible(t *testing.T) {
 			"begin":                       "1 0 0 control",
 			"update users set visits = ?": "1 2 0 streamed",
 			"commit":                      "1 0 0 two_phase",
-			"update users set (id) = (select ?) where name = ?": "1 0 1 refused refused: the statement may change the shard key id",
-			"update notes set body = ? from users": "1 0 1 refused refused: a write of notes, which is not sharded, " +
-				"cannot read several shards",
+			"update users set id = default where name = ?": "1 0 1 refused refused: the statement may change the shard key id",
+			"update users set name = ? where ctid = ?": "1 0 1 refused refused: the system column ctid is not " +
+				"supported in a statement that needs several shards",
 			"select ?::int":             "1 0 1 shard last error: 22P02",
 			"(no valid statement)":      "1 0 1 shard last error: 42601",
 			"alter role app password ?": "1 0 0 ddl",

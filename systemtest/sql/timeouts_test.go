@@ -59,7 +59,8 @@ func TestTimeoutsOfTheRoleAndOfTheSidecar(t *testing.T) {
 // runTimedClients keeps each client busy for so many seconds, all at once.
 func runTimedClients(c *cluster, busy int, clients ...timedClient) {
 	c.Helper()
-	home, other, app := c.keysOn(0, 17000, len(clients)), c.keysOn(1, 17000, len(clients)), connect(c, c.endpoint())
+	home, other := c.keysOn(0, 720_000, len(clients)), c.keysOn(1, 720_000, len(clients))
+	app := connect(c, c.endpoint())
 	var all sync.WaitGroup
 	for i, of := range clients {
 		app.exec("insert into users values ($1), ($2)", home[i], other[i])
