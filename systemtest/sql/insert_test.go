@@ -103,6 +103,9 @@ var insertStatements = []string{
 			on conflict (owner, label) do update set uses = 0`,
 	`select * from tags order by owner collate "C", label`,
 
+	`insert into tags values ('q', (select max(label) from tags where owner = 'h')), ('r', 'y') returning *`,
+	`delete from tags where owner in ('q', 'r')`,
+
 	`insert into tokens (n) values (default), (nextval('shared')), (default) returning n, code`,
 	`insert into tokens default values returning n, code, length(id::text)`,
 	`insert into tokens (n, code) values (nextval('other_numbers'), 'a'), (7, 'b' || nextval('shared')) returning n, code`,
@@ -188,17 +191,11 @@ func insertWithParameters(t *testing.T, c *cluster) {
 
 func insertRefusals(t *testing.T, c *cluster) {
 	app := connect(t, c.endpoint())
-	here, there := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
 	for _, refused := range [][2]string{
-		{"may change id", `insert into people (name) values ('a') on conflict (id) do update set id = 0`},
-		{"notes", `insert into people (name) values ((select body from notes limit 1))`},
+		{"changes the shard key", `insert into tags values ('a', 'x') on conflict (owner, label) do update set owner = 'z'`},
 		{"default", `insert into tags (label) values ('x')`},
-		{"WITH", `with new as (insert into people default values returning id) select * from new`},
-		{"WITH", `with n as (delete from notes returning id) insert into posts (author) select id from n`},
 		{"sequence", `merge into posts using (select) s on author = 1 when not matched then insert (author) values (1)`},
 		{"32 MiB", `insert into posts (author, body) select i, repeat('x', 1 << 20) from generate_series(1, 33) i`},
-		{"uses rows on s2", fmt.Sprintf(`insert into posts (author, body)
-			values (%d, (select name from people where id = %d)), (%[2]d, '')`, here, there)},
 	} {
 		words, sql := refused[0], refused[1]
 		c.tryForms(app, sql)

@@ -114,8 +114,15 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 		r.gives("", "insert into rentals values ($a, null, 1), ($b, null, 1)")
 		r.gives("1", joined+"where r.id = $a for update")
 		r.gives("1", joined+"where r.id = $b for update of r")
-		for _, rest := range []string{"where r.id = $b for update", "where r.id = $b for share of k", "for update"} {
-			r.wantError("0A000", r.ids.Replace(joined+rest))
+		const lock = "select id from kinds where id = 1 for update nowait"
+		for rest, want := range map[string]string{
+			"where r.id = $b for update": "1", "where r.id = $b for share of k": "1", "for update": "1\n1",
+		} {
+			r.exec("begin")
+			r.want(want, r.ids.Replace(joined+rest))
+			r.copies[0].wantError("55P03", lock)
+			r.copies[1].want("1", lock)
+			r.exec("rollback")
 		}
 	})
 	run("triggers act once", func(r referenceTest) {
