@@ -90,6 +90,7 @@ type Backend struct {
 type failure struct {
 	err     error
 	version int
+	imposed bool // by Fail, so the server goes on with the statement
 }
 
 // Fault says how far the server had got when a session failed. It has run no later message before the next Sync, if it
@@ -176,7 +177,12 @@ func (be *Backend) ResumeRead() { be.conn.ResumeRead() }
 func (be *Backend) Failed() bool { return be.failure.err != nil }
 
 // Fail has TakeError return err, unless there is an earlier one.
-func (be *Backend) Fail(err error) { be.failAt(err, be.client.StatementVersion()) }
+func (be *Backend) Fail(err error) {
+	if !be.Failed() {
+		be.failAt(err, be.client.StatementVersion())
+		be.failure.imposed = true
+	}
+}
 
 func (be *Backend) failAt(err error, version int) {
 	if be.failure.err == nil {

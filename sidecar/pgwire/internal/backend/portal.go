@@ -96,7 +96,7 @@ func (p *portal) Resume() { p.be.unpause() }
 func (p *portal) Running() bool { return p.be.Busy() && p.be.cancels == 0 }
 
 func (p *portal) Cancel() {
-	if !p.be.Failed() {
+	if !p.be.Failed() || p.be.failure.imposed {
 		p.be.Cancel(func() {})
 	}
 }

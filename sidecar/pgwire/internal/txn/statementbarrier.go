@@ -57,7 +57,7 @@ func (b *statementBarrier) expire() {
 			s.Fail(errHeldTooLong(s.Shard(), b.limits.hold, "Repeat the transaction. Under REPEATABLE READ, a query "+
 				"that joins home or reference tables with gathered rows can take any time."))
 			b.c.task.Wake()
-			return // a session that has failed is not asked to cancel
+			return
 		}
 	}
 }
