@@ -65,25 +65,32 @@ func (k *keyChanges) note(readings []string, now time.Time) {
 	}
 }
 
+// keyFollower is the part of an attempt that moves rows whose key it changes, and misses none that others move.
+type keyFollower struct {
+	*scattered
+	changes *keyChanges
+	stamps  []*Cursor // the readings
+}
+
 // readsStamps reports whether the attempt could miss a row that changes its shard.
-func (s *scattered) readsStamps() bool {
-	return len(s.prepared.Changed) > 0 && len(s.sessions) > 1 && !s.gathers() && s.topology.Format() >= topology.Format3 &&
-		!s.prepared.NeverWaits // a row that is being moved is locked, so such a query may pass over it
+func (f *keyFollower) readsStamps() bool {
+	return len(f.prepared.Changed) > 0 && len(f.sessions) > 1 && !f.gathers() && f.topology.Format() >= topology.Format3 &&
+		!f.prepared.NeverWaits // a row that is being moved is locked, so such a query may pass over it
 }
 
 // savesForKeys reports whether the attempt needs a savepoint although its batch could be repeated.
-func (s *scattered) savesForKeys() bool {
-	return s.prepared.Rekey != nil || len(s.prepared.Changed) > 0 && s.Now().Before(s.shares.savesUntil)
+func (f *keyFollower) savesForKeys() bool {
+	return f.prepared.Rekey != nil || len(f.prepared.Changed) > 0 && f.Now().Before(f.shares.savesUntil)
 }
 
-func (s *scattered) changedTables() []byte { return wire.Array(wire.OIDBytea, s.prepared.Changed) }
+func (f *keyFollower) changedTables() []byte { return wire.Array(wire.OIDBytea, f.prepared.Changed) }
 
-func (s *scattered) askStamps(session Session) error {
-	if !s.readsStamps() {
+func (f *keyFollower) askStamps(session Session) error {
+	if !f.readsStamps() {
 		return nil
 	}
-	c, err := s.open(session, Request{Statement: keyStampsStatement, Arguments: wire.BinaryArguments(s.changedTables())})
-	s.stamps = append(s.stamps, c)
+	c, err := f.open(session, Request{Statement: keyStampsStatement, Arguments: wire.BinaryArguments(f.changedTables())})
+	f.stamps = append(f.stamps, c)
 	return err
 }
 
@@ -101,58 +108,58 @@ func distinctStamps(readings []*Cursor) (distinct []string) {
 func stampsAgree(readings []*Cursor) bool { return len(distinctStamps(readings)) < 2 }
 
 // confirmStamps follows the last row that the parts change or lock.
-func (s *scattered) confirmStamps() error {
-	if len(s.stamps) == len(s.sessions) { // the parts were fetched in portions
-		for _, session := range s.sessions {
-			if err := s.askStamps(session); err != nil {
+func (f *keyFollower) confirmStamps() error {
+	if len(f.stamps) == len(f.sessions) { // the parts were fetched in portions
+		for _, session := range f.sessions {
+			if err := f.askStamps(session); err != nil {
 				return err
 			}
 		}
 	}
-	if err := s.Sessions.Settle(s.sessions...); err != nil || stampsAgree(s.stamps) {
+	if err := f.Sessions.Settle(f.sessions...); err != nil || stampsAgree(f.stamps) {
 		return err
 	}
 	return errStampsDiffer
 }
 
 // followKeys completes the rows of an attempt. It returns errStampsDiffer if they may lack one.
-func (s *scattered) followKeys() error {
-	switch p := s.prepared; {
-	case s.moves():
-		return s.moveRows()
-	case !s.readsStamps():
+func (f *keyFollower) followKeys() error {
+	switch p := f.prepared; {
+	case f.moves():
+		return f.moveRows()
+	case !f.readsStamps():
 		return nil
-	case !stampsAgree(s.stamps):
+	case !stampsAgree(f.stamps):
 		return errStampsDiffer
-	case p.Writes && s.fetch > 0: // a server runs all of a write before its first row
-		return s.confirmStamps()
+	case p.Writes && f.fetch > 0: // a server runs all of a write before its first row
+		return f.confirmStamps()
 	}
-	rows, count := s.rows, int64(0)
-	return s.readAhead(func() (wire.Message, error) {
+	rows, count := f.rows, int64(0)
+	return f.readAhead(func() (wire.Message, error) {
 		row, err := rows()
 		if row != nil || err != nil {
 			count++
 			return row, err
 		}
-		if s.prepared.Locking == scatter.LockInTurn && count == s.limit.rows { // any rows will do
+		if f.prepared.Locking == scatter.LockInTurn && count == f.limit.rows { // any rows will do
 			return nil, nil
 		}
-		return nil, s.confirmStamps()
+		return nil, f.confirmStamps()
 	})
 }
 
 // readAhead sets the rows of the attempt, and takes the first ones now. It locks no more than the client has asked for.
-func (s *scattered) readAhead(rows func() (wire.Message, error)) error {
+func (f *keyFollower) readAhead(rows func() (wire.Message, error)) error {
 	var ahead []byte
 	ended := false
-	for !ended && len(ahead) < maxReadAhead && (s.fetch == 0 || len(ahead) == 0) {
+	for !ended && len(ahead) < maxReadAhead && (f.fetch == 0 || len(ahead) == 0) {
 		row, err := rows()
 		if err != nil {
 			return err
 		}
 		ahead, ended = append(ahead, row...), row == nil
 	}
-	s.rows = func() (row wire.Message, err error) {
+	f.rows = func() (row wire.Message, err error) {
 		if len(ahead) > 0 {
 			size := wire.Size(ahead)
 			row, ahead = ahead[:size], ahead[size:]
@@ -169,55 +176,55 @@ func (s *scattered) readAhead(rows func() (wire.Message, error)) error {
 
 // repeatsForKeys takes the outcome of an attempt. It reports true if it has undone the attempt, which is to be repeated
 // because of a changed shard key. Otherwise it returns the error that stands.
-func (s *scattered) repeatsForKeys(err error) (bool, error) {
+func (f *keyFollower) repeatsForKeys(err error) (bool, error) {
 	switch {
 	case errors.Is(err, errStampsDiffer):
-		if s.shares.savesUntil = s.Now().Add(savesFor); s.saved == nil {
-			return false, sqlerr.Conflict(s.home.Shard(), "%v", err)
+		if f.shares.savesUntil = f.Now().Add(savesFor); f.saved == nil {
+			return false, sqlerr.Conflict(f.home.Shard(), "%v", err)
 		}
-		s.changes.note(distinctStamps(s.stamps), s.Now())
-		if err = s.undo(); err == nil {
-			err = s.awaitStamps()
+		f.changes.note(distinctStamps(f.stamps), f.Now())
+		if err = f.undo(); err == nil {
+			err = f.awaitStamps()
 		}
-	case leavesShard(err) && s.prepared.Rekey != nil:
-		if err = s.refuseMove(); err == nil {
-			s.changes.moves, err = true, s.undo()
+	case leavesShard(err) && f.prepared.Rekey != nil:
+		if err = f.refuseMove(); err == nil {
+			f.changes.moves, err = true, f.undo()
 		}
 	default:
-		return false, s.ofMove(err)
+		return false, f.ofMove(err)
 	}
-	if err == nil && s.text == &s.statement.Scanned {
-		s.Execution.kept = s.plans.find(s.statement, s.planSource())
+	if err == nil && f.text == &f.statement.Scanned {
+		f.Execution.kept = f.plans.find(f.statement, f.planSource())
 	}
 	return err == nil, err
 }
 
 // awaitStamps precedes a repetition.
-func (s *scattered) awaitStamps() error {
-	starved := s.Now().Sub(s.changes.began) >= starvedAfter
-	if !starved && s.Now().Sub(s.changes.since) < stuckAfter {
-		if s.changes.pause > 0 {
-			s.Task.WaitAtMost(s.changes.pause, func() bool { return false })
+func (f *keyFollower) awaitStamps() error {
+	starved := f.Now().Sub(f.changes.began) >= starvedAfter
+	if !starved && f.Now().Sub(f.changes.since) < stuckAfter {
+		if f.changes.pause > 0 {
+			f.Task.WaitAtMost(f.changes.pause, func() bool { return false })
 		}
-		return s.Task.Interrupted()
+		return f.Task.Interrupted()
 	}
-	sessions, err := s.enlist(ShardsWith(s.topology, nil)...)
+	sessions, err := f.enlist(ShardsWith(f.topology, nil)...)
 	if err != nil {
 		return err
 	}
-	s.saved, s.changes.readings = sessions, nil
+	f.saved, f.changes.readings = sessions, nil
 	for _, session := range sessions {
 		session.Post(savepointStatement, wire.NoArguments)
 	}
-	switch held, err := s.holdStamps(sessions, nil); {
+	switch held, err := f.holdStamps(sessions, nil); {
 	case err != nil:
 		return err
 	case !stampsAgree(held):
-		if err := s.renewStamps(); err != nil {
+		if err := f.renewStamps(); err != nil {
 			return err
 		}
 	case !starved:
-		return s.undo() // which releases the lock
+		return f.undo() // which releases the lock
 	}
 	for _, session := range sessions {
 		session.Post(releaseStatement, wire.NoArguments)
@@ -226,29 +233,29 @@ func (s *scattered) awaitStamps() error {
 }
 
 // renewStamps gives the tables a new stamp on all shards that have rows.
-func (s *scattered) renewStamps() error {
-	sessions, err := s.Sessions.Enlist(bind.Writes, ShardsWith(s.topology, nil)...)
+func (f *keyFollower) renewStamps() error {
+	sessions, err := f.Sessions.Enlist(bind.Writes, ShardsWith(f.topology, nil)...)
 	if err == nil {
-		_, err = s.holdStamps(sessions, wire.Int8(rand.Int64()))
+		_, err = f.holdStamps(sessions, wire.Int8(rand.Int64()))
 	}
 	return err
 }
 
 // holdStamps takes the first shard's lock before the others, so that two transactions do not deadlock for them.
-func (s *scattered) holdStamps(sessions []Session, stamp []byte) (held []*Cursor, _ error) {
+func (f *keyFollower) holdStamps(sessions []Session, stamp []byte) (held []*Cursor, _ error) {
 	var a wire.Arguments
-	a.Add(wire.OIDByteaArray, wire.BinaryFormat, s.changedTables())
+	a.Add(wire.OIDByteaArray, wire.BinaryFormat, f.changedTables())
 	a.Add(wire.OIDInt8, wire.BinaryFormat, stamp)
 	r := Request{Statement: holdStampsStatement, Arguments: a.Encode(nil)}
 	for _, group := range [][]Session{sessions[:1], sessions[1:]} {
 		for _, session := range group {
-			c, err := s.open(session, r)
+			c, err := f.open(session, r)
 			if err != nil {
 				return nil, err
 			}
 			held = append(held, c)
 		}
-		if err := s.Sessions.Settle(group...); err != nil {
+		if err := f.Sessions.Settle(group...); err != nil {
 			return nil, err
 		}
 	}

@@ -82,7 +82,7 @@ func (s *scattered) sendParts() error {
 			return err
 		}
 	}
-	s.submitParts(s.text == &s.statement.Scanned && !s.gathers() && !s.moves() && r.Fetch == 0 && !r.Paused)
+	s.submitParts(s.text == &s.statement.Scanned && !s.gathers() && !s.follower.moves() && r.Fetch == 0 && !r.Paused)
 	return nil
 }
 
@@ -106,7 +106,7 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 			return err
 		}
 	}
-	if err := s.askStamps(session); err != nil {
+	if err := s.follower.askStamps(session); err != nil {
 		return err
 	}
 	r.Arguments, r.Bound = s.argumentsOn(session).Encode(formats), s.openBarrier(session)
@@ -125,7 +125,7 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 		s.barrier.Open(session)
 	}
 	if s.prepared.Writes || r.Fetch == 0 && !r.Paused { // the part has then changed or locked all its rows
-		return s.askStamps(session)
+		return s.follower.askStamps(session)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 	switch {
 	case s.gathers():
 		return r, travelFormats(p.parts)
-	case p.SumsCounts, s.moves():
+	case p.SumsCounts, s.follower.moves():
 		return r, []int16{wire.BinaryFormat}
 	case p.Locking == scatter.LockInTurn:
 		r.Paused = true
@@ -184,7 +184,7 @@ func (s *scattered) sqlOfParts() []byte {
 		return []byte(sql)
 	}
 	part := p.Parts[0].SQL
-	if s.moves() {
+	if s.follower.moves() {
 		part = p.Rekey.Select
 	}
 	if s.barrier == nil || !p.Writes {

@@ -33,14 +33,14 @@ func leavesShard(err error) bool {
 }
 
 // moves reports whether the attempt follows the plan's Rekey.
-func (s *scattered) moves() bool {
-	return s.changes.moves && s.prepared != nil && s.prepared.Rekey != nil && s.prepared.Rekey.Obstacle == ""
+func (f *keyFollower) moves() bool {
+	return f.changes.moves && f.prepared != nil && f.prepared.Rekey != nil && f.prepared.Rekey.Obstacle == ""
 }
 
 // refuseMove returns nil if the statement can move rows.
-func (s *scattered) refuseMove() error {
-	switch obstacle := s.prepared.Rekey.Obstacle; {
-	case s.topology.Format() < topology.Format3: // sidecars of the releases do not read the stamps
+func (f *keyFollower) refuseMove() error {
+	switch obstacle := f.prepared.Rekey.Obstacle; {
+	case f.topology.Format() < topology.Format3: // sidecars of the releases do not read the stamps
 		return sqlerr.Refuse(sqlerr.NotSupported, "Run ringside cluster upgrade. "+moveCure,
 			"%s, and the cluster's format does not allow that", mustMove)
 	case obstacle != "":
@@ -50,10 +50,10 @@ func (s *scattered) refuseMove() error {
 }
 
 // ofMove restates an error that an UPDATE on one server would not have had.
-func (s *scattered) ofMove(err error) error {
+func (f *keyFollower) ofMove(err error) error {
 	pg, _ := errors.AsType[*pgconn.PgError](err)
 	switch {
-	case !s.moves():
+	case !f.moves():
 	case errors.Is(err, errTooManyRows):
 		return sqlerr.Refuse(sqlerr.NotSupported, "Change fewer rows at a time.",
 			"an UPDATE that moves rows to other shards cannot change more than %d MiB of rows", maxGathered>>20)
@@ -61,9 +61,9 @@ func (s *scattered) ofMove(err error) error {
 		return sqlerr.Refuse(sqlerr.NotSupported,
 			"Grant the role SELECT, INSERT and DELETE on the table, and SELECT on the tables that refer to it.",
 			"%s, and the role may not move it: %s", mustMove, pg.Message)
-	case pg != nil && pg.Code == "23505" && s.confinement.check == byFilter:
+	case pg != nil && pg.Code == "23505" && f.confinement.check == byFilter:
 		// The shard may have a copy of the old row, which a move is bringing or has left behind.
-		return sqlerr.Conflict(s.home.Shard(), "a row with a new shard key conflicts while rows are being moved: %s", pg.Message)
+		return sqlerr.Conflict(f.home.Shard(), "a row with a new shard key conflicts while rows are being moved: %s", pg.Message)
 	}
 	return err
 }
@@ -89,20 +89,20 @@ type shardChanges struct{ leave, stay, arrive newRows }
 
 // rowMover stores the rows that the parts of an attempt have locked.
 type rowMover struct {
-	*scattered
+	*keyFollower
 	*scatter.Rekey
 	byShard []shardChanges // by the index of the session
 }
 
 // moveRows sets the columns and the rows of the result.
-func (s *scattered) moveRows() error {
-	m := rowMover{scattered: s, Rekey: s.prepared.Rekey, byShard: make([]shardChanges, len(s.sessions))}
+func (f *keyFollower) moveRows() error {
+	m := rowMover{keyFollower: f, Rekey: f.prepared.Rekey, byShard: make([]shardChanges, len(f.sessions))}
 	for _, step := range []func() error{m.sortRows, m.removeRows, m.storeRows} {
 		if err := step(); err != nil {
 			return err
 		}
 	}
-	s.columns, s.rows = s.parts[0].columns, s.anyRow(s.parts)
+	f.columns, f.rows = f.parts[0].columns, f.anyRow(f.parts)
 	return nil
 }
 

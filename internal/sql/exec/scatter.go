@@ -52,8 +52,7 @@ type scattered struct {
 	saved    []Session // that have a savepoint from before the attempt
 	asked    []*Cursor // for each answer that a kept plan rests on
 	stamp    *Cursor   // of the home shard's functions, if the plan calls any
-	stamps   []*Cursor // see keystamps.go
-	changes  *keyChanges
+	follower *keyFollower
 
 	// These are set by start.
 	columns []wire.Column
@@ -94,8 +93,8 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 	held, changes := x.holds, keyChanges{began: x.Now()}
 	for {
 		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
-		x.kept, x.holds, s.changes = nil, held, &changes
-		again, err := s.repeatsForKeys(s.start())
+		x.kept, x.holds, s.follower = nil, held, &keyFollower{scattered: s, changes: &changes}
+		again, err := s.follower.repeatsForKeys(s.start())
 		switch {
 		case again:
 			continue
@@ -147,7 +146,7 @@ func (s *scattered) start() error {
 		s.prepared = &prepared{GenericPlan: built}
 	}
 	// Other plans fail by themselves if their result does not fit the client's statement.
-	if p := s.prepared; p.Staged() || p.FinalWrites || s.moves() || len(p.Lookups) > 0 && !s.kept {
+	if p := s.prepared; p.Staged() || p.FinalWrites || s.follower.moves() || len(p.Lookups) > 0 && !s.kept {
 		if err := s.confirmColumns(p.GenericPlan); err != nil || p.Staged() {
 			return err
 		}
@@ -165,7 +164,7 @@ func (s *scattered) start() error {
 	if err := s.combine(); err != nil {
 		return err
 	}
-	if err := s.followKeys(); err != nil {
+	if err := s.follower.followKeys(); err != nil {
 		return err
 	}
 	if s.result != nil && !slices.EqualFunc(s.columns, s.result, sameType) {
@@ -178,7 +177,7 @@ func (s *scattered) start() error {
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.savesForKeys()
+	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys()
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
 	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
 		s.Sessions.NeedsBarrier() {
