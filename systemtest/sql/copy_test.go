@@ -314,6 +314,9 @@ func (c copyTest) pgDump() {
 	rig.Command{}.Run(c, c.postgresTool("pg_restore"), "--clean", "--if-exists", "--use-list", list,
 		"--dbname", c.endpoint(), archive).Succeeds()
 	sameLines(c.t, "restored with the definitions", all(app), want)
+	connect(c.t, c.direct(0, "ringside")).want("50", "select count(*) from cp.items") // a dropped table is forgotten
+	c.First().MustRun("table", "shard", "cp.items", "cp.tickets", "--by", "id", "--wait")
+	sameLines(c.t, "sharded again", all(app), want)
 	sameLines(c.t, "on the shards", c.rowsOnShards("cp.items", "id"), sortedLines(plain.exec("table cp.items")))
 	rig.Must(c.t, differ("a new id", app.copyFrom("copy cp.tickets (title) from stdin", "f\n"), "COPY 1"))
 }

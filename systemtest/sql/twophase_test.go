@@ -138,7 +138,8 @@ func stuckOrphan(b *bank) {
 		b.Errorf("the removal of the deciding shard: %+v", out)
 	}
 	rig.Eventually(b, func() error {
-		if out := b.survivor.Run("status"); !strings.Contains(out.Stdout, `grant app to ringside`) {
+		// The check of the role's rights names the same cure, and may do so before the branch is overdue.
+		if out := b.survivor.Run("status"); !rig.ContainsAll(out.Stdout, "cannot be finished", `grant app to ringside`) {
 			return fmt.Errorf("the status lacks the cure: %+v", out)
 		}
 		return nil
