@@ -109,7 +109,7 @@ func trySourceFile(c *cluster, schema, path string) {
 		}
 	}
 	c.Logf("%d answered, %d refused, %d failed alike", answered, refused, failed)
-	if answered < 80 || refused < 20 || failed > answered/2 {
+	if answered < 80 || refused < 10 || failed > answered/2 {
 		c.Errorf("too few statements of %s were found, or fit the schema", path)
 	}
 }

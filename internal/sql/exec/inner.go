@@ -29,8 +29,8 @@ type inner struct {
 	stores bool
 
 	// These are of an INSERT, which may turn out to need stages.
-	spareIDs  []drawnIDs
-	evaluated bool // it has run a function that may write
+	spareIDs, takenIDs []drawnIDs // that it may use, and that its plan has
+	evaluated          bool       // it has run a function that may write
 }
 
 type drawnIDs struct {

@@ -77,6 +77,7 @@ func (x *Execution) insertInStages(refusal error) error {
 	if err := x.confirmColumns(built); err != nil {
 		return err
 	}
+	x.spareIDs = append(x.takenIDs, x.spareIDs...) // no row has them
 	return x.runStages(built)
 }
 

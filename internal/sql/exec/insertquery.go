@@ -18,14 +18,13 @@ import (
 
 // draw first takes the ids that the same INSERT has drawn before it was given stages.
 func (x *Execution) draw(d insert.Draw) (values []int64, err error) {
-	if i := slices.IndexFunc(x.spareIDs, func(s drawnIDs) bool { return s.Draw == d }); i >= 0 && x.sink != nil {
+	if i := slices.IndexFunc(x.spareIDs, func(s drawnIDs) bool { return s.Draw == d }); i >= 0 {
 		values, x.spareIDs = x.spareIDs[i].values, slices.Delete(slices.Clone(x.spareIDs), i, i+1)
-		return values, nil
+	} else if values, err = x.drawNew(d); err != nil {
+		return nil, err
 	}
-	if values, err = x.drawNew(d); x.sink == nil {
-		x.spareIDs = append(x.spareIDs, drawnIDs{d, values})
-	}
-	return values, err
+	x.takenIDs = append(x.takenIDs, drawnIDs{d, values})
+	return values, nil
 }
 
 func (x *Execution) drawNew(d insert.Draw) ([]int64, error) {
