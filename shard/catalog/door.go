@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -33,6 +34,8 @@ const (
 
 // errNoDoor says that tickets cannot be had at all: they would be nobody's behind a connection pooler, or the catalog did not answer a moment ago.
 var errNoDoor = errors.New("the catalog gives no tickets")
+
+var errPooled = errors.New("the other clients of its connection pooler would inherit the lock")
 
 // doors are the tickets that this sidecar holds, all of them locks of one session, which is the pool's again while there are none.
 type doors struct {
@@ -114,52 +117,58 @@ func (c *Catalog) ticket(ctx context.Context, door string, tickets int) (int32, 
 	if d.silent || time.Now().Before(d.shut) {
 		return 0, errNoDoor
 	}
-	var free []int32
-	for _, key := range ticketsOf(door, tickets) {
-		if !d.held[key] {
-			free = append(free, key)
-		}
-	}
-	if len(free) == 0 || ctx.Err() != nil {
+	if ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
 	// The caller's patience is not the catalog's: a statement that is cut off costs the session and every ticket.
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), doorCall)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
+	keys := ticketsOf(door, tickets)
+	key, err := c.lockOne(call, keys)
+	// One lost session says nothing about the catalog, and while the doors are shut nothing limits the logins.
+	if err != nil && !errors.Is(err, errPooled) && call.Err() == nil && c.connectionLost(err) {
+		key, err = c.lockOne(call, keys)
+	}
+	if err != nil {
+		c.shutDoors(err)
+		return 0, errors.Join(errNoDoor, err)
+	}
+	return key, nil
+}
+
+// lockOne takes one of these locks that no caller holds, and returns its key or 0. c.doors.mu is held.
+func (c *Catalog) lockOne(ctx context.Context, keys []int32) (int32, error) {
+	d := &c.doors
+	free := slices.DeleteFunc(slices.Clone(keys), func(key int32) bool { return d.held[key] })
+	if len(free) == 0 {
+		return 0, nil
+	}
 	if d.conn == nil {
 		c.idle.hold()
-		conn, err := c.db.Acquire(call)
+		conn, err := c.db.Acquire(ctx)
+		if err == nil && pgpool.Shared(conn.Conn()) {
+			conn.Release()
+			err = errPooled
+		}
 		if err != nil {
 			c.idle.end()
-			c.shutDoors(err)
-			return 0, errors.Join(errNoDoor, err)
-		}
-		if pgpool.Shared(conn.Conn()) { // the pooler's other clients would inherit the lock
-			conn.Release()
-			c.idle.end()
-			c.shutDoors(nil)
-			return 0, errNoDoor
+			return 0, err
 		}
 		d.conn, d.held = conn, map[int32]bool{}
 		d.renewal = time.AfterFunc(renewEvery, func() { c.renew(conn) })
 	}
 	var key int32
 	var idle string
-	err := d.conn.QueryRow(call, doorSQL, pgx.QueryExecModeExec, int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
-	if err != nil {
-		c.shutDoors(err)
-		c.drop(err)
-		return 0, errors.Join(errNoDoor, err)
-	}
-	if key > 0 {
+	err := d.conn.QueryRow(ctx, doorSQL, pgx.QueryExecModeExec, int32(lockDoor), free, d.mayIdle()).Scan(&idle, &key)
+	if err == nil && key > 0 {
 		if len(d.held) == 0 {
 			d.idle = idle
 		}
 		d.held[key] = true
 	}
-	c.drop(nil)
-	return key, nil
+	c.drop(err)
+	return key, err
 }
 
 // shutDoors follows a call that brought no word about tickets. c.doors.mu is held.

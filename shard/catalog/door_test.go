@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -64,7 +66,13 @@ func TestADoorIsFreeWhenItsHolderIsGone(t *testing.T) {
 	if _, err := other.Enter(ctx, "s1", 1); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
-	sql(t, dsn, `select pg_terminate_backend(pid)::text from pg_locks where locktype = 'advisory' and classid = 1381171205 and database = (select oid from pg_database where datname = current_database())`)
+	// The negative keys of the class are the slots of idle sessions, of which the other sidecar has one too.
+	ended := sql(t, dsn, `select count(*) filter (where pg_terminate_backend(pid, 60000))::text from pg_locks
+		where locktype = 'advisory' and classid = 1381171205 and objid::int > 0
+		and database = (select oid from pg_database where datname = current_database())`)
+	if ended != "1" {
+		t.Fatalf("%s sessions held a permit", ended)
+	}
 	again, err := other.Enter(t.Context(), "s1", 1)
 	if err != nil {
 		t.Fatal(err)
@@ -74,6 +82,33 @@ func TestADoorIsFreeWhenItsHolderIsGone(t *testing.T) {
 	if leave, err = dead.Enter(t.Context(), "s1", 1); err != nil {
 		t.Errorf("after its session was lost: %v", err)
 	} else {
+		leave()
+	}
+}
+
+// The pool cannot know of a session that ends while a statement is on its way.
+func TestAPermitIsAskedForAgainOnANewSession(t *testing.T) {
+	for _, holds := range []bool{false, true} {
+		var cut atomic.Bool
+		_, dsn := rig.RelayDSN(t, rig.Postgres(t).Database(t), func() (toServer, toClient rig.Copier) {
+			return rig.Observe(func(sent []byte) error {
+				if bytes.Contains(sent, []byte(doorSQL)) && cut.Swap(false) {
+					return io.ErrClosedPipe
+				}
+				return nil
+			}), nil
+		})
+		c := open(t, dsn+"&sslmode=disable")
+		if holds {
+			leave, err := c.Enter(t.Context(), "s2", 1)
+			rig.Must(t, err)
+			defer leave()
+		}
+		cut.Store(true)
+		leave, err := c.Enter(t.Context(), "s1", 1)
+		if err != nil || cut.Load() {
+			t.Fatalf("with another permit: %v; the session was lost: %v; %v", holds, !cut.Load(), err)
+		}
 		leave()
 	}
 }
