@@ -12,17 +12,21 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+	"golang.org/x/sync/semaphore"
 
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard"
 	"ringside/sidecar/pgwire/internal/login"
 )
+
+// departureWait is how long a client waits for another to leave. One that has closed its connection counts until its
+// session has ended or been cancelled, and an application that reconnects at once is within its limit all the same.
+const departureWait = 3 * eofGrace
 
 var errTooManyOthers = &login.Error{
 	Code: sqlerr.NoSession, Message: "sorry, too many clients of other databases already",
@@ -35,17 +39,26 @@ type otherDatabases struct {
 	cfg  *Config
 	deps *Deps
 
-	clients atomic.Int64
+	clients *semaphore.Weighted
 	mu      sync.Mutex
 	cancels map[login.CancelKey]func(context.Context) error
 }
 
-// serve returns when the client has left or ctx has ended, or at once with a refusal. The caller closes the connection.
+func newOtherDatabases(cfg *Config, deps *Deps) *otherDatabases {
+	return &otherDatabases{
+		cfg: cfg, deps: deps, clients: semaphore.NewWeighted(int64(cfg.MaxOtherClients)),
+		cancels: map[login.CancelKey]func(context.Context) error{},
+	}
+}
+
+// serve returns when the client has left or ctx has ended, or with a refusal. The caller closes the connection.
 func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Error {
-	defer o.clients.Add(-1)
-	if int(o.clients.Add(1)) > o.cfg.MaxOtherClients {
+	waiting, stop := context.WithTimeout(ctx, departureWait)
+	defer stop()
+	if o.clients.Acquire(waiting, 1) != nil {
 		return errTooManyOthers
 	}
+	defer o.clients.Release(1)
 	if files := o.deps.Descriptors; files != nil {
 		if !files.Borrow(1) {
 			return errTooManyOthers

@@ -50,7 +50,7 @@ func New(cfg Config, deps Deps) (s *Server, err error) {
 	s = &Server{cfg: cfg, deps: deps, ready: make(chan struct{})}
 	s.Reload(cfg)
 	s.deps.User = s.user
-	s.others = &otherDatabases{cfg: &s.cfg, deps: &s.deps, cancels: map[login.CancelKey]func(context.Context) error{}}
+	s.others = newOtherDatabases(&s.cfg, &s.deps)
 	if s.engines, err = newEngines(cfg, s.deps); err != nil {
 		return nil, err
 	}

@@ -86,8 +86,12 @@ func TestOtherDatabasesOfTheHomeServer(t *testing.T) {
 
 	t.Run("max_other_clients, and a stop", func(t *testing.T) {
 		admin.await("2", "select count(*) from pg_stat_activity where datname = 'postgres' and usename is not null")
-		idle, busy := dial(t, port("template1")), dial(t, port("template1"))
+		idle, leaving := dial(t, port("template1")), dial(t, port("template1"))
 		rig.Must(t, loginRefused(port("postgres"), "53300", "max_other_clients"))
+		leaving.send(msgQuery("select pg_sleep(600)")) // so its session outlasts it
+		admin.await("PgSleep", "select wait_event from pg_stat_activity where pid = $1", leaving.PID)
+		leaving.drop()
+		busy := dial(t, port("template1"))
 		busy.send(msgQuery("do $$ begin perform pg_sleep(600); end $$"))
 		admin.await("PgSleep", "select wait_event from pg_stat_activity where pid = $1", busy.PID)
 		c.For(t).First().MustStop()
