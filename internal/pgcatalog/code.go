@@ -36,6 +36,14 @@ type Action struct {
 	Causes Events `json:"causes"`
 }
 
+// Reference is a foreign key.
+type Reference struct {
+	Name  string      `json:"name"`
+	To    uint32      `json:"to"`
+	Pairs [][2]string `json:"pairs"` // each column with the one that it refers to
+	Local bool        `json:"local"` // as of a ForeignKey
+}
+
 // Argument is an input of a function.
 type Argument struct {
 	Name string `json:"name"` // empty if it has none
@@ -110,6 +118,15 @@ actions (rel, list) as materialized (
 		'causes', case when a.kind = 'd' then 144 when a.kind = 'n' then 16 else a.after end))
 	from pg_constraint k, lateral (values (8, k.confdeltype), (16, k.confupdtype)) a (after, kind)
 	where k.contype = 'f' and a.kind not in ('a', 'r') group by 1
+),
+refers (rel, list) as materialized (
+	select k.conrelid, json_agg(json_build_object('name', k.conname, 'to', k.confrelid::int8,
+		'local', nullif((k.tableoid, k.oid) in (select classoid, objoid from vouched), false),
+		'pairs', (select json_agg(array[
+				(select a.attname from pg_attribute a where (a.attrelid, a.attnum) = (k.conrelid, c.own)),
+				(select a.attname from pg_attribute a where (a.attrelid, a.attnum) = (k.confrelid, c.other))])
+			from unnest(k.conkey, k.confkey) c (own, other))) order by k.conname)
+	from pg_constraint k where k.contype = 'f' group by 1
 )`
 
 // argumentsSQL lists the inputs of the function p.

@@ -20,6 +20,8 @@ type Relation struct {
 	Uses    Uses     `json:"uses"`    // by its policies and rules, which include the definition of a view
 	Code    []Code   `json:"code"`
 	Actions []Action `json:"actions"` // of the foreign keys that refer to it
+	// Refers are its own foreign keys.
+	Refers []Reference `json:"refers"`
 	// Reacts says that it has a rule for writes, or a trigger that is not ringside's and can fire.
 	Reacts bool `json:"reacts"`
 	// GuardedBy is the shard column that the guard on this table names. It is empty in a partition of that table.

@@ -151,7 +151,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 			where o.option_name = 'security_barrier'),
 		'checked', (select true from pg_options_to_table(r.reloptions) o where o.option_name = 'check_option'),
 		'parents', (select json_agg(h.inhparent::int8) from pg_inherits h where h.inhrelid = r.oid),
-		'code', e.list, 'actions', o.list,
+		'code', e.list, 'actions', o.list, 'refers', b.list,
 		'reacts', nullif(r.relhastriggers and exists (select from pg_trigger t join pg_proc p on p.oid = t.tgfoid
 				join pg_namespace s on s.oid = p.pronamespace
 				where t.tgrelid = r.oid and not t.tgisinternal and t.tgenabled <> 'D' and s.nspname <> 'ringside')
@@ -163,6 +163,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	left join policies y on y.polrelid = r.oid and r.relrowsecurity
 	left join code e on e.rel = r.oid
 	left join actions o on o.rel = r.oid
+	left join refers b on b.rel = r.oid
 	left join pg_index x on x.indexrelid = r.oid
 	left join lateral (` + involvedSQL + `) i on true
 	left join guarded g on g.tbl::oid = r.oid

@@ -241,6 +241,10 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	switch pg.Code {
 	case sqlerr.WrongState:
 		return (*Session)(l).explainUndefined(pg)
+	case sqlerr.ForeignKeyViolation:
+		if c := l.client; c != nil && c.tx != nil {
+			return explainMissingParent(l.m.topology(), c.tx.schema, pg)
+		}
 	case sqlerr.LaterEpoch, sqlerr.NotOwner, sqlerr.Frozen, sqlerr.Closed:
 		if refusal := unseenReferenceWrite(l.claims.Since, pg); refusal != nil {
 			return refusal

@@ -1,0 +1,42 @@
+package bind
+
+import (
+	"slices"
+
+	"ringside/internal/pgcatalog"
+)
+
+// MayReferAcross reports whether a foreign key of a sharded table or partition may refer to a row on another shard:
+// it leads to a sharded table without joining the shard keys, and no comment vouches for it.
+func (s *Schema) MayReferAcross(table Name, constraint string) bool {
+	from := s.relations[table]
+	if from == nil || from.kind != shardedRelation {
+		return false
+	}
+	k, found := referenceNamed(from.row, constraint)
+	if !found || s.rows[k.To] == nil || s.vouchesFor(from.row, constraint) {
+		return false
+	}
+	to := s.relations[Name{s.rows[k.To].Schema, s.rows[k.To].Name}]
+	return to != nil && to.kind == shardedRelation &&
+		!slices.Contains(k.Pairs, [2]string{from.table.Column, to.table.Column})
+}
+
+// vouchesFor also looks at the partitioned table from which a partition has a foreign key, without its comment.
+func (s *Schema) vouchesFor(row *pgcatalog.Relation, constraint string) bool {
+	k, found := referenceNamed(row, constraint)
+	return k.Local || found && slices.ContainsFunc(row.Parents, func(oid uint32) bool {
+		return s.vouchesFor(s.rows[oid], constraint)
+	})
+}
+
+func referenceNamed(row *pgcatalog.Relation, name string) (pgcatalog.Reference, bool) {
+	if row != nil {
+		for _, k := range row.Refers {
+			if k.Name == name {
+				return k, true
+			}
+		}
+	}
+	return pgcatalog.Reference{}, false
+}
