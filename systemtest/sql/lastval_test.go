@@ -25,7 +25,9 @@ create function write_log() returns trigger language plpgsql as
 create trigger write_log after insert on logged for each row execute function write_log();
 create function last_id() returns bigint language sql as 'select lastval()';
 create function last_id_or_null() returns bigint language plpgsql as
-	'begin return lastval(); exception when others then return null; end'`
+	'begin return lastval(); exception when others then return null; end';
+create function plus_spare(n int) returns bigint language sql as $$select n + nextval('spare')$$;
+create materialized view drawn as select nextval('spare') with no data`
 
 // lastValueSteps are run by one client, each followed by lastValueReads.
 var lastValueSteps = []string{
@@ -52,6 +54,17 @@ var lastValueSteps = []string{
 	"copy labels (name) from stdin",
 	"begin", "insert into people (name) values ('f')", "insert into labels (name) values ('f')", "savepoint s",
 	"insert into people (name) values ('g')", "rollback to s", "insert into logged default values", "rollback",
+	"alter table labels add extra bigint default nextval('spare')",
+	"insert into people (name) values ('i')",
+	"alter table labels drop extra",
+	"create operator ### (function = plus_spare, rightarg = int)",
+	"insert into people (name) values ('operator')",
+	"select ### 1",
+	"drop operator ### (none, int)",
+	"insert into people (name) values ('j')",
+	"refresh materialized view drawn",
+	"begin", "declare later cursor for select nextval('spare')", "insert into people (name) values ('k')", "fetch later",
+	"commit",
 	"discard sequences",
 	"insert into people (name) values ('h')",
 	"insert into labels (name) values ('h')",

@@ -84,6 +84,31 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 	const dropTrigger = "drop function fires cascade"
 	fires := func(when, body string) string { return rowTrigger("fires", when+" for each row", body) }
 
+	a.with(t, "defaults", "alter table item alter n set default 9", "alter table item alter n drop default", func(a *accounts) {
+		a.want("9", "update item set n = default where acct = {B} returning n")
+		a.want("9|1", "update item set (peer, n) = (1, default) where acct = {B} returning n, peer")
+		a.exec("update item set n = null, peer = default")
+		a.refuses("default id", "update item set (n, id) = (1, default) where acct = {B}")
+		a.refuses("default id", "insert into item (id, acct) values ({B}, {B}) on conflict (acct, id) do update set id = default")
+	})
+
+	const links = `alter table item add constraint peer foreign key (peer) references acct deferrable;
+		alter table event add peer int constraint peer references acct`
+	a.with(t, "a foreign key without the shard key", links, "alter table item drop constraint peer; alter table event drop peer",
+		func(a *accounts) {
+			a.refuses("foreign key peer of item", "insert into item (acct, peer) values ({A}, {B})")
+			a.refuses("foreign key peer of item", "update item set peer = {A}")
+			a.refuses("foreign key peer of event_a", "update event set peer = {A} where acct = {B}")
+			a.exec("begin; set constraints all deferred; update item set peer = {B}")
+			a.refuses("foreign key peer of item", "commit")
+			a.port.wantError("23503", "insert into item (acct) values (99)")
+
+			a.exec("update event set peer = acct")
+			a.port.wantError("23503", "delete from acct where id = 1")
+			a.exec("comment on constraint peer on event is 'ringside: local'")
+			a.port.wantError("23503", "update event set peer = 99")
+		})
+
 	pay := fires("after insert or update on item", `begin update acct set bal = bal + 1 where id = new.peer; return null; end`)
 	a.with(t, "a trigger that writes another key", pay, dropTrigger, func(a *accounts) {
 		a.refuses("the trigger fires of public.item may use rows of public.acct", "insert into item (acct, peer) values ({A}, {B})")

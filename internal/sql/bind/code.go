@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"ringside/internal/pgcatalog"
 )
@@ -100,6 +101,13 @@ type Change struct {
 	// An INSERT gives values to the columns in Given, or to so many Leading ones. Their defaults do not run.
 	Given   []string
 	Leading int
+	// Defaulted are the only columns whose defaults an UPDATE runs. With OnDefault, nil stands for any.
+	Defaulted []string
+}
+
+// spares reports whether an UPDATE is known not to run a column's default.
+func (c Change) spares(column string) bool {
+	return c.Defaulted != nil && !slices.Contains(c.Defaulted, column)
 }
 
 // conduct is what some code may do. The texts name one example each.
@@ -176,9 +184,6 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 	}
 	w := codeWalk{schema: s}
 	for _, c := range st.Changes {
-		if st.UsesDefault {
-			c.Events, c.Given, c.Leading = c.Events|pgcatalog.OnDefault, nil, 0
-		}
 		w.change(change{s.relation(path, c.Relation.Schema, c.Relation.Name), c}, true)
 	}
 	for _, name := range st.Relations {
@@ -234,9 +239,26 @@ func (s *Schema) CodeOfTable(oid uint32, events pgcatalog.Events) []Code {
 	return w.Needs
 }
 
-// indirectCall is a function with needs, and a text by which a statement may call it without naming it.
+// indirectName is a text by which a statement may call a function without naming it, such as that of an operator.
+type indirectName []byte
+
+func indirectNames(f *pgcatalog.Function) (names []indirectName) {
+	for _, text := range slices.Concat(f.Operators, f.Aliases) {
+		names = append(names, indirectName(strings.ToLower(text)))
+	}
+	return names
+}
+
+// in takes the result of foldText.
+func (n indirectName) in(text []byte) bool {
+	return bytes.Contains(text, n) || string(n) == "::" && bytes.Contains(text, []byte("cast"))
+}
+
+func foldText(text []byte) []byte { return bytes.ReplaceAll(bytes.ToLower(text), []byte(`"`), nil) }
+
+// indirectCall is a function with needs, by one of its indirect names.
 type indirectCall struct {
-	text  []byte
+	name  indirectName
 	needs []Code
 }
 
@@ -245,9 +267,9 @@ func (s *Schema) AddIndirectCode(r *CodeRun, text []byte) {
 	if len(s.indirect) == 0 {
 		return
 	}
-	text = bytes.ReplaceAll(bytes.ToLower(text), []byte(`"`), nil)
+	text = foldText(text)
 	for _, call := range s.indirect {
-		if bytes.Contains(text, call.text) || string(call.text) == "::" && bytes.Contains(text, []byte("cast")) {
+		if call.name.in(text) {
 			r.Needs = slices.Concat(r.Needs, call.needs)
 		}
 	}
@@ -300,7 +322,8 @@ func (w *codeWalk) change(c change, routed bool) {
 }
 
 func (c change) gives(column string) bool {
-	return slices.Contains(c.Given, column) || slices.Contains(c.columns[:min(c.Leading, len(c.columns))], column)
+	return c.spares(column) || slices.Contains(c.Given, column) ||
+		slices.Contains(c.columns[:min(c.Leading, len(c.columns))], column)
 }
 
 // computesAtHome reports whether the need of a default is met when the sidecar splits a client's INSERT.

@@ -62,8 +62,8 @@ func (s *codeSearch) markFunction(o *object) {
 	indirect := did
 	indirect.sharded = cmp.Or(did.sharded, did.dynamic)
 	if needs := indirect.needs(Code{Kind: "function", Name: f.Name, Sharded: true}); needs != nil {
-		for _, text := range slices.Concat(f.Operators, f.Aliases) {
-			s.schema.indirect = append(s.schema.indirect, indirectCall{[]byte(strings.ToLower(text)), needs})
+		for _, name := range indirectNames(f) {
+			s.schema.indirect = append(s.schema.indirect, indirectCall{name, needs})
 		}
 	}
 }

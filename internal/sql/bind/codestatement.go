@@ -7,7 +7,6 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
-	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
 
@@ -34,9 +33,6 @@ func (s *codeSearch) statement(tree *ast.Node, text string, in *frame) {
 	in = s.withoutHidden(in, tree, mentions)
 	s.calls(tree, in)
 	for _, c := range names.Changes {
-		if names.UsesDefault {
-			c.Events, c.Given, c.Leading = c.Events|pgcatalog.OnDefault, nil, 0
-		}
 		if o := s.resolve(c.Relation, in); o != nil {
 			s.did.changes = append(s.did.changes, change{o.relation, c})
 		}

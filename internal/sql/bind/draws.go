@@ -43,6 +43,7 @@ type drawIndex struct {
 	children       map[uint32][]uint32
 	functions      map[uint32]*drawingFunction
 	functionsNamed map[string][]*drawingFunction // by the longest word of the name
+	indirect       []indirectName                // of the operators and casts whose functions may draw
 }
 
 // drawingFunction is what the text of a user's function tells.
@@ -83,6 +84,14 @@ func newDrawIndex(c pgcatalog.Snapshot) drawIndex {
 	}
 	for _, f := range x.functions {
 		f.read(relationsNamed, x.functionsNamed)
+	}
+	for _, f := range x.functions {
+		if names := indirectNames(f.Function); len(names) > 0 {
+			w := x.walk()
+			if w.call(f); !w.None() {
+				x.indirect = append(x.indirect, names...)
+			}
+		}
 	}
 	return x
 }
@@ -136,15 +145,12 @@ func (s *Schema) Sequence(path []string, name Name) uint32 {
 // DrawsOf returns what a statement may draw by defaults, triggers, rules, views and functions. It is nil if the
 // statement neither draws nor reads in these ways.
 func (s *Schema) DrawsOf(st *Names, path []string) *Draws {
-	w := drawWalk{drawIndex: &s.behavior.draws, seen: map[uint32]pgcatalog.Events{}, called: map[*drawingFunction]bool{}}
+	w := s.behavior.draws.walk()
 	row := func(name Name) *pgcatalog.Relation {
 		name, _ = s.Qualify(path, name)
 		return w.relations[s.behavior.relations[name]]
 	}
 	for _, c := range st.Changes {
-		if st.UsesDefault {
-			c.Events, c.Given, c.Leading = c.Events|pgcatalog.OnDefault, nil, 0
-		}
 		r, placed := row(c.Relation), s.relation(path, c.Relation.Schema, c.Relation.Name)
 		if w.Any = w.Any || r == nil; r != nil {
 			w.write(r, c, placed != nil && placed.kind == shardedRelation)
@@ -171,6 +177,15 @@ func (s *Schema) DrawsOf(st *Names, path []string) *Draws {
 	return new(w.Draws)
 }
 
+// DrawsIndirectly reports whether a statement's text may have an operator or a cast whose function draws.
+func (s *Schema) DrawsIndirectly(text []byte) bool {
+	if len(s.behavior.draws.indirect) == 0 {
+		return false
+	}
+	text = foldText(text)
+	return slices.ContainsFunc(s.behavior.draws.indirect, func(name indirectName) bool { return name.in(text) })
+}
+
 // drawWalk follows a statement through the catalog.
 type drawWalk struct {
 	Draws
@@ -178,6 +193,10 @@ type drawWalk struct {
 	seen   map[uint32]pgcatalog.Events
 	called map[*drawingFunction]bool
 	depth  int // of functions and rules
+}
+
+func (x *drawIndex) walk() drawWalk {
+	return drawWalk{drawIndex: x, seen: map[uint32]pgcatalog.Events{}, called: map[*drawingFunction]bool{}}
 }
 
 func (w *drawWalk) add(to *[]uint32, sequence uint32) {
@@ -221,7 +240,7 @@ func (w *drawWalk) write(r *pgcatalog.Relation, c Change, sharded bool) {
 		if column.Identity != "" && !sharded && c.Leading != math.MaxInt { // OVERRIDING USER VALUE draws all the same
 			given = false
 		}
-		if given || c.Events&(pgcatalog.OnInsert|pgcatalog.OnDefault) == 0 {
+		if given || c.spares(column.Name) || c.Events&(pgcatalog.OnInsert|pgcatalog.OnDefault) == 0 {
 			continue
 		}
 		at := slices.IndexFunc(r.Code, func(c pgcatalog.Code) bool { return c.Kind == "default" && c.Name == column.Name })
@@ -240,7 +259,10 @@ func (w *drawWalk) write(r *pgcatalog.Relation, c Change, sharded bool) {
 	defer func() { w.depth-- }()
 	for _, code := range r.Code {
 		if code.Kind != "default" && code.Events&c.Events != 0 {
-			w.call(w.functions[code.Function])
+			f := w.functions[code.Function]
+			if w.call(f); f != nil && f.Language == "c" { // such as autoinc
+				w.Any, w.ByCode = true, true
+			}
 			w.uses(code.Uses, pgcatalog.OnAny)
 		}
 	}

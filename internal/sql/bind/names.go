@@ -37,9 +37,7 @@ type Names struct {
 	Locked    []Name // those whose rows it locks by FOR UPDATE or its kin
 	Functions []Name // distinct
 	Body      string // code that is not parsed, and so is searched for names
-
-	Changes     []Change
-	UsesDefault bool // it has the keyword DEFAULT, so any default may run
+	Changes   []Change
 }
 
 // NoteChange takes each node of a statement, and notes those that write or lock.
@@ -48,19 +46,28 @@ func (st *Names) NoteChange(node syntax.Message) {
 		st.Changes = append(st.Changes, Change{Relation: RelationName(target), Events: events})
 		return &st.Changes[len(st.Changes)-1]
 	}
+	update := func(target *ast.RangeVar, set []*ast.Node) {
+		c := add(target, pgcatalog.OnUpdate)
+		if c.Defaulted = defaultedBy(set); c.Defaulted != nil {
+			c.Events |= pgcatalog.OnDefault
+		}
+	}
 	switch n := node.(type) {
-	case *ast.SetToDefault:
-		st.UsesDefault = true
 	case *ast.SelectStmt:
 		for _, clause := range n.LockingClause {
 			st.noteLocked(n.FromClause, clause.GetLockingClause().LockedRels)
 		}
 	case *ast.UpdateStmt:
-		add(n.Relation, pgcatalog.OnUpdate)
+		update(n.Relation, n.TargetList)
 	case *ast.DeleteStmt:
 		add(n.Relation, pgcatalog.OnDelete)
 	case *ast.MergeStmt:
 		add(n.Relation, pgcatalog.OnInsert|pgcatalog.OnUpdate|pgcatalog.OnDelete)
+		for _, clause := range n.MergeWhenClauses {
+			if set := clause.GetMergeWhenClause().GetTargetList(); defaultedBy(set) != nil {
+				update(n.Relation, set)
+			}
+		}
 	case *ast.CopyStmt:
 		if n.IsFrom {
 			c := add(n.Relation, pgcatalog.OnInsert)
@@ -73,10 +80,36 @@ func (st *Names) NoteChange(node syntax.Message) {
 		if n.OnConflictClause.GetAction() == ast.OnConflictAction_ONCONFLICT_UPDATE {
 			c.Events |= pgcatalog.OnUpdate
 		}
-		if c.Given = targetNames(n.Cols); len(c.Given) == 0 {
-			c.Leading = leastColumns(n.SelectStmt.GetSelectStmt())
+		if query := n.SelectStmt.GetSelectStmt(); !slices.ContainsFunc(query.GetValuesLists(), hasDefault) {
+			if c.Given = targetNames(n.Cols); len(c.Given) == 0 {
+				c.Leading = leastColumns(query)
+			}
+		}
+		if set := n.OnConflictClause.GetTargetList(); defaultedBy(set) != nil {
+			update(n.Relation, set)
 		}
 	}
+}
+
+// hasDefault reports whether a row of VALUES has the keyword DEFAULT.
+func hasDefault(row *ast.Node) bool {
+	return slices.ContainsFunc(row.GetList().GetItems(), func(n *ast.Node) bool { return n.GetSetToDefault() != nil })
+}
+
+// defaultedBy returns the columns to which a SET clause assigns DEFAULT.
+func defaultedBy(set []*ast.Node) (columns []string) {
+	for _, target := range set {
+		value := target.GetResTarget().GetVal()
+		if part := value.GetMultiAssignRef(); part != nil {
+			if row := part.Source.GetRowExpr().GetArgs(); int(part.Colno) <= len(row) {
+				value = row[part.Colno-1]
+			}
+		}
+		if value.GetSetToDefault() != nil {
+			columns = append(columns, target.GetResTarget().Name)
+		}
+	}
+	return columns
 }
 
 // noteLocked notes the relations of some items of FROM that a locking clause has in its list, or all without one.

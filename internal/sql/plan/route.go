@@ -67,6 +67,9 @@ func (s *Statement) Route(
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)
+		if !s.Effects.Has(bind.Prepares) && schema.DrawsIndirectly(text.Shape) {
+			r.Draws = unknownCode
+		}
 	}
 	r.reader.Reset(text, params, session.UTF8)
 

@@ -29,13 +29,22 @@ func (s *Statement) ReadsLastValues() bool { return s.Calls("currval") || s.Call
 // DiscardsSequences reports whether the statement is DISCARD SEQUENCES.
 func (s *Statement) DiscardsSequences() bool { return s.releases && s.home == bind.HomeSequences }
 
+// unknownCode is what a statement may draw by code that the schema does not tell.
+var unknownCode = &bind.Draws{Any: true, ByCode: true, Reads: true}
+
+// DrawsUnseen reports whether the statement evaluates expressions that it need not show: those of a cursor, of a
+// materialized view, or of the columns that DDL fills.
+func (s *Statement) DrawsUnseen() bool {
+	return s.Kind == DDL || s.refreshes || s.Effects.Has(bind.UsesCursor)
+}
+
 // drawsOf leaves out the statement's own calls of nextval and setval.
 func drawsOf(s *Statement, schema *bind.Schema, path []string) *bind.Draws {
 	switch {
 	case s.Kind != Query || s.Effects.Has(bind.Prepares):
 		return nil
 	case s.names.Body != "" || s.Effects.Has(bind.Executes):
-		return &bind.Draws{Any: true, ByCode: true, Reads: true}
+		return unknownCode
 	}
 	return schema.DrawsOf(&s.names, path)
 }

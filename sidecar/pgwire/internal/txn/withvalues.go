@@ -172,6 +172,9 @@ func (q *sequences) follow(s *Session, st *exec.Statement, p exec.Placement) err
 		(tx.ddl.ran || tx.ddl.possible || tx.settings.pathStale) && p.Method == plan.NoMethod {
 		draws = &bind.Draws{Any: true} // the schema does not tell what its names stand for
 	}
+	if onHome && st.Plan.DrawsUnseen() {
+		draws = &bind.Draws{Any: true}
+	}
 	q.statement = draws
 	switch {
 	case st.Plan.DiscardsSequences() && onHome:
