@@ -62,7 +62,7 @@ func TestWritesThatChooseShards(t *testing.T) {
 	}{
 		{"as one server", rekeyAsOneServer}, {"refusals", rekeyRefusals}, {"the cache", rekeyCachedRow},
 		{"a waiting statement follows the row", rekeyUnderWaiter}, {"a shard without the stamp", rekeyWithoutStamp},
-		{"no update is lost", rekeyUnderCounters},
+		{"no update is lost", rekeyUnderCounters}, {"a late shard keeps its savepoints", rekeyBesideLateShards},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.run(t, c.handle(t)) })
 	}
@@ -139,6 +139,24 @@ func rekeyAsOneServer(t *testing.T, c *cluster) {
 	for shard := range c.shards {
 		rig.Must(t, differ("stray rows", c.admin(shard, "select count(*) from things where not ringside.owns_key(owner::text)"), "0"))
 	}
+}
+
+// A shard that joins a transaction repeats its settings. So it is still before the savepoints when the home shard has
+// failed the statement, and the sidecar wants to cancel the other parts.
+func rekeyBesideLateShards(t *testing.T, c *cluster) {
+	app := connect(t, c.endpoint())
+	const begin, slow = "begin", "select set_config('app.note', pg_sleep(0.3)::text, true)"
+	app.exec("insert into stock select i, 0 from generate_series(7001, 7020) i")
+	for _, sql := range []string{begin, slow, "update stock set item = item + 100 where item > 7000", "commit"} {
+		app.exec(sql)
+	}
+	for _, sql := range []string{begin, slow, "savepoint mine"} {
+		app.exec(sql)
+	}
+	app.wantError("22012", "update stock set n = 1 / n where item > 7000")
+	app.exec("rollback to mine")
+	app.want("20|7101", "select count(*), min(item) from stock where item > 7000")
+	app.exec("commit")
 }
 
 func rekeyRefusals(t *testing.T, c *cluster) {

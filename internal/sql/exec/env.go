@@ -61,6 +61,8 @@ type Session interface {
 	Describe(*wire.Statement) *Cursor
 	// Post sends a statement of which only an error matters, without Sync.
 	Post(st *wire.Statement, arguments []byte)
+	// Save is Post for a SAVEPOINT, which Source.Cancel then spares. made reports whether the server has set it.
+	Save(*wire.Statement) (made func() bool)
 	// PostLater is Post for a statement without parameters that can wait until the session is next used.
 	PostLater(*wire.Statement)
 	// Submit has the server answer, and ends an implicit transaction. Flush only does the former.

@@ -212,10 +212,7 @@ func (f *keyFollower) awaitStamps() error {
 	if err != nil {
 		return err
 	}
-	f.saved, f.changes.readings = sessions, nil
-	for _, session := range sessions {
-		session.Post(savepointStatement, wire.NoArguments)
-	}
+	f.saved, f.changes.readings = save(sessions), nil
 	switch held, err := f.holdStamps(sessions, nil); {
 	case err != nil:
 		return err
@@ -226,9 +223,7 @@ func (f *keyFollower) awaitStamps() error {
 	case !starved:
 		return f.undo() // which releases the lock
 	}
-	for _, session := range sessions {
-		session.Post(releaseStatement, wire.NoArguments)
-	}
+	f.saved.release()
 	return nil
 }
 

@@ -19,11 +19,7 @@ import (
 // This file runs a SELECT, UPDATE or DELETE on the shards that can have its rows. With a kept plan that takes one round
 // trip: the parts are sent while the home shard binds the client's statement, and their rows wait for its answer.
 
-var (
-	savepointStatement = wire.Own("savepoint ringside_scatter")
-	releaseStatement   = wire.Own("release ringside_scatter")
-	timesStatement     = wire.Own("select pg_catalog.now(), pg_catalog.statement_timestamp()")
-)
+var timesStatement = wire.Own("select pg_catalog.now(), pg_catalog.statement_timestamp()")
 
 // query is what is scattered: the client's statement, or a SELECT inside it.
 type query struct {
@@ -48,10 +44,10 @@ type scattered struct {
 	times       wire.Arguments // the client's parameters, and then the times and the keys that the plan uses
 	limit       bounds
 
-	sessions []Session // that run the parts
-	saved    []Session // that have a savepoint from before the attempt
-	asked    []*Cursor // for each answer that a kept plan rests on
-	stamp    *Cursor   // of the home shard's functions, if the plan calls any
+	sessions []Session  // that run the parts
+	saved    *savepoint // from before the attempt; nil: it has none
+	asked    []*Cursor  // for each answer that a kept plan rests on
+	stamp    *Cursor    // of the home shard's functions, if the plan calls any
 	follower *keyFollower
 
 	// These are set by start.
@@ -204,10 +200,7 @@ func (s *scattered) enlistShards() error {
 		}
 	}
 	if saves {
-		s.saved = s.withHome()
-	}
-	for _, session := range s.saved {
-		session.Post(savepointStatement, wire.NoArguments)
+		s.saved = save(s.withHome())
 	}
 	return nil
 }
@@ -405,16 +398,17 @@ func (s *scattered) tag() string {
 
 // keep makes the attempt a part of the transaction.
 func (s *scattered) keep() {
-	for _, session := range s.saved {
-		session.PostLater(releaseStatement)
+	if s.saved != nil {
+		s.saved.releaseLater()
 	}
 }
 
 // undo takes the sessions back to before the attempt.
 func (s *scattered) undo() error {
 	s.abandon()
-	for _, session := range s.saved {
-		session.SendQuery("rollback to ringside_scatter; release ringside_scatter")
+	saved := s.saved
+	if s.saved = nil; saved == nil {
+		return nil
 	}
-	return s.Sessions.Settle(s.saved...)
+	return saved.rollBack(s.Sessions)
 }

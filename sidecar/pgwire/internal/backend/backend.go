@@ -81,6 +81,8 @@ type Backend struct {
 	awaited  bool       // the task waits for all its answers, so no cursor may pause it
 	paused   bool       // by a cursor that has enough rows
 	cancels  int        // CancelRequests on their way
+	spared   Position   // follows the last message before SpareSent
+	stopping bool       // a cursor's Cancel waits for the answers up to there
 	pings    int        // Syncs of KeepAlive that lack their answers
 	pingedAt Position   // follows the last message before those
 	lost     error      // why the session has ended; nil while it lasts

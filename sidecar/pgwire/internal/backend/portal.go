@@ -93,11 +93,31 @@ func (p *portal) sendClose() {
 
 func (p *portal) Resume() { p.be.unpause() }
 
-func (p *portal) Running() bool { return p.be.Busy() && p.be.cancels == 0 }
+func (p *portal) Running() bool { return p.be.Busy() && p.be.cancels == 0 && !p.be.stopping }
 
 func (p *portal) Cancel() {
-	if !p.be.Failed() || p.be.failure.imposed {
-		p.be.Cancel(func() {})
+	p.be.stopping = true
+	p.be.stopIfDue()
+}
+
+// SpareSent keeps a cursor's Cancel from the messages that have been sent so far. It follows a savepoint, since a
+// CancelRequest hits whatever the server is running:
+//
+//  1. The sidecar sends a shard RELEASE of the last statement's savepoint, a new savepoint, and a part.
+//  2. Another shard fails its part, and the sidecar cancels this one. The server is late, so the RELEASE fails.
+//  3. ROLLBACK TO finds the last statement's savepoint, and undoes that statement too.
+func (be *Backend) SpareSent() {
+	be.Flush()
+	be.spared = be.Next()
+}
+
+// stopIfDue sends the CancelRequest for which a cursor has asked, once it can hit nothing that is spared.
+func (be *Backend) stopIfDue() {
+	if !be.stopping || be.Answering() < be.spared {
+		return
+	}
+	if be.stopping = false; be.Busy() && (!be.Failed() || be.failure.imposed) {
+		be.Cancel(func() {})
 	}
 }
 

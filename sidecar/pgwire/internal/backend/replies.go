@@ -46,6 +46,7 @@ func (r *receiver) OnData(conn *evloop.Conn, in []byte) (consumed int) {
 		}
 		consumed += n
 	}
+	r.backend().stopIfDue()
 	c := r.client
 	if c == nil || c.Output() == nil {
 		return consumed

@@ -58,8 +58,13 @@ func (p *prelude) replay(s *Session) {
 		s.CloseOwnPortal()
 	}
 	s.postDeferred()
+	saves := false
 	for _, step := range p.steps[s.replayed:] {
 		s.Post(step.statement, step.arguments)
+		saves = saves || step.plan != nil && step.plan.Kind == plan.Savepoint
+	}
+	if saves {
+		s.SpareSent()
 	}
 	s.replayed = len(p.steps)
 }

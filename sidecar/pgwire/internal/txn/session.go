@@ -88,6 +88,13 @@ func (s *Session) Kept() bool { return s.kept }
 // Post sends one of the sidecar's own statements, of which only an error matters.
 func (s *Session) Post(st *wire.Statement, arguments []byte) { s.Run(st, arguments, backend.Discard) }
 
+// Save sends a SAVEPOINT before a statement that may be cancelled. made reports whether the server has set it.
+func (s *Session) Save(st *wire.Statement) (made func() bool) {
+	answer := s.Ask(st)
+	s.SpareSent()
+	return func() bool { return answer.Done }
+}
+
 // PostLater has Post send a statement when the transaction next uses the session, if it does.
 func (s *Session) PostLater(st *wire.Statement) { s.later = st }
 

@@ -146,7 +146,9 @@ func (w *UniqueWatch) arm(s *Session) {
 		return
 	}
 	if w.armed = append(w.armed, armedSession{Session: s}); !w.gated {
-		s.Post(uniqueSavepointStatement, wire.NoArguments)
+		if s.Post(uniqueSavepointStatement, wire.NoArguments); w.spreads {
+			s.SpareSent()
+		}
 	}
 	if w.st == nil {
 		return
