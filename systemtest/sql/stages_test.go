@@ -13,7 +13,7 @@ import (
 // tables.
 const stagedSchema = `
 create type tone as enum ('low', 'high');
-create table people (id int primary key, name text collate "en-x-icu", boss int, n int not null default 0, tone tone);
+create table people (id int primary key, name text collate "en-x-icu", boss int, n int not null default 0, tone tone default 'low');
 create table topics (id int primary key, owner int not null, root int, tag int, title varchar(12), n int, extra json);
 create table replies (topic int references topics, owner int, id serial, body text, primary key (topic, id));
 create table events (person int, n int, marks int[], primary key (person, n));
@@ -26,6 +26,8 @@ create trigger audit after insert on audited for each row execute function audit
 create function tag_count() returns int8 stable language sql as 'select count(*) from tags';
 create view bosses as select boss, count(*) as n from people group by boss;
 create view juniors as select name as who, id as person, n + 1 as next, n from people where boss > 1;
+create view toned as select id, name, tone from people;
+create view remarks as select * from replies;
 create view seniors as select id, boss from people where boss is null with check option`
 
 const stagedRows = `
@@ -89,6 +91,10 @@ var stagedStatements = []string{
 	`delete from juniors j using tags g where g.id + 10 = j.person returning j.who, g.name`,
 	`insert into juniors values ('x', 8), ('y', 80) on conflict (person) do update set who = excluded.who returning *`,
 	`delete from seniors where id > 1`,
+	`update toned set tone = default where id < 5 returning *`,
+	`update toned set (name, tone) = ('t', default) returning *`,
+	`insert into toned values (3, 'x', default), (90, 'y', default) on conflict (id) do update set tone = default returning *`,
+	`update remarks set body = default where topic > 2 returning topic, body`,
 
 	// Writes of home and reference tables that read sharded ones.
 	`update tags set uses = (select count(*) from topics where tag = 2) where id = 2 returning *`,

@@ -353,6 +353,9 @@ func (w *codeWalk) rows(r *relation, events pgcatalog.Events) {
 			w.change(change{w.schema.relationByOID(a.Table), Change{Events: a.Causes}}, false)
 		}
 	}
+	if !r.row.Reacts {
+		events &^= pgcatalog.OnDefault // an assignment takes the default of a view, and never that of its table
+	}
 	for _, oid := range r.row.Uses.Relations {
 		if base := w.schema.relationByOID(oid); r.row.Kind == "v" && base != r {
 			w.change(change{base, Change{Events: events}}, false)

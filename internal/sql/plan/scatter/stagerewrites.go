@@ -128,6 +128,13 @@ func (s *stager) writeBaseTable(d dml) bool {
 	for _, n := range slices.Concat(*d.assignments, insert.GetCols(), insert.GetOnConflictClause().GetTargetList()) {
 		stored(&n.GetResTarget().Name)
 	}
+	// Unlike an INSERT, an assignment takes the view's own default, and this view has none.
+	walk(list(slices.Concat(*d.assignments, insert.GetOnConflictClause().GetTargetList())...), func(n *ast.Node) bool {
+		if n.GetSetToDefault() != nil {
+			take(n, expr("null"))
+		}
+		return true
+	})
 	for _, n := range insert.GetOnConflictClause().GetInfer().GetIndexElems() {
 		if element := n.GetIndexElem(); element.Name != "" {
 			stored(&element.Name)
