@@ -161,6 +161,17 @@ func TestLastValuesAreThoseOfOneServer(t *testing.T) {
 	}
 	a.want(id, "select lastval() where $1", true)
 	a.want("code", "select name from people where id = currval('people_id_seq') and name = $1", "code")
+	const deferred = `create function draw() returns trigger language plpgsql as $$begin perform nextval('spare'); return null; end$$;
+		create constraint trigger late after insert on notes initially deferred for each row execute function draw()`
+	other.exec(deferred)
+	for _, late := range []string{"declare held cursor with hold for select nextval('spare')", "insert into notes values (-1)"} {
+		for _, sql := range []string{"begin", late, "insert into people (name) values ('late')", "commit"} {
+			a.exec(sql)
+		}
+		a.wantError("0A000", "select lastval()")
+		a.want(other.exec("select last_value from spare"), "select currval('spare')")
+	}
+	a.exec("close held")
 	a.wantError("23502", "insert into posts (person) values (null)")
 	a.wantError("0A000", "select currval('posts_id_seq')")
 	a.exec("set role other")

@@ -19,6 +19,7 @@ type Draws struct {
 	Others  []uint32
 	Any     bool // it may use further ones
 	ByCode  bool // a function or a rule uses one
+	Defers  bool // one of its triggers may run as late as the commit
 	// Reads says that code may call currval or lastval, and Catches that it may handle their error.
 	Reads, Catches bool
 }
@@ -264,6 +265,7 @@ func (w *drawWalk) write(r *pgcatalog.Relation, c Change, sharded bool) {
 				w.Any, w.ByCode = true, true
 			}
 			w.uses(code.Uses, pgcatalog.OnAny)
+			w.Defers = w.Defers || code.Deferrable
 		}
 	}
 	for _, oid := range w.children[r.OID] { // a row may change its partition, whose defaults do not run

@@ -122,9 +122,12 @@ func (q *sequences) Check(session exec.Session) (err error) {
 
 func (q *sequences) noteDrawn(r ids.Request, values []int64) {
 	if len(values) == r.Count && r.Count > 0 {
-		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence))
+		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence) && !q.drawsLate())
 	}
 }
+
+// drawsLate reports whether the commit may yet draw values, which would be later than all that the client has now.
+func (q *sequences) drawsLate() bool { return q.c.tx != nil && q.c.tx.drawsLate }
 
 // watch precedes each statement, and notes what it does to sequences.
 func (q *sequences) watch(s *Session, st *exec.Statement, p exec.Placement) error {

@@ -195,7 +195,7 @@ func (q *sequences) keepLatest(s *Session) {
 func (q *sequences) open(s *Session) *sessionValues {
 	if q.inSession(s) == nil {
 		q.takeArrived()
-		s.values, s.dirty = &sessionValues{owner: q, session: s, at: q.values.tick()}, true
+		s.values, s.dirty = &sessionValues{owner: q, session: s, at: q.values.tick(), all: q.drawsLate()}, true
 		q.pending = append(q.pending, s.values)
 	}
 	return s.values

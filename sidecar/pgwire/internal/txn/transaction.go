@@ -50,6 +50,7 @@ type Transaction struct {
 	modes          plan.Modes      // that the client has named
 	snapshot       commonSnapshot
 	setsSequence   bool
+	drawsLate      bool // its commit may draw from a sequence, by a cursor WITH HOLD or a deferred trigger
 	ids            drawnIDs
 	survey         survey
 	settings       settingsChange

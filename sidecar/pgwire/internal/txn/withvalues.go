@@ -175,7 +175,10 @@ func (q *sequences) follow(s *Session, st *exec.Statement, p exec.Placement) err
 	if onHome && st.Plan.DrawsUnseen() {
 		draws = &bind.Draws{Any: true}
 	}
-	q.statement = draws
+	if q.statement = draws; !draws.None() {
+		held := st.Plan.Effects.Has(bind.DeclaresCursor) && st.Plan.Effects.Has(bind.SessionState)
+		c.tx.drawsLate = c.tx.drawsLate || held || draws.Defers && draws.ByCode
+	}
 	switch {
 	case st.Plan.DiscardsSequences() && onHome:
 		q.discard(q.inSession(s))
