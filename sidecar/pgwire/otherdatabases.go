@@ -24,9 +24,13 @@ import (
 	"ringside/sidecar/pgwire/internal/login"
 )
 
-// departureWait is how long a client waits for another to leave. One that has closed its connection counts until its
-// session has ended or been cancelled, and an application that reconnects at once is within its limit all the same.
-const departureWait = 3 * eofGrace
+const (
+	// departureWait is how long a client waits for another to leave. An application that closes a connection and opens
+	// the next is within its limit, but the sidecar may see the two in either order.
+	departureWait = 3 * time.Second
+	// otherCancelWait bounds the cancellation of a statement whose client has left.
+	otherCancelWait = 5 * time.Second
+)
 
 var errTooManyOthers = &login.Error{
 	Code: sqlerr.NoSession, Message: "sorry, too many clients of other databases already",
@@ -58,7 +62,8 @@ func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Err
 	if o.clients.Acquire(waiting, 1) != nil {
 		return errTooManyOthers
 	}
-	defer o.clients.Release(1)
+	left := sync.OnceFunc(func() { o.clients.Release(1) })
+	defer left()
 	if files := o.deps.Descriptors; files != nil {
 		if !files.Borrow(1) {
 			return errTooManyOthers
@@ -90,9 +95,9 @@ func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Err
 	}
 	greeting = wire.AppendMessage(greeting, &pgproto3.BackendKeyData{ProcessID: key.PID, SecretKey: secret})
 	greeting = wire.AppendMessage(greeting, &pgproto3.ReadyForQuery{TxStatus: wire.StatusIdle})
-	if ended := splice(ctx, r.Conn, session.Conn, greeting); !ended {
+	if ended := splice(ctx, r.Conn, session.Conn, greeting, left); !ended {
 		// A server does not notice a closed connection while it runs a statement.
-		cancelling, stop := context.WithTimeout(context.WithoutCancel(ctx), eofGrace)
+		cancelling, stop := context.WithTimeout(context.WithoutCancel(ctx), otherCancelWait)
 		defer stop()
 		_ = session.Cancel(cancelling) // if it fails, the session ends after its statement
 	}
@@ -141,9 +146,9 @@ func (o *otherDatabases) cancel(ctx context.Context, key login.CancelKey) bool {
 	return true
 }
 
-// splice greets the client, and then copies bytes in both directions until one side or ctx ends. It reports whether the
-// server has ended the session.
-func splice(ctx context.Context, client, server net.Conn, greeting []byte) (ended bool) {
+// splice greets the client, and then copies bytes in both directions until one side or ctx ends. It calls left when the
+// client sends no more, and reports whether the server has ended the session.
+func splice(ctx context.Context, client, server net.Conn, greeting []byte, left func()) (ended bool) {
 	// Setting a deadline fails only on a closed connection, which ends the copying too.
 	endIn := func(wait time.Duration) {
 		_ = server.SetDeadline(time.Now().Add(wait))
@@ -153,6 +158,7 @@ func splice(ctx context.Context, client, server net.Conn, greeting []byte) (ende
 	var requests sync.WaitGroup
 	requests.Go(func() {
 		_, _ = io.Copy(server, client) // however this ends, the server gets no more
+		left()
 		if half, ok := server.(interface{ CloseWrite() error }); ok {
 			_ = half.CloseWrite() // if it fails, the deadline ends the session
 		}
