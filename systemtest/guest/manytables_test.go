@@ -25,7 +25,7 @@ type statementCount struct {
 type countedSession struct {
 	statements atomic.Int64
 	ended      atomic.Bool
-	// routine says that it has asked for the state of the copies, as the sidecar does by itself every few seconds.
+	// routine says that it has looked at the copies or for leftover indexes, as the sidecar does by itself.
 	routine atomic.Bool
 }
 
@@ -55,7 +55,8 @@ func (n *statementCount) tap() (toServer, toClient rig.Copier) {
 	defer n.mu.Unlock()
 	n.sessions = append(n.sessions, s)
 	toServer = rig.Observe(func(sent []byte) error {
-		if bytes.Contains(sent, []byte("ringside.reference_kind(")) {
+		if bytes.Contains(sent, []byte("ringside.reference_kind(")) ||
+			bytes.Contains(sent, []byte("to_regprocedure('ringside.vnode(text)')")) {
 			s.routine.Store(true)
 		}
 		return nil

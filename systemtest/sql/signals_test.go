@@ -42,6 +42,7 @@ func TestARunawayQueryIsFoundAndStoppedOnItsShard(t *testing.T) {
 // A client's id, from its start-up or from pg_backend_pid, reaches that client and no other, through any sidecar.
 func TestAClientIsSignalledByItsID(t *testing.T) {
 	for name, c := range map[string]*cluster{"one shard": oneShard(t), "two shards": twoShards(t)} {
+		c.AwaitMembers()
 		last := len(c.shards) - 1
 		victim, bystander := dial(t, c.endpoint()), dial(t, c.endpoint())
 		id := fmt.Sprint(victim.PID)
@@ -95,7 +96,7 @@ func TestAClientIsSignalledByItsID(t *testing.T) {
 func TestTheClientsOfAnotherDatabaseAreTerminated(t *testing.T) {
 	c := twoShards(t)
 	runner := connect(t, c.endpoint())
-	const terminate = "select pg_terminate_backend(pid) from pg_stat_activity where datname = "
+	const terminate = "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'app' and datname = "
 	for _, statement := range [][]any{{terminate + "'template1'"}, {terminate + "$1 and pid <> pg_backend_pid()", "template1"}} {
 		left := connect(t, dsn(c.First().Postgres, "app", "template1"))
 		pid := left.exec("select pg_backend_pid()")
