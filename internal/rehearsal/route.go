@@ -14,7 +14,6 @@ import (
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/sqlerr"
-	"ringside/internal/sql/wire"
 	"ringside/sidecar/topology"
 )
 
@@ -235,7 +234,7 @@ func (r router) build(st *statement, onServer bool) (*scatter.GenericPlan, error
 			if q.Kind == scatter.ViewQuestion && !known {
 				return nil, errUnknown
 			}
-			in.Answers = append(in.Answers, scatter.Answer{Question: q, Definition: definition, Type: wire.OIDInt8})
+			in.Answers = append(in.Answers, scatter.Answer{Question: q, Definition: definition, Type: q.Likely})
 		}
 	}
 }

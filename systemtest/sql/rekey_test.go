@@ -19,7 +19,7 @@ create table owners (id int primary key, name text);
 create table things (
 	id int generated always as identity primary key, owner int not null references owners, label varchar(4) unique,
 	n int default 7 check (n < 1000), price numeric(6, 1), f float8, span interval, day date, shade shade, pair pair,
-	tags int[], doc json, twice int generated always as (owner * 2) stored);
+	tags int[], doc json, minutes interval minute, twice int generated always as (owner * 2) stored);
 create table stock (item int primary key, n int);
 create table deliveries (item int, no int, n int, primary key (item, no));
 create table words (word varchar(8) primary key, n int);
@@ -92,6 +92,9 @@ func rekeyAsOneServer(t *testing.T, c *cluster) {
 		{"update stock set item = item + 100; update stock set item = item - 99, n = item"},
 		{"update stock set item = 1 where item > 1"},
 		{"update words set word = n returning word"},
+		{"update words set word = 'z' || n || '          '; delete from words where word = any (array['z1      ', 'z2      ', 'z3      '])"},
+		{"update words set word = 'too long ' || n"},
+		{"update things set owner = owner + 10, minutes = '90', n = 5 returning minutes"},
 		{"update parted set k = k + 10, year = 2 returning *"},
 		{"savepoint s; update stock set item = item + 100; rollback to s; update stock set n = 0 where n < 5"},
 
@@ -106,6 +109,10 @@ func rekeyAsOneServer(t *testing.T, c *cluster) {
 		{"merge into stock t using (values (1, 1), (1, 2), (2, 2)) s (item, n) on t.item = s.item" + upsert},
 		{"merge into stock t using (values (3), (4), (5)) s (n) on t.n = s.n when matched and s.n = 3 then delete " +
 			"when matched then update set item = t.item, n = 0 when not matched then do nothing"},
+		{"merge into stock t using (values (1e30), (50), (51), (52)) s (item) on t.item = s.item " +
+			"when not matched and s.item < 100 then insert values (s.item)"},
+		{"merge into words t using (select 'y' || i || '         ' from generate_series(1, 9) i) s (word) on t.word = s.word " +
+			"when not matched then insert (word) values (word)"},
 		{"merge into words t using unnest('{w1,w2,x,y,z}'::text[]) s (word) on t.word = s.word " +
 			"when matched then delete when not matched then insert (word) values (word)"},
 	} {
@@ -177,11 +184,18 @@ func rekeyRefusals(t *testing.T, c *cluster) {
 		}
 	}
 	refuses("the foreign key things_owner_fkey", fmt.Sprintf("update owners set id = %d where id = 3", far))
+	app.exec("alter table stock add constraint unchecked foreign key (item) references owners not valid")
+	refuses("NOT VALID", fmt.Sprintf("update stock set item = %d where item = 3", far))
+	app.exec("alter table stock drop constraint unchecked")
 	refuses("an element of tags", "update things set owner = owner + 1, tags[1] = 0")
 	refuses("RETURNING", "update stock set item = item + s.n from (values (100)) s (n) returning s.n")
 	refuses("shard key", "merge into stock t using (select 1) s on true when matched then update set item = item + 100")
 	refuses("ON equates", "merge into stock t using (select 1 n) s on t.n = s.n when not matched then insert values (s.n)")
 	refuses("ON equates", "merge into stock t using deliveries s on t.item = s.item when not matched then insert values (s.n)")
+	for _, source := range []string{`'w1 '::char(3)`, `'W1' collate "und-x-icu"`} {
+		refuses("another type or collation", "merge into words t using (values ("+source+")) s (word) on t.word = s.word "+
+			"when not matched then insert values (s.word)")
+	}
 	for _, test := range []struct{ reason, do, undo string }{
 		{"may not move it", "revoke delete on words from app", "grant delete on words to app"},
 		{

@@ -89,6 +89,8 @@ begin
 			order by t.tgname limit 1),
 		(select format('the rule %I', r.rulename) from pg_rewrite r where r.ev_class = tbl and r.ev_enabled <> 'D'
 			order by r.rulename limit 1),
+		(select format('the foreign key %I, which is NOT VALID,', c.conname) from pg_constraint c
+			where c.conrelid = any(tree) and c.contype = 'f' and not c.convalidated order by c.conname limit 1),
 		case when row_security_active(tbl) then 'row security' when not leaves <@ tree then 'inheritance' end);
 	if reason is not null then
 		return reason;

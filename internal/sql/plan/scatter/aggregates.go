@@ -85,7 +85,7 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 		again.GetFuncCall().Args, again.GetFuncCall().AggFilter = []*ast.Node{out.column(n)}, nil
 		return again
 	}
-	oid := p.describe(call.Args[0], f)
+	oid := p.describe(call.Args[0], f, oidInt8)
 	if !hasAverage(oid) && (oid != oidMoney || name != "sum") {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 }
 
 // describe returns the type of an expression over a fragment. It asks the server unless the catalog tells.
-func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
+func (p *planner) describe(value *ast.Node, f *fragment, likely uint32) uint32 {
 	if oid := p.typeOf(value); oid != 0 {
 		return oid
 	}
@@ -124,7 +124,7 @@ func (p *planner) describe(value *ast.Node, f *fragment) uint32 {
 	if p.err != nil {
 		return 0
 	}
-	if answer, ok := p.ask(Question{Kind: TypeQuestion, Select: query}); ok {
+	if answer, ok := p.ask(Question{Kind: TypeQuestion, Select: query, Likely: likely}); ok {
 		return answer.Type
 	}
 	return oidNumeric // a guess with which the other aggregates get their turn

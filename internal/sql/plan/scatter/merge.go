@@ -1,10 +1,13 @@
 package scatter
 
 import (
+	"fmt"
+	"math"
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -50,6 +53,9 @@ func (m merger) planMerge(statement *ast.Node) {
 	}
 	if p.err != nil {
 		return
+	}
+	if splitBy != nil {
+		m.checkEquality(splitBy)
 	}
 	p.confineQueries(statement)
 	p.confineApart(p.confineJoins(m.SourceRelation))
@@ -103,10 +109,39 @@ func (m merger) checkInsertedKey(value, splitBy *ast.Node, source, target spread
 	}
 }
 
-// splitSource has a shard insert only for the source rows whose key is in its share. NULL counts as the empty key.
+// checkEquality refuses a column of the source whose value may equal a shard key with another text. One shard would
+// then match the row, and another one insert it.
+func (m merger) checkEquality(column *ast.Node) {
+	want := lookupTypes[m.typeOf(columnRef(m.Relation.Alias.Aliasname, m.target.Column))]
+	oid := m.describe(column, &fragment{items: []*ast.Node{m.SourceRelation}}, want)
+	exact := lookupTypes[oid] == want || oid == oidNumeric && want == oidInt8
+	if want == oidText && m.typeOf(column) == 0 {
+		isLoose := func(c pgcatalog.Column) bool { return c.Loose }
+		walk(m.SourceRelation, func(n *ast.Node) bool {
+			exact = exact && n.GetCollateClause() == nil &&
+				!(m.isTable(n) && slices.ContainsFunc(m.tables[n.GetRangeVar().Alias.Aliasname].Columns, isLoose))
+			return exact
+		})
+	}
+	if !exact {
+		m.refuse("a MERGE on several shards cannot insert from a source that may compare with the shard key "+
+			m.target.Column+" by another type or collation", "Use INSERT ... ON CONFLICT, or give the source the key's type.")
+	}
+}
+
+// splitSource has a shard insert only for the source rows whose key is in its share. NULL counts as the empty key,
+// and so does a number that is too large: it is an error only if its row is inserted.
 func (m merger) splitSource(key *ast.Node) {
 	id, _ := columnIDOf(key)
-	text := "coalesce(" + syntax.Quote(id.alias, id.name) + "::" + keyTypeName(m.target) + "::pg_catalog.text, '')"
+	column, keyType := syntax.Quote(id.alias, id.name), keyTypeName(m.target)
+	value := column + "::" + keyType
+	switch modifier := keyModifier(m.target); {
+	case modifier > 0:
+		value = fmt.Sprintf(`pg_catalog."varchar"(%s::pg_catalog.varchar, %d, true)`, column, modifier)
+	case keyType == lookupTypeNames[oidInt8]:
+		value = fmt.Sprintf("case when %s between %d and %d then %s end", column, int64(math.MinInt64), int64(math.MaxInt64), value)
+	}
+	text := "coalesce(" + value + "::pg_catalog.text, '')"
 	others := &ast.MergeWhenClause{
 		MatchKind: ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_TARGET, CommandType: ast.CmdType_CMD_NOTHING,
 		Condition: expr("not $1", m.markers.constant(hole{kind: confineHole, key: text})),

@@ -37,6 +37,7 @@ type Question struct {
 	Schema, Name string // of the view
 	// Select may have the client's parameters and literals, and the times. It has no confinement.
 	Select Template
+	Likely uint32 // the type that a caller without a server may assume
 }
 
 func (q Question) equal(other Question) bool {

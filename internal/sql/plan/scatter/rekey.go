@@ -65,6 +65,24 @@ func keyTypeName(table bind.Relation) string {
 	return ""
 }
 
+// keyModifier returns the modifier of a shard key of the type varchar(n), and 0 for any other.
+func keyModifier(table bind.Relation) int {
+	for _, c := range table.Columns {
+		if c.Name == table.Column && c.Type == oidVarchar && c.Modifier > 0 {
+			return int(c.Modifier)
+		}
+	}
+	return 0
+}
+
+// trimmedKey returns a new shard key without the excess spaces that its column would drop.
+func trimmedKey(table bind.Relation, value *ast.Node) *ast.Node {
+	if modifier := keyModifier(table); modifier > 0 {
+		return expr(fmt.Sprintf(`pg_catalog."varchar"($1::pg_catalog.varchar, %d, false)`, modifier), value)
+	}
+	return value
+}
+
 // rekeyer plans the Rekey of an UPDATE that is in normal form and confined, and still has the client's assignments.
 type rekeyer struct {
 	*facts
@@ -100,6 +118,24 @@ func (r rekeyer) valueOf(column string) *ast.Node {
 	return nil
 }
 
+// literalOf returns the literal that is assigned to another column than the key, or nil. It goes into the statements
+// that store the row, since the column decides how it is read: '90' is 90 minutes for an interval of minutes.
+func (r rekeyer) literalOf(column string) *ast.Node {
+	if value := r.valueOf(column); value.GetAConst() != nil && column != r.target.Column {
+		return syntax.Clone(value)
+	}
+	return nil
+}
+
+// putLiterals takes the targets of a statement that stores rows, and the columns that they are for.
+func (r rekeyer) putLiterals(targets, columns []*ast.Node) {
+	for i, n := range targets {
+		if literal := r.literalOf(columns[i].GetResTarget().Name); literal != nil {
+			n.GetResTarget().Val = literal
+		}
+	}
+}
+
 func (r rekeyer) obstacle() string {
 	for _, n := range *r.assignments {
 		switch t := n.GetResTarget(); {
@@ -121,7 +157,10 @@ func (r rekeyer) selectRows() *ast.Node {
 	names, key := []string{"leaf", "at"}, ""
 	for i, c := range r.target.Columns {
 		value := columnRef(r.alias, c.Name)
-		if given := r.valueOf(c.Name); given != nil && given.GetSetToDefault() == nil {
+		switch given := r.valueOf(c.Name); {
+		case c.Name == r.target.Column:
+			value = expr("ringside.assigned($1, $2)", value, trimmedKey(r.target, given))
+		case given != nil && given.GetSetToDefault() == nil && r.literalOf(c.Name) == nil:
 			value = expr("ringside.assigned($1, $2)", value, given)
 		}
 		if values, names = append(values, value), append(names, numbered(i)); c.Name == r.target.Column {
@@ -164,6 +203,7 @@ func (r rekeyer) updateRows(rows string) *ast.Node {
 		syntax.Quote(rows)))
 	if u := statement.GetUpdateStmt(); u != nil {
 		u.ReturningClause = r.returning
+		r.putLiterals(u.TargetList, u.TargetList)
 	}
 	return statement
 }
@@ -180,6 +220,7 @@ func (r rekeyer) insertRows(rows string) *ast.Node {
 		strings.Join(values, ", "), r.source(rows)))
 	if i := statement.GetInsertStmt(); i != nil {
 		i.ReturningClause = r.returning
+		r.putLiterals(i.SelectStmt.GetSelectStmt().TargetList, i.Cols)
 	}
 	return statement
 }

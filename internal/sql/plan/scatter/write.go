@@ -88,7 +88,7 @@ func (p *planner) checkAssignment(t *ast.ResTarget, alias string, table bind.Rel
 	case isDefault || t.Val.GetMultiAssignRef() != nil || len(t.Indirection) > 0:
 		p.refuse("the statement may change the shard key "+t.Name, "Delete the old row and insert the new one.")
 	case keyTypeName(table) != "":
-		t.Val = expr("ringside.staying_key($1, $2)", old, t.Val)
+		t.Val = expr("ringside.staying_key($1, $2)", old, trimmedKey(table, t.Val))
 	case table.SameKey(table): // the text of the new value may not be that of the stored one, so any change fails
 		t.Val = expr("ringside.same_key($1, $1 is not distinct from $2)", old, t.Val)
 	default:
