@@ -1,5 +1,10 @@
 package pgcatalog
 
+// UsersTextCastSQL continues a query that has a type's OID as t.oid. It says whether a cast from text to that type runs
+// a function that a user has written, and not the type's input function. Languages up to OID 13 are internal and C.
+const UsersTextCastSQL = `exists (select from pg_catalog.pg_cast c join pg_catalog.pg_proc p on p.oid = c.castfunc
+where c.castsource = 25 and c.casttarget = t.oid and p.prolang > 13)`
+
 // Events is a set of kinds of changes, by the bits of pg_trigger.tgtype.
 type Events uint8
 

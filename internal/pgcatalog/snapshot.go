@@ -1,5 +1,8 @@
 package pgcatalog
 
+// FirstUserOID is the lowest OID of an object that is made after initdb.
+const FirstUserOID = 16384
+
 // Snapshot is what the system catalogs of a database say, without temporary objects.
 type Snapshot struct {
 	Relations []Relation `json:"relations"`

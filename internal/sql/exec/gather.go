@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -31,15 +32,16 @@ var arrayOfType = map[uint32]uint32{
 }
 
 // typeNamesStatement also says whether the session writes every value in a form that reads back the same.
-var typeNamesStatement = wire.Own(`select pg_catalog.format_type(u.oid, -1),
-pg_catalog.current_setting('DateStyle') like 'ISO%' and pg_catalog.current_setting('extra_float_digits')::pg_catalog.int4 > 0
-from pg_catalog.unnest($1::pg_catalog.oid[]) with ordinality u(oid, n) order by u.n`)
+var typeNamesStatement = wire.Own(`select pg_catalog.format_type(t.oid, -1),
+pg_catalog.current_setting('DateStyle') like 'ISO%' and pg_catalog.current_setting('extra_float_digits')::pg_catalog.int4 > 0,
+` + pgcatalog.UsersTextCastSQL + `
+from pg_catalog.unnest($1::pg_catalog.oid[]) with ordinality t(oid, n) order by t.n`)
 
 // travel says how the values of some columns get to the home shard.
 type travel struct {
 	elements []uint32 // the type in which each column travels
 	formats  []int16
-	casts    []string // the name of its own type, if that is another
+	casts    []string // what it is cast to, which ends with its own type, if that is another
 	suffixes []string // what follows each value in a select list; nil: nothing
 }
 
@@ -87,7 +89,10 @@ func (x *Execution) travelOf(columns []wire.Column) (travel, error) {
 	}
 	for i := 0; err == nil && i < n; i++ {
 		if a.formats[i] == wire.TextFormat {
-			a.casts[i], names = string(names[0][0]), names[1:]
+			if a.casts[i] = string(names[0][0]); wire.IsTrue(names[0][2]) {
+				a.casts[i] = "pg_catalog.varchar::" + a.casts[i] // which evades the user's cast
+			}
+			names = names[1:]
 		}
 	}
 	return a, err

@@ -104,8 +104,9 @@ type column struct {
 	text  []byte // in the column list
 	cells []cell
 	// The following are for a column that a query gives.
-	source uint32 // the type of its values
-	cast   string // that makes values of that type from their texts
+	source   uint32 // the type of its values
+	cast     string // that makes values of that type from their texts
+	fromText bool   // the query gives text, which a server would cast too
 }
 
 // New plans an INSERT. Its error is an *syntax.Error with 0A000, or that of a callback.

@@ -3,6 +3,8 @@ package insert
 import (
 	"slices"
 	"strconv"
+
+	"ringside/internal/pgcatalog"
 )
 
 // OIDs of built-in types.
@@ -20,17 +22,18 @@ const (
 	oidRecords = 2287
 	oidUUID    = 2950
 	// firstUserOID is the lowest OID of a type that is not built in. Those differ from shard to shard.
-	firstUserOID = 16384
 )
 
 // fact is what only a server can write of a column, since it depends on the session's search path.
 type fact struct {
 	typeName   string // without modifiers, since an explicit cast would cut a value that is too long
 	defaultSQL []byte
+	usersCast  bool // see pgcatalog.UsersTextCastSQL
 }
 
 const factsSQL = `select a.attname, pg_catalog.format_type(a.atttypid, -1),
-coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.pg_get_expr(t.typdefaultbin, 0))
+coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.pg_get_expr(t.typdefaultbin, 0)),
+` + pgcatalog.UsersTextCastSQL + `
 from pg_catalog.pg_attribute a join pg_catalog.pg_type t on t.oid = a.atttypid
 left join pg_catalog.pg_attrdef d on d.adrelid = a.attrelid and d.adnum = a.attnum
 where a.attrelid = $1::pg_catalog.text::pg_catalog.regclass and a.attnum > 0`
@@ -49,7 +52,7 @@ func (s *insert) factOf(c *column) (fact, error) {
 		}
 		s.facts = map[string]fact{}
 		for _, row := range result.Rows {
-			s.facts[string(row[0])] = fact{typeName: string(row[1]), defaultSQL: row[2]}
+			s.facts[string(row[0])] = fact{typeName: string(row[1]), defaultSQL: row[2], usersCast: string(row[3]) == "t"}
 		}
 	}
 	return s.facts[c.Name], nil
@@ -105,8 +108,9 @@ func (s *insert) chooseCasts(types []uint32) error {
 				"INSERT ... SELECT on several shards passes values as text, which this session would not read back exactly")
 		}
 		// A literal without a type has become text, and takes the type of its column.
-		untyped := oid == oidText || oid == oidUnknown || oid == oidRecord || oid == oidRecords || oid >= firstUserOID
-		if c := &s.columns[i]; !untyped {
+		untyped := oid == oidText || oid == oidUnknown || oid == oidRecord || oid == oidRecords || oid >= pgcatalog.FirstUserOID
+		c := &s.columns[i]
+		if c.fromText = oid == oidText; !untyped {
 			c.source, c.cast = oid, string(names.Rows[i][0])
 		}
 	}
@@ -122,6 +126,9 @@ func (s *insert) castOf(c *column) (string, error) {
 		return "", nil
 	}
 	f, err := s.factOf(c)
+	if f.usersCast && !c.fromText { // the values are text only on their way
+		return "pg_catalog.varchar::" + f.typeName, err
+	}
 	return f.typeName, err
 }
 
