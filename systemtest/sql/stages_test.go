@@ -28,6 +28,12 @@ create view bosses as select boss, count(*) as n from people group by boss;
 create view juniors as select name as who, id as person, n + 1 as next, n from people where boss > 1;
 create view toned as select id, name, tone from people;
 create view remarks as select * from replies;
+create view ranked as select id, n, 3 as three from people;
+create function other_tone(text) returns tone language sql as $$select 'high'::tone$$;
+create cast (text as tone) with function other_tone;
+create domain score as int;
+create function rate(int) returns int immutable language sql as 'select 1';
+create function rate(score) returns int immutable language sql as 'select 2';
 create view seniors as select id, boss from people where boss is null with check option`
 
 const stagedRows = `
@@ -68,6 +74,8 @@ var stagedStatements = []string{
 	`update people set n = nextval('tags_id_seq') - 100 where id = 5 returning n`,
 	`update people set n = case when id < 0 then (select id from topics) else 7 end where id < 4`,
 	`update people set n = (select id from topics) where id < 4`,
+	`update people p set boss = case when n <> 4 then (exists (select from topics where n = 10 / (p.n - 4)))::int end`,
+	`insert into people (id, tone) select id + 100, tone from people`,
 	`delete from replies r using people p where p.id = r.owner and p.tone = 'high' returning r.id, p.name, p.tone`,
 	`with recursive below (id) as (select 1 union select p.id from people p join below b on p.boss = b.id)
 		delete from events where person in (select id from below where id > 4)`,
@@ -91,6 +99,7 @@ var stagedStatements = []string{
 	`delete from juniors j using tags g where g.id + 10 = j.person returning j.who, g.name`,
 	`insert into juniors values ('x', 8), ('y', 80) on conflict (person) do update set who = excluded.who returning *`,
 	`delete from seniors where id > 1`,
+	`update ranked set n = (select count(*) from (select distinct on (three) x, x, x from generate_series(1, 5) x) y)`,
 	`update toned set tone = default where id < 5 returning *`,
 	`update toned set (name, tone) = ('t', default) returning *`,
 	`insert into toned values (3, 'x', default), (90, 'y', default) on conflict (id) do update set tone = default returning *`,
@@ -175,6 +184,9 @@ var refusedStages = [][2]string{
 	{`with a as (update people set n = 1) insert into people values (1) on conflict (id) do update set n = 2`, "DO UPDATE"},
 	{`update people p set boss = 2 returning (select name from people b where b.id = p.boss)`, "new values"},
 	{`select t.id from topics t join people p on p.id = t.owner offset 1 for update`, "OFFSET"},
+	{`with a as (delete from events) insert into events values (2, 1) on conflict do nothing`, "is not read"},
+	{`update people p set n = rate(b.n) from people b where b.id = p.boss`, "domain"},
+	{`update people p set n = (coalesce((select title from topics where id = p.n), 'a' collate "C") < name)::int`, "COLLATE"},
 	{`update seniors set boss = 1`, "CHECK OPTION"},
 	{`insert into people values (1), (2), (3) on conflict (id) do update set id = people.id + 100`, "changes the shard key"},
 	{`create materialized view made as select * from people`, "stores rows"},
@@ -251,6 +263,12 @@ func TestStatementsInStages(t *testing.T) {
 			if got := port.run(sample{sql: r[0]}, delivery{}); got.verdict != "0A000" || !strings.Contains(got.message, r[1]) {
 				t.Errorf("%s: got %v, want a refusal with %q", r[0], got, r[1])
 			}
+		}
+		port.earlier = "; alter table events enable row level security"
+		defer func() { port.earlier = "" }()
+		got := port.run(sample{sql: "delete from events where exists (select from topics)"}, delivery{})
+		if !strings.Contains(got.message, "row security") {
+			t.Errorf("a write that reads no column under row security: got %v", got)
 		}
 	})
 	t.Run("a new row is not deleted for missing in the subquery", func(t *testing.T) { keepsNewRows(c.handle(t)) })

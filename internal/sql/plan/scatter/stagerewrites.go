@@ -152,6 +152,8 @@ func (s *stager) writeBaseTable(d dml) bool {
 			s.unsupported("the whole row or a computed column of the view " + view.Name + " in this place")
 		case of == "excluded":
 			take(n, columnRef(of, column.name))
+		case values[id.name].GetAConst() != nil: // in ORDER BY or DISTINCT ON, a number would be a position
+			take(n, coalesce(syntax.Clone(values[id.name])))
 		default:
 			take(n, syntax.Clone(values[id.name]))
 		}

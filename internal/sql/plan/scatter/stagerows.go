@@ -28,6 +28,7 @@ func (s *stager) findRows(d dml) {
 	if len(table.PrimaryKey) == 0 || table.Placement != bind.PlacedSharded && !table.Copied || !s.usesOthers(d) {
 		return
 	}
+	s.checkKeyIsVisible(d)
 	f := rowFinder{stager: s, dml: d, found: partial{alias: s.newAlias("")}}
 	query := syntax.Clone(newSelect(nil, d.items(), []*ast.Node{*d.where}))
 	var same []*ast.Node
@@ -48,6 +49,16 @@ func (s *stager) findRows(d dml) {
 		d.statement.GetUpdateStmt().FromClause = from
 	} else {
 		d.statement.GetDeleteStmt().UsingClause = from
+	}
+}
+
+// checkKeyIsVisible precedes a rewrite that names the rows of an UPDATE or a DELETE by their primary key. A server
+// applies the policies for SELECT only to a write that reads a column of its target.
+func (s *stager) checkKeyIsVisible(d dml) {
+	own := list(slices.Concat(conjuncts(*d.where), *d.assignments, d.returning.GetExprs())...)
+	if s.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()] {
+		s.refuse("a write on several shards must read the primary key of "+d.table.Relname+
+			", and its row security might hide rows then", "Read the values first, and pass them as parameters.")
 	}
 }
 
@@ -87,10 +98,10 @@ func (f *rowFinder) isForeign(n *ast.Node) bool {
 	if n.GetCaseExpr() == nil && n.GetCoalesceExpr() == nil {
 		return n.GetSubLink() != nil || f.callTraits(n)&needsHome != 0
 	}
-	// A branch that is not taken must neither fail for having several rows, nor call its function.
+	// A branch that is not taken must neither fail in its subquery, nor call its function.
 	lazy := false
 	walk(n, func(n *ast.Node) bool {
-		lazy = lazy || n.GetSubLink().GetSubLinkType() == ast.SubLinkType_EXPR_SUBLINK || f.callTraits(n)&needsHome != 0
+		lazy = lazy || n.GetSubLink() != nil || f.callTraits(n)&needsHome != 0
 		return !lazy
 	})
 	return lazy
@@ -105,6 +116,12 @@ func (f *rowFinder) move(root syntax.Message, returned bool) {
 		if isStar(n) {
 			f.binder.unknownColumns()
 		}
+		walkLevel(n, func(n *ast.Node) bool {
+			if n.GetCollateClause() != nil { // as that of a column it would no longer prevail over others
+				f.unsupported("COLLATE in a CASE or COALESCE that has a subquery")
+			}
+			return n.GetSubLink() == nil
+		})
 		if returned && slices.ContainsFunc(f.ownColumns(n), f.mayChange) {
 			f.refuse("a write on several shards cannot return a subquery that uses its new values",
 				"Return the values, and read the other rows in a statement of its own.")

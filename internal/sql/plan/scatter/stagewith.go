@@ -113,6 +113,7 @@ func inOrderOfUse(with *ast.WithClause) (ordered []*ast.Node) {
 // footprint is what the writes of some steps may have changed.
 type footprint struct {
 	targets  []uint32 // the roots of their tables
+	unread   []dml    // the writes whose rows no step uses, which one server runs after all others
 	cascades []uint32 // those of the tables that the actions of foreign keys change
 	triggers bool     // which may change anything
 	after    string   // a table with a trigger or rule that one server would run after all steps
@@ -135,7 +136,9 @@ func (s *stager) orderSteps(steps []step) {
 		if writes {
 			seesWrites = seesWrites || d.changesRows() && s.mayDiffer(d.alias(), done)
 			s.checkWriteAfter(d, done)
-			s.addWrite(&done, d)
+			if s.addWrite(&done, d); step.gives < 0 {
+				done.unread = append(done.unread, d)
+			}
 		}
 	}
 	if searches > 1 || seesWrites {
@@ -168,6 +171,12 @@ func (s *stager) mayDiffer(alias string, done footprint) bool {
 func (s *stager) checkWriteAfter(d dml, done footprint) {
 	root := s.rootOf(s.tables[d.alias()].Relation)
 	insert := d.statement.GetInsertStmt()
+	// Two plain INSERTs conflict in either order.
+	decidesConflicts := func(earlier dml) bool {
+		other := earlier.statement.GetInsertStmt()
+		return s.rootOf(s.tables[earlier.alias()].Relation) == root &&
+			(other == nil || other.OnConflictClause != nil || insert.OnConflictClause != nil)
+	}
 	switch action := insert.GetOnConflictClause().GetAction(); {
 	case done.after != "":
 		s.refuse("a statement on several shards cannot go on writing after its WITH query has written "+done.after+
@@ -179,6 +188,9 @@ func (s *stager) checkWriteAfter(d dml, done footprint) {
 		(action == ast.OnConflictAction_ONCONFLICT_UPDATE || insert == nil && !d.changesRows()):
 		s.refuse("a statement on several shards cannot run MERGE or ON CONFLICT DO UPDATE on "+d.table.Relname+
 			" after its WITH query has written that table", severalStatements)
+	case insert != nil && slices.ContainsFunc(done.unread, decidesConflicts):
+		s.refuse("a statement on several shards cannot insert into "+d.table.Relname+
+			" beside a WITH query that writes that table and is not read", severalStatements)
 	}
 }
 
