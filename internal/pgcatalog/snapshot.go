@@ -1,6 +1,6 @@
 package pgcatalog
 
-// FirstUserOID is the lowest OID of an object that is made after initdb.
+// FirstUserOID is the lowest OID of an object that is made after initdb. Those differ from shard to shard.
 const FirstUserOID = 16384
 
 // Snapshot is what the system catalogs of a database say, without temporary objects.

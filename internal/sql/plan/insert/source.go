@@ -21,7 +21,6 @@ const (
 	oidRecord  = 2249
 	oidRecords = 2287
 	oidUUID    = 2950
-	// firstUserOID is the lowest OID of a type that is not built in. Those differ from shard to shard.
 )
 
 // fact is what only a server can write of a column, since it depends on the session's search path.
