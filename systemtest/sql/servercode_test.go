@@ -273,6 +273,13 @@ func TestMigrationsAreRightOrRefused(t *testing.T) {
 	a.exec("alter table item add mood mood default 'a'")
 	a.want("20", "select count(mood) from item")
 
+	// The home shard's session has an older id than the sidecar, and must not be asked for it ahead of such a statement.
+	for _, sql := range []string{"create index concurrently late on blocked (id)", "drop index concurrently late", "vacuum item"} {
+		a.exec("select nextval('number')")
+		a.exec("insert into item (acct) values ({B})")
+		a.exec(sql)
+		a.want("1", "with gone as (delete from item where id = lastval() returning 1) select count(*) from gone")
+	}
 	a.exec("create table totals as select 1 as n")
 	a.exec("create view with_totals as select n, id from totals, acct")
 	a.want("20", "select count(*) from with_totals")
