@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -224,4 +225,43 @@ func TestARepairFindsRowsWithoutAnIndex(t *testing.T) {
 	if text := fmt.Sprint(got[one], got[two], got[three]); text != "[s1 s2] [] [s1]" {
 		t.Errorf("the holders are %s", text)
 	}
+}
+
+// BenchmarkIndexPerMove moves all rows of a table back and forth, by turns in a cluster that keeps the index of vnodes
+// and in one that builds it for each move.
+func BenchmarkIndexPerMove(b *testing.B) {
+	const rows = 200_000
+	var clusters [2]plainFixture
+	for i := range clusters {
+		r := newPlainFixture(b, 0, `create table wide (id bigint primary key, note text)`)
+		r.mu.Lock()
+		r.ring.TransientIndexes, r.ring.Home = i == 1, "s1"
+		r.mu.Unlock()
+		r.exec("s1", fmt.Sprintf(`insert into wide select n, rpad('note ' || n, 80) from generate_series(1, %d) n`, rows))
+		r.exec("s1", `vacuum analyze wide`)
+		r.both(`select ringside.guard_table('wide', 'id')`)
+		r.start(r.mover("a", nil))
+		clusters[i] = r
+	}
+	from, to := "s1", "s2"
+	round := func() (took [2]time.Duration) {
+		for i, r := range clusters {
+			r.exec(to, `truncate wide`) // the dead rows of the last move
+			begun := time.Now()
+			if p := r.await(r.request(from, to, every(1), 1))[0]; p.State != catalog.PartDone || p.Copied != rows {
+				b.Fatalf("%s: %+v", p.State, p.Progress)
+			}
+			took[i] = time.Since(begun)
+		}
+		from, to = to, from
+		return took
+	}
+	round() // the first cluster builds its index too
+	var kept, built time.Duration
+	for b.Loop() {
+		took := round()
+		b.Logf("with the index %v, building it %v", took[0], took[1])
+		kept, built = kept+took[0], built+took[1]
+	}
+	b.ReportMetric(built.Seconds()/kept.Seconds(), "built:kept")
 }

@@ -22,12 +22,12 @@ type plainFixture struct {
 	db map[string]realpg.Owned
 }
 
-func newPlainFixture(t *testing.T, rows int, more ...string) plainFixture {
+func newPlainFixture(t testing.TB, rows int, more ...string) plainFixture {
 	return plainFixtureOn(t, rig.Postgres(t), rows, more...)
 }
 
 // plainFixtureOn has s1 on a server of the caller's choice.
-func plainFixtureOn(t *testing.T, first *realpg.Server, rows int, more ...string) plainFixture {
+func plainFixtureOn(t testing.TB, first *realpg.Server, rows int, more ...string) plainFixture {
 	t.Helper()
 	shared := rig.Postgres(t)
 	db := map[string]realpg.Owned{"s1": first.OwnedDatabase(t, realpg.OwnedOptions{}), "s2": shared.OwnedDatabase(t, realpg.OwnedOptions{})}
