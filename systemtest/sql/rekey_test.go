@@ -205,6 +205,9 @@ func rekeyRefusals(t *testing.T, c *cluster) {
 	} {
 		app.exec(test.do)
 		refuses(test.reason, "update words set word = n")
+		if test.reason == "row security" { // on one server its policies for SELECT would not apply
+			refuses("must read the keys", "update words set word = 'one'")
+		}
 		app.exec(test.undo)
 	}
 }

@@ -187,6 +187,7 @@ var refusedStages = [][2]string{
 	{`with a as (delete from events) insert into events values (2, 1) on conflict do nothing`, "is not read"},
 	{`update people p set n = rate(b.n) from people b where b.id = p.boss`, "domain"},
 	{`update people p set n = (coalesce((select title from topics where id = p.n), 'a' collate "C") < name)::int`, "COLLATE"},
+	{`select p.id from people p join topics t on t.owner = p.id order by 1 limit 3 for update of p skip locked`, "repeat"},
 	{`update seniors set boss = 1`, "CHECK OPTION"},
 	{`insert into people values (1), (2), (3) on conflict (id) do update set id = people.id + 100`, "changes the shard key"},
 	{`create materialized view made as select * from people`, "stores rows"},

@@ -55,6 +55,8 @@ func (s *stager) lockFoundRows(q *ast.SelectStmt) {
 	case slices.ContainsFunc(tables, func(t lockedTable) bool { return skipsAny(t.clauses) }) &&
 		(!skips || len(tables) > 1 || !sortsBy(tables[0])):
 		s.refuseToLock("SKIP LOCKED applies to several tables, or it is sorted by another one")
+	case skips && q.LimitCount != nil && s.mayRepeat(q, tables[0]):
+		s.refuseToLock("it has SKIP LOCKED and LIMIT, and a join may repeat a row") // it would lock too many
 	}
 
 	var keys []*ast.Node
@@ -87,6 +89,19 @@ func (s *stager) lockFoundRows(q *ast.SelectStmt) {
 		first += len(t.keys)
 	}
 	s.plan.Recounts = &found
+}
+
+// mayRepeat reports whether a query joins a table with an item that is not found by its primary key.
+func (s *stager) mayRepeat(q *ast.SelectStmt, t lockedTable) bool {
+	return slices.ContainsFunc(filteredItems(q), func(f filteredItem) bool {
+		if f.item == t.item {
+			return false
+		}
+		single := slices.DeleteFunc(equalities(f.conditions, f.alias()), func(e equality) bool {
+			return e.condition.GetAExpr().GetKind() != ast.A_Expr_Kind_AEXPR_OP
+		})
+		return !s.isTable(f.item) || !fixesAll(single, s.tables[f.alias()].PrimaryKey)
+	})
 }
 
 func (s *stager) refuseToLock(obstacle string) {

@@ -117,7 +117,7 @@ func (r *earlyReads) keepToFoundRows(d dml, earlier []dml, steps []step) {
 			" are older than its WITH queries", severalStatements)
 		return
 	}
-	r.checkKeyIsVisible(d)
+	r.checkMayRead(d)
 	for _, other := range earlier {
 		both := newSelect(nil, nil, nil)
 		both.Op, both.Larg, both.Rarg = ast.SetOperation_SETOP_INTERSECT, r.candidates(other), r.candidates(d)

@@ -28,7 +28,7 @@ func (s *stager) findRows(d dml) {
 	if len(table.PrimaryKey) == 0 || table.Placement != bind.PlacedSharded && !table.Copied || !s.usesOthers(d) {
 		return
 	}
-	s.checkKeyIsVisible(d)
+	s.checkMayRead(d)
 	f := rowFinder{stager: s, dml: d, found: partial{alias: s.newAlias("")}}
 	query := syntax.Clone(newSelect(nil, d.items(), []*ast.Node{*d.where}))
 	var same []*ast.Node
@@ -49,16 +49,6 @@ func (s *stager) findRows(d dml) {
 		d.statement.GetUpdateStmt().FromClause = from
 	} else {
 		d.statement.GetDeleteStmt().UsingClause = from
-	}
-}
-
-// checkKeyIsVisible precedes a rewrite that names the rows of an UPDATE or a DELETE by their primary key. A server
-// applies the policies for SELECT only to a write that reads a column of its target.
-func (s *stager) checkKeyIsVisible(d dml) {
-	own := list(slices.Concat(conjuncts(*d.where), *d.assignments, d.returning.GetExprs())...)
-	if s.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()] {
-		s.refuse("a write on several shards must read the primary key of "+d.table.Relname+
-			", and its row security might hide rows then", "Read the values first, and pass them as parameters.")
 	}
 }
 

@@ -41,6 +41,9 @@ func (p *planner) planWrite(w dml) {
 	s, ok := p.locality.fromSpread(w.items(), conjuncts(*w.where), nil)
 	computed := list(slices.Concat(*w.assignments, w.returning.GetExprs())...)
 	p.checkWrite(statement, ok && len(s.free) == 1 && p.locality.local(computed, s.keys))
+	if slices.ContainsFunc(*w.assignments, func(n *ast.Node) bool { return n.GetResTarget().Name == table.Column }) {
+		p.checkMayRead(w)
+	}
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(w.items(), *w.where)
 	alias := w.table.Alias.Aliasname
