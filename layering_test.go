@@ -289,7 +289,7 @@ func outsides() []outside {
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
-		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/refpage", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
+		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/rig/bubble", "internal/refpage", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
 	}
 }
 

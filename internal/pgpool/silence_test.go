@@ -6,8 +6,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"ringside/internal/rig/bubble"
 )
 
 func TestOnlyAPunctualProbeWithoutAnAnswerIsSilence(t *testing.T) {
@@ -24,7 +25,7 @@ func TestOnlyAPunctualProbeWithoutAnAnswerIsSilence(t *testing.T) {
 		"the session advances":    {takes: lastProbeTimeout, err: os.ErrDeadlineExceeded, advanced: true},
 		"this process was paused": {takes: lastProbeTimeout + 2*probeEvery, err: os.ErrDeadlineExceeded},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			end, _ := net.Pipe()
 			conn := &probedConn{Conn: end, ctx: t.Context()}
 			conn.advanced.Store(c.advanced)

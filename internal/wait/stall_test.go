@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"ringside/internal/rig/bubble"
 )
 
 func TestStallMeterSumsLongPauses(t *testing.T) {
@@ -17,7 +19,7 @@ func TestStallMeterSumsLongPauses(t *testing.T) {
 		"at the end":   {[]time.Duration{300 * ms}, 300 * ms},
 		"two of three": {[]time.Duration{300 * ms, 200 * ms, 50 * ms}, 500 * ms},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			m := StartStallMeter(time.Now())
 			for _, pause := range c.pauses {
 				time.Sleep(50 * stallTick)

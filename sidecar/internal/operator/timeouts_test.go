@@ -6,8 +6,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"ringside/internal/rig/bubble"
 )
 
 func TestOnlyTimeoutsAreRepeated(t *testing.T) {
@@ -18,7 +19,7 @@ func TestOnlyTimeoutsAreRepeated(t *testing.T) {
 		"refused":       {timeout, syscall.ECONNREFUSED},
 		"out of time":   {timeout, timeout, timeout},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			calls := 0

@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
+	"ringside/internal/rig/bubble"
 	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
 )
@@ -105,7 +106,7 @@ func TestTheSchemaFollowsTheTopologyAtOnce(t *testing.T) {
 
 func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 	top := oneShard(t, users)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		var callers sync.WaitGroup
@@ -131,7 +132,7 @@ func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 
 func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 	top := oneShard(t, users)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -172,7 +173,7 @@ func TestWhichTablesAreSharded(t *testing.T) {
 
 func TestAnExpiredSchemaNeedsALaterLoadThatSucceeds(t *testing.T) {
 	top := oneShard(t, users)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		reload(t, s)

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"ringside/internal/rig/bubble"
 	"ringside/sidecar/topology"
 )
 
@@ -57,7 +57,7 @@ func watchTwoShards(t *testing.T, test func(*watched)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := &watched{t: t, top: top, board: fakeBoard{stamps: map[string]string{}, described: map[string][]byte{}}}
 		w.shards.stamp.Store("first")
 		test(w)
