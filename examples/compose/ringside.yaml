@@ -11,5 +11,7 @@ caches:
 shards:
   - { name: s1, dsn: "env:S1_DSN" }
   - { name: s2, dsn: "env:S2_DSN" }
+# `serve` would keep cached rows readable while their shard is down, and risk stale reads when the network splits.
+when_shard_unreachable: refuse
 keyspaces:
   - { name: user, pattern: "user:{id:int}", table: users, ttl: 10m, negative_ttl: 5s }

@@ -16,6 +16,8 @@ caches:
 shards:
   - { name: s1, dsn: "file:/run/secrets/ringside/s1-dsn", max_connections: 64 }
   - { name: s2, dsn: "file:/run/secrets/ringside/s2-dsn", max_connections: 64 }
+# `serve` would keep cached rows readable while their shard is down, and risk stale reads when the network splits.
+when_shard_unreachable: refuse
 keyspaces:
   - { name: user, pattern: "user:{id:int}", table: users, ttl: 10m, negative_ttl: 5s }
 log: { format: json }

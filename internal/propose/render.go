@@ -203,6 +203,9 @@ func (db *database) render(p *page) {
 	p.linef("catalog:\n  dsn: %s", db.scalar)
 	p.linef("shards:\n  - name: %s\n    dsn: %s", word(db.shardName()), db.scalar)
 	p.linef("    max_connections: %d  # for all sidecars together", cmp.Or(db.sessions, 1))
+	p.section("While the sidecar cannot reach a shard, reads of its rows fail, so none is stale. `serve` keeps cached " +
+		"rows readable while a shard is down, and risks stale reads when the network splits (docs/design/consistency.md).")
+	p.linef("when_shard_unreachable: refuse")
 	if db.app != nil {
 		db.renderSQL(p)
 		return

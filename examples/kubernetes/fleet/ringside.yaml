@@ -19,6 +19,8 @@ shards:
     dsn: "file:/run/secrets/ringside/s2-dsn" # PgBouncer
     direct_dsn: "file:/run/secrets/ringside/s2-direct-dsn"
     max_connections: 64
+# `serve` would keep cached rows readable while their shard is down, and risk stale reads when the network splits.
+when_shard_unreachable: refuse
 keyspaces:
   - { name: user, pattern: "user:{id:int}", table: users, ttl: 10m, negative_ttl: 5s }
 log: { format: json }
