@@ -7,69 +7,12 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
 
 // catalogRelations are those of shard.OwnRelationsSQL that the catalog has. A shard has the others.
 const catalogRelations = `'{balancer,catalog,driver,move,move_part}'::name[]`
-
-// ownFunctions are the functions that any build has put into the schema of a shard.
-var ownFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boolean) attach(regclass,name)
-	check_table(regclass,name) claim_watch(text,text,boolean,interval) column_text(record,text) detach(regclass)
-	fence(int,bigint,int) fence(int,text,bigint,int) forward() forwarded(int,text) forwarding_object() guard()
-	guard_arguments(regclass,name) guard_root(regclass) guard_table(regclass,name) guard_truncate()
-	guard_truncation(regclass) guarded(regclass,text[]) has_column(oid,text) has_guard(regclass,text[])
-	has_index(regclass,name) index_column(regclass,name) index_definition(regclass,name) index_key(regclass)
-	index_parent(regclass,name) key_columns(regclass) make_forwarding_object() mark_forwarding_object(oid)
-	note_owner_changed() note_unknown(regclass) noted_key(text[],record) primary_key(regclass) refuse(text,text,text)
-	shard_column(regclass,text) shard_key(regclass,record) stale_indexes(regclass,name) stored_from(regclass)
-	summarize() table_tree(regclass) unchanged() unfit_column(regclass,name) unindexed(regclass,name) vnode(text)
-	vnode_argument(text) vnode_column_used(regclass) vnode_indexes(regclass) note_shard_columns()
-	cache_valid_from() incarnation_id() plan_by_index()
-	defer_guard(regclass) guard_now() put_guard(regclass,text[],boolean) row_guard(regclass) served_since(bigint)
-	serves_all() serves_epoch(bigint) serves_key(int,bytea) serves_keys(int[],bytea[]) undeferred()
-	has_report(regclass,text) has_snapshot() hold_view() holds_view() prepare_commit(text[],text[],text[],boolean,text)
-	may_have_altered() only_altered(text,name,name) find_sound(oid[]) find_sound_once(oid[]) sound_tables()
-	defer_reports(text) row_keys(oid,text,record,record,text[]) send_report(text,text)
-	generate() regenerated() trigger_columns(regprocedure)
-	remember_keys(text[],int[],int[],text[]) report() report_table(regclass,text,text[]) report_tree(oid)
-	reports(oid,name) superseded(xid) unreported(text,name,name,boolean)
-	at_rest() begin_load(regclass) check_load() fence_load() decide(bigint,text) describe_branch(name,boolean)
-	guard_passes() kept_since(bigint) same_key(anyelement,boolean) serves_share(varbit,bytea[],bytea[],boolean)
-	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
-	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
-	token_of(oid)
-	failover_state() sequences_raised() overdue() describe_table(text,text[])
-	sight(text,text,text,text,text,text,boolean)
-	close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
-	catalog_changes(boolean) definition_stamps() grown(jsonb,jsonb) judge_definitions(oid[]) judge_sequences()
-	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()
-	sequence_state(text) shared_tables() table_use(oid[])
-	currval(regclass,oid[],bigint[],boolean) last_values(oid[]) lastval(oid,bigint)
-	has_stray_row(bytea,bytea) owns_key(text) shard_keys() shared_definitions() unguard(regclass)
-	as_owners(regclass) await_committers(text) batch_sql(regclass,jsonb) column_sequence(regclass,name)
-	conflicts_sql(regclass,text,text,text) describe_index(regclass,regclass) end_trial(bigint)
-	give_id(regclass,name,bigint,bigint) highest_id(regclass,name,boolean) holders(regclass,regclass,jsonb,record)
-	id_bound(oid,bigint) note_draw(oid,bigint) recall_rows(jsonb) was_given(bytea,bytea,bigint,boolean)
-	assigned(anyelement,anycompatible) hold_key_stamps(bytea[],bigint) key_stamps(bytea[]) pack_row(record)
-	remove_rows(regclass,oid[],tid[]) staying_key(anyelement,anycompatible) unpack_row(anyelement,bytea)
-	unchanged(boolean) why_not_moved(regclass,oid[],tid[])
-	check_key_kept(regclass,text,text[],regclass,tid) keeps_key(regclass,text[],text[])
-	in_share(text,record) is_own(xid) lacks_unique_trigger(regclass,jsonb) list_indexes(jsonb)
-	locate_rows(jsonb,record) may_see_key(bytea) note_unique() owns_all() pop_rows(text) portable_text(anyelement)
-	probe_batch(jsonb,jsonb,record) proposed_rows(regclass,text,text[],text[]) push_rows(text,text)
-	put_unique_trigger(regclass) root_name(regclass) row_texts_sql(name[]) runs_before(regclass,int,boolean)
-	scan_rows(jsonb,record) shard_by(regclass) take_rows(jsonb,record) try_rows(regclass,jsonb,tid[])
-	unique_call(bytea,bytea,bytea) unique_indexes(regclass,jsonb) unique_needs(jsonb) unique_obstacle(regclass,boolean)
-	unique_test(regclass,text,boolean) watch_unique(bytea)
-	apply_references() attach_reference(regclass,boolean) await_references(pg_snapshot) begin_definition()
-	change_kind(text,text) change_statement(regclass,int) check_noted(text[],text[]) check_reference(regclass)
-	count_reference_row() detach_reference(regclass) end_definition() forget_references() guard_reference()
-	has_lock(oid,text[]) hold_references(text) lock_references() mute_copies() mute_reference(regclass)
-	net_references() note_reference_row(oid,text) reference_columns(regclass) reference_contents() reference_kind(oid)
-	reference_rows(anyelement,oid,int) refuse_copy(text,text) resend_reference(bytea) row_text(record)
-	stage_references(bytea) staged_rows(oid,int) staged_statement() take_references(bytea[],bytea[])
-	unmute_reference(regclass) write_references()`)
 
 // kind says how an object is dropped.
 type kind string
@@ -101,7 +44,7 @@ type object struct {
 }
 
 // objectsSQL lists what ringside has made, but for the publication. $1: with the shard's half, $2: with the catalog's,
-// $3: ownFunctions, $4: the result of uncommentedSQL. Parent tables come before their children.
+// $3: OwnFunctions, $4: the result of uncommentedSQL. Parent tables come before their children.
 //
 // The server has named the index of ringside.attach after its columns, as it would name one of the application on that
 // column, so that one must also go on with the primary key.
@@ -160,7 +103,8 @@ func (db *database) findObjects(ctx context.Context, tx pgx.Tx) ([]object, error
 			return nil, err
 		}
 	}
-	return collect[object](ctx, tx, objectsSQL, db.asShard.ours(), db.asCatalog.ours(), ownFunctions, uncommented)
+	return collect[object](ctx, tx, objectsSQL, db.asShard.ours(), db.asCatalog.ours(),
+		pgcatalog.OwnFunctions, uncommented)
 }
 
 // dependent is an object of the application that needs one of ringside's, as the server describes the two.
