@@ -64,8 +64,8 @@ test-setup:
 test: test-setup ## what CI runs: real servers, the race detector, a short form of each fault
 	@$(RUNNER) test $(PACKAGES) $(TESTFLAGS)
 
-soak: ## the rest: all kill points, large tables, other languages' libraries, the browser, packages
-	@scripts/setup race pooler clients queues sql drivers bench metrics page dist deploy
+soak: ## the rest: all kill points, large tables, other languages' libraries, the browser, packages, network faults
+	@scripts/setup race pooler clients queues sql drivers bench metrics page network dist deploy
 	@$(GO) -C examples/lint test -count=1 ./...
 	@$(RUNNER) soak $(PACKAGES) $(TESTFLAGS)
 

@@ -72,6 +72,8 @@ case "$*" in
 		npm) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "npm")+` ;;
 		prometheus) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "promtool")+` ;;
 		pgbouncer) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "pgbouncer")+` ;;
+		iproute2) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ip")+` ;;
+		nftables) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "nft")+` ;;
 		sysbench) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "sysbench")+` ;;
 		ruby-sidekiq | ruby-activerecord) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "ruby")+` ;;
 		php-pgsql) cp `+filepath.Join(m.bin, "id")+` `+filepath.Join(m.bin, "php")+` ;;
@@ -147,6 +149,19 @@ func TestSetupInstallsOnceAndIsThenQuiet(t *testing.T) {
 	}
 	if out, status := m.setup("bench"); status != 0 || !strings.Contains(out, "install nutcracker sysbench\n") {
 		t.Errorf("bench: status %d, %q", status, out)
+	}
+}
+
+func TestSetupInstallsNetworkToolsOnlyOnLinux(t *testing.T) {
+	for system, packages := range map[string]string{"Linux": " iproute2 nftables", "Darwin": ""} {
+		m := newMachine(t, "0")
+		m.withApt()
+		m.program("uname", "echo "+system)
+		out, status := m.setup("network")
+		contains(t, out, "install redis-server postgresql"+packages+"\n")
+		if status != 0 {
+			t.Errorf("%s: status %d: %s", system, status, out)
+		}
 	}
 }
 
@@ -295,10 +310,11 @@ func TestSetupElsewhereSaysWhatToInstall(t *testing.T) {
 	m := newMachine(t, "0")
 	out, status := m.setup("page", "clients")
 	contains(t, out, "redis-server in PATH", "initdb and postgres", "node and npm", "chromium in PATH")
+	contains(t, out, "Redis 7 or later", "PostgreSQL 15 or later")
 	if status != 1 {
 		t.Errorf("status %d", status)
 	}
-	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, sql, drivers, bench, page, metrics, pooler, dist and deploy`) {
+	if out, status := m.setup("everything"); status != 1 || !strings.Contains(out, `"everything"; allowed are race, clients, queues, sql, drivers, bench, page, metrics, pooler, network, dist and deploy`) {
 		t.Errorf("an unknown word: status %d, %s", status, out)
 	}
 }
