@@ -31,6 +31,8 @@ type Options struct {
 	Credential *syscall.Credential
 	// DeathSignal is what the child gets when this program dies (Linux). 0: SIGKILL.
 	DeathSignal syscall.Signal
+	// Namespace is the network that the child runs in; nil: the machine's.
+	Namespace *Namespace
 }
 
 // Process is a running or ended child. Its methods may be called from any goroutine.
@@ -59,7 +61,12 @@ func Start(o Options) (*Process, error) {
 	go func() {
 		// C1: this thread is the one whose death the kernel reports to the child. Wait keeps it alive.
 		runtime.LockOSThread()
-		defer runtime.UnlockOSThread()
+		if o.Namespace == nil {
+			defer runtime.UnlockOSThread()
+		} else if err := o.Namespace.enter(); err != nil {
+			started <- err
+			return
+		}
 		err := cmd.Start()
 		if err == nil {
 			p.pid = cmd.Process.Pid

@@ -36,7 +36,12 @@ func createMissing(ctx context.Context, c *pgx.Conn, exists, create string) erro
 func (s *Server) admin(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, adminLimit)
 	defer cancel()
-	c, err := pgx.Connect(ctx, s.AdminDSN())
+	config, err := pgx.ParseConfig(s.AdminDSN())
+	if err != nil {
+		return err
+	}
+	config.DialFunc = s.namespace.DialContext
+	c, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return err
 	}

@@ -32,6 +32,8 @@ type Options struct {
 	// Settings are server parameters that override ours (see arguments). Durable by default: a test that kills the process but not
 	// the machine may switch fsync off and keeps every acknowledged commit.
 	Settings map[string]string
+	// Namespace is the network that the server runs in, and in which its DSNs lead to it; nil: the machine's.
+	Namespace *childproc.Namespace
 }
 
 // Server is one PostgreSQL server, or the place of one that is down. Its methods may be called from any goroutine.
@@ -45,6 +47,8 @@ type Server struct {
 	log      io.Writer
 	attached bool // another process runs it
 
+	namespace *childproc.Namespace
+
 	databases atomic.Int64 // numbers the databases made by Database
 
 	mu      sync.Mutex // guards the following, and makes the methods that start or end the server exclusive
@@ -55,7 +59,7 @@ type Server struct {
 // Start starts a PostgreSQL server and returns when it accepts connections and its database app exists. The context bounds the
 // start only; Stop ends the server.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	s := &Server{port: o.Port, settings: maps.Clone(o.Settings), log: o.Log}
+	s := &Server{port: o.Port, settings: maps.Clone(o.Settings), log: o.Log, namespace: o.Namespace}
 	err := s.create(ctx, o)
 	if err != nil {
 		return nil, errors.Join(err, s.Stop())
@@ -212,7 +216,7 @@ func (s *Server) start(ctx context.Context) error {
 	defer s.mu.Unlock()
 	proc, err := childproc.Start(childproc.Options{
 		Path: filepath.Join(s.bin, "postgres"), Args: s.arguments(), Dir: s.dir, Env: environment(), Log: s.log,
-		Credential: s.account.credential,
+		Credential: s.account.credential, Namespace: s.namespace,
 		// "Immediate" shutdown: the postmaster takes its sessions and its shared memory with it.
 		DeathSignal: syscall.SIGQUIT,
 	})

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -23,11 +22,11 @@ const (
 var errStranger = errors.New("another process answers on this port")
 
 // awaitAnswer returns when proc serves addr (R1), with an error when it ends or the context does.
-func awaitAnswer(ctx context.Context, addr string, proc *childproc.Process) error {
+func awaitAnswer(ctx context.Context, ns *childproc.Namespace, addr string, proc *childproc.Process) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for {
-		err := ask(ctx, addr, proc.PID())
+		err := ask(ctx, ns, addr, proc.PID())
 		if err == nil || errors.Is(err, errStranger) {
 			return err
 		}
@@ -45,11 +44,10 @@ func awaitAnswer(ctx context.Context, addr string, proc *childproc.Process) erro
 }
 
 // ask sends INFO and compares the process id.
-func ask(ctx context.Context, addr string, pid int) error {
+func ask(ctx context.Context, ns *childproc.Namespace, addr string, pid int) error {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", addr)
+	c, err := ns.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err
 	}

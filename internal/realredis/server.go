@@ -28,6 +28,8 @@ type Options struct {
 	Dir  string    // working directory; "": a temporary one, removed by Stop
 	Args []string  // more arguments of redis-server, which override ours, such as "--maxmemory", "10mb"
 	Log  io.Writer // what the server prints; nil: only kept for error messages
+	// Namespace is the network that the server runs in, and in which Addr leads to it; nil: the machine's.
+	Namespace *childproc.Namespace
 }
 
 // Server is one redis-server process, or the place of one that is down. Its methods may be called from any goroutine.
@@ -37,6 +39,8 @@ type Server struct {
 	args []string
 	log  io.Writer
 	temp bool // dir is ours to remove
+
+	namespace *childproc.Namespace
 
 	mu   sync.Mutex // guards proc, and makes the methods that start or end it exclusive
 	dir  string
@@ -49,7 +53,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{path: path, port: o.Port, dir: o.Dir, args: o.Args, log: o.Log, temp: o.Dir == ""}
+	s := &Server{path: path, port: o.Port, dir: o.Dir, args: o.Args, log: o.Log, temp: o.Dir == "", namespace: o.Namespace}
 	tries := 1
 	if o.Port == 0 {
 		tries = portTries
@@ -178,14 +182,16 @@ func (s *Server) start(ctx context.Context) error {
 	} else if err := os.MkdirAll(s.dir, 0o755); err != nil {
 		return err
 	}
-	proc, err := childproc.Start(childproc.Options{Path: s.path, Args: s.arguments(), Dir: s.dir, Log: s.log})
+	proc, err := childproc.Start(childproc.Options{
+		Path: s.path, Args: s.arguments(), Dir: s.dir, Log: s.log, Namespace: s.namespace,
+	})
 	if err != nil {
 		return err
 	}
 	s.proc = proc
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	if err := awaitAnswer(ctx, s.Addr(), proc); err != nil {
+	if err := awaitAnswer(ctx, s.namespace, s.Addr(), proc); err != nil {
 		return fmt.Errorf("redis-server on %s: %w", s.Addr(), errors.Join(err, proc.Kill()))
 	}
 	return nil

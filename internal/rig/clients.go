@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -33,8 +34,16 @@ type RedisClient struct {
 
 // DialRedis returns a client of one database, which connects when it is first used.
 func DialRedis(t testing.TB, addr string, db int) *RedisClient {
+	return DialRedisWith(t, nil, addr, db)
+}
+
+// A DialFunc is like net.Dialer.DialContext.
+type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// DialRedisWith is DialRedis for a client whose connections dial makes.
+func DialRedisWith(t testing.TB, dial DialFunc, addr string, db int) *RedisClient {
 	client := redis.NewClient(&redis.Options{
-		Addr: addr, DB: db, Protocol: 2, MaxRetries: -1, ReadTimeout: Limit, PoolSize: 100,
+		Addr: addr, DB: db, Protocol: 2, MaxRetries: -1, ReadTimeout: Limit, PoolSize: 100, Dialer: dial,
 	})
 	t.Cleanup(func() { _ = client.Close() }) // no reply is wanted any more
 	return &RedisClient{client, t}

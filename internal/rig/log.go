@@ -17,6 +17,13 @@ type Log struct {
 	text strings.Builder
 }
 
+// NewLog returns a Log for processes that belong to no Cluster. It is checked and shown as a Cluster's is.
+func NewLog(t testing.TB) *Log {
+	l := &Log{}
+	l.checkAtEnd(t)
+	return l
+}
+
 func (l *Log) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

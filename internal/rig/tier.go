@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"fmt"
 	"os"
 	"testing"
 
@@ -33,6 +34,13 @@ func Size[T any](short, full T) T {
 		return full
 	}
 	return short
+}
+
+// NotRun skips a test that this machine cannot run. The runner's summary names the test and the reason.
+func NotRun(t testing.TB, reason string) {
+	t.Helper()
+	fmt.Printf("%s%s: %s\n", slots.NotRunPrefix, t.Name(), reason)
+	t.SkipNow()
 }
 
 func soaking() bool { return os.Getenv(slots.SoakVar) != "" }

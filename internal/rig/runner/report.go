@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"syscall"
 	"time"
+
+	"ringside/internal/rig/internal/slots"
 )
 
 type result struct {
@@ -31,10 +33,17 @@ func (r result) print(w io.Writer, verbose bool) {
 // failure matches the line that names a failure, and the two lines after it.
 var failure = regexp.MustCompile(`(?m)^( *--- FAIL: |panic: |fatal error: |WARNING: DATA RACE|FAIL ).*(\n.*){0,2}`)
 
-// summarize repeats the failures, since a reader of a long log sees its end. It returns an error if there is one.
+// notRun matches the line of a test that this machine cannot run.
+var notRun = regexp.MustCompile(`(?m)^` + slots.NotRunPrefix + `.*`)
+
+// summarize repeats the failures and names the tests that could not run, since a reader of a long log sees its end. It
+// returns an error if there is a failure.
 func summarize(w io.Writer, results []result, elapsed time.Duration) error {
 	failed := 0
 	for _, r := range results {
+		for _, line := range notRun.FindAllString(r.output, -1) {
+			fmt.Fprintf(w, "%s: %s\n", r.suite, line)
+		}
 		if r.err == nil {
 			continue
 		}

@@ -74,3 +74,12 @@ func TestAFailedPackageFailsTheRun(t *testing.T) {
 		t.Errorf("%v:\n%s", err, &out)
 	}
 }
+
+func TestTheSummaryNamesTestsThatCouldNotRun(t *testing.T) {
+	const said = "NOT RUN TestA: it needs root\n"
+	var out strings.Builder
+	err := summarize(&out, []result{{suite: suite{dir: "network"}, output: "noise\n" + said + "PASS\n"}}, 0)
+	if err != nil || !strings.HasPrefix(out.String(), "network: "+said) {
+		t.Errorf("%v:\n%s", err, &out)
+	}
+}

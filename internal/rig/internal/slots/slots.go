@@ -17,6 +17,9 @@ const (
 	SoakVar = "RINGSIDE_SOAK"     // not empty: the soak tier runs; a developer may set it for go test
 )
 
+// NotRunPrefix begins the line by which a test tells the runner that this machine cannot run it.
+const NotRunPrefix = "NOT RUN "
+
 // Count is the limit on running clusters. A cluster mostly waits for timers, so a processor carries several. The upper
 // bound keeps a run within the ports that childproc.FreePort hands out.
 func Count() int { return min(2*runtime.NumCPU()+1, 12) }
