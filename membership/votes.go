@@ -3,6 +3,7 @@ package membership
 import (
 	"encoding/binary"
 	"slices"
+	"strings"
 )
 
 // Limits of a sidecar's votes. They lie in its record, which must fit one packet whole, so that everybody hears the same of it.
@@ -130,5 +131,11 @@ func (g *Gossip) SetVotes(names []string) {
 func (g *Gossip) countVotes() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.tab.own().Votes)
+	servers := 0
+	for _, vote := range g.tab.own().Votes {
+		if !strings.Contains(vote, " ") { // else it is a remark on a server
+			servers++
+		}
+	}
+	return servers
 }

@@ -200,7 +200,9 @@ func (r *CacheReconciler) takeDown(
 	}
 	dead = slices.DeleteFunc(dead, func(name string) bool {
 		c := &t.Caches[t.CacheIndex(name)]
-		return !slices.Contains(names, name) || now[name].Keeps(t, c) && t.InUse(c) || allFail(t, before) || allFail(t, now)
+		kept := now[name].Keeps(t, c) && t.InUse(c)
+		cutOff := allFail(t, before) || allFail(t, now)
+		return !slices.Contains(names, name) || kept || cutOff || !tally.mayGiveUp(name)
 	})
 	next, err := topology.TakeOut(t, names, dead)
 	if excess := toBypass(t, tally, now, names); next == t && len(excess) > 0 {

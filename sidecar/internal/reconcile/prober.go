@@ -206,7 +206,8 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 			failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
 			answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
 			conclusive := err == nil || isGone(err) || timing.Punctual() // a late timeout may be this sidecar's own pause
-			gone[i] = replaced || statuses[name].gone(t, c) && !answers && conclusive
+			confirmed := statuses[name].gone(t, c) && !answers && conclusive && !isOwnFault(err)
+			gone[i] = replaced || confirmed
 		})
 	}
 	wg.Wait()
@@ -300,7 +301,9 @@ func (p *Prober) Retry(server string) {
 
 // publishVotes gossips this sidecar's current votes, unless they have been withdrawn.
 func (p *Prober) publishVotes() {
-	votes := ownVotes(p.Topology.Current(), p.Statuses())
+	statuses := p.Statuses()
+	votes := ownVotes(p.Topology.Current(), statuses)
+	votes = append(votes, ownRemarks(statuses)...)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.withdrawn {

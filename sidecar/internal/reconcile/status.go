@@ -3,8 +3,6 @@ package reconcile
 import (
 	"errors"
 	"net"
-	"strings"
-	"syscall"
 	"time"
 
 	"ringside/cache"
@@ -83,6 +81,7 @@ type record struct {
 	alive     bool         // the server replies or may be running a script, even if its probes fail
 	usable    bool         // the last probe reached a master that ringside may use, even if it refuses writes for now
 	busy      bool         // the last probe failed only because of a script, loading, or paused writes
+	ownFault  bool         // the last probe failed on this sidecar's side; see isOwnFault
 	replied   bool         // see Condition.Replies
 	refuses   string       // see Condition.Refuses
 	evictions evictions
@@ -142,10 +141,16 @@ func (r *record) updateLiveness(p probe, timing wait.Probe) {
 		r.lastHeard = r.lastHealthy
 	}
 	replica := p.health.Refuses == "READONLY"
-	if r.usable, r.replied = p.err == nil && !replica, p.err == nil || cache.Answered(p.err); r.replied {
+	r.usable = p.err == nil && !replica
+	r.replied = p.err == nil || cache.Answered(p.err)
+	r.ownFault = isOwnFault(p.err)
+	switch {
+	case r.replied:
 		r.lastHeard = p.ended
 		r.silence.Reset(p.ended)
-	} else {
+	case r.ownFault: // the server was not asked
+		r.silence.Reset(p.ended)
+	default:
 		r.silence.Unanswered(timing)
 	}
 	if r.usable && p.health.RunID != r.runID {
@@ -164,18 +169,10 @@ func (r *record) updateLiveness(p probe, timing wait.Probe) {
 	}
 }
 
-// outOfDescriptors reports whether a probe failed because this process or machine could open no socket. The error of a
-// name look-up has only the text of the cause.
-func outOfDescriptors(err error) bool {
-	lookup, ok := errors.AsType[*net.DNSError](err)
-	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) ||
-		ok && strings.Contains(lookup.Err, syscall.EMFILE.Error())
-}
-
 // isGone reports whether a probe failed because nothing is listening, rather than by a timeout or an error reply.
 func isGone(err error) bool {
 	timeout, ok := errors.AsType[net.Error](err)
-	return err != nil && !cache.Answered(err) && !(ok && timeout.Timeout())
+	return err != nil && !cache.Answered(err) && !isOwnFault(err) && !(ok && timeout.Timeout())
 }
 
 // objectionTo returns why a process must not be used at all, or "" if it may be. c is the server's entry in t.
@@ -239,6 +236,7 @@ type Status struct {
 	against  bool   // this sidecar votes against the server
 	alive    bool   // see record.alive
 	busy     bool   // see record.busy
+	ownFault bool   // see record.ownFault
 	lasting  bool   // it has failed for bypassGrace; a full server does not count, since it still deletes copies
 	tookDown bool   // see record.tookDown
 	retry    bool   // it is time to try the rejected process again
@@ -254,8 +252,8 @@ func (r *record) status(now time.Time) Status {
 		against: r.against, RunID: r.runID, Fault: r.fault, alive: r.alive, Usable: r.usable, Kept: r.kept,
 		marker: r.facts.Marker, Lacks: r.facts.Lacks(), ReplID: r.facts.ReplID, ReplacedGen: r.replacedGen,
 		busy: r.busy, tookDown: r.tookDown, replica: r.refuses == "READONLY", replicated: r.facts.Replicated,
-		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF",
-		lasting:  r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
+		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF", ownFault: r.ownFault,
+		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
 	}
 	if !r.healthySince.IsZero() {
 		s.HealthyFor = max(1, now.Sub(r.healthySince))

@@ -17,7 +17,7 @@ type Tally struct {
 	voters int      // the size of the electorate
 	// oldBuilds says that a voter would give up a dead disposable server even while most servers are down.
 	oldBuilds bool
-	// Against lists, by server, the sidecars that vote against it.
+	// Against lists, by server, the sidecars that vote against it, and by remark those that make it.
 	Against map[string][]string
 }
 
@@ -51,6 +51,15 @@ func (v *Tally) Needed() int { return v.voters/2 + 1 }
 
 // majority reports whether most sidecars vote against a server.
 func (v *Tally) majority(server string) bool { return len(v.Against[server]) >= v.Needed() }
+
+// mayGiveUp is majority without the votes that rest on a fault of the voter's own.
+func (v *Tally) mayGiveUp(server string) bool {
+	unasked := v.Against[ownFaultRemark(server)]
+	votes := slices.DeleteFunc(slices.Clone(v.Against[server]), func(voter string) bool {
+		return slices.Contains(unasked, voter)
+	})
+	return len(votes) >= v.Needed()
+}
 
 // rank returns the position of self among the sidecars that can act for these servers: the live ones that vote against
 // none of them. It returns -1 if self is not among them.

@@ -1,0 +1,18 @@
+package reconcile
+
+// Remarks travel among a sidecar's votes. Each is a server's name, a space and some words. No server has such a name,
+// so builds that know no remarks ignore them.
+
+// ownFaultRemark says that the sidecar's vote against a server rests on a fault of its own; see isOwnFault.
+func ownFaultRemark(server string) string { return server + " unasked" }
+
+// ownRemarks returns the remarks that go with this sidecar's votes.
+func ownRemarks(statuses map[string]Status) []string {
+	var remarks []string
+	for name, s := range statuses {
+		if s.against && s.ownFault {
+			remarks = append(remarks, ownFaultRemark(name))
+		}
+	}
+	return remarks
+}
