@@ -11,6 +11,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/durability"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -31,6 +32,7 @@ type cacheServer struct {
 	err    error // that ended the gathering
 
 	facts     cache.Facts
+	snapshots durability.Snapshots
 	product   string // with its version
 	sidecar   bool   // the address leads to ringside
 	rights    rights
@@ -114,6 +116,9 @@ func (c *cacheServer) gather(ctx context.Context, d *deployment.Deployment, t *t
 		if redis.HasErrorPrefix(err, word) {
 			c.refusal = word
 		}
+	}
+	if c.snapshots, err = durability.SnapshotsOf(ctx, client); err != nil {
+		return err
 	}
 	if err := c.readMemory(ctx, client); err != nil {
 		return err

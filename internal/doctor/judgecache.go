@@ -12,6 +12,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/display"
+	"ringside/internal/durability"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -220,29 +221,45 @@ func (f *facts) judgeKeys(all *findings, c *cacheServer) {
 // modeOf returns what the failure of the server would mean for its plain keys.
 func (f *facts) modeOf(c *cacheServer) topology.Mode {
 	record := c.Cache
-	if record.Kept = cmp.Or(record.Kept, handover.KeepReasonOf(c.facts)); !f.exists && c.keys.all > 0 {
+	record.Kept = cmp.Or(record.Kept, handover.KeepReasonOf(c.facts))
+	if !f.exists {
+		record.Kept = cmp.Or(record.Kept, topology.KeepReason(c.snapshots))
+	}
+	if !f.exists && c.keys.all > 0 {
 		record.Kept = topology.CameWithKeys
 	}
 	mode, _ := f.topology.ModeOf(&record)
 	return mode
 }
 
+// judgeDisposable reports a server whose plain keys are disposable, and warns where that is probably not meant.
+func (f *facts) judgeDisposable(all *findings, c *cacheServer) {
+	level := Note
+	what := "plain keys are disposable: ringside empties the server when it has restarted, whatever it has persisted"
+	inFormat1 := f.exists && f.topology.Format() == topology.Format1 // which records no mode
+	chosen := c.PlainKeys != "" || (inFormat1 && f.cfg.PlainKeysOf(c.Name) != string(topology.Auto))
+	switch {
+	case c.facts.AOF, !f.exists && c.keys.all > 0:
+		level = Warning
+	case !chosen && c.snapshots != durability.NoSnapshots:
+		level = Warning
+		what = "plain keys are disposable, so a restart or a short network fault loses them; a server that " +
+			string(c.snapshots) + " would be kept if it joined now"
+	}
+	finding := all.add(level, "disposable", c.Name, what)
+	if f.exists && !inFormat1 {
+		finding.cure(f.ask("cache", "set", c.Name, "--plain-keys", "keep")).remark("to keep them")
+	} else {
+		finding.file(c.entry, "plain_keys: keep").remark("to keep them")
+	}
+}
+
 // judgeRetention says what persistence and eviction mean for the application's keys.
 func (f *facts) judgeRetention(all *findings, c *cacheServer) {
-	const disposable = "plain keys are disposable: ringside empties the server when it has restarted, whatever it " +
-		"has persisted"
 	kept := f.modeOf(c) == topology.Keep
 	switch {
 	case !kept:
-		level := Note
-		if c.facts.AOF || !f.exists && c.keys.all > 0 {
-			level = Warning
-		}
-		if x := all.add(level, "disposable", c.Name, disposable); f.exists {
-			x.cure(f.ask("cache", "set", c.Name, "--plain-keys", "keep")).remark("to keep them")
-		} else {
-			x.file(c.entry, "plain_keys: keep").remark("to keep them")
-		}
+		f.judgeDisposable(all, c)
 	case c.facts.AOF:
 		all.add(Note, "persistence", c.Name,
 			"plain keys are kept: ringside never empties the server, and its AOF restores them")

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/durability"
 	"ringside/sidecar/topology"
 )
 
@@ -114,6 +115,13 @@ func (c *Carrier) admit(ctx context.Context, conn *redis.Conn, server string, ep
 		return p, nil
 	case facts.Unfit != "":
 		return p, reject("%s", facts.Unfit)
+	}
+	if p.Kept == "" && s.Gen == 0 { // snapshots count only at the first join, so a server in use keeps its mode
+		snapshots, err := durability.SnapshotsOf(ctx, conn)
+		if err != nil {
+			return p, err
+		}
+		p.Kept = topology.KeepReason(snapshots)
 	}
 	if facts.RunID != s.RunID {
 		c.fenceFormer(ctx, t, s)

@@ -212,7 +212,7 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 		s.do("DEL", "numbers")
 
 		servers[2].fill()
-		s.change("add", "c3", servers[2].addr, "--flush")
+		s.change("add", "c3", servers[2].addr, "--flush", "--plain-keys", "disposable")
 		r.awaitDeletion("c3", 1000)
 		servers[2].want("", "KEYS", "theirs:*")
 		keys.want(s.endpoint)

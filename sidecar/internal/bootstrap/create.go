@@ -12,6 +12,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/durability"
 	"ringside/internal/wait"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
@@ -244,13 +245,25 @@ func (s *Starter) admit(
 	if c.RunID, c.Gen = survey.RunID, 1; cl.Format == topology.Format1 {
 		return survey
 	}
-	if c.Kept = handover.KeepReasonOf(survey.Facts); survey.Marker.Found || s.Feed.Catalog() != nil && survey.Keys > 0 {
-		c.Kept = topology.CameWithKeys
-	}
+	c.Kept = s.keepReason(ctx, *c, survey)
 	if len(s.Config.Shards) > 0 {
 		c.ReplID = survey.ReplID
 	}
 	return survey
+}
+
+// keepReason says why mode auto keeps the plain keys of a server of the first topology; empty: it does not.
+func (s *Starter) keepReason(ctx context.Context, c topology.Cache, survey handover.Sight) topology.KeepReason {
+	if survey.Marker.Found || (s.Feed.Catalog() != nil && survey.Keys > 0) {
+		return topology.CameWithKeys
+	}
+	if reason := handover.KeepReasonOf(survey.Facts); reason != "" {
+		return reason
+	}
+	client := s.Servers.Open(s.ServerConfig(c), surveyTimeout)
+	defer client.Close()
+	snapshots, _ := durability.SnapshotsOf(ctx, client) // a server that fails now has not said, and is kept
+	return topology.KeepReason(snapshots)
 }
 
 // build assembles the topology, and searches for keys that are on a server that does not own them.

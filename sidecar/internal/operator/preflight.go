@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/durability"
 	"ringside/membership"
 	"ringside/ring"
 	"ringside/sidecar/admin"
@@ -193,6 +194,12 @@ func (c *Caches) checkAdd(ctx context.Context, want admin.Change, t, added *topo
 	}
 	result := preflight{flush: foreign || candidate.Keys > 0}
 	process := topology.Process{RunID: candidate.RunID, Kept: handover.KeepReasonOf(survey.Facts)}
+	if process.Kept == "" {
+		client := c.Servers.Open(server, timeout)
+		defer client.Close()
+		snapshots, _ := durability.SnapshotsOf(surveyCtx, client) // only a warning depends on it
+		process.Kept = topology.KeepReason(snapshots)
+	}
 	joined, err := topology.Join(added, map[string]topology.Process{want.Name: process})
 	result.warning = joinWarnings([]string{absenceWarning(t, want.Name), wholeWarning(t, want)})
 	if err != nil {
