@@ -14,8 +14,7 @@ import (
 )
 
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
-// demo prints. It runs the program that `make install` has installed. Ports are replaced, and the load test is
-// shortened.
+// demo prints. Ports are replaced, and the load test is shortened.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
@@ -33,6 +32,9 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	rig.Await(t, "the README's join is cached", func() bool {
 		return strings.Contains(u.runClient(t, explain), "its result is cached")
 	})
+	// The demo's last hint adds the server that the README has added.
+	u.term.run(t, `bin/ringside cache drain spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
+	u.term.run(t, `bin/ringside cache remove spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
 }
@@ -49,13 +51,14 @@ func newReadmeUser(t *testing.T) *readmeUser {
 	t.Helper()
 	base := rig.BasePort(t)
 	// The demo must quote its folder in the commands that it prints.
-	prefix, temp := t.TempDir(), filepath.Join(t.TempDir(), "it's here")
+	temp := filepath.Join(t.TempDir(), "it's here")
 	if err := os.Mkdir(temp, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	u := &readmeUser{clone: newCheckout(t), base: base}
-	u.clone.env = append(u.clone.env, "PREFIX="+prefix)
-	u.term = newTerminal(t, filepath.Join(prefix, "bin"), rig.Postgres(t).Programs()) // psql need not be in PATH
+	u.term = newTerminal(t, rig.Postgres(t).Programs()) // psql need not be in PATH
+	u.term.dir = u.clone.dir
+	u.term.env = append(u.term.env, u.clone.env...)
 	u.term.env = append(u.term.env, "TMPDIR="+temp)
 	u.localize = func(text string) string {
 		return regexp.MustCompile(`\b16[0-4]\d\d\b`).ReplaceAllStringFunc(text, func(found string) string {
@@ -69,11 +72,13 @@ func newReadmeUser(t *testing.T) *readmeUser {
 // enter runs one command and returns what it printed.
 func (u *readmeUser) enter(t *testing.T, line string) string {
 	t.Helper()
-	switch line {
-	case "make install":
-		return u.clone.make(t, "install")
-	case "ringside demo":
-		u.demo = u.term.start(t, fmt.Sprintf("%s --rows 5000 --base-port %d", line, u.base))
+	switch {
+	case line == "make test":
+		return u.clone.make(t, "--dry-run", "test") // it would run tests again
+	case strings.HasPrefix(line, "bin/ringside cache add "):
+		return u.term.run(t, line)
+	case line == "make demo":
+		u.demo = u.term.start(t, fmt.Sprintf("%s ARGS='--rows 5000 --base-port %d'", line, u.base))
 		return u.demo.printed(t, `(?s).*\nready .*`)[0]
 	}
 	return u.runClient(t, line)
