@@ -258,7 +258,7 @@ func (s *stream) Close() error {
 }
 
 // advertiseIP returns what peers are told to use when nobody said: the address listened on or, when that is all of them, the first private
-// one of the machine's, else the first global one; IPv4 before IPv6.
+// one of the machine's, else the first global one; IPv4 before IPv6. Package net listens on both for 0.0.0.0 too.
 func advertiseIP(bind netip.Addr, interfaces []netip.Addr) (netip.Addr, error) {
 	if !bind.IsUnspecified() {
 		return bind, nil
@@ -267,7 +267,7 @@ func advertiseIP(bind netip.Addr, interfaces []netip.Addr) (netip.Addr, error) {
 	rank := func(a netip.Addr) int {
 		r := 0
 		switch {
-		case !a.IsGlobalUnicast() || bind.Is4() && !a.Is4():
+		case !a.IsGlobalUnicast():
 			return 0
 		case a.IsPrivate():
 			r = 2
