@@ -29,6 +29,7 @@
 //	   sidecar/internal/feed       where topologies come from
 //	   sidecar/internal/fitness    the rules of check, applied to the cluster and to its changes
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
+//	   internal/fork               a copy of the databases made a cluster of its own
 //	   internal/propose            a configuration for the servers that a user has
 //	   internal/uninstall          ringside taken out of databases and cache servers
 //	   internal/schemacopy         the home shard's definitions, given to a new shard
@@ -75,6 +76,7 @@
 //	   internal/sql/cacheable      whether a SELECT's result may be cached, and which tables it reads
 //	   internal/resultcache        lookups, entries and the budget of cached results
 //	   internal/tabletoken         the version tokens on which cached results depend
+//	   internal/durability         what a Redis server keeps beyond its process: snapshots, replicas
 //	   internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards
 //	   resp                        the Redis protocol and its command table, without sockets
@@ -86,12 +88,13 @@
 //	   internal/pgcatalog          a database, as its system catalogs describe it
 //	   internal/sql/syntax         SQL scanned, parsed, walked and printed
 //	   internal/wait               pauses, backoff, and a peer's silence
+//	   internal/dial               connections to servers: names, lost packets, vanished peers
 //	   internal/redisinfo          the replies of INFO and CLIENT LIST
 //	   internal/nearcache          settings, store and lease of the near cache
 //	   internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard, and pgcatalog uses
-// shard. The packages of floor 0, but for wait, are pure: no socket, no clock, no file.
+// shard. The packages of floor 0, but for wait and dial, are pure: no socket, no clock, no file.
 //
 // Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
 // internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through

@@ -27,7 +27,7 @@ func together() map[string][]string {
 
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
 func common() []string {
-	return []string{"internal/wait", "internal/redisinfo", "internal/pgcatalog", "internal/display"}
+	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display"}
 }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
@@ -58,7 +58,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
-		"internal/rehearsal",
+		"internal/rehearsal", "internal/durability",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -77,11 +77,12 @@ func floors() map[string]place {
 		"shard/catalog":       {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
 		"shard/origin":        {2, []string{"internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":           {2, []string{"internal/pollsql", "internal/tabletoken", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
+		"internal/durability": {1, nil, "it asks a Redis server what it keeps, and decides nothing"},
 		"internal/sentinel":   {1, nil, "it asks Sentinels, and decides nothing"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":         {3, []string{"internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
 		"sidecar/proxy":       {4, []string{"internal/resultcache", "internal/tabletoken", "internal/panics", "internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
-		"sidecar/handover":    {3, []string{"ring", "sidecar/topology", "cache", "internal/keycopy"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
+		"sidecar/handover":    {3, []string{"ring", "sidecar/topology", "cache", "internal/keycopy", "internal/durability", "internal/failpoint"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
 		"sidecar/admin":       {3, []string{"ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
 		"internal/ownership":  {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
 		"internal/standby":    {2, []string{"internal/pgpool"}, "it asks one server and knows no shard"},
@@ -144,7 +145,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login", "sidecar/pgwire/internal/schemas",
 			"sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task", "sidecar/pgwire/internal/txn",
 		}, bound...), narrow},
-		"sidecar/internal/peers": {3, []string{"internal/pgpool", "membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
+		"sidecar/internal/peers": {3, []string{"shard", "internal/pgpool", "membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
@@ -159,7 +160,7 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "internal/rowroute", "sidecar/internal/feed",
-			"internal/sentinel",
+			"internal/sentinel", "internal/durability",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
 			"it reads the shards and judges them, and changes nothing"},
@@ -185,6 +186,10 @@ func floors() map[string]place {
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
 			"internal/deployment", "internal/display", "internal/sentinel",
 		}, offline},
+		"internal/fork": {4, []string{
+			"cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",
+			"internal/deployment",
+		}, offline},
 		"internal/uninstall": {4, []string{
 			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
 			"internal/display", "internal/pgpool",
@@ -194,14 +199,14 @@ func floors() map[string]place {
 			"internal/sql/sqlerr", "internal/sql/wire", "sidecar/admin", "sidecar/topology",
 		}, bound...), "it is pure, and routes by the SQL port's own planners"},
 		"internal/doctor": {6, []string{
-			"internal/rehearsal", "sidecar/admin",
+			"internal/rehearsal", "sidecar/admin", "internal/durability",
 			"internal/check", "internal/pgcatalog/fetch",
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
 			"internal/sentinel",
 		}, offline},
 		"sidecar/internal/bootstrap": {8, slices.Concat(serving, services), "it runs before the front ends"},
-		"sidecar/internal/operator":  {8, slices.Concat(serving, services), "it asks the components, and only the wiring builds them"},
+		"sidecar/internal/operator":  {8, slices.Concat(serving, services, []string{"internal/pgpool"}), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/feed",
 			"internal/rig", "internal/realredis",
@@ -209,6 +214,7 @@ func floors() map[string]place {
 		"internal/adminclient": {4, []string{"internal/display", "sidecar/admin", "sidecar/topology"}, "it knows the admin API by its types only"},
 		"internal/top":         {5, []string{"internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
 		"internal/refpage":     {beside, nil, "it writes pages from what tests hand it"},
+		"internal/dial":        {0, nil, "every package that reaches a server connects through it"},
 		"internal/redisinfo":   {0, nil, pure},
 		"internal/rig/...": {beside, []string{
 			"internal/rig/internal/slots", "internal/relay", "internal/failpoint", "internal/localcluster", "internal/realpg", "internal/realredis",
@@ -216,7 +222,7 @@ func floors() map[string]place {
 		"loadtest/internal/bench": {beside, []string{"resp", "internal/relay", "internal/childproc", "internal/realredis", "internal/localcluster", "loadtest/gauge"},
 			"it runs the program from outside: it must be able to measure any build"},
 		"sidecar":      {wiring, slices.Concat(serving, services, []string{"sidecar/internal/bootstrap", "sidecar/internal/operator"}), "it composes what serves, and starts no server of others"},
-		"cmd/ringside": {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/rehearsal", "internal/propose", "internal/schemacopy", "internal/uninstall"}, serving...), "nothing imports a program"},
+		"cmd/ringside": {programs, append([]string{"sidecar", "loadtest", "loadtest/page", "internal/localcluster", "ring/simulate", "internal/adminclient", "internal/top", "internal/display", "internal/childproc", "internal/deployment", "internal/doctor", "internal/rehearsal", "internal/propose", "internal/schemacopy", "internal/fork", "internal/uninstall"}, serving...), "nothing imports a program"},
 		"loadtest":     {programs, []string{"ring", "resp", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"}, "it looks from outside: it must be able to test another build, and must not share our mistakes"},
 		"loadtest/sidebyside": {programs, []string{"loadtest/internal/bench", "resp", "internal/localcluster", "internal/childproc", "internal/realredis", "internal/twemproxy", "loadtest/gauge"},
 			"it compares programs over the wire: it must be able to measure any build of them"},
@@ -272,13 +278,13 @@ func outsides() []outside {
 		"cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "sidecar/internal/fitness", "internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "sidecar/internal/fitness", "internal/failover", "internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "internal/ownership", "internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "loadtest/internal/bench", "internal/realpg", "internal/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "internal/schemacopy", "internal/fork", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/cacheable", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "internal/check", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "internal/sentinel", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/doctor", "internal/propose", "internal/uninstall", "cache", "internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},
@@ -286,8 +292,8 @@ func outsides() []outside {
 		{[]string{"net", "net/url/...", "os/...", "log/...", "syscall", "database/sql/..."}, everybodyButPure, true, "pure packages touch nothing outside the process"},
 		{[]string{"github.com/alecthomas/kong/..."}, []string{"cmd/...", "loadtest/..."}, false, "flags are parsed only by programs"},
 		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "internal/propose", "loadtest", "examples"}, false, "one package reads the configuration file, one twemproxy's, one the scenarios of load tests, and one rendered manifests"},
-		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
-			"system calls stay in the event loop and in what runs child processes; a test may open sockets by the thousand"},
+		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/dial", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
+			"system calls stay in the event loop, in the dialer and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
 		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/rig/bubble", "internal/refpage", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
 	}

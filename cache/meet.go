@@ -6,11 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/dial"
 )
 
 // Stranger is a server that is not one of the cluster's yet.
@@ -74,12 +75,10 @@ func (s *Servers) Meet(ctx context.Context, addr, username, password string, tls
 
 // greet connects once and finds out whether a Redis server is there, whomever it lets in.
 func (s *Servers) greet(ctx context.Context, addr string, tlsConfig *tls.Config) error {
-	dialer := net.Dialer{Timeout: s.cfg.ConnectTimeout}
-	dial := dialer.DialContext
-	if tlsConfig != nil {
-		dial = (&tls.Dialer{NetDialer: &dialer, Config: tlsConfig}).DialContext
+	if err := dial.Preload(ctx, dial.Host(addr)); err != nil {
+		return err
 	}
-	conn, err := dial(ctx, "tcp", addr)
+	conn, err := dial.Within(s.cfg.ConnectTimeout, tlsConfig)(ctx, "tcp", addr)
 	if err != nil {
 		return err
 	}

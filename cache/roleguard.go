@@ -82,7 +82,7 @@ func (s *Servers) openGuard(ctx context.Context, name string) (*roleGuard, error
 		return nil, err
 	}
 	o := s.options(cfg)
-	conn, err := redis.NewDialer(o)(ctx, "tcp", o.Addr)
+	conn, err := o.Dialer(ctx, "tcp", o.Addr)
 	if err != nil {
 		return nil, err
 	}

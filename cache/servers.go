@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"ringside/internal/dial"
 	"ringside/internal/failpoint"
 )
 
@@ -323,6 +324,7 @@ func (s *Servers) check(ctx context.Context, cn *redis.Conn, c ServerConfig) err
 func (s *Servers) options(c ServerConfig) *redis.Options {
 	return &redis.Options{
 		Addr: failpoint.Route(c.Addr), TLSConfig: c.TLS, Protocol: 2, DisableIdentity: true,
+		Dialer:                   dial.Within(s.cfg.ConnectTimeout, c.TLS),
 		CredentialsProvider:      s.credentials(c),
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		MaxRetries:               -1, DialerRetries: 1,

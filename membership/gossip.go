@@ -123,11 +123,9 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		spreadNow: make(chan struct{}, 1), deliverNow: make(chan struct{}, 1), guardNow: make(chan struct{}, 1),
 		announceNow: make(chan struct{}, 1),
 		network:     listenInner,
-		lookup: func(ctx context.Context, host string) ([]netip.Addr, error) {
-			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-		},
-		queue: queue{sent: map[string]int{}},
-		fresh: map[string]bool{}, askedEarly: map[string]bool{},
+		lookup:      lookupSeed,
+		queue:       queue{sent: map[string]int{}},
+		fresh:       map[string]bool{}, askedEarly: map[string]bool{},
 		grace: refusalGrace, suspended: map[string]suspension{}, refusals: refusals{},
 		box: newMailbox(), queries: queries{open: map[uint64]*openQuery{}},
 		out: outbox{jobs: map[string]job{}, active: map[string]bool{}},

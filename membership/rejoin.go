@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"ringside/internal/dial"
 	"ringside/internal/wait"
 )
 
@@ -158,4 +159,16 @@ func (g *Gossip) resolveSeeds(ctx context.Context) []netip.AddrPort {
 	}
 	wg.Wait()
 	return slices.Concat(found...)
+}
+
+// lookupSeed returns the addresses of a name. An answer that comes too late for one attempt serves the next.
+func lookupSeed(ctx context.Context, host string) ([]netip.Addr, error) {
+	found, err := dial.Lookup(ctx, host)
+	var ips []netip.Addr
+	for _, text := range found {
+		if ip, err := netip.ParseAddr(text); err == nil {
+			ips = append(ips, ip)
+		}
+	}
+	return ips, err
 }

@@ -129,7 +129,7 @@ func (d *Deployment) Catalog(ctx context.Context, s Session) (*pgx.Conn, error) 
 // settings of s but the name: other clients of the pooler would inherit them.
 func (d *Deployment) Connect(ctx context.Context, dsn string, s Session) (*pgx.Conn, error) {
 	o := pgpool.Options{
-		ApplicationName: s.Name, ForceApplicationName: true, UTF8: true, BoundLookup: true,
+		ApplicationName: s.Name, ForceApplicationName: true, UTF8: true,
 		ConnectTimeout:   max(connectTimeout, d.Config.Limits.ShardConnectTimeout),
 		StatementTimeout: s.StatementTimeout, LockTimeout: s.LockTimeout,
 	}

@@ -51,7 +51,7 @@ func IdentifyCatalog(ctx context.Context, dsn string, perHost time.Duration) (Da
 func identify(
 	ctx context.Context, dsn string, o pgpool.Options, read func(context.Context, *pgx.Conn, *Database) error,
 ) (db Database, err error) {
-	o.ApplicationName, o.ForceApplicationName, o.BoundLookup = "ringside topology", true, true
+	o.ApplicationName, o.ForceApplicationName = "ringside topology", true
 	conf, err := pgpool.Configure(dsn, o)
 	if err != nil {
 		return db, err

@@ -118,16 +118,3 @@ func localAddr(fd int) net.Addr {
 	}
 	return netAddr(sa)
 }
-
-// sameAddr says whether two ends of a TCP connection are one.
-func sameAddr(a, b unix.Sockaddr) bool {
-	switch a := a.(type) {
-	case *unix.SockaddrInet4:
-		b, ok := b.(*unix.SockaddrInet4)
-		return ok && inet4(a) == inet4(b)
-	case *unix.SockaddrInet6:
-		b, ok := b.(*unix.SockaddrInet6)
-		return ok && inet6(a) == inet6(b)
-	}
-	return false
-}

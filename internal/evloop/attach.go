@@ -2,6 +2,7 @@ package evloop
 
 import (
 	"context"
+	"io"
 	"net"
 	"os"
 	"syscall"
@@ -12,18 +13,19 @@ import (
 // Attach makes an established connection this loop's. The caller must not use conn again, not even to close it.
 //
 // The loop takes over the descriptor of a *net.TCPConn or *net.UnixConn, with its options. Any other stream, such as a
-// *tls.Conn, is coupled as by DialFunc, at the same cost, and must have no deadline. As with Dial, OnOpen or OnClose
+// *tls.Conn, is coupled as by DialFunc, at the same cost, and must have no deadline. As there, OnOpen or OnClose
 // comes after this call, and what is written before OnOpen is kept and sent after it.
 func (l *Loop) Attach(conn net.Conn, h Handler) *Conn {
 	c := l.newConn(h)
 	c.remote = conn.RemoteAddr()
-	switch conn := conn.(type) {
-	case *net.TCPConn:
-		c.takeOver(conn)
-	case *net.UnixConn:
-		c.takeOver(conn)
-	default:
+	switch s, ok := asSocket(conn); {
+	case !ok:
 		c.couple(conn)
+	case l.stopping:
+		_ = s.Close() // the loop has sent nothing
+		c.Close(ErrLoopStopped)
+	default:
+		c.takeOver(s)
 	}
 	return c
 }
@@ -34,22 +36,35 @@ type socket interface {
 	syscall.Conn
 }
 
-// takeOver duplicates the descriptor, since package net gives up none.
+// asSocket accepts no type that wraps a socket, since the loop would bypass its methods.
+func asSocket(stream io.ReadWriteCloser) (socket, bool) {
+	switch s := stream.(type) {
+	case *net.TCPConn:
+		return s, true
+	case *net.UnixConn:
+		return s, true
+	}
+	return nil, false
+}
+
+// takeOver duplicates the descriptor, since package net gives up none. Any goroutine.
 func (c *Conn) takeOver(s socket) {
-	defer s.Close() // the duplicate keeps the connection open
-	if c.loop.stopping {
-		c.Close(ErrLoopStopped)
-		return
-	}
 	fd, err := duplicate(s)
+	_ = s.Close() // the duplicate keeps the connection open
 	if err != nil {
-		c.Close(err)
+		c.loop.Submit(func() { c.Close(err) }) // false: the loop has closed it
 		return
 	}
-	if peer, ok := c.remote.(*net.TCPAddr); ok && peer.IP.IsLoopback() {
+	if peer, ok := s.RemoteAddr().(*net.TCPAddr); ok && peer.IP.IsLoopback() {
 		setUnpaced(fd)
 	}
-	c.loop.Submit(func() { c.coupled(fd) }) // a loop that is not stopping takes every task
+	open := func() {
+		c.coupling = nil // DialFunc needed it only to end the dial
+		c.coupled(fd)
+	}
+	if !c.loop.Submit(open) {
+		closeDescriptor(fd)
+	}
 }
 
 func duplicate(s socket) (fd int, err error) {

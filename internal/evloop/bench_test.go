@@ -60,7 +60,7 @@ func benchEcho(b *testing.B, conns, pipeline int) {
 	}
 	on(b, client, func() {
 		for range conns {
-			list = append(list, client.Dial("tcp", addr, patience, &hooks{
+			list = append(list, dialOn(client, "tcp", addr, patience, &hooks{
 				open: func(*Conn) { opened.Done() },
 				data: dataOf(),
 			}))
@@ -107,7 +107,7 @@ func BenchmarkLarge(b *testing.B) {
 					return size
 				}}
 			})
-			c := dial(b, addr)
+			c := connectTo(b, addr)
 			value := make([]byte, size)
 			b.SetBytes(int64(2 * size))
 			b.ReportAllocs()

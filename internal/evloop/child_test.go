@@ -85,7 +85,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	const n = 40
 	var conns []net.Conn
 	for range n {
-		c := dial(t, strings.TrimSpace(addr))
+		c := connectTo(t, strings.TrimSpace(addr))
 		send(t, c, "x")
 		conns = append(conns, c)
 	}

@@ -19,12 +19,12 @@ func TestStaleHandle(t *testing.T) {
 	l := startLoop(t, Config{})
 	conns := make(chan *Conn, 1)
 	addr := serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} })
-	first := dial(t, addr)
+	first := connectTo(t, addr)
 	old := await(t, "the first", conns)
 	var number int
 	var peer *net.TCPConn
 	on(t, l, func() {
-		peer = dial(t, addr) // waits in the backlog, and is accepted when the number is free
+		peer = connectTo(t, addr) // waits in the backlog, and is accepted when the number is free
 		number = old.fd
 		old.Close(nil)
 	})
@@ -134,7 +134,7 @@ func TestCloseOthersInOneTurn(t *testing.T) {
 						other.Close(nil)
 					}
 				}
-				l.Dial("tcp", target, patience, &hooks{open: func(c *Conn) { c.Close(nil) }})
+				dialOn(l, "tcp", target, patience, &hooks{open: func(c *Conn) { c.Close(nil) }})
 				return len(in)
 			},
 			close: func(c *Conn, _ error) {
@@ -149,7 +149,7 @@ func TestCloseOthersInOneTurn(t *testing.T) {
 	addr := serve(t, l, handler)
 	var peers []net.Conn
 	for range n {
-		peers = append(peers, dial(t, addr))
+		peers = append(peers, connectTo(t, addr))
 	}
 	rig.Await(t, "all to be open", func() bool {
 		var open int
@@ -194,7 +194,7 @@ func TestWriteFailureIsDeferred(t *testing.T) {
 			},
 		}
 	})
-	peer := dial(t, addr)
+	peer := connectTo(t, addr)
 	c := await(t, "OnOpen", opened)
 	_ = peer.Close()
 	for range 1000 {
@@ -226,7 +226,7 @@ func TestStopWithOpenConnections(t *testing.T) {
 			closed <- err
 			// A handler that dials again whatever the reason must not keep the loop from ending.
 			redialed++
-			l.Dial("tcp", "127.0.0.1:1", time.Second, &hooks{close: func(*Conn, error) { redialed++ }})
+			dialOn(l, "tcp", "127.0.0.1:1", time.Second, &hooks{close: func(*Conn, error) { redialed++ }})
 		}}
 	}
 	ln, err := l.Listen(ListenConfig{Network: "tcp", Addr: "127.0.0.1:0"}, func(a *Accepted) {
@@ -241,7 +241,7 @@ func TestStopWithOpenConnections(t *testing.T) {
 	go func() { ended <- l.Run() }()
 	var peers []net.Conn
 	for range 5 {
-		peers = append(peers, dial(t, ln.Addr().String()))
+		peers = append(peers, connectTo(t, ln.Addr().String()))
 	}
 	rig.Await(t, "connections", func() bool { return l.Stats().Conns == 5 })
 	on(t, l, func() { l.AfterFunc(time.Hour, func() { t.Error("fired") }) })
@@ -286,7 +286,7 @@ func TestStopWithoutRun(t *testing.T) {
 	}
 	ran, told := false, error(nil)
 	l.Submit(func() { ran = true })
-	l.Dial("tcp", "127.0.0.1:1", time.Second, &hooks{close: func(_ *Conn, err error) { told = err }})
+	dialOn(l, "tcp", "127.0.0.1:1", time.Second, &hooks{close: func(_ *Conn, err error) { told = err }})
 	l.Stop()
 	if !ran || !errors.Is(told, ErrLoopStopped) {
 		t.Errorf("ran %v, told %v", ran, told)
@@ -350,7 +350,7 @@ func TestConnIsFreed(t *testing.T) {
 	on(t, l, func() {
 		h := &hooks{open: func(c *Conn) { c.Close(nil) }, close: func(*Conn, error) { closed <- true }}
 		runtime.AddCleanup(h, func(int) { freed <- true }, 0)
-		l.Dial("tcp", addr, time.Hour, h)
+		dialOn(l, "tcp", addr, time.Hour, h)
 	})
 	await(t, "OnClose", closed)
 	rig.Await(t, "the handler to be freed", func() bool {

@@ -42,9 +42,10 @@ type Conn struct {
 	low        int
 	high       int
 
-	timer  *Timer // of the dial, then of the linger
-	linger time.Duration
-	err    error // for OnClose
+	timer     *Timer // of lingering
+	adjusting *Timer // see adjustTimeout
+	linger    time.Duration
+	err       error // for OnClose
 
 	coupling *coupling // of a stream that cannot be polled; else nil
 	local    net.Addr
@@ -132,7 +133,7 @@ func (c *Conn) Close(err error) {
 	c.sendNow()
 	c.state = connClosed
 	c.err = err
-	c.stopTimer()
+	c.stopTimers()
 	c.loop.closing = append(c.loop.closing, c)
 }
 
@@ -195,7 +196,10 @@ func (c *Conn) finish() {
 	}
 }
 
-func (c *Conn) stopTimer() {
+func (c *Conn) stopTimers() {
+	if c.adjusting != nil {
+		c.adjusting.Stop()
+	}
 	if c.timer != nil {
 		c.timer.Stop()
 		c.timer = nil
@@ -234,7 +238,7 @@ func (c *Conn) reading() bool {
 // updateInterest tells the poller what is wanted now, if that has changed.
 func (c *Conn) updateInterest() {
 	var want interest
-	if c.state == connDialing || c.blocked {
+	if c.blocked {
 		want |= wantWrite
 	}
 	if c.reading() {
@@ -264,13 +268,8 @@ func (c *Conn) updateInterest() {
 
 // ready implements source.
 func (c *Conn) ready(ev readiness) {
-	switch c.state {
-	case connClosed: // earlier in this turn
+	if c.state == connClosed { // earlier in this turn
 		return
-	case connDialing:
-		c.dialed()
-		return
-	case connOpen:
 	}
 	if ev&(readyWrite|readyHangup|readyError) != 0 && c.blocked {
 		c.blocked = false

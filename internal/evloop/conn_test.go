@@ -17,7 +17,7 @@ import (
 
 func TestEcho(t *testing.T) {
 	l := startLoop(t, Config{})
-	c := dial(t, serve(t, l, echo))
+	c := connectTo(t, serve(t, l, echo))
 	for _, s := range []string{"a", "hello", strings.Repeat("0123456789", 5000)} {
 		send(t, c, s)
 		expect(t, c, s)
@@ -69,7 +69,7 @@ func TestEveryCut(t *testing.T) {
 	l := startLoop(t, Config{})
 	addr := serve(t, l, func() Handler { return &frames{t: t} })
 	all := slices.Concat(frame(3, 'a'), frame(0, 0), frame(40, 'b'), frame(1, 'c'), frame(200, 'd'), frame(2, 'e'))
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	for cut := range len(all) {
 		send(t, c, string(all[:cut]))
 		if cut%16 == 0 {
@@ -114,7 +114,7 @@ func TestTinySocketBuffers(t *testing.T) {
 			c.CloseAfterFlush(patience)
 		}}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	_ = c.SetReadBuffer(1)
 	rng := rand.New(rand.NewPCG(3, 4))
 	var got []byte
@@ -147,7 +147,7 @@ func TestOutOverrun(t *testing.T) {
 			}
 		}}
 	})
-	expect(t, dial(t, addr), string(want))
+	expect(t, connectTo(t, addr), string(want))
 }
 
 // TestBackPressure (E4): a peer that does not read is not read from, memory stays bounded, and OnDrain lets it go on.
@@ -172,7 +172,7 @@ func TestBackPressure(t *testing.T) {
 			},
 		}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	const size = 64 << 20
 	written := make(chan error, 1)
 	go func() {
@@ -220,7 +220,7 @@ func TestPauseRead(t *testing.T) {
 			eof: func(c *Conn) { got <- "eof"; c.Close(nil) },
 		}
 	})
-	peer := dial(t, addr)
+	peer := connectTo(t, addr)
 	send(t, peer, "abcdefgh")
 	c := await(t, "the connection", conns)
 	resume := func() { on(t, l, c.ResumeRead) }
@@ -269,7 +269,7 @@ func TestLastRead(t *testing.T) {
 			},
 		}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	last := l.base
 	for range 5 {
 		send(t, c, "some")
@@ -301,7 +301,7 @@ func TestWantAtEOF(t *testing.T) {
 			eof:  func(c *Conn) { got <- "eof"; c.Close(nil) },
 		}
 	})
-	peer := dial(t, addr)
+	peer := connectTo(t, addr)
 	send(t, peer, "ab")
 	await(t, "data", got)
 	send(t, peer, "cd")
@@ -363,7 +363,7 @@ func TestLastReply(t *testing.T) {
 			close: func(_ *Conn, err error) { closed <- err },
 		}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	go func() { _, _ = c.Write(make([]byte, 2<<20)) }()
 	time.Sleep(20 * time.Millisecond)
 	expect(t, c, reply)
@@ -391,7 +391,7 @@ func TestLingerEnds(t *testing.T) {
 				close: func(_ *Conn, err error) { closed <- err },
 			}
 		})
-		dial(t, addr)
+		connectTo(t, addr)
 		if err := await(t, "OnClose", closed); !errors.Is(err, test.want) {
 			t.Errorf("%d bytes: OnClose got %v, want %v", test.size, err, test.want)
 		}
@@ -415,7 +415,7 @@ func TestPeerReset(t *testing.T) {
 				close: func(_ *Conn, err error) { closed <- err },
 			}
 		})
-		c := dial(t, addr)
+		c := connectTo(t, addr)
 		await(t, "OnOpen", opened)
 		if paused {
 			on(t, l, func() {}) // registered by now

@@ -33,36 +33,6 @@ const lastWords = 100 * time.Millisecond
 // errReleased ends the goroutines of a Conn that was closed.
 var errReleased = errors.New("evloop: the connection was closed")
 
-// DialFunc is Dial for a stream that dial makes, on a goroutine of its own; dial must obey its context, which ends after timeout
-// and when the Conn is closed. addr is for RemoteAddr and error messages only. What ends the stream, dial's error included, is
-// what OnClose is told, as it is; what has come before that is presented first, unless a write finds the stream ended. The stream is
-// closed exactly once, on a goroutine, while it may be in Read and Write, and must make both return.
-//
-// It costs three goroutines and two more copies of each byte: Dial is for what can be polled.
-func (l *Loop) DialFunc(addr string, timeout time.Duration, dial func(context.Context) (io.ReadWriteCloser, error), h Handler) *Conn {
-	c := l.newConn(h)
-	c.remote = dialAddr{"tcp", addr}
-	if l.stopping {
-		c.Close(ErrLoopStopped)
-		return c
-	}
-	k := &coupling{}
-	k.ctx, k.cancel = context.WithCancelCause(context.Background())
-	c.coupling = k
-	l.couplings.Go(func() { k.run(c, timeout, dial) })
-	return c
-}
-
-// run lasts as long as the coupling.
-func (k *coupling) run(c *Conn, timeout time.Duration, dial func(context.Context) (io.ReadWriteCloser, error)) {
-	stream, err := k.dial(timeout, dial)
-	if err != nil {
-		c.loop.Submit(func() { c.Close(err) }) // false: the loop has closed it
-		return
-	}
-	k.serve(c, stream)
-}
-
 // serve copies between an established stream and c until either ends, and closes the stream.
 func (k *coupling) serve(c *Conn, stream io.ReadWriteCloser) {
 	near, far, err := pair()
@@ -89,12 +59,6 @@ func (k *coupling) serve(c *Conn, stream io.ReadWriteCloser) {
 	_ = stream.Close()
 	_ = far.Close() // the cause is known; these only make the pumps return
 	pumps.Wait()
-}
-
-func (k *coupling) dial(timeout time.Duration, dial func(context.Context) (io.ReadWriteCloser, error)) (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeout(k.ctx, timeout)
-	defer cancel()
-	return dial(ctx)
 }
 
 // pump copies until one side ends and returns what ended it: io.EOF if the source did so in order.
@@ -125,7 +89,7 @@ func pair() (near int, far *os.File, err error) {
 	return fds[0], os.NewFile(uintptr(fds[1]), "socketpair"), nil // non-blocking, so the runtime polls it
 }
 
-// coupled opens the connection by its end of the socket pair, or by the socket that Attach took over.
+// coupled opens the connection by its end of the socket pair, or by the socket that the loop has taken over.
 func (c *Conn) coupled(fd int) {
 	if c.state != connDialing {
 		closeDescriptor(fd) // closed meanwhile

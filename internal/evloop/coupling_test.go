@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// through returns what DialFunc wants: a TCP connection to addr.
+// through returns what DialFunc wants: a TCP connection to addr, wrapped so that the loop must couple it.
 func through(addr string) func(context.Context) (io.ReadWriteCloser, error) {
 	return func(ctx context.Context) (io.ReadWriteCloser, error) {
 		var d net.Dialer
-		return d.DialContext(ctx, "tcp", addr)
+		conn, err := d.DialContext(ctx, "tcp", addr)
+		return struct{ net.Conn }{conn}, err
 	}
 }
 

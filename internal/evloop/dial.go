@@ -1,105 +1,69 @@
 package evloop
 
 import (
-	"net"
-	"os"
+	"context"
+	"io"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"ringside/internal/dial"
 )
 
-// Dial begins to connect to a numeric "tcp" address or a "unix" path and returns at once. OnOpen comes when the connection is
-// established, else OnClose with a *net.OpError; neither comes within this call. After timeout, if it is positive, the error's
-// Timeout method says true. What is written before OnOpen is kept and sent after it.
-func (l *Loop) Dial(network, addr string, timeout time.Duration, h Handler) *Conn {
+// DialFunc calls open on a goroutine of its own, and returns at once. open must obey its context, which ends after
+// timeout and when the Conn is closed. addr is for RemoteAddr only. OnOpen comes when open has succeeded, else OnClose
+// with its error; neither comes within this call. What is written before OnOpen is kept and sent after it.
+//
+// The loop takes over the descriptor of a *net.TCPConn or *net.UnixConn, with its options. Any other stream is coupled,
+// which costs three goroutines and two more copies of each byte. OnClose is told what has ended such a stream; what has
+// come before that is presented first, unless a write finds the stream ended. The stream is closed exactly once, on a
+// goroutine, while it may be in Read and Write, and must make both return.
+func (l *Loop) DialFunc(
+	addr string, timeout time.Duration, open func(context.Context) (io.ReadWriteCloser, error), h Handler,
+) *Conn {
 	c := l.newConn(h)
-	c.remote = dialAddr{network, addr}
+	c.remote = dialAddr{"tcp", addr}
 	if l.stopping {
 		c.Close(ErrLoopStopped)
 		return c
 	}
-	to, err := parseEndpoint(network, addr)
-	if err != nil {
-		c.dialFailed(err)
-		return c
-	}
-	c.remote = to.addr
-	if err := c.connect(to); err != nil {
-		c.dialFailed(err)
-		return c
-	}
-	if timeout > 0 {
-		c.timer = l.AfterFunc(timeout, func() { c.dialFailed(os.ErrDeadlineExceeded) })
-	}
+	k := &coupling{}
+	k.ctx, k.cancel = context.WithCancelCause(context.Background())
+	c.coupling = k
+	l.couplings.Go(func() {
+		ctx, cancel := context.WithTimeout(k.ctx, timeout)
+		stream, err := open(ctx)
+		cancel()
+		if err != nil {
+			l.Submit(func() { c.Close(err) }) // false: the loop has closed it
+		} else if s, ok := asSocket(stream); ok {
+			c.takeOver(s)
+		} else {
+			k.serve(c, stream)
+		}
+	})
 	return c
 }
 
-// dialAddr is the address of a connection that was never begun, as it was given.
+// dialAddr is an address as it was given.
 type dialAddr struct{ network, addr string }
 
 func (a dialAddr) Network() string { return a.network }
 func (a dialAddr) String() string  { return a.addr }
 
-func (c *Conn) dialFailed(err error) {
-	c.Close(&net.OpError{Op: "dial", Net: c.remote.Network(), Addr: c.remote, Err: err})
-}
-
-// connect begins to connect. The poller tells when it is done, also if it is done at once: one way for OnOpen to come.
-func (c *Conn) connect(to endpoint) error {
-	fd, err := newSocket(to.family)
-	if err != nil {
-		return sysError("socket", err)
-	}
-	c.fd = fd
-	if to.family != unix.AF_UNIX {
-		if err := setStreamOptions(fd, c.loop.cfg.KeepAlive); err != nil {
-			return sysError("setsockopt", err)
-		}
-	}
-	if to.loopback {
-		setUnpaced(fd)
-	}
-	// EINTR means the same as EINPROGRESS: the attempt goes on.
-	if err := unix.Connect(fd, to.sock); err != nil && err != unix.EINPROGRESS && err != unix.EINTR {
-		return sysError("connect", err)
-	}
-	if _, err := c.loop.register(fd, c, wantWrite); err != nil {
-		return sysError("watching the socket", err)
-	}
-	c.registered, c.interest = true, wantWrite
-	return nil
-}
-
-// dialed is called when the poller has something to say about a connection that is being established.
-func (c *Conn) dialed() {
-	if n, err := unix.GetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_ERROR); err != nil || n != 0 {
-		if err == nil {
-			err = errnoType(n)
-		}
-		c.dialFailed(sysError("connect", err))
-		return
-	}
-	peer, err := unix.Getpeername(c.fd)
-	if err != nil {
-		return // not yet: the report was premature
-	}
-	// A dial to a local port that nobody listens on can be given this very port as its own, and TCP then connects the socket
-	// to itself. It must not hold the port that a server is about to come back to.
-	if self, err := unix.Getsockname(c.fd); err == nil && sameAddr(self, peer) {
-		c.dialFailed(sysError("connect", unix.ECONNREFUSED))
-		return
-	}
-	c.opened()
-}
-
 // opened begins the life of a connection that has been established.
 func (c *Conn) opened() {
-	c.stopTimer()
 	c.state = connOpen
 	c.markDirty()
 	if c.draining {
 		c.startLinger()
 		return
 	}
+	c.adjustTimeout()
 	c.handler.OnOpen(c)
+}
+
+// adjustTimeout does for a socket of package dial what that package did until the loop took the socket over.
+func (c *Conn) adjustTimeout() {
+	if dial.AdjustTimeout(c.fd) {
+		c.adjusting = c.loop.AfterFunc(dial.AdjustEvery, c.adjustTimeout)
+	}
 }

@@ -1,7 +1,9 @@
 package evloop
 
 import (
+	"context"
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -9,7 +11,14 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"ringside/internal/dial"
 )
+
+func dialOn(l *Loop, network, addr string, timeout time.Duration, h Handler) *Conn {
+	open := func(ctx context.Context) (io.ReadWriteCloser, error) { return dial.Context(ctx, network, addr) }
+	return l.DialFunc(addr, timeout, open, h)
+}
 
 // dialOnce dials on l and returns what came first: an open connection or the error.
 func dialOnce(t *testing.T, l *Loop, network, addr string, timeout time.Duration) (*Conn, error) {
@@ -18,7 +27,7 @@ func dialOnce(t *testing.T, l *Loop, network, addr string, timeout time.Duration
 	closed := make(chan error, 1)
 	on(t, l, func() {
 		inside := true
-		l.Dial(network, addr, timeout, &hooks{
+		dialOn(l, network, addr, timeout, &hooks{
 			open: func(c *Conn) { opened <- c },
 			close: func(_ *Conn, err error) {
 				if inside {
@@ -51,7 +60,7 @@ func TestDialWritesBeforeOpen(t *testing.T) {
 		addr := serveAt(t, l, cfg, echo)
 		got := make(chan string, 1)
 		on(t, l, func() {
-			c := l.Dial(network, addr, patience, &hooks{
+			c := dialOn(l, network, addr, patience, &hooks{
 				open: func(c *Conn) {
 					c.Write([]byte("c"))
 					if c.LocalAddr() == nil || c.RemoteAddr().String() != addr {
@@ -85,7 +94,7 @@ func TestDialCloseAfterFlush(t *testing.T) {
 			eof: func(c *Conn) { c.Close(nil) }}
 	})
 	on(t, l, func() {
-		c := l.Dial("tcp", addr, patience, &hooks{
+		c := dialOn(l, "tcp", addr, patience, &hooks{
 			open:  func(*Conn) { t.Error("OnOpen after CloseAfterFlush") },
 			close: func(_ *Conn, err error) { closed <- err },
 		})
@@ -151,8 +160,7 @@ func TestDialBlackHole(t *testing.T) {
 	t.Fatal("every connection was established")
 }
 
-func TestDialBadAddress(t *testing.T) {
-	l := startLoop(t, Config{})
+func TestBadEndpoints(t *testing.T) {
 	for _, test := range []struct{ network, addr, want string }{
 		{"tcp", "localhost:80", "numeric"},
 		{"tcp", "127.0.0.1", "numeric"},
@@ -162,7 +170,7 @@ func TestDialBadAddress(t *testing.T) {
 		{"unix", "/" + strings.Repeat("x", 200), "103"},
 		{"tcp", "[fe80::1%nonexistent0]:80", "zone"},
 	} {
-		_, err := dialOnce(t, l, test.network, test.addr, time.Second)
+		_, err := parseEndpoint(test.network, test.addr)
 		if err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s %q: got %v, want something about %q", test.network, test.addr, err, test.want)
 		}
@@ -192,44 +200,12 @@ func TestDialIPv6(t *testing.T) {
 	})
 }
 
-// TestDialSelf: a port in the ephemeral range on which nobody listens is dialled until the system picks this very port for our
-// end. Such a connection is to oneself, and must not come to be.
-func TestDialSelf(t *testing.T) {
-	fd, err := newSocket(unix.AF_INET)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	self, err := unix.Getsockname(fd)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := unix.Connect(fd, self); err != nil && err != unix.EINPROGRESS {
-		t.Fatal(err)
-	}
-	l := startLoop(t, Config{})
-	closed := make(chan error, 1)
-	on(t, l, func() {
-		c := l.newConn(&hooks{
-			open:  func(*Conn) { t.Error("connected to itself") },
-			close: func(_ *Conn, err error) { closed <- err },
-		})
-		c.fd, c.remote = fd, netAddr(self)
-		c.markDirty() // as Dial leaves it
-	})
-	if err := await(t, "OnClose", closed); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("got %v", err)
-	}
-}
-
 // TestStreamOptions: both ends have no delay and keep-alive, and children do not inherit them.
 func TestStreamOptions(t *testing.T) {
-	l := startLoop(t, Config{KeepAlive: 7 * time.Second})
+	l := startLoop(t, Config{KeepAlive: 3 * time.Second}) // the interval that package dial gives the other end
 	conns := make(chan *Conn, 2)
 	addr := serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} })
-	on(t, l, func() { l.Dial("tcp", addr, patience, &hooks{open: func(c *Conn) { conns <- c }}) })
+	on(t, l, func() { dialOn(l, "tcp", addr, patience, &hooks{open: func(c *Conn) { conns <- c }}) })
 	for range 2 {
 		c := await(t, "OnOpen", conns)
 		on(t, l, func() {
@@ -238,7 +214,7 @@ func TestStreamOptions(t *testing.T) {
 					t.Errorf("option %v is %d, %v", o, v, err)
 				}
 			}
-			if v, err := unix.GetsockoptInt(c.fd, unix.IPPROTO_TCP, unix.TCP_KEEPINTVL); err != nil || v != 7 {
+			if v, err := unix.GetsockoptInt(c.fd, unix.IPPROTO_TCP, unix.TCP_KEEPINTVL); err != nil || v != 3 {
 				t.Errorf("keep-alive interval is %d s, %v", v, err)
 			}
 			if v, err := unix.FcntlInt(uintptr(c.fd), unix.F_GETFD, 0); err != nil || v&unix.FD_CLOEXEC == 0 {

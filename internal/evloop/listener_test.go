@@ -41,7 +41,7 @@ func TestAcceptForOtherLoops(t *testing.T) {
 		addr = n.Addr().String()
 	})
 	for range 10 {
-		c := dial(t, addr)
+		c := connectTo(t, addr)
 		send(t, c, "hello")
 		expect(t, c, "hello")
 	}
@@ -81,8 +81,8 @@ func TestAcceptedClose(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectEnd(t, dial(t, n.Addr().String()))
-	expectEnd(t, dial(t, n.Addr().String()))
+	expectEnd(t, connectTo(t, n.Addr().String()))
+	expectEnd(t, connectTo(t, n.Addr().String()))
 	if err := <-refused; !errors.Is(err, ErrLoopStopped) {
 		t.Errorf("Adopt on an ended loop: %v", err)
 	}
@@ -106,7 +106,7 @@ func TestListenerClose(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	c := dial(t, n.Addr().String())
+	c := connectTo(t, n.Addr().String())
 	send(t, c, "a")
 	expect(t, c, "a")
 	on(t, l, func() { n.Close(); n.Close() })

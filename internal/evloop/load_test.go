@@ -71,7 +71,7 @@ func TestRandomEcho(t *testing.T) {
 	})
 	var wg sync.WaitGroup
 	for id := range uint64(60) {
-		c := dial(t, addr)
+		c := connectTo(t, addr)
 		wg.Go(func() {
 			if err := echoRandom(c, id); err != nil {
 				t.Errorf("connection %d: %v", id, err)
@@ -133,7 +133,7 @@ func TestLargeValuesAreLinear(t *testing.T) {
 				return size
 			}}
 		})
-		c := dial(t, addr)
+		c := connectTo(t, addr)
 		piece := make([]byte, 16<<10)
 		for i := range piece {
 			piece[i] = byte(i)
@@ -198,7 +198,7 @@ func TestLargeInputWithoutWant(t *testing.T) {
 			},
 		}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	go func() { _, _ = c.Write(make([]byte, size+5)) }()
 	expect(t, c, "k")
 	rig.Await(t, "the rest", func() bool { return l.Stats().InputBytes == 5 })
@@ -225,7 +225,7 @@ func TestLongInputWithSmallWants(t *testing.T) {
 			return size
 		}}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	go func() { _, _ = c.Write(make([]byte, size)) }()
 	expect(t, c, "k")
 	on(t, l, func() {
@@ -256,7 +256,7 @@ func TestWriteThroughKeepsOrder(t *testing.T) {
 			return len(in)
 		}}
 	})
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	if _, err := c.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func TestWriteThroughKeepsOrder(t *testing.T) {
 	if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("what came is not what was written (%v)", err)
 	}
-	gone := dial(t, addr)
+	gone := connectTo(t, addr)
 	if _, err := gone.Write([]byte("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -292,12 +292,8 @@ func TestIdleConnectionsAreSmall(t *testing.T) {
 		open: func(c *Conn) { c.Write([]byte("x")) },
 		data: func(_ *Conn, in []byte) int { replies <- true; return len(in) },
 	}
-	on(t, client, func() {
-		for range n {
-			client.Dial("tcp", addr, 0, h)
-		}
-	})
 	for range n {
+		on(t, client, func() { dialOn(client, "tcp", addr, patience, h) })
 		await(t, "a reply", replies)
 	}
 	on(t, client, func() {

@@ -132,8 +132,8 @@ func serveAt(t testing.TB, l *Loop, cfg ListenConfig, handler func() Handler) st
 	return addr
 }
 
-// dial connects as an ordinary client, for at most patience.
-func dial(t testing.TB, addr string) *net.TCPConn {
+// connectTo connects as an ordinary client, for at most patience.
+func connectTo(t testing.TB, addr string) *net.TCPConn {
 	t.Helper()
 	return dialNet(t, "tcp", addr).(*net.TCPConn)
 }

@@ -40,7 +40,7 @@ func TestMoreFollows(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := startLoop(t, Config{MoreWait: time.Hour})
 			conns := make(chan *Conn, 1)
-			peer := dial(t, serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} }))
+			peer := connectTo(t, serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} }))
 			c := await(t, "the connection", conns)
 			on(t, l, func() {
 				c.Write([]byte("a"))
@@ -65,7 +65,7 @@ func TestMoreDoesNotFollow(t *testing.T) {
 	const wait = 20 * time.Millisecond
 	l := startLoop(t, Config{MoreWait: wait})
 	conns := make(chan *Conn, 1)
-	peer := dial(t, serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} }))
+	peer := connectTo(t, serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} }))
 	c := await(t, "the connection", conns)
 	for range 3 {
 		began := time.Now()
@@ -97,7 +97,7 @@ func TestBatch(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			l := startLoop(t, Config{BatchWait: test.wait, ReadBuffer: minReadBuffer, YieldEvery: time.Hour})
 			most := 0
-			peer := dial(t, serve(t, l, func() Handler {
+			peer := connectTo(t, serve(t, l, func() Handler {
 				return &hooks{open: (*Conn).Batch, data: func(c *Conn, in []byte) int {
 					c.Write([]byte("a"))
 					most = max(most, c.Buffered())

@@ -73,7 +73,7 @@ func TestTaskThatResubmits(t *testing.T) {
 		}
 	}
 	l.Submit(again)
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	for range 100 {
 		send(t, c, "x")
 		expect(t, c, "x")
@@ -149,7 +149,7 @@ func TestYield(t *testing.T) {
 // TestIdleLoopSleeps: a loop with nothing to do takes no turns.
 func TestIdleLoopSleeps(t *testing.T) {
 	l := startLoop(t, Config{})
-	c := dial(t, serve(t, l, echo))
+	c := connectTo(t, serve(t, l, echo))
 	send(t, c, "x")
 	expect(t, c, "x")
 	time.Sleep(10 * time.Millisecond)

@@ -5,14 +5,14 @@ import "testing"
 func TestTrafficIsThatOfAdoptedConnections(t *testing.T) {
 	l := startLoop(t, Config{})
 	addr := serve(t, l, echo)
-	c := dial(t, addr)
+	c := connectTo(t, addr)
 	send(t, c, "hello")
 	expect(t, c, "hello")
 
 	// The loop is both ends of this connection, and counts one of them.
 	echoed := make(chan struct{})
 	on(t, l, func() {
-		l.Dial("tcp", addr, 0, &hooks{data: func(c *Conn, in []byte) int {
+		dialOn(l, "tcp", addr, patience, &hooks{data: func(c *Conn, in []byte) int {
 			if len(in) < 3 {
 				return 0
 			}

@@ -3,11 +3,14 @@ package pgpool
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"ringside/internal/dial"
 	"ringside/internal/failpoint"
 	"ringside/shard"
 )
@@ -41,7 +44,8 @@ type Options struct {
 	ConnectTimeout time.Duration
 	// ForceConnectTimeout makes ConnectTimeout replace a shorter one too.
 	ForceConnectTimeout bool
-	// BoundLookup applies the connect timeout to the DNS lookup of each host as well.
+	// BoundLookup applies the connect timeout to the DNS lookup of each host as well. It is for callers that try
+	// again, and then find the answer.
 	BoundLookup bool
 	// NoFailpoints exempts the connection from the rerouting that failpoint builds use to simulate partitions.
 	NoFailpoints bool
@@ -85,7 +89,25 @@ func parseDSN(dsn string) (*pgxpool.Config, error) {
 	if dsn == "" || err != nil {
 		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
 	}
+	cc := conf.ConnConfig
+	cc.LookupFunc, cc.DialFunc = dial.Lookup, dial.Context
+	if cc.ConnectTimeout > 0 { // pgx does not apply it to a cancel request
+		cc.DialFunc = dial.Within(cc.ConnectTimeout, nil)
+	}
 	return conf, nil
+}
+
+// Hosts returns the hosts that a DSN reaches by TCP, some perhaps twice. An invalid DSN has none.
+func Hosts(dsn string) []string {
+	conf, err := parseDSN(dsn)
+	if err != nil {
+		return nil
+	}
+	hosts := []string{conf.ConnConfig.Host}
+	for _, fallback := range conf.ConnConfig.Fallbacks {
+		hosts = append(hosts, fallback.Host)
+	}
+	return slices.DeleteFunc(hosts, func(host string) bool { return strings.HasPrefix(host, "/") })
 }
 
 // CheckDSN returns the error that Configure would return.

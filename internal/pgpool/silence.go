@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/dial"
 	"ringside/internal/wait"
 )
 
@@ -56,7 +57,7 @@ func pingQuietly(ctx context.Context, addr net.Addr) error {
 
 // askAnew opens a connection, calls ask, and reads one byte.
 func askAnew(ctx context.Context, addr net.Addr, ask func(net.Conn) error) error {
-	conn, err := new(net.Dialer).DialContext(ctx, addr.Network(), addr.String())
+	conn, err := dial.Context(ctx, addr.Network(), addr.String())
 	if err != nil {
 		return err
 	}
@@ -77,9 +78,9 @@ type probedConn struct {
 	advanced atomic.Bool  // one has ended since the last check
 }
 
-func dialProbed(dial pgconn.DialFunc) pgconn.DialFunc {
+func dialProbed(open pgconn.DialFunc) pgconn.DialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dial(ctx, network, addr)
+		conn, err := open(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}

@@ -86,7 +86,7 @@ func (r Request) connect(ctx context.Context, dsn, secret string) (conn *pgx.Con
 		return nil, "", err
 	}
 	conf, err := pgpool.Configure(login, pgpool.Options{
-		ApplicationName: application, ForceApplicationName: true, OwnSession: true, UTF8: true, BoundLookup: true,
+		ApplicationName: application, ForceApplicationName: true, OwnSession: true, UTF8: true,
 		NoFailpoints: true, ConnectTimeout: connectTimeout, LockTimeout: lockTimeout,
 	})
 	if err != nil {

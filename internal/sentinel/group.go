@@ -15,6 +15,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"ringside/internal/dial"
 )
 
 // Group is the Sentinels that watch one primary.
@@ -110,6 +112,7 @@ type conn struct {
 
 // open returns a client that dials at its first command. The end of ctx interrupts whatever the client waits for.
 func (g Group) open(ctx context.Context, addr string) *conn {
+	_ = dial.Preload(ctx, dial.Host(addr)) // if ctx has ended, the first command fails
 	ctx, cancel := context.WithCancel(ctx)
 	o := &redis.Options{
 		Addr: addr, Username: g.Username, Password: g.Password, TLSConfig: g.TLS, Protocol: 2, DisableIdentity: true,
@@ -119,9 +122,8 @@ func (g Group) open(ctx context.Context, addr string) *conn {
 		PoolSize:       2, // a pool that fails to dial as often as it has places leaves a goroutine behind
 		ReadBufferSize: 4 << 10, WriteBufferSize: 1 << 10,
 	}
-	dial := redis.NewDialer(o)
 	o.Dialer = func(dialing context.Context, network, addr string) (net.Conn, error) {
-		socket, err := dial(dialing, network, addr)
+		socket, err := dial.Within(g.Timeout, g.TLS)(dialing, network, addr)
 		if err == nil {
 			context.AfterFunc(ctx, func() { _ = socket.Close() }) // go-redis heeds only a context's deadline
 		}

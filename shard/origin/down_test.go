@@ -512,13 +512,13 @@ func (l *link) end(message []byte) {
 // A name server that does not answer is as good as none: the shard cannot be reached, which is no overload.
 func TestANameServerThatIsSilent(t *testing.T) {
 	usual := net.DefaultResolver
-	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		<-ctx.Done()
-		return nil, ctx.Err()
+	defer func() { net.DefaultResolver = usual }()
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		<-t.Context().Done()
+		return nil, t.Context().Err()
 	}}
 	f := New(Config{ConnectTimeout: 50 * time.Millisecond}, nil, nil)
 	err := f.Apply([]ShardConfig{{Name: "s1", DSN: "postgres://ringside@nowhere.example/app", MaxConnections: 4}})
-	net.DefaultResolver = usual // the pool has it
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net"
-	"net/netip"
 	"strconv"
 	"strings"
 
-	"ringside/internal/failpoint"
 	"ringside/internal/redisinfo"
 	"ringside/resp"
 	"ringside/sidecar/topology"
@@ -41,44 +38,14 @@ var (
 	errForeign  = errors.New("belongs to another cluster")
 )
 
-// dial connects. Names are resolved on a goroutine of their own: no loop waits for DNS.
+// dial begins to connect, and queues the handshake.
 func (u *upstream) dial() {
 	u.dialing = true
 	u.runID = ""
 	u.taught = taught{}
-	w := u.worker
-	if host, _, err := net.SplitHostPort(u.addr); err == nil {
-		if _, err := netip.ParseAddr(host); err == nil {
-			u.connect(u.addr)
-			return
-		}
-	}
-	w.server.goroutines.Add(1)
-	go func() {
-		defer w.server.goroutines.Done()
-		addr, err := resolve(w.server.ctx, net.DefaultResolver, u.addr, w.server.live().ConnectTimeout)
-		w.loop.Submit(func() {
-			switch {
-			case !u.dialing || u.conn != nil: // timed out meanwhile
-			case err != nil:
-				u.lost(err)
-			default:
-				u.connect(addr)
-			}
-		})
-	}()
-}
-
-func (u *upstream) connect(numeric string) {
-	w := u.worker
 	u.scanner = resp.Scanner{}
-	numeric = failpoint.Route(numeric)
-	cred := w.server.deps.Credentials(u.name)
-	if cred.TLS != nil {
-		u.conn = u.dialTLS(numeric, cred.TLS)
-	} else {
-		u.conn = w.loop.Dial("tcp", numeric, w.server.live().ConnectTimeout, u)
-	}
+	cred := u.worker.server.deps.Credentials(u.name)
+	u.conn = u.connect(cred.TLS)
 	u.conn.SetWatermarks(maxUnsent/2, maxUnsent)
 	switch {
 	case u.proto == 3:

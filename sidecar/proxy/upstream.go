@@ -198,7 +198,7 @@ func (u *upstream) checkTimeout() {
 		u.conn.Close(errReplyTimeout)
 		return
 	}
-	u.lost(errReplyTimeout) // still resolving
+	u.lost(errReplyTimeout)
 }
 
 // OnOpen implements evloop.Handler.
@@ -414,8 +414,6 @@ func (u *upstream) moved() bool {
 func (u *upstream) drop(reason error) {
 	if u.conn != nil {
 		u.giveUp(reason)
-	} else if u.dialing {
-		u.lost(reason)
 	}
 }
 

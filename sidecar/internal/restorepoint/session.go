@@ -41,7 +41,7 @@ func (s *session) open(ctx context.Context, owns func([]byte) error) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	conf, err := pgpool.Configure(s.DSN, pgpool.Options{
-		ApplicationName: "ringside restore-point", ConnectTimeout: connectTimeout, BoundLookup: true,
+		ApplicationName: "ringside restore-point", ConnectTimeout: connectTimeout,
 	})
 	if err != nil {
 		return err

@@ -1,0 +1,70 @@
+package ringside_test
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// ownDialer matches the names that connect or resolve without internal/dial, or make a configuration that would.
+var ownDialer = regexp.MustCompile(`^(net\.(Dial|Lookup|Resolve|DefaultResolver).*|tls\.Dial.*|(unix|syscall)\.Connect|` +
+	`(pgx|pgconn|pgxpool)\.(Connect|New|ParseConfig)(WithOptions)?|redis\.(New.*Client|NewDialer|NewRing|ParseURL))$`)
+
+// TestThereIsOneDialer keeps every connection to Redis, Sentinel and PostgreSQL in internal/dial.
+func TestThereIsOneDialer(t *testing.T) {
+	allowed := map[string]string{
+		"cache/client.go redis.NewClient":                    "Servers.options sets the dialer",
+		"internal/sentinel/group.go redis.NewSentinelClient": "it sets the dialer",
+		"internal/pgpool/setup.go pgxpool.ParseConfig":       "it sets the dialer",
+		"internal/doctor/gatherdatabase.go pgx.ParseConfig":  "it only reads the DSN",
+		"internal/propose/database.go pgconn.ParseConfig":    "it only reads the DSN",
+		"internal/propose/sqlapp.go pgconn.ParseConfig":      "it only reads the DSN",
+		"internal/doctor/gathermachine.go net.Dialer":        "it looks for a sidecar at a Unix socket",
+		"internal/evloop/socketpath.go unix.Connect":         "it looks for a sidecar at a Unix socket",
+		"membership/transport.go net.Dialer":                 "gossip's streams are short, and go to numeric addresses",
+	}
+	used := map[string]bool{}
+	for _, name := range productFiles(t) {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for node := range ast.Preorder(file) {
+			if s, ok := node.(*ast.SelectorExpr); ok && ownDialer.MatchString(types.ExprString(s)) {
+				used[name+" "+types.ExprString(s)] = true
+			}
+		}
+	}
+	for use := range used {
+		if allowed[use] == "" {
+			t.Errorf("%s: connect through internal/dial, pgpool.Configure or cache.Servers", use)
+		}
+	}
+	for use := range allowed {
+		if !used[use] {
+			t.Errorf("%s is gone: remove its exception", use)
+		}
+	}
+}
+
+// productFiles lists the Go files of the sidecar and its commands that could connect, but for the dialer. Load tests
+// and examples connect as applications do.
+func productFiles(t *testing.T) (files []string) {
+	table := floors()
+	libraries := []string{"net", "crypto/tls", "syscall", "golang.org/x/sys/...", "github.com/jackc/...", "github.com/redis/..."}
+	for _, e := range readImports(t) {
+		p, _ := placeOf(table, e.from)
+		serves := p.floor != beside && p.floor != programs
+		inProduct := serves || strings.HasPrefix(e.from, "cmd/")
+		mayDial := covers(libraries, e.imported)
+		if inProduct && mayDial && !e.inTest() && e.from != "internal/dial" {
+			files = append(files, e.file)
+		}
+	}
+	return slices.Compact(files)
+}
