@@ -67,13 +67,15 @@ func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, s Signals) (err
 	if s.Starving {
 		p.clients.leaveReservedSlots()
 	}
-	if own.active && time.Since(m.auditedAt) >= auditEvery {
+	mayHoldSlots := own.active || len(p.clients.lingering()) > 0
+	if mayHoldSlots && time.Since(m.auditedAt) >= auditEvery {
 		m.auditedAt = time.Now()
 		if err := p.clients.audit(ctx, conn); err != nil {
 			return err
 		}
 	}
-	if p.fleet().Reaper && !Shared(conn) {
+	reaps := p.fleet().Reaper || own.denied // gossip may never have shown the sidecar that holds the slots
+	if reaps && !Shared(conn) {
 		m.reaper.round(ctx, p, conn)
 	}
 	return nil
@@ -134,7 +136,7 @@ func (c *Clients) audit(ctx context.Context, conn *pgx.Conn) error {
 			c.retire(s)
 		}
 	}
-	return nil
+	return c.endLingering(ctx, conn)
 }
 
 // relocate moves conn's session to a reserved slot, if it has a client slot and a reserved one is free.

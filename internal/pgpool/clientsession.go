@@ -31,7 +31,7 @@ type Login struct {
 
 // parameters returns the start-up parameters. RESET ALL and DISCARD ALL return to them, which they would not do to
 // values that were set later. Unlike a pool's session, this one has no tcp_user_timeout: that would end it when its
-// client reads a large result slowly.
+// client reads a large result slowly. reaper.go and deadpath.go end the sessions whose connections have died.
 func (l Login) parameters() map[string]string {
 	params := map[string]string{
 		"application_name": ClientApplicationName, "ringside.endpoint": "on",
@@ -63,6 +63,8 @@ type ClientSession struct {
 	source     *Clients
 	addr       net.Addr // of the server, or of a proxy
 	proxied    bool
+	process    string                    // on the server; behind a proxy it is not PID
+	closedAt   atomic.Pointer[time.Time] // see NoteClosed
 	generation uint64
 	waited     bool           // for its slot
 	retired    atomic.Bool    // it has lost its slot, or must leave it
@@ -205,7 +207,7 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, a atte
 	s := &ClientSession{
 		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
 		Owner: p.owner + l.slot, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
-		waited: waited, hijacked: conn.PgConn(),
+		process: l.pid, waited: waited, hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {
 		s.Conn = gated.Conn

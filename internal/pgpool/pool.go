@@ -63,6 +63,7 @@ type Pool struct {
 	activity  lastActivity
 	closing   closing
 	clients   Clients
+	stranded  strandedSessions
 
 	contention     contention
 	owner          int           // see LockOwner

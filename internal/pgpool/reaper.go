@@ -17,6 +17,9 @@ import (
 //
 // All sessions of a sidecar are marked as its own. A sidecar that keeps client sessions probes at least once a second,
 // so it is frozen if the server has not heard from its pool for much longer. Only a few sidecars look (Fleet.Reaper).
+//
+// Later they end its idle sessions too, for their slots. The server sends no keepalive while a reply is unacknowledged,
+// so it would keep the busy sessions of a vanished machine for a quarter of an hour.
 
 const (
 	// LockOwner is the class of the shared advisory lock that marks a client session. Its key is the sum of the
@@ -32,6 +35,9 @@ const (
 	// server's clock also counts a pause of the server.
 	suspectAfter = FrozenAfter / 2
 	reapEvery    = 800 * time.Millisecond
+	// goneAfter is the silence after which a frozen sidecar loses all its client sessions. They must go before the
+	// server gives up the sessions of its pool after 30 s, since only those show the silence.
+	goneAfter = 20 * time.Second
 	// maxReapGap is the longest time between two rounds that counts. In a longer one, this sidecar or the server may
 	// have been paused.
 	maxReapGap = 3 * time.Second
@@ -48,27 +54,30 @@ func newOwner() int { return (1 + rand.IntN(1<<(31-slotBits)-1)) << slotBits }
 const MayReapSQL = `(current_setting('is_superuser')::bool or not r.rolsuper and (pg_has_role(r.oid, 'usage')
 	or pg_has_role('pg_signal_backend', 'usage') and pg_has_role('pg_read_all_stats', 'usage')))`
 
-// suspectsSQL defines marked, the sessions of all sidecars, and suspect, the owners that have client sessions and whose
-// pools have all been idle for $1 seconds.
-var suspectsSQL = fmt.Sprintf(`with marked as (
+// markedSQL defines marked, the sessions of all sidecars.
+var markedSQL = fmt.Sprintf(`with marked as (
 	select classid = %[2]d as client, objid::int >> %[4]d << %[4]d as owner, pid from %[1]s and classid in (%[2]d, %[3]d)
-), suspect as (
+) `, ownLocksSQL, LockOwner, lockPoolOwner, slotBits)
+
+// suspectsSQL adds suspect, the owners that have client sessions and whose pools have all been idle for $1 seconds.
+var suspectsSQL = markedSQL + `, suspect as (
 	select owner, max(a.state_change) as heard from marked join pg_catalog.pg_stat_activity a using (pid)
 	where not client and owner in (select owner from marked where client) group by owner
 	having bool_and(a.state_change < clock_timestamp() - make_interval(secs => $1::float8)
 		and (a.state <> 'active' or a.wait_event_type is not distinct from 'Client'))
-) `, ownLocksSQL, LockOwner, lockPoolOwner, slotBits)
+) `
 
-// reapSQL ends the client sessions of owner $2 that are in a transaction, if it is still a suspect. It returns how many
-// it has ended, and how many the role may not end. It spares a commit that waits for a standby, which would otherwise
-// become visible before the standby has it.
+// reapSQL ends the client sessions of owner $2 that are in a transaction, if it is still a suspect, and the others too
+// if it has been silent for $3 seconds. It returns how many it has ended, and how many the role may not end. It spares
+// a commit that waits for a standby, which would otherwise become visible before the standby has it.
 var reapSQL = suspectsSQL + `select count(case when allowed then pg_terminate_backend(pid) end),
 	count(*) filter (where not allowed) from (
 	select a.pid, ` + MayReapSQL + ` as allowed
 	from marked join suspect using (owner) join pg_catalog.pg_stat_activity a using (pid)
 		join pg_catalog.pg_roles r on r.oid = a.usesysid
 	where client and owner = $2::int and a.wait_event is distinct from 'SyncRep'
-		and a.pid in (select pid from pg_catalog.pg_locks where locktype = 'virtualxid')
+		and (heard < clock_timestamp() - make_interval(secs => $3::float8)
+			or a.pid in (select pid from pg_catalog.pg_locks where locktype = 'virtualxid'))
 ) sessions`
 
 // suspect is a sidecar that the server has not heard from for suspectAfter.
@@ -94,9 +103,23 @@ func (r *reaper) round(ctx context.Context, p *Pool, conn *pgx.Conn) {
 	if err != nil {
 		p.cfg.Log.Debug("looking for sidecars that have stopped polling", "shard", p.cfg.Name, "error", err)
 	}
+	confirmed := r.known(suspects)
 	for _, owner := range r.observe(suspects, time.Now()) {
 		p.reap(ctx, conn, owner)
 	}
+	if err := p.stranded.recount(ctx, conn, confirmed); err != nil {
+		p.cfg.Log.Debug("counting the sessions of sidecars that have stopped polling", "shard", p.cfg.Name, "error", err)
+	}
+}
+
+// known returns the suspects that the last round has found too. After a pause of the server, one round suspects all.
+func (r *reaper) known(suspects []suspect) (again []suspect) {
+	for _, s := range suspects {
+		if _, ok := r.silences[suspect{s.Owner, s.Heard.UTC()}]; ok {
+			again = append(again, s)
+		}
+	}
+	return again
 }
 
 // observe takes the suspects of a round, and returns the owners that are frozen: each once in every suspectAfter.
@@ -121,7 +144,7 @@ func (r *reaper) observe(suspects []suspect, now time.Time) (frozen []int) {
 func (p *Pool) reap(ctx context.Context, conn *pgx.Conn, owner int) {
 	var ended, forbidden int
 	log := p.cfg.Log.With("shard", p.cfg.Name)
-	err := conn.QueryRow(ctx, reapSQL, suspectAfter.Seconds(), owner).Scan(&ended, &forbidden)
+	err := conn.QueryRow(ctx, reapSQL, suspectAfter.Seconds(), owner, goneAfter.Seconds()).Scan(&ended, &forbidden)
 	switch {
 	case err != nil:
 		log.Warn("ending the transactions of a sidecar that has stopped polling", "error", err)

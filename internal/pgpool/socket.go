@@ -22,11 +22,7 @@ const (
 )
 
 func peek(c *pgx.Conn) socketState {
-	conn := underTLS(c.PgConn().Conn())
-	if gated, ok := conn.(*gatedConn); ok {
-		conn = gated.Conn
-	}
-	socket, ok := conn.(syscall.Conn)
+	socket, ok := socketOf(c).(syscall.Conn)
 	if !ok {
 		return socketQuiet
 	}
@@ -45,6 +41,15 @@ func peek(c *pgx.Conn) socketState {
 		}
 	})
 	return state
+}
+
+// socketOf returns the socket of a pool's connection.
+func socketOf(c *pgx.Conn) net.Conn {
+	conn := underTLS(c.PgConn().Conn())
+	if gated, ok := conn.(*gatedConn); ok {
+		return gated.Conn
+	}
+	return conn
 }
 
 // underTLS returns the connection that the dialer made.

@@ -370,6 +370,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	}
 	if conn.IsClosed() {
 		p.word.failover.noteLost()
+		q.monitor.Lost(conn, err)
 	} else {
 		p.word.failover.note(failover, asked)
 	}

@@ -63,6 +63,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 		f.add(problemOf(admin.CacheLacks, text))
 	}
 	f.add(r.sidecarProblems()...)
+	f.add(r.connectionProblems(t)...)
 	f.include(reloadFindings(r.Config.Name, r.ReloadError()))
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)

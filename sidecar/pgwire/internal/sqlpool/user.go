@@ -117,6 +117,7 @@ func (u *userPool[C]) markClosing(s *session[C]) {
 		u.leaveIdle(s)
 	}
 	s.state, s.since = closing, u.pool.now()
+	s.server.NoteClosed()
 	u.pool.live--
 }
 
@@ -128,6 +129,7 @@ func (u *userPool[C]) forget(s *session[C]) {
 		u.pool.live--
 	}
 	s.state = closing
+	s.server.NoteClosed()
 	u.sessions = slices.DeleteFunc(u.sessions, func(other *session[C]) bool { return other == s })
 	u.pool.scheduleBalance()
 }

@@ -1,0 +1,75 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+
+	"ringside/internal/deployment"
+	"ringside/internal/dial"
+	"ringside/internal/pgpool"
+	"ringside/membership"
+	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
+)
+
+// Package admin describes and ranks these kinds.
+const (
+	nameUnresolved admin.ProblemKind = "name_unresolved"
+	sqlStranded    admin.ProblemKind = "sql_stranded"
+)
+
+// connectionProblems reports the names of servers that do not resolve, and the sessions that silent sidecars hold.
+func (r *Reporter) connectionProblems(t *topology.Topology) []admin.Problem {
+	var all []admin.Problem
+	if failures := dial.Failures(); len(failures) > 0 { // Hosts reads the files that DSNs name
+		for _, host := range deployment.Hosts(r.Config, t) {
+			if err := failures[host]; err != nil {
+				all = append(all, nameProblem(host, err))
+			}
+		}
+	}
+	for _, sh := range t.Shards {
+		clients, err := r.Fleet.Clients(sh.Name)
+		if err != nil {
+			continue // the fleet has yet to hear of the shard
+		}
+		for _, s := range clients.Stranded() {
+			all = append(all, strandedProblem(sh.Name, sidecarAt(s.IP, r.Peers.Members()), s))
+		}
+	}
+	return all
+}
+
+func nameProblem(host string, err error) admin.Problem {
+	return admin.Problem{
+		Kind: nameUnresolved, Subject: host, What: "the name " + host + " does not resolve", Detail: err.Error(),
+		Cure: "correct the name or the name server; a sidecar that starts now cannot reach that server",
+	}
+}
+
+func strandedProblem(shard, sidecar string, s pgpool.Stranded) admin.Problem {
+	p := admin.Problem{
+		Kind: sqlStranded, Subject: shard,
+		What:   fmt.Sprintf("%s is silent and holds SQL sessions on shard %s", sidecar, shard),
+		Detail: fmt.Sprintf("they take %d of the shard's connection slots", s.Sessions),
+		Cure:   "the other sidecars end them within half a minute; if they stay, use pg_terminate_backend",
+	}
+	if !s.MayEnd {
+		p.Cure = "end them with pg_terminate_backend, and grant the roles of postgres.users to the role of the shard's dsn"
+	}
+	return p
+}
+
+// sidecarAt names the sidecar with an IP address, if only one has it.
+func sidecarAt(ip string, members []membership.Member) string {
+	var names []string
+	for _, m := range members {
+		if dial.Host(m.Addr) == ip {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) == 1 {
+		return "sidecar " + names[0]
+	}
+	return "a sidecar at " + cmp.Or(ip, "an unknown address")
+}
