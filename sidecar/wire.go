@@ -197,7 +197,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 
 	// The row service.
 	backend := &rows.Backend{
-		Rule:  &rowroute.Rule{Topologies: held, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.WhenShardUnreachable == "serve"},
+		Rule: &rowroute.Rule{
+			Topologies: held, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.WhenShardUnreachable == "serve", Partition: s.peers,
+		},
 		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history, Keyspaces: cfg.Set(),
 	}
 	s.follower, err = rows.NewFollower(rows.FollowerConfig{

@@ -4,7 +4,8 @@
 // copy may be served when all of this holds:
 //
 //  1. The row's shard confirmed its view less than view_ttl ago, and has no pending invalidation in the row's vnode.
-//     With Rule.ServeUnconfirmed an older confirmation will do, if the current topology keeps the copy where it is.
+//     With Rule.ServeUnconfirmed an older confirmation will do, if the current topology keeps the copy where it is
+//     and the sidecar does not seem cut off from the shard (Partition).
 //  2. The topology of that view's epoch is known here. It governs the shard's rows, even if a later one is current.
 //  3. That topology names the copy as the one to read in the view's phase.
 //

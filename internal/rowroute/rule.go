@@ -15,6 +15,26 @@ type Rule struct {
 	ViewTTL time.Duration
 	// ServeUnconfirmed keeps copies readable after the confirmation has expired (when_shard_unreachable: serve).
 	ServeUnconfirmed bool
+	// Partition, if set, takes ServeUnconfirmed back for the shards that other sidecars may still write to.
+	Partition Partition
+}
+
+// Partition tells a shard that is down from one that this sidecar is cut off from.
+type Partition interface {
+	// CutOffFrom takes the shard's confirmation. The event loops call it, so it must not block or allocate.
+	CutOffFrom(*shard.Confirmation) bool
+}
+
+// Lapsed reports whether the expiry of c has ended the use of all copies of its shard's rows.
+func (r *Rule) Lapsed(c *shard.Confirmation, now time.Time) bool {
+	_, asked := c.View()
+	_, standing := c.Trust(now, r.ViewTTL, 0) // Unheard while the shard is well, and sidecars take turns at it
+	return standing != shard.Unheard && now.Sub(asked) > r.ViewTTL && !r.servesExpired(c)
+}
+
+func (r *Rule) servesExpired(c *shard.Confirmation) bool {
+	cutOff := r.Partition != nil && r.Partition.CutOffFrom(c)
+	return r.ServeUnconfirmed && !cutOff
 }
 
 // Place is where Rule found the copy of one row.
@@ -67,7 +87,7 @@ func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.
 		return false
 	case p.Standing == shard.Expired:
 		// The shard may have reached the current topology unheard. Its writers then delete only the copies of that one.
-		return r.ServeUnconfirmed && current.KeepsRow(p.By, p.Copy, p.row())
+		return r.servesExpired(c) && current.KeepsRow(p.By, p.Copy, p.row())
 	}
 	return p.Standing == shard.Current
 }

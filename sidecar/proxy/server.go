@@ -117,6 +117,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 		started: time.Now(), hands: newHands(), slowSeed: maphash.MakeSeed(), ready: make(chan struct{}),
 	}
 	s.rule = rowroute.Rule{Topologies: deps.Topology, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.ServeUnconfirmed}
+	s.rule.Partition, _ = deps.Cluster.(rowroute.Partition) // a Cluster without gossip cannot tell
 	s.panics = panics.NewReporter(deps.Registerer, deps.Log)
 	s.current.Store(&cfg)
 	s.files.Store(&unlimitedDescriptors)

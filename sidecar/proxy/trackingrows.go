@@ -91,6 +91,7 @@ func entryHolds(entry []byte, row Row) bool {
 type shardState struct {
 	view     shard.View
 	withheld *shard.Withheld // nil if its outbox is empty; otherwise new with each confirmation
+	lapsed   bool            // see rowroute.Rule.Lapsed
 }
 
 func (k *tracker) shardStates() map[string]shardState {
@@ -99,6 +100,7 @@ func (k *tracker) shardStates() map[string]shardState {
 	for i, c := range w.routes.confirmations {
 		var s shardState
 		s.view, _ = c.View()
+		s.lapsed = w.server.rule.Lapsed(c, w.loop.Now())
 		if withheld, _ := c.Withheld(); withheld.Len() > 0 {
 			s.withheld = withheld
 		}
@@ -109,7 +111,7 @@ func (k *tracker) shardStates() map[string]shardState {
 
 // lookAtShards flushes the clients that may keep rows when entries go out of use without being deleted. A new view may
 // name other entries: after a ring change, a move, a flush of a keyspace or a migration. An outbox lists entries that
-// their writers could not reach.
+// their writers could not reach. A sidecar that is cut off from the shard would hear of neither.
 func (k *tracker) lookAtShards() {
 	now := k.shardStates()
 	if maps.Equal(now, k.shards) {

@@ -169,6 +169,22 @@ func TestRowsWhoseEntriesGoOutOfUse(t *testing.T) {
 	plainPrefix.wantPushes()
 }
 
+// Guards P3: a client keeps no row that the sidecar itself has stopped serving.
+func TestALapsedConfirmationFlushesTrackedRows(t *testing.T) {
+	t.Parallel()
+	m := inMotion(t, 2, func(c *Config) { c.ServeUnconfirmed = false }).place(nil)
+	m.put("user:1", trackedRow, cache.KindValue)
+	view, _ := m.shards.confirmation.View()
+	m.shards.confirmation.Forget()
+	confirm := func() { m.shards.confirmation.Confirm(view, time.Now(), nil) }
+	confirm()
+	cutOff := rig.Background(t, 10*time.Millisecond, confirm)
+	rows := m.tracked("")
+	rows.want("GET user:1", bulk(trackedRow))
+	cutOff()
+	rows.wantNext(flushPush)
+}
+
 func TestBroadcastHidesReservedNames(t *testing.T) {
 	t.Parallel()
 	m := withDatabases(t, map[int]string{1: "c1"})

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/membership"
+	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -35,6 +37,8 @@ type Peers struct {
 	fleet    *origin.Fleet
 	answers  map[Topic]func(question []byte) []byte // filled by NewQuery, before Run
 
+	partition *partitionDetector
+
 	sharing sync.Mutex         // held from counting the sidecars to setting the limits, so that the last count wins
 	shared  *topology.Topology // guarded by sharing: the latest argument of ShareBudget
 }
@@ -59,8 +63,22 @@ func New(cfg *config.Config, version, boot string, deps Deps) (*Peers, error) {
 		},
 	}, deps.Registerer, deps.Log)
 	deps.Registerer.MustRegister(p.keyspacesGauge())
+	p.partition = newPartitionDetector(p, cfg, deps.Log)
 	return p, nil
 }
+
+// Run takes part in the gossip, as membership.Gossip.Run describes, and keeps CutOffFrom up to date.
+func (p *Peers) Run(ctx context.Context) error {
+	var detecting sync.WaitGroup
+	defer detecting.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	detecting.Go(func() { p.partition.run(ctx) })
+	return p.Gossip.Run(ctx)
+}
+
+// CutOffFrom implements rowroute.Partition.
+func (p *Peers) CutOffFrom(c *shard.Confirmation) bool { return p.partition.cutOffFrom(c) }
 
 // SetTopology tells the other sidecars which topology this one has.
 func (p *Peers) SetTopology(t *topology.Topology) { p.SetHint(hintOf(t)) }

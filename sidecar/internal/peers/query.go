@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"time"
 
 	"ringside/membership"
@@ -23,6 +24,7 @@ const (
 	TopicUsage      Topic = 6 // each sidecar's commits and hits of the cached tables
 	TopicForms      Topic = 7 // the forms of each sidecar's queries
 	TopicSQLClients Topic = 8 // the SQL client that has a process id
+	TopicShards     Topic = 9 // the shards that each sidecar reaches
 )
 
 // longestQuery bounds a query whose context does not.
@@ -73,19 +75,29 @@ func (q *Query[Q, A]) Ask(ctx context.Context, question Q) (answers map[string]A
 			asked = append(asked, m.Name)
 		}
 	}
-	var replies map[string][]byte
-	if encoded, err := json.Marshal(question); err == nil {
-		replies = q.peers.Query(ctx, asked, byte(q.topic), encoded)
-	}
+	maps.Copy(answers, q.askOnly(ctx, asked, question))
 	for _, name := range others {
-		var answer A
-		if json.Unmarshal(replies[name], &answer) == nil {
-			answers[name] = answer
-		} else {
+		if _, answered := answers[name]; !answered {
 			silent = append(silent, name)
 		}
 	}
 	return answers, silent
+}
+
+// askOnly returns the answers of the named peers. ctx must be bounded.
+func (q *Query[Q, A]) askOnly(ctx context.Context, names []string, question Q) map[string]A {
+	encoded, err := json.Marshal(question)
+	if err != nil {
+		return nil
+	}
+	answers := map[string]A{}
+	for name, reply := range q.peers.Query(ctx, names, byte(q.topic), encoded) {
+		var answer A
+		if json.Unmarshal(reply, &answer) == nil {
+			answers[name] = answer
+		}
+	}
+	return answers
 }
 
 // KnowsQueries reports whether a sidecar's build answers queries. A build that knows no cluster formats does not.

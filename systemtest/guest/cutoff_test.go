@@ -1,0 +1,49 @@
+package guest
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"ringside/internal/rig"
+)
+
+// Guards P3 and P11: when_shard_unreachable: serve is for a shard that is down, not for a sidecar that is cut off.
+func TestASidecarThatIsCutOffServesNoRows(t *testing.T) {
+	t.Parallel()
+	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, viewTTL: "1s"})
+	c.exec(`insert into users values (1, 'Ada')`)
+	paths := map[*sidecar]*rig.Relay{}
+	for _, s := range c.sidecars {
+		paths[s], c.Plan.Shards[0].DSN = rig.RelayDSN(t, c.databases[0].DSN, nil)
+		s.MustStart()
+	}
+	c.AwaitMembers()
+	c.awaitFollowing()
+	a1, a2 := c.sidecars[0], c.sidecars[1]
+	rig.Eventually(t, func() error { return a1.cached("user:1") })
+	refused := func() bool { return strings.HasPrefix(a1.Try("GET", "user:1"), "-SHARDDOWN s1") }
+
+	paths[a2].Refuse()
+	paths[a1].Refuse()
+	rig.Must(t, a2.Signal(syscall.SIGSTOP))
+	rig.Await(t, "a1 refuses the row while its only peer is silent", refused)
+
+	rig.Must(t, a2.Signal(syscall.SIGCONT))
+	a1.AwaitReply("Ada", "GET", "user:1") // the shard is down for both
+
+	paths[a2].Heal()
+	rig.Await(t, "a1 refuses the row while a2 reaches the shard", refused)
+
+	paths[a1].Heal()
+	a1.AwaitReply("Ada", "GET", "user:1")
+
+	a2.MustStop()
+	rig.Eventually(t, a1.following)
+	rig.Eventually(t, func() error { return a1.cached("user:1") })
+	paths[a1].Refuse()
+	for end := time.Now().Add(2500 * time.Millisecond); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		a1.Want("Ada", "GET", "user:1") // a peer that has left in order is no loss
+	}
+}
