@@ -21,7 +21,7 @@ const (
 	probingStill = 2 * time.Second
 )
 
-// inspectGossip warns of the sidecars that gossip does not reach. Every sidecar probes every cache server, so the first
+// inspectGossip reports the sidecars that gossip does not reach. Every sidecar probes every cache server, so the first
 // server that answers lists them all.
 func (o *Overseer) inspectGossip() findings {
 	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
@@ -34,18 +34,28 @@ func (o *Overseer) inspectGossip() findings {
 	return findings{}
 }
 
-// splitFindings reports the sidecars that a cache server sees and gossip does not. It is a warning because the catalog
-// and the markers keep such a cluster correct. Pure.
+// splitFindings reports the sidecars that a cache server sees and gossip does not. That is a problem if gossip has lost
+// them. Otherwise it may be meant, and is a warning: the catalog and the markers keep such a cluster correct. Pure.
 func splitFindings(onlookers []cache.Onlooker, members []membership.Member, now time.Time) (f findings) {
 	starting := func(m membership.Member) bool { return m.Self && now.Sub(m.Meta.Started) < joinPatience }
 	if slices.ContainsFunc(members, starting) {
 		return f
 	}
+	for _, m := range members {
+		probes := func(o cache.Onlooker) bool { return isProcessOf(m, o) && o.Idle <= probingStill }
+		if m.State == membership.Dead && slices.ContainsFunc(onlookers, probes) {
+			f.add(admin.Problem{
+				Kind: admin.SidecarSilent, Subject: m.Name, What: doesNotAnswer(m.Name),
+				Detail: "gossip has given it up, though it uses the cache servers; its votes and problems are not counted here",
+				Cure:   "check the network to and from " + m.Addr + " for TCP and UDP, and compare gossip.keys",
+			})
+		}
+	}
 	var processes, hosts []string
 	for _, o := range onlookers {
-		known := func(m membership.Member) bool { // a boot id is the beginning of the process's id
-			present := m.State == membership.Alive || now.Sub(m.Since) < joinPatience
-			return present && m.Meta.Boot != "" && strings.HasPrefix(o.Process, m.Meta.Boot)
+		known := func(m membership.Member) bool {
+			leftLongAgo := m.State == membership.Left && now.Sub(m.Since) >= joinPatience
+			return !leftLongAgo && isProcessOf(m, o)
 		}
 		if !o.Uses || o.OldOnly || o.Age < joinPatience || o.Idle > probingStill || slices.ContainsFunc(members, known) {
 			continue
@@ -68,4 +78,9 @@ func splitFindings(onlookers []cache.Onlooker, members []membership.Member, now 
 		})
 	}
 	return f
+}
+
+// isProcessOf relies on a boot id being the beginning of the process's id.
+func isProcessOf(m membership.Member, o cache.Onlooker) bool {
+	return m.Meta.Boot != "" && strings.HasPrefix(o.Process, m.Meta.Boot)
 }

@@ -45,3 +45,13 @@ func TestSidecarsOutsideOfGossipAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestADeadSidecarThatUsesTheCacheServersIsAProblem(t *testing.T) {
+	dead := []membership.Member{{Name: "a2", State: membership.Dead, Meta: membership.Meta{Boot: "bb"}}}
+	for idle, want := range map[time.Duration]int{0: 1, 30 * time.Second: 0} {
+		f := splitFindings([]cache.Onlooker{{Process: "bb22", Uses: true, Age: time.Hour, Idle: idle}}, dead, time.Now())
+		if len(f.Problems) != want || len(f.Warnings) > 0 {
+			t.Errorf("idle for %v: %+v", idle, f)
+		}
+	}
+}

@@ -41,6 +41,7 @@ type clusterView struct {
 	self      string
 	reports   map[string]sidecarReport // by sidecar, self included
 	silent    []string                 // live sidecars that should have answered
+	lost      []string                 // the silent and the dead ones, if they are most of the peers of self
 	degraded  map[string][]string      // the shards whose invalidation is degraded, by the sidecar that follows them
 	inspected findings                 // what self has found by asking servers
 }
@@ -56,6 +57,7 @@ func (v clusterView) status() admin.Status {
 	}
 	problems = append(problems, v.lagProblems()...)
 	problems = withoutConsequences(v.withSilent(problems))
+	v.blameOwnNetwork(problems)
 	warnings := append(v.merged(func(r sidecarReport) []admin.Problem { return r.Warnings }), v.inspected.Warnings...)
 	warnings = slices.DeleteFunc(warnings, func(w admin.Problem) bool { return isExplained(w, problems) })
 	slices.SortStableFunc(warnings, admin.CompareProblems)
@@ -165,10 +167,12 @@ func (v clusterView) withSilent(problems []admin.Problem) []admin.Problem {
 	for _, name := range v.silent {
 		shards := v.degraded[name]
 		problems = slices.DeleteFunc(problems, func(p admin.Problem) bool {
-			return p.Kind == admin.InvalidationLate && slices.Contains(shards, p.Subject)
+			repeats := p.What == doesNotAnswer(name)
+			follows := p.Kind == admin.InvalidationLate && slices.Contains(shards, p.Subject)
+			return repeats || follows
 		})
 		p := admin.Problem{
-			Kind: admin.SidecarSilent, Subject: name, What: "sidecar " + name + " does not answer",
+			Kind: admin.SidecarSilent, Subject: name, What: doesNotAnswer(name),
 			Cure: "restart it; if it runs, open its gossip port for TCP, and look for a limit on its processor time",
 		}
 		if len(shards) > 0 {
@@ -179,6 +183,8 @@ func (v clusterView) withSilent(problems []admin.Problem) []admin.Problem {
 	}
 	return problems
 }
+
+func doesNotAnswer(sidecar string) string { return "sidecar " + sidecar + " does not answer" }
 
 // withoutConsequences returns the problems that no other one explains, the worst first.
 func withoutConsequences(problems []admin.Problem) []admin.Problem {

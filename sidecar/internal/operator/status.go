@@ -86,6 +86,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	v := clusterView{
 		self: r.Config.Name, reports: map[string]sidecarReport{}, silent: answers.silent, degraded: map[string][]string{},
 	}
+	v.noteDead(r.Peers.Members(), time.Now())
 	maps.Copy(v.reports, answers.reports)
 	v.reports[v.self] = r.ownReport() // the wait may have taken a second
 	for _, state := range r.Follower.States() {
