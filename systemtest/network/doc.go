@@ -8,6 +8,7 @@
 //	nameserver_test.go  the name servers, which can be slow or forget a name
 //	cluster_test.go     stock servers, and the file that `ringside init` writes for them
 //	pod_test.go         a sidecar, and its clients on the same host
+//	workload_test.go    clients that check every reply
 //
 // The bridge has a namespace too. No link or route leads out, and the machine's own network is never changed.
 package network
