@@ -5,9 +5,12 @@ import "strings"
 // readyName is the key in which a server records that it was made ready; package handover writes it.
 const readyName = Prefix + "ready"
 
+// replicasName is durability.ReplicasKey, which lasts for as long as a server has replicas.
+const replicasName = Prefix + "copy:replicas"
+
 // Markers returns the names of the keys that ringside may keep for good on a cache server of a cluster of these shards.
 func Markers(shards []string) []string {
-	names := []string{markerName, readyName}
+	names := []string{markerName, readyName, replicasName}
 	for _, shard := range shards {
 		names = append(names, closedMarker(shard))
 	}

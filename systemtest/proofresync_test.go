@@ -46,7 +46,9 @@ func (s *schedule) resync(c *localcluster.Cache, rnd *rand.Rand) (err error) {
 			// Redis refuses while it loads, and a load can begin at any moment until it has accepted.
 			rig.Poll(recoverWithin, func() error { return server.Do(ctx, "REPLICAOF", "NO", "ONE").Err() }),
 			awaitInfo(ctx, server, "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"),
-			replica.Close(), standby.Stop())
+			replica.Close(), standby.Stop(),
+			// Hand-overs would wait for the replica.
+			awaitInfo(ctx, server, "connected_slaves:0"), server.Set(ctx, "rs:copy:replicas", 0, time.Hour).Err())
 	}()
 	if err := awaitInfo(ctx, server, "state=online"); err != nil {
 		return err

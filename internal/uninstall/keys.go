@@ -52,6 +52,7 @@ var (
 		newForm(`closed:.+`, `\d+$`, false),
 		newForm(`cop(y|ied):\d+:.+:(db\d+|[0-9a-f]+)`, ``, false),
 		newForm(`(founding|driver:\d+|carry:.*)`, token, true),
+		newForm(`copy:replicas`, `\d+$`, false),
 		newForm(`carrying:.+`, ``, true),
 		newForm(resultName, `R\x01`, true),
 		newForm(resultName+`:[0-9a-z]+`, `1$`, true), // its lease

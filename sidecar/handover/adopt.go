@@ -107,6 +107,11 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 	if err != nil || len(keys) == 0 {
 		return err
 	}
+	// A failure after the copy leaves keys on both servers, so the replicas are asked before it too.
+	owner := primaries{to: a.clients[to]}
+	if err := owner.replicated(ctx, a.t, replicaPatience); err != nil {
+		return err
+	}
 	digests, err := a.c.scripts.digests.Run(ctx, a.clients[from], keys).StringSlice()
 	if err != nil {
 		return serverError(from, err)
@@ -128,6 +133,9 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 	}
 	if len(stored) == 0 {
 		return nil
+	}
+	if err := owner.replicated(ctx, a.t, copyPatience); err != nil {
+		return err
 	}
 	n, err := removeWhenCurrent(stored, unchanged)
 	a.progress.Carried += n

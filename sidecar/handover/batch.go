@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/failpoint"
 	"ringside/sidecar/topology"
 )
 
@@ -289,12 +290,19 @@ func (r *run) byValue(ctx context.Context, it *item, items []*item) error {
 }
 
 func (r *run) remove(ctx context.Context, from *redis.Client, items []*item) error {
+	failpoint.At(failpoint.KeysCopied)
+	owner := primaries{r.route.to: r.to}
+	if err := owner.replicated(ctx, r.c.deps.Current(), replicaPatience); err != nil {
+		return err // the keys are not settled, so no command changes their copies
+	}
+	failpoint.At(failpoint.KeysDeleting)
 	// Commands have keys carried one by one, and each would be a warning.
 	at := fenced{step: r.at, epoch: func() uint64 { return r.epoch }}
 	_, err := r.c.removeMoved(ctx, from, r.h, at, causeMoved, slog.LevelDebug, func(remove removal) error {
 		_, err := remove(keys(items))
 		return err
 	})
+	failpoint.At(failpoint.KeysDeleted)
 	switch {
 	case errors.Is(err, errStale):
 		all(items, answerStale)

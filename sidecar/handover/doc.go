@@ -35,6 +35,20 @@
 //  2. Driver B takes the claim, copies k, and switches. A client deletes k on the new owner.
 //  3. A stores k. The script finds that the claim is not A's token, and refuses.
 //
+// # Replicas
+//
+// A failover takes a server back to what one of its replicas had. So the driver waits for all replicas, also for those
+// that have left lately (internal/durability):
+//
+//	before 2 and 4   of both sides    no copy and no hold begins that could not end
+//	before the seal  of both sides    every successor has the copies, or knows of the hold
+//	after the seal   of new owners    every successor has the seal
+//	before 8         of new owners    a driver of an older build may have switched
+//	at the end       of both sides    no successor has originals, discarded copies or a ledger
+//
+// A wait that fails in the hold cancels it. The others last, and show in Progress.Err. Format 1 and Adopt wait between
+// storing a batch and deleting it.
+//
 // # Whole databases
 //
 // A whole database 0 is a placement of vnodes like any other. Each other database that moves is one more destination of
@@ -82,7 +96,7 @@
 //	lease     new owner  SET rs:carry:<key> token NX PX             nobody else has it, else later
 //	dump      source     DUMP, PTTL                                 absent: release
 //	restore   new owner  if the lease is ours and no key is there: RESTORE, with the time at which its life ends
-//	remove    source     UNLINK
+//	remove    source     UNLINK                                     once the new owner's replicas have the key
 //	release   new owner  UNLINK rs:carry:<key>                      whoever has it
 //
 // # Settling
@@ -96,7 +110,7 @@
 //
 // # Invariants
 //
-//	H1  No key is lost: it is removed from the source only after it was on the new owner.
+//	H1  No key is lost: it is removed from the source only after it was on the new owner and its replicas.
 //	H2  None comes back: once a key is settled, no value from the source gets to the new owner any more, whichever carriers are still under way.
 //	H3  Whatever was decided by an earlier topology can change nothing on a server that has heard of a later one.
 //	H4  An expired key is not put back, and no life gets longer.
@@ -136,6 +150,6 @@
 // # Imports
 //
 // It imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy, internal/redisinfo,
-// internal/wait and go-redis.
+// internal/durability, internal/failpoint, internal/wait and go-redis.
 // It knows no client, no row and no shard.
 package handover

@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/failpoint"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
@@ -42,6 +43,7 @@ type Progress struct {
 // remarks follow the numbers in the lease, as JSON.
 type remarks struct {
 	Stopped string          `json:"stopped,omitempty"`
+	Waits   string          `json:"waits,omitempty"` // for replicas
 	Strays  topology.Strays `json:"strays,omitzero"`
 }
 
@@ -55,6 +57,8 @@ func (p Progress) numbers() string {
 	r := remarks{Strays: p.Strays}
 	if p.Stopped {
 		r.Stopped = p.Err.Error()
+	} else if isLag(p.Err) {
+		r.Waits = p.Err.Error()
 	}
 	if r == (remarks{}) {
 		return text
@@ -75,6 +79,8 @@ func (p *Progress) hear(lease string) {
 	p.Done, p.Elsewhere, p.Err, p.Stopped, p.Strays = done == 1, true, nil, r.Stopped != "", r.Strays
 	if p.Stopped {
 		p.Err = &StopError{Reason: r.Stopped}
+	} else if r.Waits != "" {
+		p.Err = errors.New(r.Waits)
 	}
 }
 
@@ -304,6 +310,10 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 	if at == topology.Open && err == nil {
 		err = d.heardOfLater(ctx, from)
 	}
+	if at == topology.Open && err == nil {
+		err = d.awaitAllReplicas(ctx, from) // after the switch, commands would fail for them
+		failpoint.At(failpoint.KeysOpen)
+	}
 	tagged := at == topology.Held // an earlier driver may have been carrying them
 	if at == topology.Open && err == nil {
 		tagged, err = d.anyTagged(ctx, from)
@@ -314,6 +324,7 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 		}
 		next, patience := topology.Held, d.c.cfg.HearPatience
 		if at == topology.Held {
+			failpoint.At(failpoint.KeysHeld)
 			next, patience = topology.Handed, d.c.cfg.HoldPatience
 		}
 		hinders := func(caller topology.Caller) bool { return caller.Hinders(d.h, next) }
@@ -328,6 +339,7 @@ func (d *driver) steps(ctx context.Context, from *redis.Client) error {
 	if err != nil {
 		return err
 	}
+	failpoint.At(failpoint.KeysSwitched)
 	for {
 		t, err := d.empty(ctx, from)
 		if err != nil {
@@ -355,7 +367,10 @@ func (d *driver) empty(ctx context.Context, from *redis.Client) (*topology.Topol
 			return nil, err
 		}
 		found, err := d.round(ctx, from, t, round)
-		if err != nil {
+		if err != nil && !isLag(err) {
+			return nil, err
+		}
+		if err := d.awaitAllReplicas(ctx, from); err != nil {
 			return nil, err
 		}
 		// Nothing is added to what was lost, so one look at all of it that finds nothing is the end.

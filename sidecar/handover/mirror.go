@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
+	"ringside/internal/failpoint"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -38,7 +39,8 @@ type mirror struct {
 	token     string
 	databases []int // from which keys move
 	targets   map[place]*mirrored
-	changes   *tracker // nil: the source does not offer tracking, and all is copied while commands wait
+	owners    primaries // the servers of the targets
+	changes   *tracker  // nil: the source does not offer tracking, and all is copied while commands wait
 	hasher    *ring.Hasher
 	opened    []*redis.Client // of databases other than 0
 }
@@ -67,7 +69,7 @@ func (d *driver) newMirror(
 ) (_ *mirror, err error) {
 	m := &mirror{
 		d: d, t: t, from: from, token: rand.Text(), databases: databasesOf(t, d.h),
-		targets: map[place]*mirrored{}, hasher: ring.NewHasher(),
+		targets: map[place]*mirrored{}, owners: primariesOf(all), hasher: ring.NewHasher(),
 	}
 	defer func() {
 		if err != nil {
@@ -215,8 +217,21 @@ func (m *mirror) largeKeys() string {
 	return large.strays().Names
 }
 
+// awaitReplicas lets the replicas work off the copy, so that the hold has to wait only for the last changes.
+func (m *mirror) awaitReplicas(ctx context.Context) error {
+	began := time.Now()
+	waiting, cancel := context.WithTimeout(ctx, copyPatience) // the names of changed keys pile up meanwhile
+	defer cancel()
+	err := m.d.awaitReplicas(waiting, m.owners.and(m.d.h.From, m.from))
+	if err == nil && m.changes != nil && time.Since(began) > caughtUp {
+		_, err = m.converge(ctx, smallKeys)
+	}
+	return err
+}
+
 // finish makes the copies exact and seals them. No command may reach the keys on the source any more.
 func (m *mirror) finish(ctx context.Context) error {
+	began := time.Now()
 	if m.changes == nil {
 		if err := m.scan(ctx, false); err != nil {
 			return err
@@ -237,12 +252,23 @@ func (m *mirror) finish(ctx context.Context) error {
 	if err := m.verify(ctx, true); err != nil {
 		return err
 	}
+	return m.seal(ctx, replicaPatience+time.Since(began)) // a large key takes a replica as long as it took its primary
+}
+
+// seal seals the exact copies, on the replicas too. One seal lets any driver switch. So before the first one, the new
+// owners' replicas must have all copies, and those of the source must know of the hold.
+func (m *mirror) seal(ctx context.Context, patience time.Duration) error {
+	if err := m.owners.and(m.d.h.From, m.from).replicated(ctx, m.t, patience); err != nil {
+		return err
+	}
+	failpoint.At(failpoint.KeysExact)
 	for _, to := range m.targets {
 		if err := to.seal(ctx, m.token); err != nil {
 			return err
 		}
 	}
-	return nil
+	failpoint.At(failpoint.KeysSealed)
+	return m.owners.replicated(ctx, m.t, replicaPatience)
 }
 
 func (m *mirror) copyLibraries(ctx context.Context) error {

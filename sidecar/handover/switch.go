@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/failpoint"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
@@ -40,7 +41,7 @@ func (d *driver) copyAndSwitch(ctx context.Context, from *redis.Client) error {
 		return err
 	}
 	if at == topology.Handed {
-		err = d.purge(ctx, t, from, all)
+		err = d.purgeReplicated(ctx, t, from, all)
 	} else {
 		err = d.discardAll(ctx, all)
 	}
@@ -48,6 +49,23 @@ func (d *driver) copyAndSwitch(ctx context.Context, from *redis.Client) error {
 		return err
 	}
 	return d.rest(ctx, all)
+}
+
+// purgeReplicated is purge between two waits. The first is for a driver of an older build, which switches without the
+// replicas. The second keeps the ledgers until no failover of the source can bring its keys back.
+func (d *driver) purgeReplicated(
+	ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination,
+) error {
+	failpoint.At(failpoint.KeysSwitched)
+	if err := d.awaitReplicas(ctx, primariesOf(all)); err != nil {
+		return err
+	}
+	failpoint.At(failpoint.KeysDeleting)
+	if err := d.purge(ctx, t, from, all); err != nil {
+		return err
+	}
+	failpoint.At(failpoint.KeysDeleted)
+	return d.awaitReplicas(ctx, primaries{d.h.From: from})
 }
 
 // resume finds out how far earlier drivers have come. It returns Open, Handed or Cancelled: a hold whose driver is gone
@@ -63,8 +81,11 @@ func (d *driver) resume(ctx context.Context, from *redis.Client) (topology.Step,
 	if err == nil {
 		sealed, err = anySealed(ctx, all)
 	}
+	if sealed && at == topology.Held { // the source still has every key, so in doubt the hold is cancelled
+		sealed = databasesSealed(ctx, all) && primariesOf(all).replicated(ctx, t, replicaPatience) == nil
+	}
 	switch {
-	case sealed && (at == topology.Open || databasesSealed(ctx, all)):
+	case sealed:
 		d.announceAll(ctx, all, topology.Handed)
 		return d.mark(ctx, from, topology.Handed)
 	case at == topology.Held, t.Ending():
@@ -163,6 +184,10 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 		}
 	}
 	d.set(func(p *Progress) { *p = Progress{From: p.From, Since: p.Since} })
+	if err := d.awaitReplicas(ctx, primariesOf(all).and(d.h.From, from)); err != nil {
+		return err
+	}
+	failpoint.At(failpoint.KeysOpen)
 	m, err := d.newMirror(ctx, t, from, all)
 	if err != nil {
 		return err
@@ -190,6 +215,10 @@ func (d *driver) awaitCallers(
 }
 
 func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror, all []*destination) error {
+	failpoint.At(failpoint.KeysCopied)
+	if err := m.awaitReplicas(ctx); err != nil {
+		return err
+	}
 	if err := d.awaitCallers(ctx, from, topology.Held, d.c.cfg.HearPatience); err != nil {
 		return err
 	}
@@ -201,6 +230,7 @@ func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror, 
 	if err := d.awaitCallers(ctx, from, topology.Handed, holdFactor*d.c.cfg.HoldPatience); err != nil {
 		return err
 	}
+	failpoint.At(failpoint.KeysHeld)
 	if err := m.finish(ctx); err != nil {
 		return err
 	}
@@ -295,6 +325,10 @@ func (d *driver) rest(ctx context.Context, all []*destination) error {
 		if err := to.close(ctx); err != nil {
 			return err
 		}
+	}
+	// A replica that took over with discarded copies would stop the next hand-over of those keys.
+	if err := d.awaitReplicas(ctx, primariesOf(all)); err != nil {
+		return err
 	}
 	d.set(func(p *Progress) { p.Done, p.Err, p.Stopped = true, nil, false })
 	d.c.metrics.step.WithLabelValues(d.h.From).Set(float64(topology.Handed) + 1)

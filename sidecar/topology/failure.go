@@ -186,7 +186,10 @@ func Readmit(t *Topology, met map[string]Process) (*Topology, error) {
 		for i := range next.Caches {
 			c := &next.Caches[i]
 			p, ok := met[c.Name]
-			if !ok || !t.InUse(c) && p.RunID != c.RunID || twin(next.Caches, c.Name, p.RunID) != "" {
+			// Format 1 drops the hand-overs of a new process, unless that has kept its keys, as after a failover.
+			handsOver := t.HandsOverFrom(c.Name) && t.Format() == Format1 && p.Kept != ""
+			wanted := t.InUse(c) || handsOver || p.RunID == c.RunID
+			if !ok || !wanted || twin(next.Caches, c.Name, p.RunID) != "" {
 				continue
 			}
 			if p.RunID == cmp.Or(c.RunID, c.GivenUp) {
@@ -199,7 +202,7 @@ func Readmit(t *Topology, met map[string]Process) (*Topology, error) {
 				c.State, c.Holds = Down, true
 			}
 			for n := range next.Handovers {
-				if h := &next.Handovers[n]; h.From == c.Name && next.Format >= Format2 {
+				if h := &next.Handovers[n]; h.From == c.Name && (handsOver || next.Format >= Format2) {
 					h.RunID = p.RunID
 				}
 			}

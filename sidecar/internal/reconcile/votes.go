@@ -146,7 +146,8 @@ func needNewGeneration(t *topology.Topology, tally *Tally, statuses map[string]S
 		case !s.Usable && s.HealthyFor == 0, Aliased(t, c, s.RunID), tally.majority(c.Name) && !s.retry:
 			return false
 		case s.RunID != c.RunID:
-			return t.InUse(c)
+			failedOver := s.replicated && t.Format() == topology.Format1 && t.HandsOverFrom(c.Name)
+			return t.InUse(c) || failedOver
 		case c.Holds:
 			return s.HealthyFor >= healthyToReturn
 		}
