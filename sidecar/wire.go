@@ -92,7 +92,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// Shared state, which depends on no server.
 	identity := &feed.Identity{}
 	health := reconcile.NewHealth(reconcile.DownAfter(cfg.Limits))
-	trigger := reconcile.NewTrigger()
+	trigger, gossip := reconcile.NewTrigger(), reconcile.NewTrigger()
 	hasCatalog, hasSeeds, scope := cfg.Catalog.DSN != "", peers.HasSeeds(cfg), feed.Scope(cfg)
 	inbox := feed.NewInbox(feed.InboxDeps{
 		Topology: held, Identity: identity, HasCatalog: hasCatalog, HasSeeds: hasSeeds, Confirmed: health.Confirms, Log: log,
@@ -122,7 +122,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.peers, err = peers.New(cfg, version, boot, peers.Deps{
 		Topology: held, Fleet: s.fleet, Admit: identity.AdmitPeer, OnHint: inbox.OnHint, OnTopology: inbox.OnTopology,
-		OnChange: trigger.Wake, Registerer: reg, Log: log,
+		Registerer: reg, Log: log,
+		OnChange: func() {
+			trigger.Wake()
+			gossip.Wake()
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -164,8 +168,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Agreement: agreement, Fleet: s.fleet, Handover: s.handover, AllHave: s.peers.AllHave,
 		Bootstrap: s.starter.NewTopology, MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
 	}, reg)
+	deposed := &reconcile.Depositions{Members: s.peers.Members, OnChange: func() { s.proxy.Wake() }}
 	s.primary = &reconcile.AddressReconciler{
-		Ring: s.ring, Rank: s.peers.Rank,
+		Ring: s.ring, Rank: s.peers.Rank, Deposed: deposed, Gossip: gossip,
 		Sentinels: func(server string) (sentinel.Group, bool) {
 			return deployment.Sentinels(loaded.current(), server, loaded.credentials(server).TLS)
 		},
@@ -234,8 +239,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	sequences := ids.New(held, s.ids)
 
 	// The Redis front end.
+	cluster := struct {
+		*peers.Peers
+		*reconcile.Depositions
+	}{s.peers, deposed}
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
-		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: s.peers, Plain: s.handover,
+		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: cluster, Plain: s.handover,
 		Credentials: loaded.credentials, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
 		PlaceDatabase: s.placer.Place, SetKeyspaceEvents: s.events.SetKeyspaceEvents, VersionOf: health.Version,
 		NextIDs: sequences.ForKeyspace, Registerer: reg, Log: log,

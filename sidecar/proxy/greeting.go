@@ -236,6 +236,8 @@ func (w *worker) names(u *upstream) error {
 		return errNotNamed
 	case w.routes.topology.Caches[i].RunID != u.runID:
 		return errStranger
+	case w.server.deposed(&w.routes.topology.Caches[i]):
+		return errDeposed
 	}
 	return nil
 }

@@ -12,7 +12,10 @@ import (
 // take them for users of the former one. Any goroutine; it does not wait.
 func (s *Server) Wake() {
 	for _, w := range s.allWorkers() {
-		w.loop.Submit(w.turn)
+		w.loop.Submit(func() {
+			w.turn()
+			w.leaveDeposed()
+		})
 	}
 }
 

@@ -7,9 +7,12 @@
 //	full_test.go      a server that comes back full
 //	replica_test.go   resyncs, by Sentinel and by hand, bring no old row back
 //	failover_test.go  the cluster follows Sentinels, and loses no more than their own clients
+//	deposed_test.go   a former primary is refused while the cluster cannot follow
+//	handover_test.go  a failover during a hand-over loses no old key
 //	address_test.go   a server gets another address by a command, by the file, or behind its name
 //	moved_test.go     the name of a server is pointed to another one
 //	modes_test.go     which mode counts for a server's plain keys
+//	snapshots_test.go a server that saves snapshots is kept
 //	absence_test.go   what the modes mean while a server is away, and cache remove --lose-keys
 //	stranger_test.go  keys that ringside did not make
 //	fitness_test.go   cluster mode, old versions, missing commands and rights, slow connections

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,8 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/durability"
 	"ringside/internal/sentinel"
+	"ringside/internal/wait"
 	"ringside/shard/catalog"
+	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
 
@@ -40,6 +44,9 @@ type AddressReconciler struct {
 	FileAddr func(server string) string
 	// Rank returns how many live sidecars come before this one by name.
 	Rank func() int
+	// Deposed is kept up to date, also whenever Gossip says that the other sidecars or their votes have changed.
+	Deposed *Depositions
+	Gossip  Trigger
 
 	mu       sync.Mutex // guards the following
 	lastRank int
@@ -58,6 +65,7 @@ func (r *AddressReconciler) Run(ctx context.Context) error {
 				workers[c.Name] = stop
 				w := &addressWorker{AddressReconciler: r, server: c.Name, news: NewTrigger()}
 				running.Go(func() { w.run(workerCtx) })
+				running.Go(func() { r.rememberReplicas(workerCtx, c.Name) })
 			}
 		}
 		for name, stop := range workers {
@@ -66,8 +74,10 @@ func (r *AddressReconciler) Run(ctx context.Context) error {
 				delete(workers, name)
 			}
 		}
+		r.Deposed.refresh(r.Ring.Prober.Health)
 		select {
 		case <-ctx.Done():
+		case <-r.Gossip:
 		case <-changed:
 		}
 	}
@@ -85,17 +95,47 @@ func (r *AddressReconciler) rank() int {
 	return r.lastRank
 }
 
+// rememberReplicas keeps a server's count of its replicas up to date, until ctx ends. A hand-over needs it to miss a
+// replica that has left before the hand-over began.
+func (r *AddressReconciler) rememberReplicas(ctx context.Context, server string) {
+	for wait.Sleep(ctx, wait.Period(duePoll)) == nil {
+		prober := r.Ring.Prober
+		s := prober.statusOf(server)
+		if !s.Usable || !s.replicated || r.rank() >= lookouts {
+			continue
+		}
+		cfg, err := prober.Servers.Config(server)
+		if err != nil || cfg.RunID != s.RunID {
+			continue // only a process that the topology names may be written to
+		}
+		client := prober.Servers.Open(cfg, prober.DownAfter())
+		if err := durability.RememberReplicas(ctx, client); err != nil {
+			r.Ring.Log.Debug("the replicas of a cache server are not counted", "server", server, "error", err)
+		}
+		_ = client.Close() // nothing is under way
+	}
+}
+
+// setDeposed has all sidecars refuse the plain keys of a server while it has that generation. 0 takes that back.
+func (r *AddressReconciler) setDeposed(server string, gen uint64) {
+	if prober := r.Ring.Prober; prober.setDeposed(server, gen) {
+		prober.publishVotes()
+		r.Deposed.refresh(prober.Health)
+	}
+}
+
 // addressWorker follows the primary of one server.
 type addressWorker struct {
 	*AddressReconciler
 	server string
 	news   Trigger
 
-	watch    *sentinel.Watch // nil unless the server has Sentinels and this sidecar is a lookout
-	offer    fileOffer
-	lookedAt time.Time
-	failed   failedTry
-	pause    time.Duration // until the next pass
+	watch     *sentinel.Watch         // nil unless the server has Sentinels and this sidecar is a lookout
+	confirmed topology.SentinelRecord // the last one of a verdict; older cluster formats record none
+	offer     fileOffer
+	lookedAt  time.Time
+	failed    failedTry
+	pause     time.Duration // until the next pass
 }
 
 // failedTry is the last list of proposals of which none was committed.
@@ -135,7 +175,11 @@ func (w *addressWorker) pass(ctx context.Context, p *pending) {
 	}
 	c, s := &t.Caches[i], w.Ring.Prober.statusOf(w.server)
 	group, watched := w.Sentinels(w.server)
-	w.keepWatch(ctx, group, watched && w.rank() < lookouts)
+	if !watched {
+		w.setDeposed(c.Name, 0)
+	}
+	lookout := watched && (w.rank() < lookouts || s.deposedGen > 0) // only this sidecar can take its word back
+	w.keepWatch(ctx, group, lookout)
 	propose, unused := w.offer.update(w.FileAddr(w.server), t, c, s, p.now)
 	if unused {
 		w.Ring.Log.Warn("the file's address of a cache server is not taken, since the server works at the cluster's",
@@ -148,6 +192,9 @@ func (w *addressWorker) pass(ctx context.Context, p *pending) {
 		v := judgeAnswers(t, c, s, group.Master, answers)
 		w.followSentinels(ctx, p, t, c, v, w.rank())
 		report = w.report(p, answers, v)
+		if report.Obstacle != "" && w.Deposed.Deposed(c) {
+			report.Obstacle += ". Its plain keys are refused meanwhile"
+		}
 	case watched:
 		if w.lookDue(p.now) { // the intervals already spread these sidecars, so each acts at once
 			w.followSentinels(ctx, p, t, c, judgeAnswers(t, c, s, group.Master, group.Ask(ctx)), 0)
@@ -192,6 +239,12 @@ func (w *addressWorker) keepWatch(ctx context.Context, group sentinel.Group, wan
 func (w *addressWorker) followSentinels(
 	ctx context.Context, p *pending, t *topology.Topology, c *topology.Cache, v sentinelVerdict, rank int,
 ) {
+	w.confirmed = cmp.Or(v.confirmed, w.confirmed)
+	if v.deposes(w.confirmed) {
+		w.setDeposed(c.Name, c.Gen)
+	} else if v.reinstates() {
+		w.setDeposed(c.Name, 0)
+	}
 	switch r := w.Ring; {
 	case t.Undecided():
 		if len(v.proposals) > 0 {
@@ -253,6 +306,9 @@ func (w *addressWorker) move(ctx context.Context, t *topology.Topology, c *topol
 	next, err := topology.SetAddr(t, c.Name, to.addr, to.record)
 	if err != nil {
 		return err
+	}
+	if to.record.Master != "" && found.Lineage != handover.SameProcess {
+		w.setDeposed(c.Name, c.Gen) // the commit may take seconds to fail
 	}
 	if err := r.Feed.Commit(ctx, t, next); err != nil {
 		if !errors.Is(err, catalog.ErrConflict) {

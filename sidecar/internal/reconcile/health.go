@@ -97,6 +97,18 @@ func (h *Health) setSentinels(server string, report SentinelReport) {
 	}
 }
 
+// setDeposed sets record.deposedGen, and reports whether that has changed.
+func (h *Health) setDeposed(server string, gen uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := h.records[server]
+	if r == nil || r.deposedGen == gen {
+		return false
+	}
+	r.deposedGen = gen
+	return true
+}
+
 // Confirms reports whether a cache server answers as the process that t names, and none has heard of a later topology.
 func (h *Health) Confirms(t *topology.Topology) bool {
 	statuses := h.Statuses()

@@ -31,7 +31,22 @@ type sentinelVerdict struct {
 	record topology.SentinelRecord
 	// dissent has the answers that name another server than the present one.
 	dissent []sentinel.Answer
+	// confirmed is the latest config-epoch of the present address, by the topology or an answer; zero if none is known.
+	confirmed topology.SentinelRecord
+	// assent says that an answer names the present server.
+	assent bool
 }
+
+// deposes reports whether most Sentinels name another primary by a later failover than known, in which they named the
+// present one. Sentinels that lag, were rebuilt, or have never named the present one depose nothing by their word alone.
+func (v sentinelVerdict) deposes(known topology.SentinelRecord) bool {
+	return slices.ContainsFunc(v.proposals, func(p proposal) bool {
+		return p.majority && p.record.Master == known.Master && p.record.Epoch > known.Epoch
+	})
+}
+
+// reinstates reports whether the Sentinels stand by the present primary. Their silence does not.
+func (v sentinelVerdict) reinstates() bool { return v.assent && len(v.proposals) == 0 }
 
 // judgeAnswers compares the answers of the Sentinels that watch master with server c of t, whose status is s.
 func judgeAnswers(
@@ -46,10 +61,12 @@ func judgeAnswers(
 		case a.Addr == "":
 		case a.Addr == c.Addr, s.Usable && a.RunID == s.RunID && a.RunID != "": // a process may have several addresses
 			confirmed = topology.SentinelRecord{Master: master, Epoch: max(confirmed.Epoch, a.Epoch)}
+			v.assent = true
 		default:
 			v.dissent = append(v.dissent, a)
 		}
 	}
+	v.confirmed = confirmed
 	// Files that differ in the name must not replace each other's record for ever.
 	if t.Format() >= topology.Format3 && confirmed != c.Sentinel && (recorded || c.Sentinel.Master == "") {
 		v.record = confirmed

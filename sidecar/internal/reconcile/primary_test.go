@@ -162,3 +162,31 @@ func TestAFleetLooksForFailoversAtABoundedRate(t *testing.T) {
 		t.Errorf("the last lookout looks every %v, and 1,000 sidecars %.1f times a second", lookInterval(lookouts-1), perSecond)
 	}
 }
+
+// Guards that Sentinels cause a refusal of plain keys by a failover, and not by lagging or being wrong.
+func TestWhenSentinelsDeposeAPrimary(t *testing.T) {
+	top, err := topology.Bootstrap([]topology.Cache{{Name: "c1", Addr: "a:1", Weight: 1, RunID: "r1", Gen: 1}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	known := topology.SentinelRecord{Master: "m", Epoch: 2}
+	present := sentinel.Answer{Addr: "a:1", Epoch: 2}
+	later, earlier := sentinel.Answer{Addr: "b:1", Epoch: 3}, sentinel.Answer{Addr: "b:1", Epoch: 1}
+	for name, test := range map[string]struct {
+		answers             []sentinel.Answer
+		known               topology.SentinelRecord
+		deposes, reinstates bool
+	}{
+		"all name it":            {[]sentinel.Answer{present, present, present}, known, false, true},
+		"most name a successor":  {[]sentinel.Answer{later, later, present}, known, true, false},
+		"one of three does":      {[]sentinel.Answer{later, {}, {}}, known, false, false},
+		"most lag":               {[]sentinel.Answer{earlier, earlier, present}, known, false, false},
+		"they watch another one": {[]sentinel.Answer{later, later, later}, topology.SentinelRecord{}, false, false},
+		"all are silent":         {make([]sentinel.Answer, 3), known, false, false},
+	} {
+		v := judgeAnswers(top, &top.Caches[0], Status{}, "m", test.answers)
+		if v.deposes(test.known) != test.deposes || v.reinstates() != test.reinstates {
+			t.Errorf("%s: deposes %v, reinstates %v", name, v.deposes(test.known), v.reinstates())
+		}
+	}
+}

@@ -1,10 +1,24 @@
 package reconcile
 
+import (
+	"strconv"
+	"strings"
+)
+
 // Remarks travel among a sidecar's votes. Each is a server's name, a space and some words. No server has such a name,
 // so builds that know no remarks ignore them.
 
 // ownFaultRemark says that the sidecar's vote against a server rests on a fault of its own; see isOwnFault.
 func ownFaultRemark(server string) string { return server + " unasked" }
+
+const deposedWord = " deposed "
+
+// deposedRemark says that Sentinels have replaced the primary that a server had in a generation; see Depositions.
+func deposedRemark(server string, gen uint64) string {
+	return server + deposedWord + strconv.FormatUint(gen, 10)
+}
+
+func isDeposedRemark(vote string) bool { return strings.Contains(vote, deposedWord) }
 
 // ownRemarks returns the remarks that go with this sidecar's votes.
 func ownRemarks(statuses map[string]Status) []string {
@@ -12,6 +26,9 @@ func ownRemarks(statuses map[string]Status) []string {
 	for name, s := range statuses {
 		if s.against && s.ownFault {
 			remarks = append(remarks, ownFaultRemark(name))
+		}
+		if s.deposedGen > 0 {
+			remarks = append(remarks, deposedRemark(name, s.deposedGen))
 		}
 	}
 	return remarks

@@ -92,6 +92,8 @@ type record struct {
 	redial    bool                // see Health.OnIncarnation
 	kept      topology.KeepReason // observed on a process that the topology named
 	sentinels SentinelReport
+	// deposedGen is the generation whose primary the Sentinels have replaced; 0 if none.
+	deposedGen uint64
 
 	// The state of the server's data; see trust.go.
 	baseline    baseline
@@ -245,6 +247,8 @@ type Status struct {
 	replica    bool // the last probe reached a replica
 	replicated bool // the process has replicas, or has had some lately
 	readOnly   bool // it is a primary that refuses even ringside's own small writes
+
+	deposedGen uint64 // see record.deposedGen
 }
 
 func (r *record) status(now time.Time) Status {
@@ -252,7 +256,7 @@ func (r *record) status(now time.Time) Status {
 		against: r.against, RunID: r.runID, Fault: r.fault, alive: r.alive, Usable: r.usable, Kept: r.kept,
 		marker: r.facts.Marker, Lacks: r.facts.Lacks(), ReplID: r.facts.ReplID, ReplacedGen: r.replacedGen,
 		busy: r.busy, tookDown: r.tookDown, replica: r.refuses == "READONLY", replicated: r.facts.Replicated,
-		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF", ownFault: r.ownFault,
+		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF", ownFault: r.ownFault, deposedGen: r.deposedGen,
 		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
 	}
 	if !r.healthySince.IsZero() {
