@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/dial"
 	"ringside/internal/durability"
 	"ringside/membership"
 	"ringside/ring"
@@ -139,14 +139,13 @@ func (c *Caches) probeTimeout() time.Duration { return probeTimeout + 4*c.Config
 
 // meet asks the server at the address of a request what it is.
 func (c *Caches) meet(ctx context.Context, want admin.Change) (candidate cache.Stranger, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout())
-	defer cancel()
-	host, _, _ := net.SplitHostPort(want.Addr)
-	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
+	if _, err := dial.Lookup(ctx, dial.Host(want.Addr)); err != nil {
 		return candidate, &admin.BadChangeError{
 			Reason: fmt.Sprintf("the host of %s is not known to this sidecar: %v", want.Addr, err),
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout())
+	defer cancel()
 	server := c.ServerConfig(topology.Cache{Name: want.Name, Addr: want.Addr})
 	err = repeatOnTimeout(ctx, func() (err error) {
 		candidate, err = c.Servers.Meet(ctx, server.Addr, server.Username, server.Password, server.TLS)
