@@ -7,6 +7,7 @@ const FirstUserOID = 16384
 type Snapshot struct {
 	Relations []Relation `json:"relations"`
 	Functions []Function `json:"functions"`
+	Setters   []Setter   `json:"setters"`
 	// Identifiers is nil unless ShardSQL has given the description.
 	Identifiers *Identifiers `json:"identifiers"`
 }

@@ -193,4 +193,4 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,
 		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset))
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
-) functions (described)), 'identifiers', (select described from identifiers))`
+) functions (described)), 'setters', (` + settersSQL + `), 'identifiers', (select described from identifiers))`

@@ -35,6 +35,7 @@ type client struct {
 	told          map[string]string // by ParameterStatus; may be shared
 	statements    statements
 	portals       portals
+	restore       *restoreFilter // nil unless it has loaded a dump
 	notifications []byte
 	worker        *worker // nil while the client is idle
 

@@ -35,6 +35,8 @@ func (w *worker) parse(m wire.Message) error {
 		if st, err = w.newStatement(sql, types, len(name) > 0); err != nil {
 			return err
 		}
+	} else if len(last.Scanned.Literals) > 0 {
+		st = new(*last) // a session that still has the last one has read its literals at another time
 	}
 	w.record.parse(st)
 	var served bool
@@ -64,14 +66,10 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Sta
 	case len(rest) > 0:
 		return nil, sqlerr.Refuse(sqlerr.Syntax, "", "cannot insert multiple commands into a prepared statement")
 	}
-	st := &exec.Statement{
+	return &exec.Statement{
 		Statement: wire.Statement{SQL: bytes.Clone(sql), Types: types, Named: named},
 		Scanned:   w.current.Scanned.Clone(), Plan: w.current.Plan,
-	}
-	if named {
-		st.Key = wire.KeyOf(sql, types, w.c.Parsing())
-	}
-	return st, nil
+	}, nil
 }
 
 // parseInSession has a server parse a new statement.
@@ -93,6 +91,9 @@ func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 		s, _, err = w.Router().Choose(st, &w.binding.Params)
 	} else {
 		s, err = w.chooseToParse(st)
+	}
+	if err == nil && st.Named {
+		err = s.Identify(st)
 	}
 	if err != nil {
 		return err
@@ -229,6 +230,9 @@ func (w *worker) prepareToDescribe(st *exec.Statement) (s *txn.Session, there st
 		return nil, "", err
 	}
 	if s, err = w.chooseToParse(st); err == nil {
+		st, err = s.AsPrepared(st)
+	}
+	if err == nil {
 		there, err = s.NameOfClients(&st.Statement)
 	}
 	return s, there, err

@@ -38,6 +38,9 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	if err == nil {
 		st, err = router.WithHomeRows(s, st, p)
 	}
+	if err == nil {
+		st, err = s.AsPrepared(st)
+	}
 	if err != nil {
 		return portal{}, err
 	}

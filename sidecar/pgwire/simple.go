@@ -96,6 +96,11 @@ func (w *worker) runSimple(st *exec.Statement) error {
 	if st.Plan != nil {
 		w.c.portals.dropUnnamed() // a server runs the statement in it
 	}
+	if f := w.c.restoreFilter(); f != nil && st.Plan != nil {
+		if skipped, err := f.query(w, st); skipped || err != nil {
+			return err
+		}
+	}
 	if !st.Is(plan.Query) {
 		return w.control(st, nil)
 	}
@@ -124,6 +129,11 @@ func (w *worker) callFunction(m wire.Message) error {
 		return err
 	}
 	w.Synced = true
+	if f := w.c.restoreFilter(); f != nil {
+		if skipped, err := f.call(w, m); skipped || err != nil {
+			return err
+		}
+	}
 	s, err := w.Router().ChooseForFunctionCall()
 	if err == nil {
 		s.Forward(m)

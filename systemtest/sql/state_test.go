@@ -44,6 +44,7 @@ func hiddenFromNextClient(name, definitions, statement string) scenario {
 		b.query(showSettings)
 		a.query(statement)
 		b.query(showSettings)
+		a.query(showSettings)
 	}}
 }
 
@@ -79,6 +80,7 @@ func TestSettingsAreKeptAndNeverLeak(t *testing.T) {
 			a, b := p.twins()
 			a.query(createFunction("set app.tenant = 7"), "select {name}()")
 			b.query(showSettings)
+			a.query(showSettings)
 		}},
 		{name: "SET in a trigger", run: func(p *play) {
 			a, b := p.twins()
@@ -88,6 +90,7 @@ func TestSettingsAreKeptAndNeverLeak(t *testing.T) {
 			b.query(showSettings)
 			a.query("insert into {name} values (1)")
 			b.query(showSettings)
+			a.query(showSettings)
 		}},
 		hiddenFromNextClient("set_config in a view",
 			"create view {name}_view as select set_config('app.tenant', '7', false) from {name}",

@@ -16,6 +16,7 @@ type behavior struct {
 	// plainExpressions says that no operator, cast or domain calls a function that is interpreted and not harmless.
 	plainExpressions bool
 	draws            drawIndex
+	setters          setterIndex
 }
 
 // overloads sums up the functions that have one name.
@@ -26,6 +27,7 @@ func newBehavior(c pgcatalog.Snapshot) behavior {
 		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
 		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0, draws: newDrawIndex(c),
 	}
+	b.setters = newSetterIndex(c, &b.draws)
 	harmless := harmlessFunctions(c)
 	for _, f := range c.Functions {
 		o := b.functions[Name{f.Schema, f.Name}]

@@ -22,6 +22,11 @@ func readRoutine(source string) *routine {
 	return r
 }
 
+// BlockStatements returns those of a DO block's statements that parse.
+func BlockStatements(body string) []*ast.Node {
+	return slices.DeleteFunc(readRoutine(body).trees, func(tree *ast.Node) bool { return tree == nil })
+}
+
 // parseBounded returns nil for a text that is no statement, or too large or too deep to parse.
 func parseBounded(text string) *ast.Node {
 	const maxStatement = 256 << 10

@@ -23,6 +23,9 @@ func Analyze(text *syntax.Scanned) *Statement {
 	a := analyzer{Statement: &Statement{Cacheable: true, unconfined: bind.NoKey}, text: text}
 	a.repeats = repeats
 	a.statement(tree)
+	a.noteComputedSetting()
+	a.Own.note(tree, a.names.Changes)
+	a.Own.dumpForm = hasDumpForm(tree)
 	if a.Effects.Has(callsUnlisted) {
 		a.fromCalls = (bind.Writes | bind.Opaque) &^ a.Effects
 		a.Effects = a.Effects&^callsUnlisted | a.fromCalls

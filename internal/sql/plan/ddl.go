@@ -94,8 +94,19 @@ func (a *analyzer) noteObjects(node syntax.Message) {
 	}
 }
 
-// noteRelationOf notes the relation that an object is or belongs to, where the grammar gives it as a list of names.
 func (a *analyzer) noteRelationOf(kind ast.ObjectType, object *ast.Node) {
+	name, ok := relationOf(kind, object)
+	if !ok {
+		return
+	}
+	a.names.Relations = append(a.names.Relations, name)
+	if bind.IsTemporarySchema(name.Schema) {
+		a.home = bind.HomeTemporaryObjects
+	}
+}
+
+// relationOf returns the relation that an object is or belongs to, where the grammar gives it as a list of names.
+func relationOf(kind ast.ObjectType, object *ast.Node) (bind.Name, bool) {
 	parts := object.GetList().GetItems()
 	switch kind {
 	case ast.ObjectType_OBJECT_TABLE, ast.ObjectType_OBJECT_INDEX, ast.ObjectType_OBJECT_VIEW,
@@ -104,13 +115,9 @@ func (a *analyzer) noteRelationOf(kind ast.ObjectType, object *ast.Node) {
 		ast.ObjectType_OBJECT_RULE, ast.ObjectType_OBJECT_POLICY:
 		parts = parts[:max(len(parts)-1, 0)]
 	default:
-		return
+		return bind.Name{}, false
 	}
-	name := bind.QualifiedName(parts)
-	a.names.Relations = append(a.names.Relations, name)
-	if bind.IsTemporarySchema(name.Schema) {
-		a.home = bind.HomeTemporaryObjects
-	}
+	return bind.QualifiedName(parts), true
 }
 
 // homeOnly returns why a definition that contains node is the home shard's alone, or nothing.

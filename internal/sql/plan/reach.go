@@ -26,6 +26,9 @@ type Reach struct {
 	Unique bind.UniqueWrites
 	// Draws are the sequences that it may use besides those of its own calls of nextval and setval. nil: none.
 	Draws *bind.Draws
+	// Sets and Missing are the results of Statement.SettingChanges.
+	Sets    bind.SettingChanges
+	Missing []string
 }
 
 // callsUnlisted stands in a Statement's effects for those of unlisted functions, until Analyze is done.
@@ -37,6 +40,7 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		Tables: qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
 	}
 	r.Draws = drawsOf(s, schema, path)
+	r.Sets, r.Missing = s.SettingChanges(schema)
 	r.CallsUsers = s.Effects.Has(bind.Executes) || s.Kind == Query && s.names.Body != ""
 	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
 	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {

@@ -67,6 +67,7 @@ func (s *Statement) Route(
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)
+		r.addGivenSettings(schema, text, params)
 		if !s.Effects.Has(bind.Prepares) && schema.DrawsIndirectly(text.Shape) {
 			r.Draws = unknownCode
 		}
@@ -77,6 +78,8 @@ func (s *Statement) Route(
 		setting := AnySetting
 		if name, ok := r.reader.StringAt(&s.settingNames[i]); ok {
 			setting = syntax.LowerASCII(string(name))
+		} else if s.Effects.Has(bind.ChangesSettings) {
+			r.Sets.Computed = true
 		}
 		if refusal := bind.ReservedSetting(setting); refusal != nil {
 			return refusal

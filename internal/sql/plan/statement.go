@@ -68,6 +68,7 @@ type Statement struct {
 	BlocksWriters bool
 
 	Alteration Alteration // of DDL
+	Own        OwnObjects
 
 	names        bind.Names
 	unread       string         // the part of names.Body whose names are not among the others
@@ -85,6 +86,8 @@ type Statement struct {
 	settings     []string       // those that it changes, as far as no operand names them
 	settingNames []bind.Operand // the first arguments of set_config
 	signals      bool           // it names a function that signals a server process
+	// computesSetting says that it sets a setting for the session whose name is no operand.
+	computesSetting bool
 	shardTraits
 
 	plan *routing // for the schema and the search path of the last call of Route

@@ -15,6 +15,10 @@ type Statement struct {
 	Inferred  []uint32  // the types of its parameters, as a server has described them
 	Signature Signature // that the client was told at its Parse; 0 until the server has answered
 	Added     int       // parameters at the end that are the sidecar's own, and no part of the signature
+
+	// ParsedUnder is SQL that gives a transaction the settings by which the client's Parse has read the literals, if any
+	// matter. RunsUnder is the same for the session's present settings, if those differ.
+	ParsedUnder, RunsUnder string
 }
 
 // Own returns one of the sidecar's own statements, which sessions keep prepared.

@@ -29,13 +29,10 @@ func (be *Backend) NameOfClients(st *wire.Statement) (string, error) {
 		return "", err
 	}
 	p := be.prepared.get(st.Key)
-	if p != nil && (p.parsedFor == st || p.signature == st.Signature && p.signature != 0) {
+	if p != nil && (p.parsedFor == st || p.fits(st)) {
 		return p.name, nil
 	}
-	p, err := be.parseTranslated(st, Discard)
-	if err == nil {
-		err = be.Await()
-	}
+	p, err := be.parseAgain(st)
 	if err != nil {
 		return "", err
 	}
@@ -45,6 +42,22 @@ func (be *Backend) NameOfClients(st *wire.Statement) (string, error) {
 		return "", err
 	}
 	return p.name, nil
+}
+
+// parseAgain prepares a named statement with the settings and the types of parameters that its Parse had. A server
+// keeps those types too, whatever DDL does to the columns that it has inferred them from.
+func (be *Backend) parseAgain(st *wire.Statement) (*prepared, error) {
+	types, err := be.types.on(be, st.ParameterTypes())
+	if err != nil {
+		return nil, err
+	}
+	if st.RunsUnder == "" {
+		return be.parse(st, types, Discard), be.Await()
+	}
+	be.Run(&wire.Statement{SQL: []byte(st.ParsedUnder)}, wire.NoArguments, Discard)
+	p := be.parse(st, types, Discard)
+	be.Run(&wire.Statement{SQL: []byte(st.RunsUnder)}, wire.NoArguments, Discard)
+	return p, be.Await()
 }
 
 // ForgetPrepared follows DEALLOCATE ALL.

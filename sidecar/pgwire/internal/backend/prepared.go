@@ -2,6 +2,7 @@ package backend
 
 import (
 	"container/list"
+	"slices"
 	"strconv"
 
 	"ringside/internal/sql/wire"
@@ -24,6 +25,7 @@ type prepared struct {
 
 	signature wire.Signature  // 0 until the server has described it
 	pending   wire.Signature  // the part that has arrived
+	types     []uint32        // of its parameters, as described
 	added     int             // as in wire.Statement
 	parsedFor *wire.Statement // the client's statement that awaits this signature
 	plain     bool            // it is described, and no result has a type whose values may contain OIDs of a user's types
@@ -33,8 +35,10 @@ type prepared struct {
 func (p *prepared) describe(m wire.Message) {
 	p.pending = p.pending.With(m, p.added)
 	if m.Kind() == wire.ParameterDescription {
-		if body := m.Body(); p.parsedFor != nil {
-			p.parsedFor.Inferred = body.Types(nil)
+		body := m.Body()
+		p.types = body.Types(nil)
+		if p.parsedFor != nil {
+			p.parsedFor.Inferred = p.types
 		}
 		return
 	}
@@ -42,6 +46,11 @@ func (p *prepared) describe(m wire.Message) {
 	if p.signature = p.pending; p.parsedFor != nil {
 		p.parsedFor.Signature, p.parsedFor = p.signature, nil
 	}
+}
+
+// fits reports whether p takes and gives what the client was told of st. A signature does not tell users' types apart.
+func (p *prepared) fits(st *wire.Statement) bool {
+	return p.signature != 0 && p.signature == st.Signature && slices.Equal(p.types[:len(p.types)-p.added], st.Inferred)
 }
 
 // preparedSet is the named statements of one session. It drops those that were used least recently.

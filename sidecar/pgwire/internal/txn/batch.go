@@ -147,6 +147,7 @@ func (b *Batch) Fail(err error) {
 	case tx.explicit && !tx.committing:
 		tx.Abort()
 	default:
+		tx.settings.undone = !tx.committing || report.Routine != "" // an error of the sidecar may follow the commit
 		tx.rollback()
 		_ = tx.end() // the client has its error
 	}

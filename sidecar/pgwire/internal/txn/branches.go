@@ -119,6 +119,9 @@ func (tx *Transaction) acquire(shard string) (*Session, error) {
 
 // acquireForTransaction is acquireWith for a session that has the client's settings and channels.
 func (c *Client) acquireForTransaction(shard string, pipelined bool) (*Session, error) {
+	if err := c.refuseWithoutUnnamed(shard); err != nil {
+		return nil, err
+	}
 	s, err := c.acquireWith(shard, c.settings, pipelined && !c.listening.needs(shard))
 	if err == nil && c.listening.needs(shard) && !c.listening.takeOver(s) {
 		return nil, sqlerr.ErrGone

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
@@ -66,6 +67,9 @@ type Client struct {
 	watchdog  watchdog
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
+	// sessionCode is what its statements of PREPARE and its temporary objects may set, which no schema has.
+	sessionCode bind.SettingChanges
+	dump        dumpHeader
 
 	batch  *Batch       // nil while the client is idle
 	tx     *Transaction // nil between transactions
@@ -157,6 +161,7 @@ func (c *Client) noteCursor(name, shard string) {
 // forgetSessionState follows the loss of what the client had in its sessions.
 func (c *Client) forgetSessionState() {
 	c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false
+	c.sessionCode = bind.SettingChanges{}
 }
 
 func (c *Client) reloadSchema() (err error) {

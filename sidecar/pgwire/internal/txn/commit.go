@@ -38,6 +38,9 @@ func (x committer) commit(chain bool) error {
 		x.poisonCatalog()
 	}
 	if len(x.others) > 0 {
+		if err := x.noteFinalSettings(); err != nil {
+			return err
+		}
 		return x.commitAcross(chain)
 	}
 	return x.commitIn(s, chain)

@@ -134,6 +134,8 @@ func (x controller) rollbackTo() error {
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.ddl.forget()
+	x.settings.literals.undo()
+	x.settings.resetsAll = false
 	x.c.watchdog.note(nil)
 	return nil
 }
@@ -154,6 +156,13 @@ func (x controller) set() error {
 		x.wrap() // an error later in the batch takes it back
 	}
 	names := batch.router.route.Settings
+	c.dump.note(names)
+	if slices.Contains(names, searchPath) && bytes.Contains(st.SQL, []byte("ringside")) {
+		x.settings.namesOwnSchema = true
+	}
+	if slices.Contains(names, plan.AnySetting) {
+		x.settings.resetsAll, x.settings.literals.stale = true, true
+	}
 	// RESET takes the session back to the role's default, but the client means its start-up value.
 	restore := ""
 	if st.Plan.Resets {
@@ -216,7 +225,7 @@ func (x controller) finish() error {
 		warning := sqlerr.Refuse(sqlerr.NoTransaction, "", "there is no transaction in progress")
 		x.out.Write(wire.AppendReport(nil, "WARNING", warning))
 	}
-	x.committing = true
+	x.committing, x.settings.undone = true, !commits
 	if commits && x.abandoned != nil {
 		return x.abandoned
 	}
@@ -302,6 +311,7 @@ func (x controller) discardAll() error {
 	}
 	c.forgetSessionState()
 	c.adoptStartupSettings()
+	c.dump = dumpHeader{}
 	c.recent = nil // so any session is cleaned before the client gets it again
 	x.out.WriteComplete(x.st.Plan.Tag)
 	return nil

@@ -21,6 +21,9 @@
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it.
 //   - A session returns to the pool only when it is idle and owes no reply, and no request to cancel is on its way.
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.
+//   - Settings follow their client, whatever code has made them. If their names are unknown, the client keeps its
+//     session and gets none on another shard (codesettings.go).
+//   - No statement of a client changes ringside's own objects by naming them (ownobjects.go).
 //   - P11: while the home shard is down, another one stands in for it where it gives the same answer (standin.go).
 //   - The client's idle and transaction timeouts are measured for the client, not for each session (timeouts.go).
 //   - lastval and currval give the client's own draws, in whichever session they were made (lastvalues.go).

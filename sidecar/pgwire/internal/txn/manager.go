@@ -90,6 +90,7 @@ type Manager struct {
 	shared    exec.Shared
 	greetings greetings
 	gates     gates
+	code      codeVersions
 	apart     apartSequences
 	relays    relays
 	// unreadable has the users whose sessions are not asked for their last values, with the time until which.

@@ -26,6 +26,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if err != nil {
 		return err
 	}
+	r.noteCodeSettings(s, st)
 	if err := cmp.Or(c.sequences.watch(s, st, p), r.noteEffects()); err != nil {
 		return err
 	}

@@ -52,7 +52,8 @@ func (s *Session) configure(wanted *settings) error {
 	if s.Lost() != nil {
 		return s.Lost()
 	}
-	if !s.foreign && s.has(wanted) {
+	fits := !s.foreign && s.has(wanted)
+	if fits || s.hasUnnamed { // a reset would lose those, and its client has changed settings in no other session
 		s.settings = wanted
 		return nil
 	}

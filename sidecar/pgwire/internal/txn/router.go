@@ -44,7 +44,8 @@ func (r *Router) Route() *plan.Route { return &r.route }
 // Locate routes a statement, and places it under the present topology.
 func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	c, m, tx := r.c, r.c.m, r.c.Transaction()
-	if tx.settings.pathStale && tx.current != nil && !st.Is(plan.Set) && needsSchema(m.topology()) {
+	pathStale := tx.settings.pathStale && tx.current != nil && !st.Is(plan.Set)
+	if pathStale && (needsSchema(m.topology()) || tx.settings.namesOwnSchema) {
 		if err := tx.readSearchPath(); err != nil {
 			return exec.Placement{}, err
 		}
@@ -56,6 +57,9 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 				return exec.Placement{}, errFenced(t.Home())
 			}
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
+				return exec.Placement{}, err
+			}
+			if err := tx.refuseOwnObjects(&st.Plan.Own, schema); err != nil {
 				return exec.Placement{}, err
 			}
 			// Functions and triggers are known as of the schema, and under the search path that was last read.

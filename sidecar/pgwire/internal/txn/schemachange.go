@@ -186,8 +186,9 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 func (c *schemaChange) publish(tx *Transaction) {
 	t := tx.m.topology()
 	before, after := tx.schema, tx.m.Schemas.Current(t)
-	changed := c.possible && after != before && len(t.Shards) > 1
-	if changed && before != nil && after != nil {
+	concernsOthers := len(t.Shards) > 1 || (after != nil && after.AllSettingChanges().Any())
+	changed := c.possible && after != before && concernsOthers
+	if changed && len(t.Shards) > 1 && before != nil && after != nil {
 		for _, p := range after.Policies() {
 			if !slices.Contains(before.Policies(), p) {
 				tx.warn(bind.PolicyCure, "statements may be refused, because %s", p)

@@ -33,6 +33,7 @@ type Session struct {
 	quiet  bool    // notices and changes of parameters are not the client's business
 
 	settings         *settings // nil: those of its start; unknownSettings: any
+	hasUnnamed       bool      // it may have settings of its client that settings lacks
 	owner            uint32    // the client that held it last
 	dirty            bool      // a client may have left something in it
 	foreign          bool      // which the present one must not see
@@ -60,6 +61,7 @@ type branch struct {
 	undone      bool         // the client has rolled back to a savepoint, and perhaps all writes with it
 	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
 	committing  bool         // the idle limits of the commit must run, see heartbeat.exclude
+	setsUnnamed bool         // its code may have changed a setting whose name is unknown
 	gate        gateRun
 	decision    earlyDecision
 	later       *wire.Statement // see PostLater
@@ -209,6 +211,9 @@ func (l *listener) Receive(m wire.Message) {
 		name, value := string(body.Text()), string(body.Text())
 		c.dialect.follow(name, value)
 		c.ParametersChanged = true
+		if c.tx != nil && (value != c.settings.reported[name] || c.tx.settings.literals.sql != "") {
+			c.tx.settings.literals.note(name)
+		}
 		if c.tx != nil && c.tx.effects.Has(bind.Writes) && shownValue(name, value) != c.settings.reported[name] {
 			c.tx.effects |= bind.ChangesSettings // a trigger may have
 		}

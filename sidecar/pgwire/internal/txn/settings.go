@@ -42,7 +42,8 @@ type settings struct {
 	values map[string]string // by lower-case name, in UTF-8
 	sql    string            // applies them; equal for equal settings
 	// parsing is equal for settings under which a server parses alike.
-	parsing string
+	parsing  string
+	literals string // see literalSettingsSQL
 
 	dialect  dialect           // of a session with these settings
 	reported map[string]string // what such a session reports by ParameterStatus
@@ -56,9 +57,10 @@ var (
 
 func newSettings(values map[string]string) *settings {
 	return &settings{
-		values:  values,
-		sql:     setSQL(values, false, func(string) bool { return true }),
-		parsing: setSQL(values, false, func(name string) bool { return name != applicationName }),
+		values:   values,
+		literals: literalSettingsSQL(values),
+		sql:      setSQL(values, false, func(string) bool { return true }),
+		parsing:  setSQL(values, false, func(name string) bool { return name != applicationName }),
 	}
 }
 

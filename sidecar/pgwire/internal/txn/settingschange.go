@@ -17,11 +17,13 @@ import (
 // maxSetNames bounds the custom settings of a client.
 const maxSetNames = 256
 
-// settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides.
+// settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides. It
+// leaves out one that a SECURITY DEFINER function has set back, and that the client could not set in its next session.
 var settingsStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.lower(name), 'UTF8'),
 pg_catalog.convert_to(setting, 'UTF8') from (
 	select name, setting from pg_catalog.pg_settings where source = 'session'
 		and name not in ('transaction_isolation', 'transaction_read_only', 'transaction_deferrable')
+		and (context = 'user' or setting <> reset_val or pg_catalog.has_parameter_privilege(session_user, name, 'set'))
 	union all
 	select name, pg_catalog.current_setting(name, true)
 	from pg_catalog.unnest($1::pg_catalog.bytea[]) as b, pg_catalog.convert_from(b, 'UTF8') as name
@@ -41,6 +43,15 @@ type settingsChange struct {
 	pathStale    bool     // since the sidecar last read it
 	modesChanged bool     // they may have changed the defaults of transactions
 	read         bool     // the settings were read from the session, after the transaction's end
+	resetsAll    bool     // they have run RESET ALL
+	undone       bool     // the transaction is known to be rolled back
+	literals     literalRules
+	// namesOwnSchema says that they may have put the schema ringside into the search path.
+	namesOwnSchema bool
+
+	missing    []string          // names in them that the schema lacks
+	ranNewCode bool              // one has followed DDL of the transaction
+	final      map[string]string // see noteFinalSettings
 
 	unrecorded    bool              // they may have changed settings in a way that the prelude lacks
 	carried       []string          // custom settings that such statements have named
@@ -50,6 +61,7 @@ type settingsChange struct {
 // note takes the settings that a statement names. lasts says that it sets them for the session.
 func (c *settingsChange) note(names []string, lasts bool, have *settings) error {
 	for _, name := range names {
+		c.literals.note(name)
 		if changesSearchPath(name) {
 			c.pathChanged, c.pathStale = true, true
 		}
@@ -189,20 +201,33 @@ func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	inSession := map[string]string{}
-	for _, row := range rows {
-		name, value := string(row[0]), string(row[1])
-		isDefault := name == role && value == "none" || name == sessionAuthorization && value == c.User
-		if !isDefault && !strings.HasPrefix(name, "ringside.") {
-			inSession[name] = value
-		}
+	inSession := c.valuesOf(rows)
+	merged, err := c.tx.mergeOthers(inSession)
+	if err != nil {
+		return nil, err
 	}
-	values := afterReset(inSession, c.startup.values)
+	values := afterReset(merged, c.startup.values)
 	if maps.Equal(values, inSession) {
 		return values, nil
 	}
 	survey.dialect = nil
+	if c.tx.settings.final != nil && !s.hasUnnamed { // another session may have reset a setting
+		return values, s.Exec(resetSettingsSQL + newSettings(values).sql)
+	}
 	return values, s.Exec(newSettings(values).sql)
+}
+
+// valuesOf takes the rows of settingsStatement.
+func (c *Client) valuesOf(rows [][][]byte) map[string]string {
+	values := map[string]string{}
+	for _, row := range rows {
+		name, value := string(row[0]), string(row[1])
+		isDefault := name == role && value == "none" || name == sessionAuthorization && value == c.User
+		if !isDefault && !strings.HasPrefix(name, "ringside.") {
+			values[name] = value
+		}
+	}
+	return values
 }
 
 // fetchDefaults finds no timeouts if an operator has revoked the right to read the catalogs.

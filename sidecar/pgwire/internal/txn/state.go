@@ -60,7 +60,7 @@ func (s *Session) inspect() {
 	case !wire.IsTrue(rows[0][0]):
 		s.End(errors.New("a function has released its slot of the budget"))
 	default:
-		otherState, channels := wire.IsTrue(rows[0][1]), splitNames(rows[0][3])
+		otherState, channels := wire.IsTrue(rows[0][1]) || s.hasUnnamed, splitNames(rows[0][3])
 		s.kept, s.temporary = otherState || len(channels) > 0, splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
 			c.listening.learn(s, channels, otherState)
@@ -79,6 +79,7 @@ func splitNames(joined []byte) []string {
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept, s.temporary, s.quiet = false, nil, true
+	s.hasUnnamed = false
 	sql := resetSettingsSQL + resetRestSQL(s)
 	if c.hasPreparedInSQL || s.dirty {
 		sql += "deallocate all"

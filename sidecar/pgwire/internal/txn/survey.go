@@ -16,8 +16,9 @@ import (
 type survey struct {
 	of                       *Session
 	settings, dialect, state *backend.Answer
-	only                     string // the one setting that settings is about; empty: it is about all
-	due                      bool   // the transaction has ended, and what it has set may last
+	functions                *backend.Answer // their stamp
+	only                     string          // the one setting that settings is about; empty: it is about all
+	due                      bool            // the transaction has ended, and what it has set may last
 }
 
 // settingStatement returns one setting. Building pg_settings would cost a hundred times as much.
@@ -58,6 +59,9 @@ func (tx *Transaction) sendRestOfSurvey(s *Session) {
 	if tx.mayLeaveState(s) {
 		s.kept = s.kept || tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
 		tx.survey.state = s.Ask(inspectStatement, s.slot(), s.mark())
+	}
+	if tx.effects.Has(bind.Opaque) {
+		tx.survey.functions = s.Ask(functionStampStatement)
 	}
 }
 

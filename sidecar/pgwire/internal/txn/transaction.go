@@ -204,12 +204,17 @@ func (tx *Transaction) giveBack(s *Session) {
 func (tx *Transaction) end() (err error) {
 	m, c := tx.m, tx.c
 	c.batch.Unmark()
-	if i := slices.IndexFunc(tx.others, func(s *Session) bool { return s.effects.Has(maySet) }); i >= 0 {
-		tx.current, tx.others[i] = tx.others[i], tx.current // it alone has what a function has set for the session
-	}
+	tx.preferSetter()
 	if s := tx.current; s != nil {
 		err = committer{tx}.invalidateUnwrapped()
 		tx.completeSurvey(s)
+		if !tx.settings.undone && !c.task.Gone && s.Lost() == nil {
+			tx.reviewCode(s)
+			tx.keepUnnamed(s)
+			for _, other := range tx.others {
+				tx.keepUnnamed(other)
+			}
+		}
 		if tx.effects.Has(maySet) && !c.task.Gone {
 			tx.readSettings(s)
 		}

@@ -1,0 +1,247 @@
+package bind
+
+import (
+	"slices"
+
+	"ringside/internal/pgcatalog"
+	"ringside/internal/sql/syntax"
+)
+
+// setterIndex tells which settings the use of an object may change, through all code that it leads to. A name stands
+// for all objects of that name, since code can change the search path.
+type setterIndex struct {
+	changes  map[objectUse]SettingChanges
+	known    map[objectUse]bool // the calls and reads of all objects
+	indirect []indirectSetter
+	all      SettingChanges
+}
+
+// objectUse is a call of a function, or a read or a write of a relation.
+type objectUse struct {
+	kind useKind
+	name string
+}
+
+type useKind uint8
+
+const (
+	callUse useKind = iota
+	readUse
+	writeUse
+)
+
+// indirectSetter is an operator or a cast whose function changes settings.
+type indirectSetter struct {
+	name    indirectName
+	changes SettingChanges
+}
+
+// useGraph has for each use those that may lead to it.
+type useGraph struct {
+	objects *drawIndex
+	users   map[objectUse][]objectUse
+}
+
+func newUseGraph(objects *drawIndex) useGraph {
+	g := useGraph{objects: objects, users: map[objectUse][]objectUse{}}
+	for _, f := range objects.functions {
+		call := objectUse{callUse, f.Name}
+		g.linkAll(call, f.Uses, readUse)
+		for _, called := range f.calls {
+			g.link(call, objectUse{callUse, called.Name})
+		}
+		for oid, events := range f.relations {
+			g.linkRelation(call, oid, readUse)
+			if events != 0 {
+				g.linkRelation(call, oid, writeUse)
+			}
+		}
+	}
+	for _, r := range objects.relations {
+		g.addRelation(r)
+	}
+	return g
+}
+
+func (g useGraph) addRelation(r *pgcatalog.Relation) {
+	read, write := objectUse{readUse, r.Name}, objectUse{writeUse, r.Name}
+	if r.Kind != "m" {
+		g.linkAll(read, r.Uses, readUse)
+	}
+	if r.Kind == "v" {
+		g.linkAll(write, r.Uses, writeUse)
+	}
+	for _, code := range r.Code {
+		g.linkAll(write, code.Uses, writeUse)
+	}
+	for _, child := range g.objects.children[r.OID] {
+		g.linkRelation(write, child, writeUse)
+	}
+	for _, action := range r.Actions {
+		g.linkRelation(write, action.Table, writeUse)
+	}
+}
+
+func (g useGraph) link(user, used objectUse) { g.users[used] = append(g.users[used], user) }
+
+func (g useGraph) linkRelation(user objectUse, oid uint32, kind useKind) {
+	if r := g.objects.relations[oid]; r != nil {
+		g.link(user, objectUse{kind, r.Name})
+	}
+}
+
+func (g useGraph) linkAll(user objectUse, uses pgcatalog.Uses, ofRelations useKind) {
+	for _, oid := range uses.Relations {
+		g.linkRelation(user, oid, ofRelations)
+	}
+	for _, oid := range uses.Functions {
+		if f := g.objects.functions[oid]; f != nil {
+			g.link(user, objectUse{callUse, f.Name})
+		}
+	}
+}
+
+func newSetterIndex(c pgcatalog.Snapshot, objects *drawIndex) setterIndex {
+	x := setterIndex{changes: map[objectUse]SettingChanges{}, known: map[objectUse]bool{}}
+	g := newUseGraph(objects)
+	for i := range c.Relations {
+		x.known[objectUse{readUse, c.Relations[i].Name}] = true
+	}
+	for i := range c.Functions {
+		x.known[objectUse{callUse, c.Functions[i].Name}] = true
+		x.addSource(g, &c.Functions[i], false)
+	}
+	for i := range c.Functions { // one that passes its strings to a function which executes them
+		if x.changes[objectUse{callUse, c.Functions[i].Name}].RunsGivenSQL {
+			x.addSource(g, &c.Functions[i], true)
+		}
+	}
+	for _, setter := range c.Setters {
+		x.addStored(g, setter)
+	}
+	for _, f := range objects.functions {
+		if changes := x.changes[objectUse{callUse, f.Name}]; changes.Any() {
+			for _, name := range indirectNames(f.Function) {
+				x.indirect = append(x.indirect, indirectSetter{name, changes})
+			}
+		}
+	}
+	return x
+}
+
+func (x *setterIndex) addSource(g useGraph, f *pgcatalog.Function, runsStrings bool) {
+	if f.Source == "" {
+		return
+	}
+	var parameters []string
+	for _, a := range f.Arguments {
+		parameters = append(parameters, syntax.LowerASCII(a.Name))
+	}
+	changes := readSettings(f.Source, parameters, runsStrings).lasting
+	if changes.hasSQL && !runsStrings { // its caller may execute what it returns
+		changes.hasSQL = !readSettings(f.Source, parameters, true).lasting.Any()
+	}
+	if f.Local {
+		changes.Computed, changes.RunsGivenSQL = false, false
+	}
+	x.spread(g, objectUse{callUse, f.Name}, changes)
+}
+
+func (x *setterIndex) addStored(g useGraph, setter pgcatalog.Setter) {
+	var changes SettingChanges
+	for _, name := range setter.LastingNames() {
+		changes.add(syntax.LowerASCII(name))
+	}
+	switch f, r := g.objects.functions[setter.Function], g.objects.relations[setter.Relation]; {
+	case f != nil:
+		x.spread(g, objectUse{callUse, f.Name}, changes)
+	case r != nil && setter.OnWrite:
+		x.spread(g, objectUse{writeUse, r.Name}, changes)
+	case r != nil:
+		x.spread(g, objectUse{readUse, r.Name}, changes)
+	}
+}
+
+// spread gives changes to a use, and to all that lead to it.
+func (x *setterIndex) spread(g useGraph, from objectUse, changes SettingChanges) {
+	if !changes.Any() && !changes.hasSQL {
+		return
+	}
+	x.all = x.all.With(changes)
+	for pending := []objectUse{from}; len(pending) > 0; pending = pending[1:] {
+		was := x.changes[pending[0]]
+		is := was.With(changes)
+		grown := len(is.Names) > len(was.Names) || is.Computed != was.Computed || is.RunsGivenSQL != was.RunsGivenSQL ||
+			is.hasSQL != was.hasSQL
+		if grown {
+			x.changes[pending[0]] = is
+			pending = append(pending, g.users[pending[0]]...)
+		}
+	}
+}
+
+// SettingChangesOf returns what the code behind a statement's names may change, and the names that the schema lacks.
+func (s *Schema) SettingChangesOf(st *Names) (changes SettingChanges, missing []string) {
+	x := &s.behavior.setters
+	for _, name := range st.Relations {
+		read := objectUse{readUse, name.Name}
+		changes = changes.With(x.changes[read])
+		if !x.known[read] && !IsSystemSchema(name.Schema) && !slices.Contains(missing, name.Name) {
+			missing = append(missing, name.Name)
+		}
+	}
+	for _, c := range st.Changes {
+		changes = changes.With(x.changes[objectUse{writeUse, c.Relation.Name}])
+	}
+	for _, name := range st.Functions {
+		call := objectUse{callUse, name.Name}
+		changes = changes.With(x.changes[call])
+		if !x.known[call] && BuiltinOf(name).Unlisted() {
+			missing = append(missing, name.Name)
+		}
+	}
+	if st.Body != "" {
+		changes = changes.With(readSettings(st.Body, nil, changes.RunsGivenSQL).lasting)
+	}
+	return changes, missing
+}
+
+// SettingChangesIn returns what SQL may change if its strings are executed too, with all objects that it has the names
+// of.
+func (s *Schema) SettingChangesIn(sql string) SettingChanges {
+	changes := readSettings(sql, nil, true).lasting
+	for word := range wordsOf(sql) {
+		for _, kind := range []useKind{callUse, readUse, writeUse} {
+			changes = changes.With(s.behavior.setters.changes[objectUse{kind, word}])
+		}
+	}
+	return changes
+}
+
+// SettingChangesBy is SettingChangesIn for a parameter, which counts only if it is a statement.
+func (s *Schema) SettingChangesBy(value []byte) SettingChanges {
+	const head = 1 << 10
+	if !commandStart.MatchString(syntax.LowerASCII(string(value[:min(len(value), head)]))) {
+		return SettingChanges{}
+	}
+	return s.SettingChangesIn(string(value)).With(SettingChanges{hasSQL: true})
+}
+
+// ComputesSettingName reports whether a statement itself sets a setting for the session whose name is no constant.
+func ComputesSettingName(sql string) bool { return readSettings(sql, nil, false).lasting.Computed }
+
+// AddIndirectSettingChanges adds those of the operators and casts that a statement's text may have.
+func (s *Schema) AddIndirectSettingChanges(changes *SettingChanges, text []byte) {
+	if len(s.behavior.setters.indirect) == 0 {
+		return
+	}
+	text = foldText(text)
+	for _, setter := range s.behavior.setters.indirect {
+		if setter.name.in(text) {
+			*changes = changes.With(setter.changes)
+		}
+	}
+}
+
+// AllSettingChanges returns what any code of the schema may change.
+func (s *Schema) AllSettingChanges() SettingChanges { return s.behavior.setters.all }

@@ -1,0 +1,57 @@
+package plan
+
+import (
+	"slices"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
+)
+
+// SettingChanges returns what the code that the statement runs may do to the session's settings, whatever its values,
+// and the names in it that the schema lacks.
+func (s *Statement) SettingChanges(schema *bind.Schema) (changes bind.SettingChanges, missing []string) {
+	defines := s.Effects.Has(bind.Alters) && !s.Effects.Has(bind.Writes)
+	switch {
+	case defines || s.Effects.Has(bind.Prepares):
+		return changes, nil
+	case s.Kind == DDL: // TRUNCATE, which fires triggers
+		var truncated bind.Names
+		for _, name := range s.names.Relations {
+			truncated.Changes = append(truncated.Changes, bind.Change{Relation: name})
+		}
+		return schema.SettingChangesOf(&truncated)
+	}
+	changes, missing = schema.SettingChangesOf(&s.names)
+	changes.Computed = changes.Computed || s.computesSetting
+	if s.IsBlock() { // for what its dynamic SQL calls
+		changes = changes.With(bind.SettingChanges{Names: schema.SettingChangesIn(s.names.Body).Names})
+	}
+	return changes, missing
+}
+
+// noteComputedSetting follows the analysis of a statement.
+func (a *analyzer) noteComputedSetting() {
+	if a.Effects.Has(bind.ChangesSettings) && a.Calls("set_config") && slices.Contains(a.settings, AnySetting) {
+		a.computesSetting = bind.ComputesSettingName(string(a.text.Text))
+		a.Cacheable = a.Cacheable && a.computesSetting // is_local may be a literal
+	}
+}
+
+// addGivenSettings adds to r.Sets what only the text and the parameters of a query show.
+func (r *Route) addGivenSettings(schema *bind.Schema, text *syntax.Scanned, params *bind.Params) {
+	schema.AddIndirectSettingChanges(&r.Sets, text.Shape)
+	if !r.Sets.RunsGivenSQL {
+		return
+	}
+	for i, literal := range text.Literals {
+		if literal.Kind >= syntax.StringLiteral {
+			value, _ := syntax.AppendString(nil, text.LiteralText(int32(i)), literal.Kind)
+			r.Sets = r.Sets.With(schema.SettingChangesBy(value))
+		}
+	}
+	if params != nil {
+		for _, value := range params.Values {
+			r.Sets = r.Sets.With(schema.SettingChangesBy(value))
+		}
+	}
+}
