@@ -29,7 +29,7 @@ func (t *tokens) admit(r *http.Request) *refusal {
 	switch {
 	case carries(t.admin), scrape && carries(t.metrics):
 		return nil
-	case !loopback(r.RemoteAddr) || forwarded(r.Header):
+	case !overLoopback(r) || forwarded(r.Header):
 		switch {
 		case carries(t.metrics):
 			return &refusal{http.StatusForbidden, "admin.metrics_token opens only " + metricsPath}
@@ -66,6 +66,16 @@ func bearer(header string) (token string, ok bool) {
 func sameToken(a, b string) bool {
 	x, y := sha256.Sum256([]byte(a)), sha256.Sum256([]byte(b))
 	return subtle.ConstantTimeCompare(x[:], y[:]) == 1
+}
+
+// overLoopback reports whether both ends of a request's connection are loopback addresses. The peer alone does not
+// tell: a service mesh forwards the connections of other machines from 127.0.0.6 to the pod's own address.
+func overLoopback(r *http.Request) bool {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
+	if ok && !loopback(local.String()) { // http.Server always gives it
+		return false
+	}
+	return loopback(r.RemoteAddr)
 }
 
 // loopback reports whether addr, an IP:port, is an address of this machine that no other can use.

@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"context"
+	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -191,6 +194,27 @@ func TestSetTokens(t *testing.T) {
 	} {
 		if got := fromAfar(server, test.method, test.path, test.token); got != test.want {
 			t.Errorf("%+v: got %d", test, got)
+		}
+	}
+}
+
+// receivedAt gives a request the local address of its connection, as http.Server does.
+func receivedAt(local string, r *http.Request) *http.Request {
+	addr := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(local))
+	return r.WithContext(context.WithValue(r.Context(), http.LocalAddrContextKey, addr))
+}
+
+func TestAConnectionThatAMeshForwardsNeedsTheToken(t *testing.T) {
+	guard := &tokens{admin: token}
+	for remote, local := range map[string]string{"127.0.0.6:5000": "10.0.0.9:6381", "[::1]:5000": "[fd00::9]:6381"} {
+		r := receivedAt(local, request(http.MethodGet, "/statements"))
+		r.RemoteAddr = remote
+		if no := guard.admit(r); no == nil || no.status != http.StatusUnauthorized {
+			t.Errorf("from %s to %s without the token: %+v", remote, local, no)
+		}
+		r.Header.Set("Authorization", "Bearer "+token)
+		if no := guard.admit(r); no != nil {
+			t.Errorf("from %s to %s with the token: %+v", remote, local, no)
 		}
 	}
 }
