@@ -141,6 +141,7 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	case *Secret:
 		if text, ok := d.text(n, path, "text", verbatim); ok {
 			*target = Secret(text)
+			d.doubtPublished(path, text)
 		}
 		return
 	case *DSN:
@@ -209,6 +210,7 @@ func (d *decoder) text(n *yaml.Node, path, wanted string, quote quoter) (string,
 func (d *decoder) plain(n *yaml.Node, path string) string {
 	if isCacheAddress(path) { // completeCache takes the password out of it
 		text, _ := d.text(n, path, "text", quoteInURL)
+		d.doubtPublished(path, text)
 		return text
 	}
 	text, ok := d.text(n, path, "text", verbatim)
@@ -231,6 +233,7 @@ func (d *decoder) dsn(n *yaml.Node, path string) DSN {
 	if !ok || text == "" {
 		return ""
 	}
+	d.doubtPublished(path, text)
 	dsn, err := ParseDSN(text)
 	if err != nil {
 		d.fault(path, "%s %v", path, err)
