@@ -64,6 +64,8 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 		all.add(Fault, "locked", db.name, "a transaction holds an exclusive lock on a table that has to be read").
 			sql(db.Role, "select pid, relation::regclass from pg_locks where mode = 'AccessExclusiveLock';").
 			remark("to find it, then let it end")
+	case db.err != nil && db.Withheld.From(pgcatalog.Serving) != nil:
+		db.reportLoss(all, Fault, pgcatalog.Serving)
 	case db.err != nil:
 		all.add(Fault, "unreadable", db.name, "the database cannot be examined", display.OneLine(db.err.Error())).
 			shell("", "pg_isready "+db.at.flags()).remark("until it answers")
@@ -83,6 +85,7 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 			file(db.entry, db.at.line("dsn", "HOST:PORT")).remark("naming the right database")
 	default:
 		f.judgeSchema(all, db)
+		f.judgeFunctions(all, db)
 		db.judgeHost(all, earlier)
 		return true
 	}

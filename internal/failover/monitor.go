@@ -47,7 +47,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 		for _, sh := range t.Shards {
 			state := m.Fleet.FailoverState(sh.Name)
 			lost := state.Losses > recordedLosses[sh.Name]
-			if !lost && state.Timeline == state.Recorded || m.Fleet.Down(sh.Name) != nil {
+			changed := lost || state.Timeline != state.Recorded
+			if !changed || state.Timeline == 0 || m.Fleet.Down(sh.Name) != nil {
 				continue
 			}
 			if err := m.record(ctx, sh.Name, state.Timeline, lost); err != nil {
@@ -60,11 +61,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 	}
 }
 
-// record keeps an earlier loss that no operator has cleared.
+// record keeps an earlier loss that no operator has cleared. A timeline that was not known before is no failover.
 func (m *Monitor) record(ctx context.Context, name string, timeline int64, lost bool) error {
 	return m.Fleet.Maintain(ctx, name, recordTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `insert into ringside.wal_timeline as t (timeline) values ($1::int8) on conflict (one) do update
-set timeline = $1::int8, changed_at = now(), lost = $2::bool or t.lost and t.changed_at is not null
+set timeline = $1::int8, changed_at = case when t.timeline <> 0 or $2::bool then now() end,
+	lost = $2::bool or t.lost and t.changed_at is not null
 where t.timeline <> $1::int8 or $2::bool`, timeline, lost)
 		return err
 	})

@@ -12,6 +12,7 @@ type Server struct {
 
 	Replication, CreatesSchemas bool       // the role's rights
 	MayMute                     bool       // as of Role; ServerSQL leaves it out
+	Withheld                    Withheld   // likewise
 	Schema                      *OwnSchema // nil: there is none
 	OwnsPublication             bool       // named ringside, or there is none
 	Users                       []User     // that were asked about, in their order

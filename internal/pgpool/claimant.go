@@ -43,8 +43,8 @@ func (c *Clients) NewClaimant(notify func()) *Claimant { return &Claimant{client
 // Report takes the present usage, and returns the grant. The caller must report several times a second until u is
 // zero.
 //
-// With an error, no client should wait. It is the one given to Pool.Refuse, or wraps shard.ErrOverloaded if the budget
-// has no room for any client session. Report does not block.
+// With an error, no client should wait. It is the one given to Pool.Refuse or Clients.SetObstacle, or wraps
+// shard.ErrOverloaded if the budget has no room for any client session. Report does not block.
 func (k *Claimant) Report(u Usage) (Grant, error) {
 	c, p, now := k.clients, k.clients.pool, time.Now()
 	refusal, takesTurns := p.Refusal(), p.clientsTakeTurns()
@@ -64,6 +64,9 @@ func (k *Claimant) Report(u Usage) (Grant, error) {
 	a := k.grant(now)
 	if takesTurns {
 		a.Linger = clientLinger
+	}
+	if c.obstacle != nil && u.Held == 0 && !c.identified(now) {
+		return a, c.obstacle
 	}
 	return a, c.checkBudget()
 }

@@ -23,6 +23,7 @@ type Clients struct {
 	server       string    // see Grant.Server
 	identifiedAt time.Time // when a probe last found server; zero after a failure that puts it in doubt
 	probedAt     time.Time
+	obstacle     error                  // see SetObstacle
 	claimants    map[*Claimant]struct{} // those that have or want sessions
 	used         bool                   // there has been one
 	stalledAt    time.Time              // see Usage.Stalled
@@ -41,6 +42,14 @@ func (c *Clients) SetDSN(dsn string) {
 		c.dsn = dsn
 		c.generation.Add(1)
 	}
+}
+
+// SetObstacle says why probes will fail until an operator acts, or with nil that they may succeed. Clients that would
+// wait for a probe get that error at once.
+func (c *Clients) SetObstacle(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.obstacle = err
 }
 
 // Reusable reports whether s may be given to another client. It may not if the server has been down or has got another

@@ -34,10 +34,9 @@ const SynchronousSQL = `select case when pg_catalog.current_setting('client_min_
 // CancelledWaitRoutine is the field Routine of that warning, which has no code of its own and a translated text.
 const CancelledWaitRoutine = "SyncRepWaitForLSN"
 
-// durableSQL is one transaction. It writes a message, since a commit that has written nothing does not wait.
+// durableSQL is one transaction. A write must be appended, since a commit that has written nothing does not wait.
 var durableSQL = fmt.Sprintf(SynchronousSQL+`, pg_catalog.set_config('lock_timeout', '0', true),
-	pg_catalog.pg_advisory_xact_lock(%d, 0), pg_catalog.pg_logical_emit_message(true, 'ringside_durable', '')`,
-	LockDurable)
+	pg_catalog.pg_advisory_xact_lock(%d, 0), `, LockDurable)
 
 // AwaitDurable returns nil once all WAL that the server has written so far is on its disk and on its synchronous
 // standbys, if it has any. It does not wait for asynchronous ones. ctx should have a deadline.
@@ -49,8 +48,10 @@ func AwaitDurable(ctx context.Context, conn *pgx.Conn) error {
 		return errors.New("cannot wait for a standby inside a transaction")
 	}
 	return Confirmed(conn, func() error {
-		_, err := conn.Exec(ctx, durableSQL)
-		return err
+		return FirstOffered(conn, func(write string) error {
+			_, err := conn.Exec(ctx, durableSQL+write)
+			return err
+		}, `pg_catalog.pg_logical_emit_message(true, 'ringside_durable', '')`, WriteWALSQL)
 	})
 }
 

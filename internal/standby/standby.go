@@ -49,9 +49,10 @@ func List(ctx context.Context, conn *pgx.Conn) ([]Standby, error) {
 }
 
 // notOffered reports whether the server lacks a function, as managed services do that replicate their storage.
+// A missing privilege is different: that server may well have standbys.
 func notOffered(err error) bool {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && (pg.Code == "0A000" || pg.Code == "55000")
+	return ok && pgpool.IsWithheld(err) && pg.Code != "42501"
 }
 
 // Reason says why the standby of a server, such as "shard s2", is not known to have a position, and what cures that.
@@ -102,7 +103,7 @@ func NewMark(ctx context.Context, conn *pgx.Conn) (m Mark, err error) {
 
 func timeline(ctx context.Context, conn *pgx.Conn) (id string, err error) {
 	err = conn.QueryRow(ctx, `select left(pg_catalog.pg_walfile_name('0/1'), 8)`).Scan(&id)
-	if pg, ok := errors.AsType[*pgconn.PgError](err); notOffered(err) || ok && pg.Code == "42501" {
+	if pgpool.IsWithheld(err) {
 		return "", nil
 	}
 	return id, err

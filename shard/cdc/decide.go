@@ -200,7 +200,6 @@ const (
 	codeUndefinedTable    = "42P01"
 	codeUndefinedSchema   = "3F000"
 	codeUndefinedFunction = "42883"
-	codeUnsupported       = "0A000"
 	codeCanceled          = "57014"
 )
 
@@ -246,6 +245,7 @@ func judge(err error, following bool) (s sort, advice string) {
 type settingError struct {
 	what, advice string
 	always       bool // the shard cannot be followed, by anybody
+	degrades     bool // the shard counts as degraded, and not as Off, even if it was never followed
 }
 
 func (e *settingError) Error() string { return e.what }

@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/pgpool"
 	"ringside/internal/pollsql"
 )
 
@@ -117,11 +119,11 @@ func (q question) read(answer string, err error) (sight, error) {
 		q.asker.stored.Store(false)
 	}
 	switch c := code(err); {
-	case c == codeUndefinedTable, c == codeUndefinedSchema, c == codeUndefinedFunction, err == nil && answer == "":
-		return sight{}, errNotInstalled
-	case q.measured && (c == codePrivilege || c == codeUnsupported):
+	case q.measured && pgpool.IsWithheld(err) && !strings.Contains(err.Error(), "ringside."):
 		q.asker.refused.Store(true)
 		return sight{}, err
+	case c == codeUndefinedTable, c == codeUndefinedSchema, c == codeUndefinedFunction, err == nil && answer == "":
+		return sight{}, errNotInstalled
 	case err != nil:
 		return sight{}, err
 	}

@@ -192,6 +192,7 @@ func (t *term) conclude(err error) (pause, yield time.Duration) {
 	case known && set.always:
 		t.turnOff(err.Error(), advice)
 		return t.cfg.OffRetry, neverYield
+	case known && set.degrades:
 	case !t.everFollowed():
 		t.turnOff(err.Error(), advice)
 		return t.cfg.OffRetry, t.cfg.OffRetry
@@ -225,6 +226,9 @@ func (t *term) attempt(ctx context.Context) error {
 		return err
 	}
 	defer stream.close()
+	if err := t.site.tryFunctions(ctx); err != nil {
+		return err
+	}
 	return t.streamFault(t.lead(ctx, stream, seen))
 }
 

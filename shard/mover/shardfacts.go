@@ -55,8 +55,8 @@ func (m *Mover) facts(
 
 func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []uint16) (f shardFacts, err error) {
 	var holds string
-	err = conn.QueryRow(ctx, `select v.shard, (select coalesce(max(version), 0) from ringside.schema_version), pg_database_size(current_database()) from ringside.view v`).
-		Scan(&holds, &f.version, &f.size)
+	err = conn.QueryRow(ctx, `select v.shard, (select coalesce(max(version), 0) from ringside.schema_version) from ringside.view v`).
+		Scan(&holds, &f.version)
 	switch {
 	case code(err) == "42P01", code(err) == "3F000", errors.Is(err, pgx.ErrNoRows):
 		return f, errors.New("it has not been set up for ringside yet")
@@ -66,6 +66,12 @@ func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []ui
 		return f, fmt.Errorf("its dsn leads to the database of shard %s", holds)
 	case f.version < schemaVersion:
 		return f, nil
+	}
+	if err = requireFunctions(ctx, conn); err != nil {
+		return f, err
+	}
+	if f.size, err = databaseSize(ctx, conn); err != nil {
+		return f, err
 	}
 	if f.description, err = describeShard(ctx, conn, name, withoutCode); err != nil {
 		return f, err

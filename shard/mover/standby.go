@@ -3,7 +3,8 @@ package mover
 import (
 	"context"
 	"fmt"
-	"slices"
+
+	"ringside/internal/pgpool"
 )
 
 // position returns the position in the log that a function such as pg_current_wal_lsn tells. ok is false on a server
@@ -13,15 +14,11 @@ func (s *side) position(ctx context.Context, function string) (lsn int64, ok boo
 		return 0, false, nil
 	}
 	err = s.conn.QueryRow(ctx, `select (pg_catalog.`+function+`() - '0/0')::bigint`).Scan(&lsn)
-	if s.noLSN = unsupported(err); s.noLSN {
+	s.noLSN = pgpool.IsWithheld(err)
+	if s.noLSN {
 		return 0, false, nil
 	}
 	return lsn, err == nil, s.blame(err)
-}
-
-// unsupported reports whether the server, or its configuration, does not offer this role what was asked for.
-func unsupported(err error) bool {
-	return slices.Contains([]string{"0A000", "55000", "42501"}, code(err))
 }
 
 // lagging names a connected standby of the shard that is further behind than Config.LagLimit; empty: there is none.

@@ -91,5 +91,5 @@ func (p *pool) failure(err error, limit time.Duration) error {
 		p.locked.Add(1)
 		p.sessions.NoteLockTimeout()
 	}
-	return err
+	return p.explainSetUp(err)
 }

@@ -47,7 +47,7 @@ func (s FailoverState) Before(present string) string {
 type failoverSample struct {
 	FailoverState
 	Flushed     uint64 `json:"flushed"`
-	Recovered   uint64 `json:"recovered"` // the timeline began here or earlier
+	Recovered   uint64 `json:"recovered"` // the timeline began here or earlier; 0 if it is not known
 	Synchronous bool   `json:"synchronous"`
 	Waiter      string `json:"waiter"` // identifies the oldest commit that waits for a standby
 
@@ -78,12 +78,16 @@ func (t *failoverTracker) note(answer []byte, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var s failoverSample
-	if t.installed = answer != nil; json.Unmarshal(answer, &s) != nil || s.Timeline == 0 {
+	t.installed = answer != nil
+	err := json.Unmarshal(answer, &s)
+	empty := s.Timeline == 0 && s.Incarnation == ""
+	if err != nil || empty {
 		t.last.Stalled = false
 		return
 	}
 	s.Losses, s.former = t.last.Losses, t.last.Before(s.Incarnation)
-	if s.Timeline > t.last.Timeline && s.Recovered < t.last.Flushed && !t.last.Synchronous {
+	endsEarlier := s.Recovered != 0 && s.Recovered < t.last.Flushed
+	if s.Timeline > t.last.Timeline && endsEarlier && !t.last.Synchronous {
 		s.Losses++
 	}
 	if s.Awaited != "" && lacksStandbys(s.Awaited, s.Senders) {

@@ -15,6 +15,8 @@ func TestWhatTwoPollsTellOfAFailover(t *testing.T) {
 		"a lagging standby":     {`{"timeline": 1, "flushed": 90}`, promoted, 1, false},
 		"a switchover":          {`{"timeline": 1, "flushed": 50}`, promoted, 0, false},
 		"a synchronous standby": {`{"timeline": 1, "flushed": 90, "synchronous": true}`, promoted, 0, false},
+		"withheld positions":    {`{"timeline": 1, "flushed": 90}`, `{"timeline": 2}`, 0, false},
+		"a withheld timeline":   {`{"incarnation": "i", "waiter": "a"}`, `{"incarnation": "i", "waiter": "a"}`, 0, true},
 		"the first answer":      {`{}`, promoted, 0, false},
 		"the same timeline":     {promoted, promoted, 0, false},
 		"one commit waits":      {waiting, waiting, 0, true},

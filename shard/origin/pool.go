@@ -189,6 +189,7 @@ func (p *pool) markUp() {
 	p.state.Lock()
 	since := p.state.downSince
 	p.state.downSince, p.state.lastError, p.state.misconfigured = time.Time{}, "", false
+	p.tellClients()
 	p.state.Unlock()
 	if !since.IsZero() {
 		p.sessions.Resume()
@@ -201,6 +202,7 @@ func (p *pool) markWrong(err error) {
 	p.state.Lock()
 	changed := p.state.lastError != err.Error()
 	p.state.lastError, p.state.misconfigured = err.Error(), isMisconfigured(err)
+	p.tellClients()
 	p.state.Unlock()
 	switch {
 	case changed && p.conf.standby:

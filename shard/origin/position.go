@@ -3,6 +3,8 @@ package origin
 import (
 	"errors"
 	"fmt"
+
+	"ringside/internal/pgpool"
 )
 
 // position is a place in the write-ahead log of one database. That of a primary is a mark: all that was committed when it was asked lies before it. That of a
@@ -51,7 +53,7 @@ func explainPosition(err error) error {
 	case c == codeNoPrivilege:
 		return fmt.Errorf("this role may not read the position in the write-ahead log: "+
 			"grant it what the server names, or take replicas out of the configuration: %w", err)
-	case c == codeFeature, inClass(c, "42"):
+	case pgpool.IsWithheld(err), inClass(c, "42"):
 		return fmt.Errorf("this server does not report its position in the write-ahead log, "+
 			"so replicas cannot be used: take them out of the configuration: %w", err)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/tabletoken"
 	"ringside/shard"
 )
@@ -27,6 +28,8 @@ type RelationFacts struct {
 	Grant                        string // lets the session's role add triggers; empty: it may
 	// Triggered says that tabletoken.Trigger always fires on all of the tree, and AnyTrigger that it is on any part.
 	Triggered, AnyTrigger bool
+
+	lacking *pgcatalog.Withheld // what the trigger would lack; nil: nothing
 }
 
 // Name returns schema.table, unquoted.
@@ -92,6 +95,15 @@ func ReadRelations(ctx context.Context, conn *pgx.Conn, names []string) (r Relat
 		}
 		return err
 	})
+	if err != nil {
+		return r, err
+	}
+	lacking, err := lackingForTokens(ctx, conn)
+	if lacking != nil {
+		for i := range r.All {
+			r.All[i].lacking = &lacking
+		}
+	}
 	return r, err
 }
 
@@ -117,6 +129,8 @@ func (f RelationFacts) Uncacheable() (reason, cure string) {
 		return "it has a parent or a child by inheritance", "use partitions, or run ALTER TABLE ... NO INHERIT"
 	case f.RowSecurity:
 		return "it has row security", "leave it uncached, or run ALTER TABLE ... DISABLE ROW LEVEL SECURITY"
+	case f.lacking != nil:
+		return f.lacking.Cause() + ", which its trigger calls", f.lacking.Cure()
 	case f.Subscribed:
 		return "a subscription writes it, which fires no statement trigger", "take it out of the subscription"
 	case strings.Contains(f.Schema+f.Table, "."):

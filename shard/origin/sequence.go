@@ -25,11 +25,14 @@ const nextValuesSQL = `with drawn as materialized (
 		select least($3::int, (case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric
 			- coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart)) / q.seqincrement / 1024)::int
 		from pg_catalog.pg_sequence q where q.seqrelid = $1::oid and $3::int > 0), 0))) as list)
-` + pgpool.SynchronousSQL + `, list, ` + noBoundSQL + `,
-	case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
-		or pg_catalog.current_setting('synchronous_standby_names') <> ''
-	then pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')::text end
-from drawn`
+` + pgpool.SynchronousSQL + `, list, ` + noBoundSQL + `, ` + messageIfNeededSQL + `::text from drawn`
+
+// messageSQL takes the place of messageIfNeededSQL on a server that withholds its positions in the log.
+const (
+	messageSQL         = `pg_catalog.pg_logical_emit_message(true, 'ringside_ids', '')`
+	messageIfNeededSQL = `case when pg_catalog.pg_current_wal_flush_lsn() < pg_catalog.pg_current_wal_insert_lsn()
+	or pg_catalog.current_setting('synchronous_standby_names') <> '' then ` + messageSQL + ` end`
+)
 
 // boundSQL takes the place of noBoundSQL where raisedSQL is used. See UniqueShards.IDBound.
 const (
@@ -75,7 +78,10 @@ func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, ne
 				if strings.HasSuffix(sql, raisedSQL) {
 					sql = strings.Replace(sql, noBoundSQL, boundSQL, 1)
 				}
-				return conn.QueryRow(ctx, sql, sequence, needed, spare).Scan(nil, nil, &values, &bound, nil, nil)
+				return pgpool.FirstOffered(conn, func(write string) error {
+					draw := strings.Replace(sql, messageIfNeededSQL, write, 1)
+					return conn.QueryRow(ctx, draw, sequence, needed, spare).Scan(nil, nil, &values, &bound, nil, nil)
+				}, messageIfNeededSQL, messageSQL, pgpool.WriteWALSQL)
 			})
 		}))
 	})
@@ -128,7 +134,7 @@ func (f *Fleet) ifRaised(name string, conn *pgx.Conn, sql string, queryRow func(
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return &shard.DownError{Shard: name, Err: ErrSequencesBehind}
-	case code(err) == undefinedFunction:
+	case code(err) == undefinedFunction && strings.Contains(err.Error(), "ringside."): // not one of the server's
 		notes[oldSchemaKey] = true
 		return queryRow(sql)
 	}

@@ -29,7 +29,46 @@ func (p *pool) noteInstall(err error) {
 	if err != nil {
 		p.state.installError = err.Error()
 	}
+	p.tellClients()
 }
+
+// tellClients gives SQL clients the set-up error for which polls fail. They get no session without a poll, and would
+// otherwise wait for all of query_wait. The caller holds p.state.
+func (p *pool) tellClients() {
+	cause := p.state.installError
+	if p.state.misconfigured {
+		cause = p.state.lastError
+	}
+	var obstacle error
+	if cause != "" && p.state.lastError != "" {
+		obstacle = p.setUpFailure(cause)
+	}
+	p.sessions.Clients().SetObstacle(obstacle)
+}
+
+// explainSetUp adds the error of Install to one that only says that the shard is not set up.
+func (p *pool) explainSetUp(err error) error {
+	if !errors.Is(err, errNotSetUp) {
+		return err
+	}
+	p.state.Lock()
+	defer p.state.Unlock()
+	if p.state.installError == "" {
+		return err
+	}
+	return p.setUpFailure(p.state.installError)
+}
+
+func (p *pool) setUpFailure(cause string) error {
+	return &shard.DownError{Shard: p.name, Err: setUpError(strings.TrimPrefix(cause, "shard "+p.name+": "))}
+}
+
+// setUpError is errNotSetUp with its cause.
+type setUpError string
+
+func (e setUpError) Error() string { return "its set-up fails, see `ringside doctor`: " + string(e) }
+
+func (setUpError) Unwrap() error { return errNotSetUp }
 
 // mayPass reports whether an error comes of the network, of the server's load or state, or of the sidecar's own end.
 func mayPass(err error) bool {
@@ -49,7 +88,7 @@ func mayPass(err error) bool {
 func isMisconfigured(err error) bool {
 	_, swapped := errors.AsType[*WrongShardError](err)
 	// Authorization, no such database, a missing right or object.
-	return swapped || isForeign(err) || inClass(code(err), "28", "3D", "42")
+	return swapped || isForeign(err) || inClass(code(err), "28", "3D", "42") || pgpool.IsWithheld(err)
 }
 
 // inClass reports whether an SQLSTATE is of one of these classes.

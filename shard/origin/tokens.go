@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
 	"ringside/internal/tabletoken"
 )
@@ -81,10 +83,38 @@ func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, ep
 			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
 			return err
 		})
-		return conn.SendBatch(ctx, &batch).Close()
+		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || len(needs) == 0 {
+			return err
+		}
+		lacking, err := lackingForTokens(ctx, conn)
+		for i := range needs {
+			if isRemoval := needs[i].Exclusive; lacking != nil && !isRemoval {
+				needs[i].Cure = lacking.Cause() + ": " + lacking.Cure()
+			}
+		}
+		return err
 	})
 	if err == nil && len(needs) == 0 && atEpoch {
 		p.tokensReported.pass(state, time.Now())
 	}
 	return needs, err
+}
+
+// lackingForTokens returns the withheld functions for which ringside.end_token would fail; nil if there are none.
+func lackingForTokens(ctx context.Context, conn *pgx.Conn) (pgcatalog.Withheld, error) {
+	withheld, err := fetch.Withheld(ctx, conn, pgcatalog.MessageTrialSQL())
+	if err != nil || len(withheld) == 0 {
+		return nil, err
+	}
+	// Before version 16 the function writes its message at every wal_level.
+	var emits, installed bool
+	err = conn.QueryRow(ctx, `select pg_catalog.current_setting('wal_level') = 'logical',
+	pg_catalog.to_regclass('ringside.schema_version') is not null`).Scan(&emits, &installed)
+	if err == nil && installed && !emits {
+		err = conn.QueryRow(ctx, `select coalesce(max(version) < 16, false) from ringside.schema_version`).Scan(&emits)
+	}
+	if err != nil || !emits {
+		return nil, err
+	}
+	return withheld, nil
 }

@@ -56,10 +56,11 @@ func describedPaths[S, D any](t *testing.T, served map[string]S, described map[s
 
 // problemKindRows makes a table row of each ProblemKind constant and the comment above it.
 func problemKindRows(t *testing.T) string {
-	constant := regexp.MustCompile(`(?:\t// (.*)\n)?\t\w+ +ProblemKind = "(\w+)"`)
+	constant := regexp.MustCompile(`(?:\t// (.*)\n)?\t\w+ +(?:admin\.)?ProblemKind = "(\w+)"`)
 	files, _ := filepath.Glob("*.go") // fails only for a malformed pattern
+	internal, _ := filepath.Glob("../internal/operator/*.go")
 	var rows []string
-	for _, file := range files {
+	for _, file := range append(files, internal...) {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -12,8 +12,13 @@ import (
 )
 
 // Server describes the server, with the roles that are named users. The session is as for Definitions.
+// After an error Server.Withheld may be set, and explain it.
 func Server(ctx context.Context, conn *pgx.Conn, users []string) (s pgcatalog.Server, err error) {
-	values, err := undone(ctx, conn, ownPath, strings.Replace(pgcatalog.ServerSQL, "$1", textArray(users), 1))
+	if s.Withheld, err = Withheld(ctx, conn, pgcatalog.TrialsSQL()); err != nil {
+		return s, err
+	}
+	sql := strings.Replace(s.Withheld.Avoid(pgcatalog.ServerSQL), "$1", textArray(users), 1)
+	values, err := undone(ctx, conn, ownPath, sql)
 	if err != nil {
 		return s, err
 	}
@@ -22,4 +27,16 @@ func Server(ctx context.Context, conn *pgx.Conn, users []string) (s pgcatalog.Se
 	}
 	s.MayMute, err = mayMute(ctx, conn)
 	return s, err
+}
+
+// Withheld runs pgcatalog.TrialsSQL or pgcatalog.MessageTrialSQL on a primary, and rolls it back.
+func Withheld(ctx context.Context, conn *pgx.Conn, trials string) (w pgcatalog.Withheld, err error) {
+	values, err := undone(ctx, conn, ownPath, trials)
+	if code(err) == "42501" { // the role may not use PL/pgSQL
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(values[0], &w)
+	}
+	return w, err
 }

@@ -34,7 +34,8 @@ begin
 		and (c.incarnation = ringside.incarnation_id() or not has_table_privilege(c.tableoid, 'update')));
 end $$;
 
--- failover_state() is origin.FailoverState. It is part of each poll, which it must not fail.
+-- failover_state() is origin.FailoverState. It is part of each poll, which it must not fail: what needs a function
+-- that the server withholds (internal/pgcatalog/withheld.go) is null, and the rest is still told.
 create or replace function ringside.failover_state() returns json
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
@@ -43,24 +44,39 @@ declare
 	awaited text;
 	senders text[];
 	recorded record;
+	timeline bigint;
+	flushed numeric;
+	recovered numeric;
 begin
 	if pg_is_in_recovery() then
 		return '{}';
 	end if;
 	if synchronous then
-		-- A role sees the waits of only its own sessions, but the names of all.
-		select min(a.query_start) filter (where a.wait_event = 'SyncRep'),
-			array_agg(a.application_name) filter (where a.pid in (select s.pid from pg_stat_get_wal_senders() s))
-		into waiter, senders from pg_stat_get_activity(null) a;
-		if current_setting('synchronous_commit') not in ('off', 'local') then
-			awaited := current_setting('synchronous_standby_names');
-		end if;
+		begin
+			-- A role sees the waits of only its own sessions, but the names of all.
+			select min(a.query_start) into waiter from pg_stat_get_activity(null) a where a.wait_event = 'SyncRep';
+			select array_agg(a.application_name) into senders
+			from pg_stat_get_activity(null) a where a.pid in (select s.pid from pg_stat_get_wal_senders() s);
+			if current_setting('synchronous_commit') not in ('off', 'local') then
+				awaited := current_setting('synchronous_standby_names');
+			end if;
+		exception when insufficient_privilege or object_not_in_prerequisite_state or feature_not_supported
+			or undefined_function then
+			null;
+		end;
 	end if;
+	begin
+		timeline := ('x' || left(pg_walfile_name('0/1'), 8))::bit(32)::bigint;
+		-- Both or neither: sidecars compare the two, and would take a missing one for lost WAL.
+		select pg_current_wal_flush_lsn() - '0/0', coalesce(pg_last_wal_replay_lsn(), pg_current_wal_flush_lsn()) - '0/0'
+		into flushed, recovered;
+	exception when insufficient_privilege or object_not_in_prerequisite_state or feature_not_supported
+		or undefined_function then
+		null;
+	end;
 	select * into recorded from ringside.wal_timeline;
 	return json_build_object(
-		'timeline', ('x' || left(pg_walfile_name(pg_current_wal_insert_lsn()), 8))::bit(32)::bigint,
-		'flushed', pg_current_wal_flush_lsn() - '0/0',
-		'recovered', coalesce(pg_last_wal_replay_lsn(), pg_current_wal_flush_lsn()) - '0/0',
+		'timeline', timeline, 'flushed', flushed, 'recovered', recovered,
 		'synchronous', synchronous, 'waiter', waiter, 'awaited', awaited, 'senders', senders,
 		'sequences_behind', not ringside.sequences_raised(),
 		'recorded', recorded.timeline, 'changed_at', extract(epoch from recorded.changed_at)::bigint,

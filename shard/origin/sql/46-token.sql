@@ -11,7 +11,11 @@ language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
 declare
 	unused text := set_config('ringside.ended', concat(current_setting('ringside.ended', true), ' ', id), true);
 begin
-	unused := pg_logical_emit_message(true, 'ringside_token', id);
+	-- Below this level the log has no reader, and managed servers refuse the function. At this level a refusal must
+	-- fail the write: the reader would miss it, and cached results would stay.
+	if current_setting('wal_level') = 'logical' then
+		unused := pg_logical_emit_message(true, 'ringside_token', id);
+	end if;
 	if current_setting('ringside.endpoint', true) is not null or current_setting('ringside.reporting', true) = 'on' then
 		raise info using errcode = 'RS106', message = id;
 		-- With this prepare_commit holds the view.
@@ -73,6 +77,9 @@ create or replace function ringside.report_changes(tbl regclass, id text) return
 language plpgsql volatile as $$
 begin
 	if ringside.token_of(tbl) is distinct from id then
+		if pg_catalog.current_setting('wal_level') = 'logical' then -- fails here, rather than in each write of the table
+			perform pg_catalog.pg_logical_emit_message(true, 'ringside_trial', '');
+		end if;
 		execute pg_catalog.format('create or replace trigger ringside_report_any_change
 			after insert or update or delete or truncate on %s
 			for each statement execute function ringside.report_change(%L)', tbl, id);

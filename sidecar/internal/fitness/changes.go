@@ -48,7 +48,7 @@ func (in *Inspector) Sharding(
 	var refused []Fault
 	// A repair is not refused for the servers: it makes nothing fail, and the way back to one shard may need it.
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ShardedTable) }) {
-		refused = requirements(shards, in.intent(t, l))
+		refused = append(requirements(shards, in.intent(t, l)), lackingForTables(shards)...)
 	}
 	later := map[string][]Fault{}
 	for _, s := range shards {
@@ -113,7 +113,7 @@ func (in *Inspector) Referencing(ctx context.Context, t *topology.Topology, tabl
 	}
 	var refused []Fault
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ReferenceTable) }) {
-		refused = requirements(shards, in.intent(t, l))
+		refused = append(requirements(shards, in.intent(t, l)), lackingForTables(shards)...)
 	}
 	for _, s := range shards {
 		refused = append(refused, on(s.Name, check.Findings(s.Definitions, l), func(f check.Finding) bool {

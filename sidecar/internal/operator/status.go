@@ -33,7 +33,7 @@ type Overseer struct {
 	answers                            shared[peerAnswers]
 	moves, sessions, databases, gossip shared[findings]
 	described                          shared[struct{}]
-	owners, cached                     shared[findings]
+	owners, cached, functions          shared[findings]
 	fitness                            fitnessWatch
 }
 
@@ -54,8 +54,10 @@ func (r *Reporter) ownReport() sidecarReport {
 	if t == nil {
 		return sidecarReport{}
 	}
+	found := r.ownFindings(t, r.progress(t))
+	found.warn(configWarnings(r.Shards.Caches.Loaded())...)
 	return sidecarReport{
-		findings: r.ownFindings(t, r.progress(t)), Epoch: t.Epoch, EpochAge: r.Feed.Age(),
+		findings: found, Epoch: t.Epoch, EpochAge: r.Feed.Age(),
 		Outages: r.longOutages(time.Now()), NoPolls: !r.Feed.Polls(),
 	}
 }
@@ -70,7 +72,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, gossip, owners, cached, unfit findings
+	var moves, sessions, databases, gossip, owners, cached, unfit, functions findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
@@ -81,6 +83,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	asking.Go(func() { gossip = o.gossip.get(ctx, t.Epoch, inspectEvery, o.inspectGossip) })
 	asking.Go(func() { owners = o.owners.get(ctx, t.Epoch, inspectEvery, o.inspectOwnership) })
 	asking.Go(func() { cached = o.cached.get(ctx, t.Epoch, inspectEvery, o.inspectCachedTables) })
+	asking.Go(func() { functions = o.functions.get(ctx, t.Epoch, tryFunctionsEvery, o.inspectFunctions) })
 	asking.Wait()
 
 	v := clusterView{
@@ -94,7 +97,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit} {
+	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit, functions} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)
