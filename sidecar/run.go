@@ -90,6 +90,9 @@ func (s *Sidecar) announceReady(ctx context.Context) error {
 		}
 		log = log.With("postgres", s.postgres.Addr())
 	}
+	if s.awaitHomeSetUp(ctx) != nil {
+		return nil // asked to stop
+	}
 	close(s.ready)
 	log.Info("ready", "admin", s.admin.Addr(), "gossip", s.cfg.Gossip.Listen, "name", s.cfg.Name)
 	return nil

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -89,7 +90,7 @@ func (s *Sidecar) isReady() error {
 	case <-s.ready:
 		return nil
 	default:
-		return errors.New("still starting")
+		return cmp.Or(s.homeSetUpError(), errors.New("still starting"))
 	}
 }
 

@@ -1,0 +1,46 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"ringside/internal/wait"
+)
+
+// setUpPoll is how often a sidecar that waits for the set-up of its home shard looks at the outcome.
+const setUpPoll = 100 * time.Millisecond
+
+// homeSetUpError returns the fault of the home shard's database or role for which the SQL port can run no statement,
+// or nil. A shard that is down is no such fault: a sidecar must start during an outage.
+func (s *Sidecar) homeSetUpError() error {
+	t := s.topology.Current()
+	if s.postgres == nil || t == nil {
+		return nil
+	}
+	for _, p := range s.fleet.Pools() {
+		if p.Name != t.Home() || p.SetupError == "" || !p.DownSince.IsZero() {
+			continue
+		}
+		// A shard whose upgrade has failed is served with its older schema.
+		view, _ := s.fleet.Confirmation(p.Name).View()
+		if view.Epoch == 0 || p.LastError != "" {
+			return fmt.Errorf("the SQL port needs the home shard, whose set-up fails: %s", p.SetupError)
+		}
+	}
+	return nil
+}
+
+// awaitHomeSetUp returns nil once homeSetUpError does, or else the error of ctx. The ports are open meanwhile, so that
+// clients get the cause, and reconcile.ShardReconciler repeats the set-up.
+func (s *Sidecar) awaitHomeSetUp(ctx context.Context) error {
+	if err := s.homeSetUpError(); err != nil {
+		s.log.Error("not ready: `ringside doctor` says what the shard lacks", "error", err)
+	}
+	for s.homeSetUpError() != nil {
+		if err := wait.Sleep(ctx, setUpPoll); err != nil {
+			return err
+		}
+	}
+	return nil
+}
