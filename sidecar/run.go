@@ -22,8 +22,10 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start := func(run func(context.Context) error) { group.Go(func() error { return run(background) }) }
 
 	start(s.admin.Run) // first, so that a readiness probe can see how far the start is
+	s.preloadNames(ctx, nil)
 	t, err := s.starter.Start(ctx)
 	if err == nil {
+		s.preloadNames(ctx, t)
 		start(s.fleet.Run)
 		start(s.resolver.Run) // an orphan's locks could hold up the set-up
 		err = s.starter.SetUpShards(ctx, t)
