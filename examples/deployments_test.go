@@ -42,7 +42,7 @@ func checkConfigurations(t *testing.T, program string) {
 	}
 	secrets := map[string]string{
 		"RINGSIDE_TOKEN": "token", "ADMIN_TOKEN": "token", "METRICS_TOKEN": "other", "CACHE_PASSWORD": "password",
-		"APP_PASSWORD": "password", "GOSSIP_KEY": "cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE=",
+		"APP_PASSWORD": "password", "GOSSIP_KEY": madeUpSecret,
 	}
 	for _, database := range []string{"CATALOG", "S1", "S2", "S1_DIRECT", "S2_DIRECT"} {
 		secrets[database+"_DSN"] = "postgres://ringside:password@127.0.0.1/" + strings.ToLower(database[:2])

@@ -87,7 +87,7 @@ func newNamespace(t *testing.T, pooled bool) *namespace {
 	t.Helper()
 	n := &namespace{objects: map[string]manifest{}, addresses: map[string]string{"sslmode=require": "sslmode=disable"}}
 	for _, number := range []string{"1", "2"} {
-		n.addresses["cache-"+number+".caches.svc:6379"] = rig.Redis(t, "--requirepass", "change-me").Addr()
+		n.addresses["cache-"+number+".caches.svc:6379"] = rig.Redis(t, "--requirepass", madeUpSecret).Addr()
 		server := rig.OwnPostgres(t, map[string]string{"wal_level": "logical", "max_prepared_transactions": "100"})
 		_, err := rig.Connect(t, server.DSN()).Exec(t.Context(), read(t, "compose/schema.sql"))
 		rig.Must(t, err)
@@ -122,6 +122,20 @@ func (n *namespace) apply(t *testing.T, text string) {
 		rig.Must(t, err)
 		n.objects[m.Kind+"/"+m.Metadata.Name] = m
 	}
+}
+
+// madeUpSecret does for a password, a token and a gossip key.
+const madeUpSecret = "0123456789abcdef0123456789abcdef"
+
+// applySecret fills in a template, as an operator must: no example may bring a Secret of its own.
+func (n *namespace) applySecret(t *testing.T, template string) {
+	t.Helper()
+	if _, ok := n.objects["Secret/ringside"]; ok {
+		t.Fatal("the example has applied a published Secret")
+	}
+	fill := strings.NewReplacer(`"" # postgres:`, "postgres:", "PASSWORD", madeUpSecret,
+		`metrics-token: ""`, "metrics-token: for-metrics", `""`, madeUpSecret)
+	n.apply(t, fill.Replace(read(t, template)))
 }
 
 func (n *namespace) get(t *testing.T, name string) manifest {
@@ -301,10 +315,11 @@ func TestKubernetesSidecarWithBothPorts(t *testing.T) {
 	rig.Soak(t)
 	n := newNamespace(t, false)
 	n.apply(t, rendered(t, "kustomize", "build", "kubernetes"))
+	n.applySecret(t, "kubernetes/secret.yaml")
 	n.apply(t, read(t, "kubernetes/podmonitor.yaml"))
 	app := n.start(t, "app", "app-1")
 	app.passesProbes(t)
-	checkBothPorts(t, app, "postgres://app:change-me@"+app.addrs[6432]+"/app?sslmode=disable")
+	checkBothPorts(t, app, "postgres://app:"+madeUpSecret+"@"+app.addrs[6432]+"/app?sslmode=disable")
 	n.awaitMetric(t, "ringside", app, `ringside_twophase_commits_total{outcome="committed"} 2`)
 
 	const rotated = "another-token"
@@ -330,6 +345,7 @@ func TestKubernetesSQLService(t *testing.T) {
 	n.apply(t, read(t, "kubernetes/podmonitor.yaml"))
 	n.apply(t, rendered(t, "helm", "template", "ringside-sql", "kubernetes/ringside-sql", "--set", "podMonitor.enabled=true",
 		"--values", "kubernetes/fleet/values.yaml", "--set-file", "config=kubernetes/fleet/ringside.yaml"))
+	n.applySecret(t, "kubernetes/fleet/secret.yaml")
 	authority, err := realredis.NewAuthority(t.TempDir(), "ca")
 	rig.Must(t, err)
 	issued, err := authority.Issue("sql", "127.0.0.1")
@@ -345,7 +361,7 @@ func TestKubernetesSQLService(t *testing.T) {
 	app.passesProbes(t)
 	service.passesProbes(t)
 	checkBothPorts(t, app,
-		"postgres://app:change-me@"+service.addrs[6432]+"/app?sslmode=verify-full&sslrootcert="+url.QueryEscape(authority.CA))
+		"postgres://app:"+madeUpSecret+"@"+service.addrs[6432]+"/app?sslmode=verify-full&sslrootcert="+url.QueryEscape(authority.CA))
 	if strings.Contains(n.scrape(t, "ringside", app), "ringside_sql_clients") {
 		t.Error("the sidecar has a SQL port")
 	}

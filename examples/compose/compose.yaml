@@ -2,7 +2,7 @@ name: ringside
 
 x-cache: &cache
   image: redis:7
-  command: ["redis-server", "--save", "", "--maxmemory", "128mb", "--maxmemory-policy", "allkeys-lru", "--requirepass", "change-me"]
+  command: ["redis-server", "--save", "", "--maxmemory", "128mb", "--maxmemory-policy", "allkeys-lru", "--requirepass", "${CACHE_PASSWORD:?see README.md}"]
   restart: unless-stopped
 
 x-shard: &shard
@@ -10,7 +10,11 @@ x-shard: &shard
   # The sidecars read direct writes from the WAL. A stopped WAL reader must not fill the disk.
   # A SQL transaction that changes both shards is prepared on them.
   command: ["postgres", "-c", "wal_level=logical", "-c", "max_slot_wal_keep_size=1GB", "-c", "max_prepared_transactions=100"]
-  environment: { POSTGRES_USER: ringside, POSTGRES_PASSWORD: change-me, POSTGRES_DB: app }
+  environment:
+    POSTGRES_USER: ringside
+    POSTGRES_PASSWORD: ${SHARD_PASSWORD:?see README.md}
+    POSTGRES_DB: app
+    APP_PASSWORD: ${APP_PASSWORD:?see README.md} # for password.sql
   healthcheck: { test: ["CMD", "pg_isready", "-U", "ringside", "-d", "app", "-h", "127.0.0.1"], interval: 2s, timeout: 2s, retries: 30 }
   restart: unless-stopped
 
@@ -35,14 +39,13 @@ x-sidecar: &sidecar
   build: { context: ../.. }
   image: ringside:local
   environment:
-    RINGSIDE_TOKEN: change-me-too
-    CACHE_PASSWORD: change-me
-    APP_PASSWORD: change-me # of the role in schema.sql
-    # Base64 of 32 bytes: openssl rand -base64 32.
-    GOSSIP_KEY: "cmluZ3NpZGUgZXhhbXBsZSBrZXksIGNoYW5nZSBtZSE="
-    CATALOG_DSN: postgres://ringside:change-me@s1/app?sslmode=disable
-    S1_DSN: postgres://ringside:change-me@s1/app?sslmode=disable
-    S2_DSN: postgres://ringside:change-me@s2/app?sslmode=disable
+    RINGSIDE_TOKEN: ${RINGSIDE_TOKEN:?see README.md}
+    CACHE_PASSWORD: ${CACHE_PASSWORD}
+    APP_PASSWORD: ${APP_PASSWORD} # of the role in schema.sql
+    GOSSIP_KEY: ${GOSSIP_KEY:?see README.md}
+    CATALOG_DSN: postgres://ringside:${SHARD_PASSWORD}@s1/app?sslmode=disable
+    S1_DSN: postgres://ringside:${SHARD_PASSWORD}@s1/app?sslmode=disable
+    S2_DSN: postgres://ringside:${SHARD_PASSWORD}@s2/app?sslmode=disable
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -55,10 +58,16 @@ services:
 
   s1:
     <<: *shard
-    volumes: ["./schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro", "s1:/var/lib/postgresql/data"]
+    volumes:
+      - ./schema.sql:/docker-entrypoint-initdb.d/1-schema.sql:ro
+      - ./password.sql:/docker-entrypoint-initdb.d/2-password.sql:ro
+      - s1:/var/lib/postgresql/data
   s2:
     <<: *shard
-    volumes: ["./schema.sql:/docker-entrypoint-initdb.d/schema.sql:ro", "s2:/var/lib/postgresql/data"]
+    volumes:
+      - ./schema.sql:/docker-entrypoint-initdb.d/1-schema.sql:ro
+      - ./password.sql:/docker-entrypoint-initdb.d/2-password.sql:ro
+      - s2:/var/lib/postgresql/data
 
   app-1: { <<: *app, hostname: app-1 }
   app-2: { <<: *app, hostname: app-2 }
@@ -79,7 +88,7 @@ services:
     image: postgres:17
     profiles: [tools]
     network_mode: "service:app-1"
-    entrypoint: ["psql", "postgres://app:change-me@127.0.0.1:6432/app"]
+    entrypoint: ["psql", "postgres://app:${APP_PASSWORD}@127.0.0.1:6432/app"]
 
 volumes:
   s1:

@@ -2,5 +2,5 @@
 create table public.users (id bigint primary key, name text, email text, visits bigint default 0, updated_at timestamptz default now());
 
 -- The application's role, as which the SQL port logs in here.
-create role app login password 'change-me';
+create role app login;
 grant select, insert, update, delete on public.users to app;

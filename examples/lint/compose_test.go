@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/compose-spec/compose-go/v2/loader"
@@ -36,9 +37,17 @@ func secrets(t *testing.T, dir string) (names []string) {
 
 func TestCompose(t *testing.T) {
 	file := filepath.Join(composeDir, "compose.yaml")
-	project, err := loader.LoadWithContext(t.Context(), composetypes.ConfigDetails{
+	details := composetypes.ConfigDetails{
 		WorkingDir: composeDir, ConfigFiles: []composetypes.ConfigFile{{Filename: file}}, Environment: composetypes.Mapping{},
-	})
+	}
+	if _, err := loader.LoadWithContext(t.Context(), details); err == nil {
+		t.Error("the example starts without secrets of the user's own")
+	}
+	made := regexp.MustCompile(`for name in (.*);`).FindSubmatch(read(t, composeDir, "README.md"))
+	for name := range strings.FieldsSeq(string(made[1])) {
+		details.Environment[name] = "secret"
+	}
+	project, err := loader.LoadWithContext(t.Context(), details)
 	if err != nil {
 		t.Fatal(err)
 	}
