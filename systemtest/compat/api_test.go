@@ -25,7 +25,18 @@ func TestExportedGoNamesAreStillThere(t *testing.T) {
 	})
 }
 
-// Guards that the check above can fail, and that it accepts the ways in which a name may move.
+// Guards that new code goes under an internal/: whatever a release exports has to be kept.
+func TestNoExportedGoNameIsAdded(t *testing.T) {
+	forEachRelease(t, newest, func(t *testing.T, release, present *build) {
+		for _, fault := range incompatibilities(present.public, release.public) {
+			if name, _, _ := strings.Cut(fault, ":"); !isInternal(name) {
+				t.Errorf("going back to the release would break: %s", fault)
+			}
+		}
+	})
+}
+
+// Guards that the checks above can fail, and that they accept the ways in which a name may move.
 func TestTheAPICheckTellsBreakingChangesFromHarmlessOnes(t *testing.T) {
 	const moved = `type T struct{ A int }; func (T) M() {}; func F(T) {}; const C = 1; type G[E any] []E`
 	const imports = `import "ringside/internal/moved"; `

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"crypto/sha256"
 	"encoding/base64"
 	"path/filepath"
 	"regexp"
@@ -27,14 +28,14 @@ func TestConfigurationKeysAreStillThere(t *testing.T) {
 func TestTheReferenceConfigurationOfTheReleaseIsAccepted(t *testing.T) {
 	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
 		const reference = "docs/ringside.yaml"
-		secret := base64.StdEncoding.EncodeToString(make([]byte, 32)) // a gossip key, which does for a password too
 		var env []string
 		variable := regexp.MustCompile(`"env:(\w+?)(_DSN)?"`)
 		for _, found := range variable.FindAllStringSubmatch(release.read(t, reference), -1) {
 			if name, dsn := found[1], found[2]; dsn != "" {
 				env = append(env, name+dsn+"=postgres://ringside@127.0.0.1/app")
 			} else {
-				env = append(env, name+"="+secret)
+				secret := sha256.Sum256([]byte(name)) // a gossip key, which does for a password too; tokens must differ
+				env = append(env, name+"="+base64.StdEncoding.EncodeToString(secret[:]))
 			}
 		}
 		for _, b := range []*build{release, present} {

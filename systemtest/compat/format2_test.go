@@ -33,6 +33,9 @@ func (c *cluster) storeFormat2(t *testing.T, release *build, s *rig.Sidecar) (f 
 		c.change(t, release, s, "table", "reference", "plans")
 		c.change(t, release, s, "table", "shard", "accounts", "--by", "id")
 		c.change(t, release, s, "near", "set", "user", nearLease)
+		if c.format >= 3 { // the ledger's join is then a cached result
+			c.change(t, release, s, "table", "cache", "accounts", "plans")
+		}
 		f.records["user is on with "+nearLease] = true
 		f.records["public.plans is reference"] = true
 		f.records["public.accounts is sharded"] = true

@@ -39,7 +39,7 @@ func documentedMetrics(t *testing.T, release *build) set {
 	name, names := regexp.MustCompile("`([a-z_]+)[`{]"), set{}
 	for _, entry := range release.metricsEntry.FindAllString(section, -1) {
 		for _, found := range name.FindAllStringSubmatch(entry, -1) {
-			names["ringside_"+found[1]] = true
+			names["ringside_"+strings.TrimPrefix(found[1], "ringside_")] = true
 		}
 	}
 	if len(names) < 100 {

@@ -22,6 +22,15 @@ type release struct {
 // samples are items that a release was the first to have. See wantKept.
 type samples struct{ flag, key, field, metric, function string }
 
+// transientFields is release.transient from format 2 on.
+var transientFields = []string{
+	"/changes .problems", "/changes .cancelling", "/changes .databases[].from", ".handovers[].stopped",
+	".servers[].refused", ".keys_stray", ".stray_names", ".records[].obstacle", "keys[].near",
+	".shards[].blocker", ".shards[].advice", ".shards[].left", ".databases[].keys.", ".unreachable.",
+	"status --json .warnings", "[].seen_by", "[].detail",
+	".findings[].servers", ".findings[].items", ".findings[].cures",
+}
+
 // releases has the oldest first.
 var releases = []release{
 	{
@@ -38,19 +47,25 @@ var releases = []release{
 	{
 		commit: "47d60c7a3e288d37f2d655375349357054ab264d", format: 2, schema: 14,
 		metricsPage: "docs/METRICS.md", metricsEntry: regexp.MustCompile("(?m)^- `.*?`:"),
-		transient: []string{
-			"/changes .problems", "/changes .cancelling", "/changes .databases[].from", ".handovers[].stopped",
-			".servers[].refused", ".keys_stray", ".stray_names", ".records[].obstacle", "keys[].near",
-			".shards[].blocker", ".shards[].advice", ".shards[].left", ".databases[].keys.", ".unreachable.",
-			"status --json .warnings", "[].seen_by", "[].detail",
-			".findings[].servers", ".findings[].items", ".findings[].cures",
-		},
+		transient: transientFields,
 		samples: samples{
 			flag:     "table shard: flag --by with a value",
 			key:      ".postgres.users[].pool_mode",
 			field:    "GET /pools .sql.pools[].user",
 			metric:   "ringside_balancer_load_ratio with the label shard",
 			function: "s2: function ringside.detach(tbl regclass) returns void",
+		},
+	},
+	{
+		commit: "03606644b4d2c6ea787c6b2ba9988c44f9a4be05", format: 3, schema: 15,
+		metricsPage: "docs/reference/metrics.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*?` "),
+		transient: transientFields,
+		samples: samples{
+			flag:     "table cache: flag --near with a value",
+			key:      ".postgres.result_ttl",
+			field:    "GET /tables .tables[].cache.state",
+			metric:   "ringside_sql_result_hits_total as a counter",
+			function: "s2: function ringside.end_token(id text) returns void",
 		},
 	},
 }

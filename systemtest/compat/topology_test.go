@@ -26,6 +26,9 @@ func newFormatCheck(t *testing.T, release *build) formatCheck {
 	for _, key := range topologyKeys(t, release) {
 		known[key.path] = true
 	}
+	if release.format >= 3 { // its encoder adds this to the fields of the type
+		known[".needs_a_build_that_knows_format_3"] = true
+	}
 	return formatCheck{known}
 }
 

@@ -36,6 +36,9 @@ func makeTour(t *testing.T, release, b *build, paths []string) *tour {
 		r.useFormat2(t)
 		r.runDiagnoses(t)
 	}
+	if c.format >= 3 {
+		r.useFormat3(t)
+	}
 	r.fillLists(t)
 	r.readRoutes(t, paths)
 	r.runCommands(t)
