@@ -188,7 +188,7 @@ func floors() map[string]place {
 		}, offline},
 		"internal/fork": {4, []string{
 			"cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",
-			"internal/deployment",
+			"internal/deployment", "internal/durability", "internal/pgpool",
 		}, offline},
 		"internal/uninstall": {4, []string{
 			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",

@@ -74,7 +74,8 @@ func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, s Signals) (err
 			return err
 		}
 	}
-	reaps := p.fleet().Reaper || own.denied // gossip may never have shown the sidecar that holds the slots
+	// Gossip may never have shown the sidecar that holds the slots, or may forget it before they are free.
+	reaps := p.fleet().Reaper || own.denied || len(p.stranded.load()) > 0
 	if reaps && !Shared(conn) {
 		m.reaper.round(ctx, p, conn)
 	}

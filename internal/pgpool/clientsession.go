@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"strconv"
 	"sync/atomic"
@@ -31,12 +32,10 @@ type Login struct {
 
 // parameters returns the start-up parameters. RESET ALL and DISCARD ALL return to them, which they would not do to
 // values that were set later. Unlike a pool's session, this one has no tcp_user_timeout: that would end it when its
-// client reads a large result slowly. reaper.go and deadpath.go end the sessions whose connections have died.
+// client reads a large result slowly. stranded.go and deadpath.go end the sessions whose connections have died.
 func (l Login) parameters() map[string]string {
-	params := map[string]string{
-		"application_name": ClientApplicationName, "ringside.endpoint": "on",
-		"tcp_keepalives_idle": "15", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "3",
-	}
+	params := map[string]string{"application_name": ClientApplicationName, "ringside.endpoint": "on"}
+	maps.Copy(params, keepalives)
 	if l.IdleInTransactionTimeout > 0 {
 		params["idle_in_transaction_session_timeout"] = milliseconds(l.IdleInTransactionTimeout)
 	}

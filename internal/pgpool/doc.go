@@ -32,8 +32,8 @@
 // only the slots that are not reserved for pools (fleet.go). A sidecar opens them as its clients need them (Claimant).
 // One that finds no slot free waits on the server, and signals how many sessions its sidecar has (demand.go). The
 // probes of the others see that (arbiter.go), and those that have more yield (claim.go). A few sidecars also look for a
-// frozen one, whose clients' transactions they end, and later its sessions (reaper.go). A sidecar ends its own sessions
-// if their connections have died unnoticed by the server (deadpath.go).
+// frozen one, whose clients' transactions they end (reaper.go), and for a vanished one, whose sessions they end
+// (stranded.go). A sidecar ends its own sessions if their connections have died unnoticed by the server (deadpath.go).
 //
 // # More sidecars than slots
 //

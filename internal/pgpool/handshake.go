@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"time"
 
@@ -74,13 +75,15 @@ func Shared(conn *pgx.Conn) bool { return linkOf(conn.PgConn()).shared }
 
 // handshake prepares the connections of one DSN for use.
 type handshake struct {
-	options  Options
-	settings settings
-	sharing  sharingProbe
+	options    Options
+	settings   settings
+	keepalives settings // only for a session of its own
+	sharing    sharingProbe
 }
 
 // install makes cc run the handshake. cc must be complete otherwise.
 func (h *handshake) install(cc *pgconn.Config) {
+	h.keepalives = keepalivesBeside(cc.RuntimeParams)
 	cc.ValidateConnect = h.validate
 	h.sharing.second = cc.Copy()
 	cc.AfterConnect = h.finish
@@ -123,5 +126,7 @@ func (h *handshake) finish(ctx context.Context, conn *pgconn.PgConn) error {
 				"sessions, has failed (if it is a pooler, set direct_dsn): %w", err)
 		}
 	}
-	return conn.Exec(ctx, NoSlotYet+" "+readCommittedSQL+"; "+h.settings.over(l.defaults).sql(false)).Close()
+	all := h.settings.over(l.defaults)
+	maps.Copy(all, h.keepalives)
+	return conn.Exec(ctx, NoSlotYet+" "+readCommittedSQL+"; "+all.sql(false)).Close()
 }

@@ -17,9 +17,6 @@ import (
 //
 // All sessions of a sidecar are marked as its own. A sidecar that keeps client sessions probes at least once a second,
 // so it is frozen if the server has not heard from its pool for much longer. Only a few sidecars look (Fleet.Reaper).
-//
-// Later they end its idle sessions too, for their slots. The server sends no keepalive while a reply is unacknowledged,
-// so it would keep the busy sessions of a vanished machine for a quarter of an hour.
 
 const (
 	// LockOwner is the class of the shared advisory lock that marks a client session. Its key is the sum of the
@@ -35,9 +32,6 @@ const (
 	// server's clock also counts a pause of the server.
 	suspectAfter = FrozenAfter / 2
 	reapEvery    = 800 * time.Millisecond
-	// goneAfter is the silence after which a frozen sidecar loses all its client sessions. They must go before the
-	// server gives up the sessions of its pool after 30 s, since only those show the silence.
-	goneAfter = 20 * time.Second
 	// maxReapGap is the longest time between two rounds that counts. In a longer one, this sidecar or the server may
 	// have been paused.
 	maxReapGap = 3 * time.Second
@@ -67,17 +61,16 @@ var suspectsSQL = markedSQL + `, suspect as (
 		and (a.state <> 'active' or a.wait_event_type is not distinct from 'Client'))
 ) `
 
-// reapSQL ends the client sessions of owner $2 that are in a transaction, if it is still a suspect, and the others too
-// if it has been silent for $3 seconds. It returns how many it has ended, and how many the role may not end. It spares
-// a commit that waits for a standby, which would otherwise become visible before the standby has it.
+// reapSQL ends the client sessions of owner $2 that are in a transaction, if it is still a suspect. It returns how many
+// it has ended, and how many the role may not end. It spares a commit that waits for a standby, which would otherwise
+// become visible before the standby has it.
 var reapSQL = suspectsSQL + `select count(case when allowed then pg_terminate_backend(pid) end),
 	count(*) filter (where not allowed) from (
 	select a.pid, ` + MayReapSQL + ` as allowed
 	from marked join suspect using (owner) join pg_catalog.pg_stat_activity a using (pid)
 		join pg_catalog.pg_roles r on r.oid = a.usesysid
 	where client and owner = $2::int and a.wait_event is distinct from 'SyncRep'
-		and (heard < clock_timestamp() - make_interval(secs => $3::float8)
-			or a.pid in (select pid from pg_catalog.pg_locks where locktype = 'virtualxid'))
+		and a.pid in (select pid from pg_catalog.pg_locks where locktype = 'virtualxid')
 ) sessions`
 
 // suspect is a sidecar that the server has not heard from for suspectAfter.
@@ -107,7 +100,11 @@ func (r *reaper) round(ctx context.Context, p *Pool, conn *pgx.Conn) {
 	for _, owner := range r.observe(suspects, time.Now()) {
 		p.reap(ctx, conn, owner)
 	}
-	if err := p.stranded.recount(ctx, conn, confirmed); err != nil {
+	ended, err := p.stranded.round(ctx, conn, confirmed)
+	if ended > 0 {
+		p.cfg.Log.Warn("ended the sessions of a sidecar that has vanished", "shard", p.cfg.Name, "ended", ended)
+	}
+	if err != nil {
 		p.cfg.Log.Debug("counting the sessions of sidecars that have stopped polling", "shard", p.cfg.Name, "error", err)
 	}
 }
@@ -144,7 +141,7 @@ func (r *reaper) observe(suspects []suspect, now time.Time) (frozen []int) {
 func (p *Pool) reap(ctx context.Context, conn *pgx.Conn, owner int) {
 	var ended, forbidden int
 	log := p.cfg.Log.With("shard", p.cfg.Name)
-	err := conn.QueryRow(ctx, reapSQL, suspectAfter.Seconds(), owner, goneAfter.Seconds()).Scan(&ended, &forbidden)
+	err := conn.QueryRow(ctx, reapSQL, suspectAfter.Seconds(), owner).Scan(&ended, &forbidden)
 	switch {
 	case err != nil:
 		log.Warn("ending the transactions of a sidecar that has stopped polling", "error", err)

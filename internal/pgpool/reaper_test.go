@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"ringside/internal/rig"
 )
 
 func TestOnlyASuspectThatStaysSilentIsFrozen(t *testing.T) {
@@ -53,38 +51,9 @@ func TestOnlySessionsThatTheRoleCanSeeAreReaped(t *testing.T) {
 	for want, grant := range []string{"", "grant pg_monitor to reaping;"} {
 		db.exec(`reset role;` + grant + `set role reaping`)
 		var ended, left int
-		err := db.conn.QueryRow(t.Context(), reapSQL, 0, owner, goneAfter.Seconds()).Scan(&ended, &left)
+		err := db.conn.QueryRow(t.Context(), reapSQL, 0, owner).Scan(&ended, &left)
 		if err != nil || ended != want || left != 1-want {
 			t.Fatalf("after %q: %d ended, %d left, %v", grant, ended, left, err)
 		}
 	}
-}
-
-func TestIdleSessionsAreCountedAndEndedOnlyOnceTheirSidecarIsGone(t *testing.T) {
-	db := newDatabase(t)
-	owner := newOwner()
-	for class, key := range map[int]int{LockOwner: owner + 3, lockPoolOwner: owner} {
-		_, err := connect(t, db.dsn).Exec(t.Context(), `select pg_advisory_lock_shared($1::int, $2::int)`, class, key)
-		rig.Must(t, err)
-	}
-	c := Clients{pool: &Pool{}}
-	stranded := func(silent ...suspect) []Stranded {
-		rig.Must(t, c.pool.stranded.recount(t.Context(), db.conn, silent))
-		return c.Stranded()
-	}
-	if got := stranded(suspect{owner, time.Now().Add(-time.Hour)}); len(got) != 0 {
-		t.Errorf("of a sidecar that is back: %+v", got)
-	}
-	stranded(suspect{owner, time.Now()})
-	for want, gone := range []time.Duration{time.Hour, 0} {
-		if got := stranded(); len(got) != 1 || got[0].Sessions != 1 || !got[0].MayEnd {
-			t.Errorf("stranded: %+v", got)
-		}
-		var ended int
-		rig.Must(t, db.conn.QueryRow(t.Context(), reapSQL, 0, owner, gone.Seconds()).Scan(&ended, nil))
-		if ended != want {
-			t.Errorf("gone after %v: %d ended", gone, ended)
-		}
-	}
-	rig.Await(t, "no session is stranded", func() bool { return len(stranded()) == 0 })
 }

@@ -28,6 +28,16 @@ var fixedFormats = settings{
 	"extra_float_digits": "1", "bytea_output": "hex", "lc_monetary": "C",
 }
 
+// keepalives make the server end the idle session of a vanished machine after 30 s, and not after two hours.
+var keepalives = settings{"tcp_keepalives_idle": "15", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "3"}
+
+// keepalivesBeside returns the keepalives that params do not set.
+func keepalivesBeside(params map[string]string) settings {
+	s := maps.Clone(keepalives)
+	maps.DeleteFunc(s, func(name, _ string) bool { return params[name] != "" || strings.Contains(params["options"], name) })
+	return s
+}
+
 // settings returns those that o asks for.
 func (o Options) settings() settings {
 	s := settings{}

@@ -82,6 +82,8 @@ func Open(ctx context.Context, dsn string, log *slog.Logger) (*Catalog, error) {
 		ApplicationName: "ringside catalog",
 		ConnectTimeout:  connectTimeout,
 		BoundLookup:     true,
+		// A session may hold one of the idleSlots, and keepalives pause while a reply is unacknowledged.
+		Settings: map[string]string{"tcp_user_timeout": "30000"},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("catalog: %w", err)

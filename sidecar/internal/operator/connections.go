@@ -52,7 +52,7 @@ func strandedProblem(shard, sidecar string, s pgpool.Stranded) admin.Problem {
 		Kind: sqlStranded, Subject: shard,
 		What:   fmt.Sprintf("%s is silent and holds SQL sessions on shard %s", sidecar, shard),
 		Detail: fmt.Sprintf("they take %d of the shard's connection slots", s.Sessions),
-		Cure:   "the other sidecars end them within half a minute; if they stay, use pg_terminate_backend",
+		Cure:   "resume or stop that sidecar; if its machine has vanished, the other sidecars end them within 40 s",
 	}
 	if !s.MayEnd {
 		p.Cure = "end them with pg_terminate_backend, and grant the roles of postgres.users to the role of the shard's dsn"
