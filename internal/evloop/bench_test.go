@@ -60,7 +60,7 @@ func benchEcho(b *testing.B, conns, pipeline int) {
 	}
 	on(b, client, func() {
 		for range conns {
-			list = append(list, dialOn(client, "tcp", addr, patience, &hooks{
+			list = append(list, client.Dial("tcp", addr, patience, &hooks{
 				open: func(*Conn) { opened.Done() },
 				data: dataOf(),
 			}))

@@ -134,7 +134,7 @@ func TestCloseOthersInOneTurn(t *testing.T) {
 						other.Close(nil)
 					}
 				}
-				dialOn(l, "tcp", target, patience, &hooks{open: func(c *Conn) { c.Close(nil) }})
+				l.Dial("tcp", target, patience, &hooks{open: func(c *Conn) { c.Close(nil) }})
 				return len(in)
 			},
 			close: func(c *Conn, _ error) {
@@ -226,7 +226,7 @@ func TestStopWithOpenConnections(t *testing.T) {
 			closed <- err
 			// A handler that dials again whatever the reason must not keep the loop from ending.
 			redialed++
-			dialOn(l, "tcp", "127.0.0.1:1", time.Second, &hooks{close: func(*Conn, error) { redialed++ }})
+			l.Dial("tcp", "127.0.0.1:1", time.Second, &hooks{close: func(*Conn, error) { redialed++ }})
 		}}
 	}
 	ln, err := l.Listen(ListenConfig{Network: "tcp", Addr: "127.0.0.1:0"}, func(a *Accepted) {
@@ -286,7 +286,7 @@ func TestStopWithoutRun(t *testing.T) {
 	}
 	ran, told := false, error(nil)
 	l.Submit(func() { ran = true })
-	dialOn(l, "tcp", "127.0.0.1:1", time.Second, &hooks{close: func(_ *Conn, err error) { told = err }})
+	l.Dial("tcp", "127.0.0.1:1", time.Second, &hooks{close: func(_ *Conn, err error) { told = err }})
 	l.Stop()
 	if !ran || !errors.Is(told, ErrLoopStopped) {
 		t.Errorf("ran %v, told %v", ran, told)
@@ -350,7 +350,7 @@ func TestConnIsFreed(t *testing.T) {
 	on(t, l, func() {
 		h := &hooks{open: func(c *Conn) { c.Close(nil) }, close: func(*Conn, error) { closed <- true }}
 		runtime.AddCleanup(h, func(int) { freed <- true }, 0)
-		dialOn(l, "tcp", addr, time.Hour, h)
+		l.Dial("tcp", addr, time.Hour, h)
 	})
 	await(t, "OnClose", closed)
 	rig.Await(t, "the handler to be freed", func() bool {

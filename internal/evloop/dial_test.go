@@ -1,9 +1,7 @@
 package evloop
 
 import (
-	"context"
 	"errors"
-	"io"
 	"net"
 	"strings"
 	"syscall"
@@ -11,14 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"ringside/internal/dial"
 )
-
-func dialOn(l *Loop, network, addr string, timeout time.Duration, h Handler) *Conn {
-	open := func(ctx context.Context) (io.ReadWriteCloser, error) { return dial.Context(ctx, network, addr) }
-	return l.DialFunc(addr, timeout, open, h)
-}
 
 // dialOnce dials on l and returns what came first: an open connection or the error.
 func dialOnce(t *testing.T, l *Loop, network, addr string, timeout time.Duration) (*Conn, error) {
@@ -27,7 +18,7 @@ func dialOnce(t *testing.T, l *Loop, network, addr string, timeout time.Duration
 	closed := make(chan error, 1)
 	on(t, l, func() {
 		inside := true
-		dialOn(l, network, addr, timeout, &hooks{
+		l.Dial(network, addr, timeout, &hooks{
 			open: func(c *Conn) { opened <- c },
 			close: func(_ *Conn, err error) {
 				if inside {
@@ -60,7 +51,7 @@ func TestDialWritesBeforeOpen(t *testing.T) {
 		addr := serveAt(t, l, cfg, echo)
 		got := make(chan string, 1)
 		on(t, l, func() {
-			c := dialOn(l, network, addr, patience, &hooks{
+			c := l.Dial(network, addr, patience, &hooks{
 				open: func(c *Conn) {
 					c.Write([]byte("c"))
 					if c.LocalAddr() == nil || c.RemoteAddr().String() != addr {
@@ -94,7 +85,7 @@ func TestDialCloseAfterFlush(t *testing.T) {
 			eof: func(c *Conn) { c.Close(nil) }}
 	})
 	on(t, l, func() {
-		c := dialOn(l, "tcp", addr, patience, &hooks{
+		c := l.Dial("tcp", addr, patience, &hooks{
 			open:  func(*Conn) { t.Error("OnOpen after CloseAfterFlush") },
 			close: func(_ *Conn, err error) { closed <- err },
 		})
@@ -205,7 +196,7 @@ func TestStreamOptions(t *testing.T) {
 	l := startLoop(t, Config{KeepAlive: 3 * time.Second}) // the interval that package dial gives the other end
 	conns := make(chan *Conn, 2)
 	addr := serve(t, l, func() Handler { return &hooks{open: func(c *Conn) { conns <- c }} })
-	on(t, l, func() { dialOn(l, "tcp", addr, patience, &hooks{open: func(c *Conn) { conns <- c }}) })
+	on(t, l, func() { l.Dial("tcp", addr, patience, &hooks{open: func(c *Conn) { conns <- c }}) })
 	for range 2 {
 		c := await(t, "OnOpen", conns)
 		on(t, l, func() {

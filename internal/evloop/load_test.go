@@ -293,7 +293,7 @@ func TestIdleConnectionsAreSmall(t *testing.T) {
 		data: func(_ *Conn, in []byte) int { replies <- true; return len(in) },
 	}
 	for range n {
-		on(t, client, func() { dialOn(client, "tcp", addr, patience, h) })
+		on(t, client, func() { client.Dial("tcp", addr, patience, h) })
 		await(t, "a reply", replies)
 	}
 	on(t, client, func() {

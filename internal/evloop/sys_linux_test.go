@@ -19,7 +19,7 @@ func TestBothEndsOverLoopbackAreUnpaced(t *testing.T) {
 		}}
 	}
 	addr := serve(t, l, telling)
-	on(t, l, func() { dialOn(l, "tcp", addr, patience, telling()) })
+	on(t, l, func() { l.Dial("tcp", addr, patience, telling()) })
 	for range 2 {
 		if got := await(t, "an end is open", controls); got != "reno" {
 			t.Errorf("the congestion control is %q, want reno", got)

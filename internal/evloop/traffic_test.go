@@ -12,7 +12,7 @@ func TestTrafficIsThatOfAdoptedConnections(t *testing.T) {
 	// The loop is both ends of this connection, and counts one of them.
 	echoed := make(chan struct{})
 	on(t, l, func() {
-		dialOn(l, "tcp", addr, patience, &hooks{data: func(c *Conn, in []byte) int {
+		l.Dial("tcp", addr, 0, &hooks{data: func(c *Conn, in []byte) int {
 			if len(in) < 3 {
 				return 0
 			}
