@@ -44,7 +44,7 @@ func (h *History) FetchMissing(ctx context.Context) (missing bool) {
 func (h *History) View(ctx context.Context, name string) (shard.View, *topology.Topology, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	view, body, err := h.fleet.Topology(ctx, name)
+	view, body, err := h.read(ctx, name)
 	if err != nil {
 		return view, nil, err
 	}
@@ -67,6 +67,16 @@ func (h *History) View(ctx context.Context, name string) (shard.View, *topology.
 	return view, t, nil
 }
 
+// read returns a shard's view and its encoded topology, unless that is another cluster's. The fleet checks only new
+// sessions, and a dump may be loaded under the open ones.
+func (h *History) read(ctx context.Context, name string) (shard.View, []byte, error) {
+	view, body, err := h.fleet.Topology(ctx, name)
+	if err == nil {
+		err = h.inbox.deps.Identity.OwnsShard(body)
+	}
+	return view, body, err
+}
+
 // epoch returns the last epoch heard from a shard, or 0.
 func (h *History) epoch(name string) uint64 {
 	view, _ := h.fleet.Confirmation(name).View()
@@ -77,7 +87,7 @@ func (h *History) epoch(name string) uint64 {
 func (h *History) copyOn(ctx context.Context, name string) *topology.Topology {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	_, body, err := h.fleet.Topology(ctx, name)
+	_, body, err := h.read(ctx, name)
 	if err == nil {
 		var t *topology.Topology
 		if t, err = topology.Decode(body, h.inbox.topology.Current()); err == nil {
