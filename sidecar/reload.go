@@ -181,12 +181,16 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config, asked bool)
 	known.Replace(next.Set())
 	s.peers.SetKeyspaces(next.Set().Keyspaces())
 	s.loaded.store(next, access)
+	warnOfDoubts(next, s.log)
 	s.admin.SetTokens(string(next.Admin.Token), string(next.Admin.MetricsToken))
 	if touches(changed, "catalog.dsn") {
 		s.catalog.SetDSN(string(next.Catalog.DSN))
 		s.feed.Suspect()
 	}
 	s.applyServers(nil)
+	if touches(changed, "catalog", "shards", "caches") {
+		s.starter.RecordAddresses(ctx, next, s.topology.Current())
+	}
 	s.starter.RefreshProblems(ctx, added)
 	if s.postgres != nil {
 		s.supplier.Now(ctx) // for new users and keyspaces

@@ -10,6 +10,7 @@ import (
 
 type clusterCmd struct {
 	Upgrade clusterUpgradeCmd `cmd:"" help:"Raise the cluster format once all sidecars support it. This cannot be undone."`
+	Fork    clusterForkCmd    `cmd:"" help:"Make a dump or snapshot of the databases a cluster of its own."`
 }
 
 type clusterUpgradeCmd struct {

@@ -51,7 +51,7 @@ type cli struct {
 
 	RestorePoint restorePointCmd `cmd:"" group:"shards" help:"Create a consistent restore point on all shards and the catalog."`
 
-	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the cluster format."`
+	Cluster    clusterCmd    `cmd:"" group:"other" help:"Upgrade the cluster format, or fork a copy."`
 	Loadtest   loadtestCmd   `cmd:"" group:"other" help:"Run a load test that checks every value it reads."`
 	Simulate   simulateCmd   `cmd:"" group:"other" help:"Compare how many keys different hashing schemes move."`
 	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`

@@ -47,7 +47,7 @@ func (c *uninstallCmd) Run(ctx context.Context, env *environment) error {
 		fmt.Fprintln(env.stdout, "This was a dry run: nothing was changed.")
 		return nil
 	case !c.Yes:
-		if err := askToUninstall(ctx, env); err != nil {
+		if err := askForYes(ctx, env, "Type yes to remove all this: "); err != nil {
 			return err
 		}
 	}
@@ -84,9 +84,9 @@ func printUninstallPlan(w io.Writer, plan *uninstall.Plan) {
 // longestAnswer bounds what is read of the answer, in bytes.
 const longestAnswer = 256
 
-// askToUninstall returns nil if the next line of standard input is "yes".
-func askToUninstall(ctx context.Context, env *environment) error {
-	fmt.Fprint(env.stdout, "Type yes to remove all this: ")
+// askForYes returns nil if the next line of standard input is "yes".
+func askForYes(ctx context.Context, env *environment, prompt string) error {
+	fmt.Fprint(env.stdout, prompt)
 	defer fmt.Fprintln(env.stdout)
 	answer := make(chan string, 1)
 	go func() { // a read of standard input cannot be cancelled

@@ -49,8 +49,9 @@ type database struct {
 
 	app *sqlApp // nil: without --sql
 
-	sessions   int                // the shard's max_connections; 0 before the survey
-	cluster    *topology.Topology // of the catalog that it holds; nil: none
+	sessions   int                   // the shard's max_connections; 0 before the survey
+	cluster    *topology.Topology    // of the catalog that it holds; nil: none
+	copy       *deployment.CopyError // nil unless it is a copy of that cluster's database
 	server     pgcatalog.Server
 	unfollowed string // why changes of other programs cannot be followed, and the cure; empty: they can
 	tables     []table
@@ -59,6 +60,9 @@ type database struct {
 
 // shardName returns the name under which the file lists the database: the one that its cluster has for it, if any.
 func (db *database) shardName() string {
+	if db.copy != nil && db.copy.CatalogShard() != "" {
+		return db.copy.CatalogShard()
+	}
 	if db.cluster != nil {
 		for _, sh := range db.cluster.Shards {
 			if sh.DSN == config.DSN(db.dsn).Bare() {

@@ -68,6 +68,9 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	}
 	d.placeKeys()
 	d.keep = d.whole || d.hasKeys()
+	if err := d.findCopy(ctx); err != nil {
+		return nil, err
+	}
 	d.warnOfCluster()
 	d.warnOfDatabases()
 	d.warnOfServers()
@@ -224,6 +227,9 @@ func (d *draft) steps() []Step {
 		} else {
 			add("", "Restart PostgreSQL.")
 		}
+	}
+	if d.isCopy() {
+		add(d.command("cluster", "fork"), "makes the copy a cluster of its own")
 	}
 	add(d.command("doctor"), "what will be installed, and what is missing")
 	if d.pool != nil {

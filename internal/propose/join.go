@@ -34,6 +34,10 @@ func (d *draft) warnOfCluster() {
 	if t == nil {
 		return
 	}
+	if d.isCopy() {
+		d.warnOfCopy()
+		return
+	}
 	d.warnf("the database holds the catalog of a ringside cluster already. A sidecar with this file joins it, and " +
 		"uses its servers and its records of tables: prefer the file that its sidecars have")
 	var lacking []string

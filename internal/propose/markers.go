@@ -48,6 +48,9 @@ func (d *draft) joinedCluster() string {
 
 // isForeign reports whether the server's marker is of a cluster that a sidecar with this draft would not join.
 func (d *draft) isForeign(s server) bool {
+	if d.isCopy() {
+		return false // `cluster fork` chooses the id, and names such servers
+	}
 	return s.marker.Cluster != "" && s.marker.Cluster != d.joinedCluster()
 }
 

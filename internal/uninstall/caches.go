@@ -70,6 +70,11 @@ func (s *survey) openCaches(ctx context.Context) {
 				"correct it, or take it out of the file", c.Name, c.Addr, err)
 		}
 	}
+	s.judgeCaches()
+}
+
+// judgeCaches decides whose each open server is.
+func (s *survey) judgeCaches() {
 	cluster := s.identity()
 	for _, c := range s.caches {
 		switch m := c.marker; {

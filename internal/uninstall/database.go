@@ -82,7 +82,7 @@ func (s *survey) openCatalog(ctx context.Context) bool {
 		return false
 	}
 	if s.catalog, db.catalog = db, true; db.asCatalog.topology != nil {
-		if err := s.d.CheckCluster(ctx, db.asCatalog.topology); err != nil {
+		if err := s.d.CheckCluster(ctx, db.asCatalog.topology); err != nil && !errors.As(err, &s.copy) {
 			s.plan.refuse("%v", err)
 			return false
 		}

@@ -36,7 +36,7 @@ func (s *survey) refuseUnfinishedWork(ctx context.Context) {
 	if t == nil {
 		return
 	}
-	if t.Changing() {
+	if t.Changing() && s.copy == nil { // a copy has none of those cache servers
 		s.plan.refuse(changing)
 	}
 	for _, table := range t.Tables() {
@@ -119,7 +119,7 @@ func (s *survey) locateRows(ctx context.Context) {
 		s.plan.refuse("rows lie on several shards, %s: start a sidecar, run `ringside shard weight NAME 0` for %s, "+
 			"`ringside override clear KEY` for each override, and then `ringside move start --wait`",
 			strings.Join(filled, " and "), some(others))
-	} else if holder != "" {
+	} else if holder != "" && s.copy == nil { // a copy may lack shards
 		s.plan.tell("all rows are on %s", holder)
 	}
 }

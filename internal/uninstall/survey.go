@@ -22,8 +22,9 @@ type survey struct {
 	d    *deployment.Deployment
 	plan Plan
 
-	topology  *topology.Topology // nil: none is stored
-	catalog   *database          // nil: the configuration has none. It is the first of databases.
+	topology  *topology.Topology    // nil: none is stored
+	copy      *deployment.CopyError // nil: the databases are the cluster's own
+	catalog   *database             // nil: the configuration has none. It is the first of databases.
 	databases []*database
 	caches    []*cacheServer
 }
@@ -48,12 +49,11 @@ func (s *survey) run(ctx context.Context) {
 	if s.d.Config.Catalog.DSN != "" && !s.openCatalog(ctx) {
 		return
 	}
-	s.openShards(ctx)
-	if newer := s.newerCopy(); newer != nil { // the catalog was lost, or restored from a backup
-		s.topology = newer
-		s.openShards(ctx)
+	if s.copy == nil {
+		s.openCluster(ctx)
+	} else if !s.openCopy(ctx) {
+		return
 	}
-	s.openCaches(ctx)
 	s.refuseWhileSidecarsRun(ctx)
 	for _, c := range s.caches {
 		s.planCache(ctx, c)
@@ -67,6 +67,15 @@ func (s *survey) run(ctx context.Context) {
 		s.locateKeys()
 	}
 	s.planDataDir(saved)
+}
+
+func (s *survey) openCluster(ctx context.Context) {
+	s.openShards(ctx)
+	if newer := s.newerCopy(); newer != nil { // the catalog was lost, or restored from a backup
+		s.topology = newer
+		s.openShards(ctx)
+	}
+	s.openCaches(ctx)
 }
 
 // planDataDir plans to remove the saved topology, and the temporary files of saves that were interrupted.

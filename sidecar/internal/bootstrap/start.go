@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
@@ -83,8 +84,12 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		}
 		return s.create(ctx, nil)
 	}
+	d, err := deployment.New(s.Config)
+	if err != nil {
+		return nil, err
+	}
 	s.endTurn = s.awaitTurn(ctx)
-	t, err := s.loadOrCreate(ctx, saved)
+	t, err := s.loadChecked(ctx, d, saved)
 	began := time.Now()
 	for tries := 1; saved == nil && errors.Is(err, catalog.ErrUnavailable) && ctx.Err() == nil; tries++ {
 		// A server that answers that it is full, or starting, is probably a shard's too, and gets no further sessions.
@@ -103,16 +108,21 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		s.Log.Warn("the catalog does not answer in time: asking again", "error", err)
 		pause := wait.BackoffAfter(tries, firstCatalogRetry, lastCatalogRetry)
 		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
-		t, err = s.loadOrCreate(ctx, saved)
+		t, err = s.loadChecked(ctx, d, saved)
 	}
 	if err == nil {
-		return t, s.checkCatalog(ctx, t)
+		return t, nil
 	}
 	if _, invalid := errors.AsType[config.Errors](err); invalid {
 		return nil, err
 	}
 	if foreign, ok := errors.AsType[*foreignShardError](err); ok && (saved == nil || saved.ID() != foreign.cluster.ID) {
 		return nil, s.Config.At(s.shardPath(foreign.shard), foreign)
+	}
+	if saved != nil && !d.Recognizes(ctx, saved) {
+		return nil, s.Config.At("catalog.dsn", fmt.Errorf("the catalog cannot be asked, and the topology in %s has none "+
+			"of this file's servers, as on a copy of another machine: start the catalog, or list the cluster's cache "+
+			"servers: %w", s.Config.DataDir, err))
 	}
 	if saved != nil {
 		s.Log.Warn("the catalog cannot be asked: starting with the topology kept from the last time",

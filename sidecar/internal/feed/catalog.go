@@ -164,7 +164,8 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 	t, err := decodeRecord(record, known)
 	if err == nil && known != nil && !known.Identity().SameCluster(t.Identity()) {
 		err := fmt.Errorf("the catalog is that of %v, and this sidecar is of %v: fix catalog.dsn or, to join that cluster, "+
-			"delete the file topology in data_dir and restart", t.Identity(), known.Identity())
+			"delete the file topology in data_dir and restart. If a dump has replaced the database, stop its sidecars and "+
+			"run `ringside cluster fork`", t.Identity(), known.Identity())
 		c.foreign.Store(&err)
 		return nil, err
 	}
