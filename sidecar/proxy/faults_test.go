@@ -186,7 +186,8 @@ func TestUpstreamsThatMisbehave(t *testing.T) {
 	good := b.keyOn("c1", 0)
 	w := b.dial()
 	for server, want := range map[string]string{
-		"c2": "no reply in time", "c3": "dial tcp", "c4": "lookup " + noHost, "c5": "address not an address",
+		"c2": "no reply in time", "c3": "dial tcp", "c4": "dial tcp: lookup " + noHost,
+		"c5": "dial tcp: address not an address",
 	} {
 		if got := w.do("GET " + b.keyOn(server, 0)); !strings.HasPrefix(got, "-CACHEDOWN "+server+" "+want) {
 			t.Errorf("%s: %q", server, got)
