@@ -20,30 +20,28 @@ import (
 	"ringside/systemtest/history"
 )
 
-// proofConfig is what the sidecars of a proof have beyond localcluster's own. A sidecar that cannot ask a shard refuses to use the cache for its rows: by
-// default it serves what is cached, since a shard that is down takes no writes; but here it is only the sidecar that is cut off, or was stopped.
-// RINGSIDE_UNREACHABLE=serve shows what that costs.
+// proofConfig is what the sidecars of a proof have beyond the settings of init.
 //
 // Half of the runs are with strict, in which a write that is under way is hidden from everybody, or shown to everybody, from its commit on. With bounded a
 // reader may see it and the next one not yet, until it is acknowledged.
 func proofConfig(strict bool) string {
-	consistency := "bounded"
 	if strict {
-		consistency = "strict"
+		return "consistency: strict\n"
 	}
-	return "when_shard_unreachable: " + cmp.Or(os.Getenv("RINGSIDE_UNREACHABLE"), "refuse") + "\nverify_rate: 0\nconsistency: " + consistency + "\n"
+	return ""
 }
 
 // proofSeeds returns the seeds to run. A seed also chooses the mode: an even one is strict, an odd one bounded with a
 // replica, and the log is followed if the remainder by 4 is 0 or 1. The short run has two fixed seeds, which between
-// them cover both values of both choices. The long run has a fresh one.
+// them cover both values of both choices. The long run has two fresh ones: one of any mode, and one of the mode
+// that the file of init has.
 func proofSeeds(t *testing.T) []uint64 {
 	t.Helper()
 	if seed, given := givenSeed(t); given {
 		return []uint64{seed}
 	}
 	if os.Getenv("RINGSIDE_PROOF") != "" {
-		return []uint64{rand.Uint64N(1_000_000)}
+		return []uint64{rand.Uint64N(1_000_000), 4*rand.Uint64N(250_000) + 1}
 	}
 	return []uint64{1, 2}
 }
@@ -80,7 +78,7 @@ func TestProof(t *testing.T) {
 	}
 	for i, seed := range proofSeeds(t) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
-			if i > 0 {
+			if i > 0 && !asked {
 				rig.Soak(t)
 			}
 			prove(t, seed, false, rig.Size(8*time.Second, 15*time.Second))
@@ -225,10 +223,11 @@ func chosen(t *testing.T, all []lane) (some []lane) {
 	return some
 }
 
-// proofCluster starts a cluster whose sidecars can be made to fail from within.
+// proofCluster starts a cluster with the settings of init, whose sidecars can be made to fail from within.
 func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *network) {
 	t.Helper()
 	r := newNetwork(t)
+	proposed := settingsOfInit(t)
 	c := own(t, func(o *localcluster.Options) {
 		o.Binary, o.Env, o.Sidecars, o.Config = rig.FailingProgram(t), r.env, 3, config
 		o.Pprof = true // for keepState
@@ -236,6 +235,7 @@ func proofCluster(t *testing.T, config string, changes ...func(*localcluster.Opt
 		for _, change := range changes {
 			change(o)
 		}
+		proposed.apply(o)
 	})
 	noteWrites(t, c)
 	return c, r
