@@ -132,7 +132,7 @@ near_scripts: all                 # named: a script waits only if a key or an ar
 view_ttl: 1s
 
 # docs/design/consistency.md explains these three.
-when_shard_unreachable: serve     # serve or refuse
+when_shard_unreachable: serve     # serve or refuse; `ringside init` writes refuse
 when_cache_unreachable: auto      # auto, error or close: see docs/guides/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
