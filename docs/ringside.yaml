@@ -55,7 +55,7 @@ admin:
   pprof: false                    # serve Go profiles at /debug/pprof/
 
 gossip:
-  listen: "0.0.0.0:7946"          # 0.0.0.0 advertises the first private address
+  listen: "0.0.0.0:7946"          # 0.0.0.0 advertises the first private address, IPv4 before IPv6
   advertise: "10.1.2.3:7946"      # default: the listen address. Set it behind NAT
   join: ["ringside.svc:7946"]     # default: none. Names are resolved at each attempt
   keys: ["env:GOSSIP_KEY"]        # default: none. Base64 of 16, 24 or 32 bytes; the first encrypts
