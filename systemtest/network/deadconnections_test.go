@@ -106,6 +106,33 @@ func TestTheSlotsOfAVanishedBusyPodAreFreed(t *testing.T) {
 	healthy.pod.awaitStatus(allIsWell)
 }
 
+// The polls reconnect before the shard counts as silent, so no liveness check of the shard finds the dead sessions.
+func TestIdleSessionsThatAFirewallForgotAreNotReused(t *testing.T) {
+	t.Parallel()
+	rig.Soak(t)
+	c := startCluster(t, layout{pods: 1, caches: 1, shards: 1})
+	p, shard := c.pods[0], viewSessions(c.pods[0], c.shards[0])
+	shard.fillPool(10)
+
+	c.forgetConnections([]*host{p.host}, c.others(p.host))
+	forgotten := time.Now()
+	rig.Await(t, "the polls have a new session", func() (found bool) {
+		const sql = `select exists (select from pg_stat_activity where client_addr = $1 and backend_start > $2
+			and application_name = 'ringside' and query_start > backend_start + interval '1 s')`
+		rig.Must(t, shard.direct.QueryRow(t.Context(), sql, p.addr, forgotten).Scan(&found))
+		return found
+	})
+
+	for i := range 3 {
+		conn := p.connect(sqlPort)
+		brief, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+		if err := conn.PgConn().Exec(brief, "begin; select pg_sleep(0)").Close(); err != nil {
+			t.Errorf("new client %d: %v", i+1, err)
+		}
+		cancel()
+	}
+}
+
 func TestAFirewallThatForgetsLeavesNoClientHanging(t *testing.T) {
 	t.Parallel()
 	rig.Soak(t)
