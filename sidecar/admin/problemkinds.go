@@ -155,10 +155,6 @@ const (
 	SQLPolicy ProblemKind = "sql_policy"
 	// A trigger, rule, default or constraint may need other shards; only a warning while no write is refused for it.
 	SQLCode ProblemKind = "sql_code"
-	// A sidecar has stopped polling a shard, and its SQL sessions still hold connection slots.
-	sqlStranded ProblemKind = "sql_stranded"
-	// The last look-up of a server's name has failed.
-	nameUnresolved ProblemKind = "name_unresolved"
 )
 
 // severity orders the kinds: first what makes requests fail, then what makes rows stale or slow, then what keeps the
@@ -169,7 +165,7 @@ var severity = [...]ProblemKind{
 	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
-	sqlStranded, nameUnresolved,
+	"sql_stranded", "name_unresolved", // package operator declares these
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	ShardUncached, CatalogBehind,

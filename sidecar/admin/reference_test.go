@@ -80,7 +80,8 @@ var getRoutes = map[string]struct{ fields, text string }{
 	"/":        {"", "Redirects to `/ring`."},
 	"/healthz": {"", "Liveness, as text. Needs no token."},
 	"/readyz": {"", "Readiness, as text: 503 while the sidecar starts or stops, and 200 in between, whichever servers are " +
-		"down. Needs no token, but only a client that may read is told the reason of a 503."},
+		"down. With the SQL port, the start lasts while the home shard answers but cannot be set up. " +
+		"Needs no token, but only a client that may read is told the reason of a 503."},
 	"/metrics":      {"", "[Prometheus metrics](metrics.md). Also accepts `admin.metrics_token`."},
 	"/debug/pprof/": {"", "Go profiles, if `admin.pprof` is set."},
 	"/topology":     {"", "The topology in its canonical, stored form."},

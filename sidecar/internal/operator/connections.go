@@ -12,10 +12,11 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Package admin describes and ranks these kinds.
 const (
+	// A sidecar has stopped polling a shard, and its SQL sessions still hold connection slots.
+	sqlStranded admin.ProblemKind = "sql_stranded"
+	// The last look-up of a server's name has failed.
 	nameUnresolved admin.ProblemKind = "name_unresolved"
-	sqlStranded    admin.ProblemKind = "sql_stranded"
 )
 
 // connectionProblems reports the names of servers that do not resolve, and the sessions that silent sidecars hold.
