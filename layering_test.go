@@ -187,7 +187,7 @@ func floors() map[string]place {
 			"internal/deployment", "internal/display", "internal/sentinel",
 		}, offline},
 		"internal/fork": {4, []string{
-			"cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",
+			"ring", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",
 			"internal/deployment", "internal/durability", "internal/pgpool",
 		}, offline},
 		"internal/uninstall": {4, []string{

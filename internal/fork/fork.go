@@ -57,7 +57,10 @@ func Prepare(ctx context.Context, d *deployment.Deployment) (*Plan, error) {
 		epoch = max(epoch, s.Marker.Epoch+1)
 	}
 	p.Next, err = combine(d.Config, rows, keys, epoch)
-	return p, err
+	if err != nil {
+		return nil, err
+	}
+	return p, p.checkRows(ctx)
 }
 
 func findCopy(ctx context.Context, d *deployment.Deployment) (*deployment.CopyError, error) {

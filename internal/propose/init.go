@@ -197,7 +197,9 @@ func (d *draft) summary() string {
 	if first < keys {
 		text += fmt.Sprintf(" (%d in database 0)", first)
 	}
-	if db := d.database; d.app() != nil {
+	if db := d.database; d.isCopy() {
+		text += ", and a copy of a cluster's database"
+	} else if d.app() != nil {
 		text += fmt.Sprintf(", and %s, %d of them to be cached",
 			count(len(db.app.cacheable)+len(db.app.passed), "table"), len(db.cachedFromStart()))
 	} else if db != nil {

@@ -103,6 +103,27 @@ func TestACopyOfSeveralShardsLeavesTheOriginalAlone(t *testing.T) {
 	restored.want("production", "production")
 }
 
+func TestCopiesOfShardsThatDoNotFitAreNotForked(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	p := startProduction(t, rig.OwnPostgres(t, nil), 2)
+	before := p.dump()
+	p.First().MustRun("move", "start", "--vnodes", "0-16383", "--to", "s1", "--wait")
+	after := p.dump()
+	fork := func(dsns ...string) rig.Result {
+		return newSite(t, newCaches(t), dsns...).command("cluster", "fork", "--yes")
+	}
+	fork(before[0], after[1]).Fails("nothing was changed", "0 of the shards own vnode 0")
+	fork(after[0], before[1]).Fails("nothing was changed", "2 of the shards own vnode 0")
+
+	// A dump through the SQL port has the rows of all shards, which a restore loads before it creates the triggers.
+	ofSecond := textAt(t, before[1], "select json_agg(users)::text from users")
+	execAt(t, before[0], `alter table users disable trigger all;
+		insert into users select * from json_populate_recordset(null::users, '`+ofSecond+`')`)
+	fork(before...).Fails("nothing was changed", "users has rows of other shards")
+	fork(after...).Succeeds("The copy is now")
+}
+
 func TestACopyWhoseFileKeepsAServerOfTheOriginal(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
