@@ -8,8 +8,13 @@ import (
 	"ringside/internal/rig"
 )
 
+const resultHits = "ringside_sql_result_hits_total"
+
 // cachedResult is a query of the home table notices, whose results a cluster of format 3 caches.
-type cachedResult struct{ rows int }
+type cachedResult struct {
+	rows    int
+	variant int // a literal in the query, which changes its key and not its result
+}
 
 // newCachedResult creates the table. The caller has it cached.
 func newCachedResult(t *testing.T, c *cluster) *cachedResult {
@@ -30,7 +35,8 @@ func (r *cachedResult) write(t *testing.T, dsn string) {
 // read returns an error unless a sidecar gives the present result.
 func (r *cachedResult) read(t *testing.T, s *rig.Sidecar) error {
 	t.Helper()
-	if got := query(t, s.DSN(), "select count(*)::text from notices"); !slices.Equal(got, []string{fmt.Sprint(r.rows)}) {
+	sql := fmt.Sprintf("select count(*)::text from notices where n + %d > 0", r.variant)
+	if got := query(t, s.DSN(), sql); !slices.Equal(got, []string{fmt.Sprint(r.rows)}) {
 		return fmt.Errorf("%s counts %q notices, want %d", s.Name, got, r.rows)
 	}
 	return nil
@@ -39,11 +45,25 @@ func (r *cachedResult) read(t *testing.T, s *rig.Sidecar) error {
 // awaitHit reads until the cache answers. Every answer must be right, the first one too.
 func (r *cachedResult) awaitHit(t *testing.T, s *rig.Sidecar) {
 	t.Helper()
-	const hits = "ringside_sql_result_hits_total"
-	before := s.Metric(hits)
+	before := s.Metric(resultHits)
 	rig.Await(t, "a hit of "+s.Name, func() bool {
 		rig.Must(t, r.read(t, s))
-		return s.Metric(hits) > before
+		return s.Metric(resultHits) > before
+	})
+}
+
+// awaitShared waits until other answers from an entry that only filler can have stored. A key has the stamp of the
+// catalogs, so the sidecars share none until both have noticed the upgrade of the schema.
+func (r *cachedResult) awaitShared(t *testing.T, filler, other *rig.Sidecar) {
+	t.Helper()
+	rig.Await(t, other.Name+" uses a result that "+filler.Name+" has stored", func() bool {
+		r.variant++
+		r.awaitHit(t, filler)
+		before := other.Metric(resultHits)
+		rig.Must(t, r.read(t, other))
+		shared := other.Metric(resultHits) > before
+		r.awaitHit(t, other) // a statement that only misses would bypass the cache
+		return shared
 	})
 }
 
@@ -66,12 +86,7 @@ func TestBothBuildsShareCachedResults(t *testing.T) {
 			result.awaitHit(t, other)
 			result.write(t, other.DSN())
 			result.awaitHit(t, filler)
-			const stored = "ringside_sql_result_stored_bytes_total"
-			before := other.Metric(stored)
-			result.awaitHit(t, other)
-			if other.Metric(stored) != before {
-				t.Errorf("%s does not use the result that %s has stored", other.Name, filler.Name)
-			}
+			result.awaitShared(t, filler, other)
 		}
 
 		// The release still reads the WAL, which the upgraded trigger writes.
