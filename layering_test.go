@@ -130,7 +130,7 @@ func floors() map[string]place {
 			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
 		}, "it knows the protocol of one session, and no transaction"},
 		"sidecar/pgwire/internal/txn": {6, append([]string{
-			"internal/unique",
+			"internal/unique", "internal/sql/cacheable",
 			"internal/check", "internal/tabletoken",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",

@@ -150,7 +150,7 @@ func (c *Cluster) NewSide() *Side {
 		LockTimeout: 10 * time.Second, QueueWait: 10 * time.Second, AdminTimeout: time.Minute, Keyspaces: c.Keyspaces,
 	}, s.reg, log)
 	s.Topology, s.Cache, s.Fleet = &topology.Holder{}, entries, fleet
-	s.Inbox = feed.NewInbox(feed.InboxDeps{Topology: s.Topology, HasCatalog: true, Log: log})
+	s.Inbox = feed.NewInbox(feed.InboxDeps{Topology: s.Topology, Identity: &feed.Identity{}, HasCatalog: true, Log: log})
 	s.History = feed.NewHistory(s.Inbox, fleet)
 	fleet.OnView(s.Inbox.OnView)
 	if err := fleet.Apply(c.Shards); err != nil {
