@@ -227,7 +227,8 @@ func (c *comparison) useShard(s shardState) { c.shard, c.served, c.loaded = s, s
 
 func (c *comparison) useCaches(states []CacheState) {
 	c.Caches = states
-	for _, s := range states {
+	for i, s := range states {
+		c.sameMaster = c.sameMaster || c.followsUnlocated(c.d.Config.Caches[i], s)
 		c.knownCache = c.knownCache || c.known.hasAny(digests(s.Addr))
 		c.sameProcess = c.sameProcess || s.IsProcessOf(c.Topology)
 		c.sidecarsRun = c.sidecarsRun || s.hasSidecarsOf(c.Topology)
@@ -246,6 +247,17 @@ func (c *comparison) useCaches(states []CacheState) {
 		}
 	}
 	c.incomplete = len(c.unlisted) > 0
+}
+
+// followsUnlocated is evidence.sameMaster for one server of the file.
+func (c *comparison) followsUnlocated(listed config.Cache, s CacheState) bool {
+	i := c.Topology.CacheIndex(listed.Name)
+	if i < 0 || listed.Sentinel == nil {
+		return false
+	}
+	theirs := c.Topology.Caches[i]
+	unlocated := s.Addr == "" || theirs.Addr == topology.UnknownAddr(theirs.Name)
+	return unlocated && theirs.Sentinel.Master == listed.Sentinel.Master
 }
 
 // checkShards fails if the file has the cluster's own catalog, and a copy of a shard that is still in use at its first

@@ -21,6 +21,8 @@ type evidence struct {
 
 	sameProcess bool // one of the file's cache servers is a process that the topology names
 	sidecarsRun bool // sidecars of the cluster are connected to one of them
+	// sameMaster says that the file and the topology follow one master of Sentinels, whose address one of them lacks.
+	sameMaster bool
 }
 
 // verdict says why a database counts as a copy.
@@ -52,6 +54,8 @@ func (e evidence) decide() verdict {
 	inPlace := !e.newDatabase && !e.loaded
 	switch {
 	case e.settled(), inPlace && e.sameProcess:
+		return noCopy
+	case inPlace && e.sameMaster && !e.recorded: // as at a first start before the Sentinels: nothing is known to differ
 		return noCopy
 	case e.newCache && !e.knownCache && !e.sameProcess:
 		return otherCaches

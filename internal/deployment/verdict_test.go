@@ -70,3 +70,17 @@ func TestAnAddressIsKnownHoweverItIsWritten(t *testing.T) {
 		t.Error("the name of a master makes other Sentinels known")
 	}
 }
+
+func TestSilentSentinelsAloneMakeNoCopy(t *testing.T) {
+	for e, want := range map[evidence]verdict{
+		{}:                  noCopy,
+		{recorded: true}:    otherCaches,
+		{loaded: true}:      otherCaches,
+		{newDatabase: true}: otherCaches,
+	} {
+		e.newCache, e.sameMaster, e.incomplete = true, true, true
+		if got := e.decide(); got != want {
+			t.Errorf("%+v: got %d, want %d", e, got, want)
+		}
+	}
+}
