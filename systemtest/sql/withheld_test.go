@@ -35,8 +35,9 @@ func managedServers(t *testing.T, shards int, walLevel string) *cluster {
 
 // withhold makes calls of some functions fail with an SQLSTATE on every shard.
 func (c *cluster) withhold(code string, functions ...string) {
+	// PL/pgSQL refuses an argument that has the name of a result, as the slot's does.
 	change := `format('create or replace function pg_catalog.%s(%s) returns %s language plpgsql strict as %L', p.proname,
-		pg_get_function_arguments(p.oid), pg_get_function_result(p.oid),
+		regexp_replace(pg_get_function_arguments(p.oid), '^slot_name ', ''), pg_get_function_result(p.oid),
 		format('begin raise sqlstate %L using message = %L; end', '` + code + `', p.proname || ' is not offered'))`
 	switch code {
 	case "42501":
