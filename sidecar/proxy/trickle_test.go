@@ -31,7 +31,7 @@ func trickle(c net.Conn, text string) {
 // A server that sends a long reply in pieces is not silent, also where the reply is gathered first.
 func TestLongReplyInPiecesIsNoSilence(t *testing.T) {
 	rig.Slow(t)
-	t.Parallel() // it waits
+	// Not parallel: the sender is in this process, and would be silent while other tests hold that up.
 	reply := "*1\r\n" + bulk(strings.Repeat("x", 300_000))
 	s := fake(t, func(args []string) string {
 		if args[0] == "HGETALL" {
@@ -66,7 +66,7 @@ func TestLongRequestIsTakenSlowly(t *testing.T) {
 // A client that sends a long value in pieces is not idle.
 func TestLongRequestInPiecesIsNoIdleness(t *testing.T) {
 	rig.Slow(t)
-	t.Parallel() // it waits
+	// Not parallel: the sender is in this process, and would be silent while other tests hold that up.
 	b := start(t, 1, func(c *Config) { c.ClientIdle = trickleLimit })
 	request := string(resp.AppendCommandString(nil, "SET", "k", strings.Repeat("x", 300_000)))
 	w := b.dial()
