@@ -79,6 +79,10 @@ func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, s Signals) (err
 	if reaps && !Shared(conn) {
 		m.reaper.round(ctx, p, conn)
 	}
+	othersMayLackPools := Shared(conn) || s.Starving || p.TakesTurns()
+	if (own.denied || m.orphans.watching()) && !othersMayLackPools {
+		m.orphans.round(ctx, p, conn)
+	}
 	return nil
 }
 

@@ -33,7 +33,8 @@
 // One that finds no slot free waits on the server, and signals how many sessions its sidecar has (demand.go). The
 // probes of the others see that (arbiter.go), and those that have more yield (claim.go). A few sidecars also look for a
 // frozen one, whose clients' transactions they end (reaper.go), and for a vanished one, whose sessions they end
-// (stranded.go). A sidecar ends its own sessions if their connections have died unnoticed by the server (deadpath.go).
+// (stranded.go, orphans.go). A sidecar ends its own sessions if their connections have died unnoticed by the server
+// (deadpath.go).
 //
 // # More sidecars than slots
 //

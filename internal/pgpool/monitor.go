@@ -30,6 +30,7 @@ type Monitor struct {
 
 	auditedAt time.Time
 	reaper    reaper
+	orphans   orphanReaper
 	warned    bool // of the present shortfall
 }
 

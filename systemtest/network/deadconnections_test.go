@@ -106,6 +106,26 @@ func TestTheSlotsOfAVanishedBusyPodAreFreed(t *testing.T) {
 	healthy.pod.awaitStatus(allIsWell)
 }
 
+func TestTheSuccessorOfALonePodGetsItsSlots(t *testing.T) {
+	t.Parallel()
+	rig.Soak(t)
+	c := newCluster(t, layout{pods: 2, caches: 1, shards: 1})
+	gone, successor := viewSessions(c.pods[0], c.shards[0]), viewSessions(c.pods[1], c.shards[0])
+	gone.pod.start()
+	const sessions = 40 // more than half of the slots
+	finish, _ := gone.occupy(sessions)
+
+	c.isolate(gone.pod.host)
+	finish()
+	gone.await(noticedWithin, 0, "application_name = 'ringside'")
+	gone.await(rig.Limit, sessions, "application_name = 'ringside sql'")
+
+	successor.pod.start()
+	finish, _ = successor.occupy(sessions)
+	finish()
+	gone.await(rig.Limit, 0, "application_name = 'ringside sql'")
+}
+
 // The polls reconnect before the shard counts as silent, so no liveness check of the shard finds the dead sessions.
 func TestIdleSessionsThatAFirewallForgotAreNotReused(t *testing.T) {
 	t.Parallel()
