@@ -70,6 +70,27 @@ func TestAPolicySeesTheTenantOfAFunctionThatWasJustMadeDirectly(t *testing.T) {
 	}
 }
 
+func TestASettingOfAnEventTriggerFollowsItsClient(t *testing.T) {
+	c := fewSessions(t)
+	others := newCrowd(c, 1)
+	a, b := connect(t, c.endpoint()), connect(t, c.endpoint())
+	c.admin(0, `create function note_ddl() returns event_trigger language plpgsql
+		as $$ begin perform set_config('app.last_ddl', tg_tag, false); end $$;
+		create event trigger note_ddl on ddl_command_end execute function note_ddl()`)
+	defer c.admin(0, "drop function note_ddl cascade")
+	const show = "select coalesce(nullif(current_setting('app.last_ddl', true), ''), 'none')"
+	for _, step := range []struct{ sql, want string }{
+		{"do $$ begin create table noted (); end $$", "CREATE TABLE"},
+		{"drop table noted", "DROP TABLE"},
+	} {
+		a.exec(step.sql)
+		b.want("none", show)
+		others.shuffle()
+		a.want(step.want, show)
+		a.exec("discard all")
+	}
+}
+
 func TestSettingsOfCodeOnSeveralShards(t *testing.T) {
 	c := twoShards(t)
 	a := connect(t, c.endpoint())

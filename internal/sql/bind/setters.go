@@ -13,6 +13,7 @@ type setterIndex struct {
 	changes  map[objectUse]SettingChanges
 	known    map[objectUse]bool // the calls and reads of all objects
 	indirect []indirectSetter
+	onDDL    SettingChanges // by event triggers
 	all      SettingChanges
 }
 
@@ -123,6 +124,9 @@ func newSetterIndex(c pgcatalog.Snapshot, objects *drawIndex) setterIndex {
 		if changes := x.changes[objectUse{callUse, f.Name}]; changes.Any() {
 			for _, name := range indirectNames(f.Function) {
 				x.indirect = append(x.indirect, indirectSetter{name, changes})
+			}
+			if f.OnDDL { // it has no caller that could give it SQL
+				x.onDDL = x.onDDL.With(SettingChanges{Names: changes.Names, Computed: changes.Computed})
 			}
 		}
 	}
@@ -242,6 +246,9 @@ func (s *Schema) AddIndirectSettingChanges(changes *SettingChanges, text []byte)
 		}
 	}
 }
+
+// SettingChangesOnDDL returns what event triggers may change.
+func (s *Schema) SettingChangesOnDDL() SettingChanges { return s.behavior.setters.onDDL }
 
 // AllSettingChanges returns what any code of the schema may change.
 func (s *Schema) AllSettingChanges() SettingChanges { return s.behavior.setters.all }

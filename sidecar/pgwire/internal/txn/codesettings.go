@@ -108,6 +108,11 @@ func (tx *Transaction) reviewCode(s *Session) {
 	if unlisted {
 		sets.Names = schema.AllSettingChanges().Names
 	}
+	if tx.effects.Has(bind.Alters) {
+		sets = sets.With(schema.SettingChangesOnDDL())
+	} else if tx.effects.Has(bind.Opaque) { // a function may have run DDL, which is no reason to keep each caller's session
+		sets = sets.With(bind.SettingChanges{Names: schema.SettingChangesOnDDL().Names})
+	}
 	if schema != tx.schema || hadMissing {
 		for _, st := range tx.routed.statements {
 			was, _ := st.SettingChanges(tx.schema)
