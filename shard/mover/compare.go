@@ -26,7 +26,8 @@ type comparer struct {
 
 	compared bool               // all rows are equal, but for touched and doubtful
 	touched  map[touch]struct{} // changed since the comparison began; nil: not remembered
-	doubtful []page             // not found equal while they could change
+	doubtful []page             // not found equal while they could change, in too many rows for touched
+	deferred int                // how many rows deferDifferences has added to touched
 	stamped  [2]stamps          // before all rows were compared
 	session  int                // job.sessions when the comparer last started afresh
 }
@@ -61,7 +62,7 @@ func (c *comparer) compareAll(ctx context.Context) error {
 	if err := c.stampTables(ctx); err != nil {
 		return err
 	}
-	c.touched, c.doubtful = nil, nil
+	c.touched, c.doubtful, c.deferred = nil, nil, 0
 	if err := c.copier.catchUp(ctx); err != nil { // a page without pending changes is compared once
 		return err
 	}
@@ -100,7 +101,9 @@ func (c *comparer) compareAll(ctx context.Context) error {
 			}
 		}
 		if len(differ.vnodes) > 0 {
-			c.doubtful = append(c.doubtful, differ)
+			if err := c.deferDifferences(ctx, differ); err != nil {
+				return err
+			}
 		}
 		if err := c.throttle.afterPage(ctx, checking, rows, time.Since(begun)); err != nil {
 			return err
@@ -114,6 +117,36 @@ func (c *comparer) compareAll(ctx context.Context) error {
 		c.setBack(fmt.Sprintf("more than %d rows changed on shard %s during the comparison, so it is repeated: "+
 			"lessen the writes, or %s and move fewer vnodes at a time", maxTouched, c.spec.From, c.cancelling()))
 	}
+	return nil
+}
+
+// maxDeferred leaves room in touched for the rows that change. A table that really differs in more rows must still
+// reach the freeze, which cancels the move.
+const maxDeferred = maxTouched / 2
+
+// deferDifferences leaves the rows in which a page differs to a later comparison. The pages of a tenant that writes
+// without pause are never equal, and all their rows would not fit into any block of writes.
+func (c *comparer) deferDifferences(ctx context.Context, of page) error {
+	hashes, err := onBoth(ctx, c.job, func(ctx context.Context, s *side) (map[string]int64, error) {
+		return of.table.rowsWhere(of.where).hashes(ctx, s.conn)
+	})
+	if err != nil {
+		return err
+	}
+	keys := map[string]struct{}{}
+	for side, own := range hashes {
+		for key, hash := range own {
+			if other, found := hashes[1-side][key]; !found || other != hash {
+				keys[key] = struct{}{}
+			}
+		}
+	}
+	if c.deferred+len(keys) > maxDeferred {
+		c.doubtful = append(c.doubtful, of)
+		return nil
+	}
+	c.deferred += len(keys)
+	c.remember(map[int]map[string]struct{}{of.at: keys})
 	return nil
 }
 
