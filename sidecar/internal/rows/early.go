@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/failpoint"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
@@ -46,6 +47,9 @@ func (e *earlyPoison) lift() {
 
 // poisonGuess returns nil if there is nothing to poison, or the entries are not known without asking the shard.
 func (s *Service) poisonGuess(ctx context.Context, name string, guess *origin.Report) *earlyPoison {
+	if failpoint.Without(failpoint.SQLCommit) {
+		return nil
+	}
 	keys := s.changesOf(guess).keys
 	view, _ := s.Fleet.Confirmation(name).View()
 	by := s.Rule.Topologies.At(view.Epoch)
