@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/deployment"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
@@ -175,8 +176,12 @@ func (d *draft) sqlSteps() (steps []Step) {
 	if db.cluster != nil {
 		return steps
 	}
+	steps = append(steps,
+		Step{Why: "For a second shard (docs/guides/sharding.md), list it as s2 under shards once the sidecar runs, with its password."})
+	if !db.server.NeedsRestart() { // otherwise an earlier step has run the script
+		steps = append(steps, Step{deployment.ScriptCommand(d.fileName(), db.host, db.port), "grants on the first server"})
+	}
 	return append(steps,
-		Step{Why: "For a second shard (docs/guides/sharding.md), list it as s2 under shards once the sidecar runs, with its password."},
 		Step{d.command("doctor", "--script", "--for", "s2") + " | psql -h HOST -U postgres", "on the new server; restart that"},
 		Step{d.command("table", "apply"), "shards the tables as doctor proposes"},
 		Step{d.command("shard", "add", "s2", "--copy-schema", "--move", "--wait"), ""})
