@@ -22,6 +22,9 @@ func TestMoreSidecarsThanSessions(t *testing.T) {
 	sidecars, budget, rounds := rig.Size(4, 12), rig.Size(4, 10), rig.Size(4, 32)
 	pause := rig.Size(200*time.Millisecond, time.Second) // between the statements of one application
 	p := rig.Size(plan{}, plan{defaultLimits: true})
+	if p.defaultLimits { // each statement starts a server process, and query_wait is 3 s
+		rig.Alone(t)
+	}
 	p.maxConnections, p.schema = budget, `create table events (id bigserial, account bigint, primary key (account, id))`
 	for name, pooled := range rig.Size(map[string]bool{"direct": false}, map[string]bool{"direct": false, "pooled": true}) {
 		t.Run(name, func(t *testing.T) {

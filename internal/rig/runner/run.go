@@ -141,7 +141,8 @@ func (r *run) args(s suite) []string {
 	for _, x := range s.tests {
 		names = append(names, x.name)
 	}
-	timeout := map[tier]string{fast: "5m", standard: "45m", soak: "90m"}[r.tier]
+	// A package's time includes its waits for the permits of the whole run.
+	timeout := map[tier]string{fast: "5m", standard: "45m", soak: "4h"}[r.tier]
 	return append([]string{
 		"-test.paniconexit0", "-test.timeout=" + timeout, fmt.Sprint("-test.short=", r.tier == fast),
 		"-test.run=^(" + strings.Join(names, "|") + ")$",
