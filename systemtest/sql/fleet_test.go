@@ -106,6 +106,7 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	stop = traffic.start()
 	for range 90 / surge {
 		f.grow(surge, false)
+		traffic.await(60) // the gossip of joins without a pause would take the processors from the servers
 	}
 	f.AwaitMembers()
 	stop()
