@@ -97,7 +97,7 @@ type Function struct {
 
 	Operators []string `json:"operators"` // the names of those that call it
 	Converts  bool     `json:"converts"`  // a cast or the check of a domain calls it
-	OnDDL     bool     `json:"on_ddl"`    // an event trigger calls it
+	OnDDL     bool     `json:"on_ddl"`    // an event trigger may call it
 
 	// Aliases are other texts by which a statement may call it: a type that it converts to or checks, "::" for such a
 	// built-in type, or ".name" if it takes a row. An implicit cast has the empty text.

@@ -178,7 +178,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'runs_as', case when p.prosecdef then pg_get_userbyid(p.proowner) end, 'operators', x.names,
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
 		'language', l.lanname, 'converts', p.oid in (select function from converter),
-		'on_ddl', p.oid in (select evtfoid from pg_event_trigger where evtenabled <> 'D' and evtevent <> 'login'),
+		'on_ddl', p.prorettype = 'pg_catalog.event_trigger'::regtype,
 		'aliases', (` + aliasesSQL + `),
 		'arguments', case when l.lanname in ('sql', 'plpgsql') and n.nspname <> 'ringside' then (` + argumentsSQL + `) end,
 		'path', (select substr(c, 13) from unnest(p.proconfig) c where c ^@ 'search_path='),

@@ -76,8 +76,11 @@ func TestASettingOfAnEventTriggerFollowsItsClient(t *testing.T) {
 	a, b := connect(t, c.endpoint()), connect(t, c.endpoint())
 	c.admin(0, `create function note_ddl() returns event_trigger language plpgsql
 		as $$ begin perform set_config('app.last_ddl', tg_tag, false); end $$;
-		create event trigger note_ddl on ddl_command_end execute function note_ddl()`)
+		create event trigger note_ddl on ddl_command_end execute function note_ddl();
+		alter event trigger note_ddl disable`)
 	defer c.admin(0, "drop function note_ddl cascade")
+	a.exec("do $$ begin end $$")                      // the sidecar reads the new function
+	c.admin(0, "alter event trigger note_ddl enable") // which changes no stamp of the catalogs
 	const show = "select coalesce(nullif(current_setting('app.last_ddl', true), ''), 'none')"
 	for _, step := range []struct{ sql, want string }{
 		{"do $$ begin create table noted (); end $$", "CREATE TABLE"},
