@@ -25,6 +25,7 @@ type openings struct {
 type opening struct {
 	since    int64     // worker.now when the command first waited for any
 	upstream *upstream // nil: the ring has changed, and it is to be looked for anew
+	last     *upstream // the last value of upstream that was not nil
 	err      error     // why there will be no connection
 	placing  int       // not 0: it waits until this database has a server, see wholeplace.go
 	// Of a command about many servers: the place of this one among them, and how many have been waited for.
@@ -55,7 +56,7 @@ func (op *openings) await(cl *client, c *command, u *upstream) bool {
 		w.turnAway(cl, c, errOpening)
 		return true
 	}
-	o.upstream = u
+	o.upstream, o.last = u, u
 	return false
 }
 
@@ -150,10 +151,14 @@ func (op *openings) reopen() {
 	}
 }
 
-// waitsFor reports whether a command waits for the handshake of u.
+// waitsFor reports whether a command waits for the handshake of u, or has yet to look for another one. Otherwise:
+//
+//  1. The timer of a stalled connection fires, and the worker adopts a new topology, which calls unsettle.
+//  2. The timer finds no command that waits, and closes the connection.
+//  3. The command is woken, and fails.
 func (op *openings) waitsFor(u *upstream) bool {
 	for _, o := range op.waiting {
-		if o.upstream == u {
+		if o.last == u {
 			return true
 		}
 	}

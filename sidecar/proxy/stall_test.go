@@ -82,6 +82,39 @@ func TestPlainCommandsWaitForAKeepServerAndRowsDoNot(t *testing.T) {
 	row.await("GET user:1", bulk(`"cached"`))
 }
 
+func TestAStallOutlastsATopologyThatItsTimerSeesFirst(t *testing.T) {
+	t.Parallel()
+	m := inMotion(t, 1, func(c *Config) { automatic(c); c.Loops = 1 }).place(map[int]string{1: "c1"})
+	unopened := m.in(1)
+	rig.Must(t, m.caches[0].Pause())
+	unopened.send("INCR n")
+	rig.Await(t, "the command waits", func() bool { return m.waitsForConnections() == 1 })
+	m.shortenTimeouts()
+	m.awaitStalls(1)
+
+	content := m.holder.Current().Content()
+	content.Epoch++
+	next, err := topology.New(content)
+	rig.Must(t, err)
+	fired := onLoops(m.server, func(w *worker) bool {
+		for _, u := range w.upstreams {
+			if u.stall != nil {
+				m.holder.Publish(next)
+				u.timer.Stop()
+				u.checkTimeout()
+				return true
+			}
+		}
+		return false
+	})
+	if !fired[0] {
+		t.Fatal("the stall has ended before the topology changed")
+	}
+	m.setReplyTimeout(time.Hour)
+	rig.Must(t, m.caches[0].Resume())
+	unopened.wantNext(":1\r\n")
+}
+
 func TestAStallEnds(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(m *motion, w *wire){
