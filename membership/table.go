@@ -252,13 +252,13 @@ func (t *table) peers() []*member {
 // list returns all members by value, sorted by name.
 func (t *table) list() []Member {
 	out := make([]Member, 0, len(t.members))
-	for _, m := range t.members {
+	for _, name := range slices.Sorted(maps.Keys(t.members)) { // a Member is too large to sort cheaply
+		m := t.members[name]
 		out = append(out, Member{
 			Name: m.name, Addr: m.addr(), Meta: m.meta, Hint: m.rec.Hint, Votes: slices.Clone(m.rec.Votes),
 			State: m.state, Since: m.since, Self: m.name == t.self,
 		})
 	}
-	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	return out
 }
 
