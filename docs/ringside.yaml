@@ -157,7 +157,7 @@ limits:
   # shard_queue_wait + shard_read_timeout + 3 x shard_write_timeout must be below 14.75s.
   shard_connect_timeout: 1s       # per host of the DSN; then SHARDDOWN
   shard_read_timeout: 2s          # at most 4s; then SHARDDOWN
-  shard_write_timeout: 3s         # at most 3s; then SHARDDOWN
+  shard_write_timeout: 3s         # at most 3s; then SHARDDOWN, or TRYAGAIN behind another writer
   shard_lock_timeout: 1s          # wait for one lock, at most 4s; then TRYAGAIN
   move_cutover: 250ms             # pause of writes after which a cut-over is undone: 50ms to 10s
 

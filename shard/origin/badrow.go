@@ -84,6 +84,9 @@ var keyDetail = regexp.MustCompile(`^Key \(("?)([^",()]+)"?\)=`)
 
 // explain turns the error of a transaction, which was rolled back, into a *shard.BadRowError if it will not pass.
 func (w *write) explain(err error) error {
+	if timedOutBehindWriter(err) {
+		return fmt.Errorf("shard %s: the write's time has ended in a wait: %w", w.pool.name, shard.ErrLocked)
+	}
 	t := w.statement.table
 	switch verdictOf(err) {
 	case verdictOutdated:

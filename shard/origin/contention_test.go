@@ -127,3 +127,43 @@ where pid = $1 and not granted`, pid, overdueWait) == "true"
 		t.Errorf("a wait for another lock: %v", err)
 	}
 }
+
+// One wait under a longer LockTimeout stands for many short ones.
+func TestAWriteWhoseTimeEndsBehindOtherWritersIsLocked(t *testing.T) {
+	t.Parallel()
+	for name, write := range map[string]string{"for a row": `INCR r:1 n`, "for a unique value": `SET r:3 {"n":7}`} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newRowFixture(t, Config{WriteTimeout: 3 * time.Second, grace: plenty / 4}, "", []string{"r:{id:int} r"},
+				`create table r (id bigint primary key, n int unique)`, `insert into r values (1, 0)`)
+			f.want(`INCR r:1 n`, "changed") // opens the session
+			f.exec(`begin; select from r for update; insert into r values (2, 7)`)
+			if got := f.do(write); !strings.Contains(got, shard.ErrLocked.Error()) {
+				t.Errorf("got %s", got)
+			}
+			f.exec(`rollback`)
+			f.wantSQL(`select sum(n)::text from r`, "1")
+		})
+	}
+}
+
+func TestAStatementGetsOnlyTheTimeThatItsWriteHasLeft(t *testing.T) {
+	t.Parallel()
+	f := newRowFixture(t, Config{}, "", []string{"r:{id:int} r"},
+		`create table r (id bigint primary key, n int, allowed interval)`, `insert into r values (1, 0)`,
+		`create function note() returns trigger language plpgsql as
+		$$ begin new.allowed := current_setting('statement_timeout'); return new; end $$`,
+		`create trigger note before update on r for each row execute function note()`)
+	f.exec(`begin; lock table r`) // preparing the statement waits
+	var write sync.WaitGroup
+	write.Go(func() { f.want(`INCR r:1 n`, "changed") })
+	rig.Await(t, "it has waited for a second", func() bool {
+		return f.text(waitingSQL+` and waitstart < clock_timestamp() - interval '1s'`) == "1"
+	})
+	f.exec(`commit`)
+	write.Wait()
+	most := f.pools["s1"].cfg.WriteTimeout - time.Second
+	if f.text(`select (allowed <= $1::interval)::text from r`, most) != "true" {
+		t.Errorf("statement_timeout was %s, want at most %v", f.text(`select allowed::text from r`), most)
+	}
+}

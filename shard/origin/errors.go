@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -236,6 +237,18 @@ func isLost(err error) bool {
 		return false
 	}
 	return err != nil && !isTranslated(err) && !pgpool.IsTimeout(err) && !errors.Is(err, puddle.ErrClosedPool)
+}
+
+// tupleWait matches the context that PostgreSQL gives an error while it waits for another writer of a row or a unique
+// value, such as `while locking tuple (0,1) in relation "r"`. The words depend on lc_messages. The position of the
+// tuple comes before any quoted SQL.
+var tupleWait = regexp.MustCompile(`^[^\n"«»]*\(\d+, ?\d+\)`)
+
+// timedOutBehindWriter reports whether the shard has ended a statement that was waiting for another transaction.
+// lock_timeout bounds each wait and not their sum, so behind many short transactions statement_timeout comes first.
+func timedOutBehindWriter(err error) bool {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && !isTranslated(err) && pg.Code == codeQueryCanceled && tupleWait.MatchString(pg.Where)
 }
 
 // tookLonger says in the operator's words that the shard did not answer in time.

@@ -56,6 +56,21 @@ func TestTranslate(t *testing.T) {
 	}
 }
 
+func TestTimedOutBehindWriter(t *testing.T) {
+	for where, want := range map[string]bool{
+		`while inserting index tuple (12,3) in relation "r_n_key"`:            true,
+		"while locking tuple (0,1) in relation \"r\"\nSQL statement \"call\"": true,
+		`beim Sperren von Tupel (0,1) in Relation »r«`:                        true,
+		`SQL statement "select slow(0,1)"`:                                    false,
+		`PL/pgSQL function slow() line 1 at PERFORM`:                          false,
+		``: false,
+	} {
+		if got := timedOutBehindWriter(&pgconn.PgError{Code: codeQueryCanceled, Where: where}); got != want {
+			t.Errorf("%q: got %v", where, got)
+		}
+	}
+}
+
 func TestParseView(t *testing.T) {
 	for detail, want := range map[string]shard.View{
 		"8/2/7": {Epoch: 8, Phase: shard.Active, From: 7}, "0/0/0": {}, "": {}, "8/2": {}, "8/2/x": {}, "8/999/7": {}, "-1/2/7": {}, "1/2/3/4": {},

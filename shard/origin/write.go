@@ -149,6 +149,7 @@ func (w *write) send() error {
 	if w.commit, err = prepare(ctx, conn, commitSQL); err != nil {
 		return err
 	}
+	lock.args[0] = milliseconds(w.timeLeft()) // only now, since preparing may have waited
 
 	w.sent, w.pipeline = time.Now(), newPipeline(ctx, conn)
 	if w.report != nil {
@@ -263,9 +264,10 @@ type query struct {
 }
 
 // fence is how the transaction passes the fence, in two statements: the second one sees all that whoever held the locks before has done.
+// The caller fills in the first argument of lock, the time limit.
 func (w *write) fence() (lock, fence query) {
 	k := &w.op.Key
-	lock = query{lockSQL, []any{milliseconds(w.pool.cfg.WriteTimeout), milliseconds(w.pool.cfg.LockTimeout), int32(k.ShardVnode) % LockStripes}}
+	lock = query{lockSQL, []any{nil, milliseconds(w.pool.cfg.LockTimeout), int32(k.ShardVnode) % LockStripes}}
 	fence = query{fenceSQL, []any{int32(k.ShardVnode), string(k.ShardKey), int64(w.view.Epoch), int32(w.view.Phase)}}
 	if w.yields {
 		lock.sql = yieldingLockSQL
@@ -277,6 +279,13 @@ func (w *write) fence() (lock, fence query) {
 		lock.sql, lock.args, fence.sql = limitsSQL, lock.args[:2], unfencedSQL
 	}
 	return lock, fence
+}
+
+// timeLeft is the shard's time limit for the statement. It leaves out what connecting and earlier attempts have used,
+// so that the shard ends the statement before the sidecar gives up the session and with it the outcome.
+func (w *write) timeLeft() time.Duration {
+	left := w.session.limit - time.Since(w.session.Started()) - w.pool.cfg.grace
+	return min(w.pool.cfg.WriteTimeout, max(left, Grace))
 }
 
 // answers reads what the shard says to begin, fence and statement.
