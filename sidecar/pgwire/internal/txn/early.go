@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/internal/tabletoken"
@@ -183,5 +184,13 @@ func (e *earlyPoison) await() EarlyCommit {
 func (e *earlyPoison) end() {
 	if e != nil {
 		close(e.over)
+	}
+}
+
+// noteOperands keeps the literals and parameters of a statement, if its commit can guess its keys from them.
+func (tx *Transaction) noteOperands(st *exec.Statement, params *bind.Params, effects bind.Effects) {
+	tx.operands = nil
+	if _, reports := tx.m.gates.avoided[st.Plan]; reports && !tx.explicit && effects.Has(bind.Writes) {
+		tx.operands = operandsOf(&st.Scanned, params)
 	}
 }

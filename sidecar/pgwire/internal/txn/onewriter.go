@@ -89,3 +89,6 @@ func (x committer) commitWriter(writer *Session, idle []*Session) error {
 	}
 	return afterChanges(x.commitPlainly(last))
 }
+
+// ForgetWrote precedes whatever may write after AskWrote.
+func (s *Session) ForgetWrote() { s.wrote = nil }

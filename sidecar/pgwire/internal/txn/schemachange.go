@@ -199,3 +199,29 @@ func (c *schemaChange) publish(tx *Transaction) {
 		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
 	}
 }
+
+// Ran reports whether the transaction has run DDL that the router has seen.
+func (c *schemaChange) Ran() bool { return c.ran }
+
+// Possible reports whether the transaction has run DDL that may change how statements are routed.
+func (c *schemaChange) Possible() bool { return c.possible }
+
+// NamedSharded reports whether the DDL has named a sharded table, to which names that the schema lacks may lead.
+func (c *schemaChange) NamedSharded() bool { return c.namedSharded }
+
+// Own returns the schema as the transaction has made it, or nil if that has not been read since the last DDL.
+func (c *schemaChange) Own() *bind.Schema { return c.own }
+
+func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.schemaOf(tx) }
+
+func (tx *Transaction) judgeUnknown(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
+	return tx.ddl.judgeUnknown(tx, committed, st, route)
+}
+
+// passFences records a statement that is being routed, and returns a conflict if a fence stops it.
+func (tx *Transaction) passFences(st *plan.Statement) error {
+	if !tx.m.Fences.route(&tx.routed, st) {
+		return errFenced(tx.m.topology().Home())
+	}
+	return nil
+}

@@ -148,3 +148,11 @@ func (q *sequences) dropBlocks() {
 		q.c.m.uniques().DropIDs()
 	}
 }
+
+// BeginBatch precedes each batch of the client.
+func (q *sequences) BeginBatch() { q.batchAt = q.values.clock }
+
+// FailBatch follows an error that the client is told of.
+func (q *sequences) FailBatch() { q.values.doubt(q.batchAt) }
+
+func (tx *Transaction) drawer() exec.Sequences { return &tx.c.sequences }
