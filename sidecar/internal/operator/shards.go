@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/movepause"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -54,6 +55,8 @@ type ShardDeps struct {
 	Rank func() int
 	// KeyspacesDiffer returns the live sidecars that have other keyspaces.
 	KeyspacesDiffer func() []string
+	// AskSQL lets the mover pause transactions for a cut-over.
+	AskSQL movepause.Ask
 }
 
 // cachedRing is the result of currentRing for one topology.
@@ -130,7 +133,7 @@ func (s *Shards) Run(ctx context.Context) error {
 		return nil
 	}
 	var group errgroup.Group
-	group.Go(func() error { return s.mover.Run(ctx) })
+	group.Go(func() error { return s.mover.Run(movepause.WithSidecars(ctx, s.AskSQL)) })
 	group.Go(func() error { return s.tables.Run(ctx) })
 	group.Go(func() error { return s.tables.KeepCopies(ctx) })
 	group.Go(func() error { return s.tables.DropIndexes(ctx) })
