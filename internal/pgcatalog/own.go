@@ -37,7 +37,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	token_of(oid)
 	failover_state() sequences_raised() overdue() describe_table(text,text[])
 	sight(text,text,text,text,text,text,boolean)
-	close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
+	await_prepared(int) close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
 	catalog_changes(boolean) definition_stamps() grown(jsonb,jsonb) judge_definitions(oid[]) judge_sequences()
 	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()
 	sequence_state(text) shared_tables() table_use(oid[])

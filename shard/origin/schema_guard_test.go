@@ -216,7 +216,8 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	f.exec(`update ringside.owner set overrides = true where vnode = $1`, vnodeOf("7"))
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
-	const want = "at_rest true, begin_definition true, close_barrier true, decide true, defer_reports true, " +
+	const want = "at_rest true, await_prepared true, " +
+		"begin_definition true, close_barrier true, decide true, defer_reports true, " +
 		"describe_branch true, fence_load true, forget_references true, function_stamp true, guard true, " +
 		"guard_reference true, guard_truncate true, hold_key_stamps true, hold_references true, hold_view true, " +
 		"id_bound true, kept_since true, key_stamps true, mute_copies true, note_draw true, " +

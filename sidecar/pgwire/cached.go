@@ -111,6 +111,8 @@ func (r *cachedRead) decide(
 		return nil, "the client keeps a session", nil
 	case c.Shard != "" || hint.Shard != nil || hint.Key != nil:
 		return nil, "the client chooses the shard", nil
+	case w.e.cfg.ConsistentReads && !t.HomeOwnsAll(): // neither a load nor a near copy waits for a prepared branch
+		return nil, "consistent_reads is on, and several shards have rows", nil
 	case !c.Dialect().UTF8 || !utf8.Valid(sql):
 		return nil, "the encoding is not UTF8", nil
 	}

@@ -106,6 +106,14 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 		{on: plain, user: "other", statements: then("begin")},
 		{on: consistent, statements: then("begin isolation level repeatable read", "insert into notes values (2, '')")},
 		{on: consistent, statements: []string{sum}},
+		{on: consistent, statements: byKey},
+		{on: consistent, user: "other", statements: byKey},
+
+		// A transaction that has got a lock sees all of each commit that may have held it.
+		{on: plain, statements: then("begin", "select from notes for share")},
+		{on: plain, statements: then("begin", "select pg_advisory_xact_lock_shared(1)")},
+		{on: plain, statements: []string{"begin", "insert into notes values (4, '')", sum, "commit"}},
+		{on: plain, statements: []string{"select pg_advisory_xact_lock_shared(1); " + sum}},
 		{on: consistent, statements: []string{"begin", "insert into notes values (3, '')", sum, "commit"}},
 		{on: consistent, statements: []string{"select balance from accounts order by id::text"}},
 		{on: consistent, statements: []string{"select sum(balance) from accounts, notes where notes.id = 1"}},
@@ -165,7 +173,9 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 	c.wantError("40001", sum)
 	c.want("-2", "begin isolation level repeatable read read only; "+byKey[0])
 	c.wantError("40001", byKey[1])
-	c.exec(fmt.Sprintf("rollback; insert into accounts values (%d), (%d)", ids[1], ids[2]))
+	c.wantError("40001", "rollback; "+byKey[1])
+	writer := connect(t, dsn(plain.Postgres, "app", "app"))
+	writer.exec(fmt.Sprintf("insert into accounts values (%d), (%d)", ids[1], ids[2]))
 
 	b.order(b.survivor, nil)
 	all.Wait()

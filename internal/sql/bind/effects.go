@@ -7,7 +7,7 @@ type Effects uint32
 const (
 	Writes          Effects = 1 << iota // may change rows: DML, and all that is Opaque
 	Opaque                              // runs code that the router does not see
-	Locks                               // FOR UPDATE, FOR SHARE, LOCK
+	Locks                               // FOR UPDATE, FOR SHARE, LOCK, an advisory lock for the transaction
 	ChangesSettings                     // for the session
 	LocalSettings                       // for the transaction
 	SessionState                        // may take or give up what binds a client to its session, such as LISTEN

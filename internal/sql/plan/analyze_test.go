@@ -36,7 +36,8 @@ func TestAnalyze(t *testing.T) {
 		{`deallocate "all"`, Deallocate, 0, "all", "DEALLOCATE"},
 		{"deallocate prepare all", DeallocateAll, 0, "", "DEALLOCATE ALL"},
 
-		{sql: "select count(*), now(), pg_sleep(1), pg_advisory_xact_lock(1), pg_notify('a', 'b') from t"},
+		{sql: "select count(*), now(), pg_sleep(1), pg_notify('a', 'b') from t"},
+		{sql: "select pg_advisory_xact_lock(1)", effects: bind.Locks},
 		{sql: "select nextval('a')", effects: bind.Traces},
 		{sql: "select extract(year from a), trim(b), a at time zone 'UTC', b like 'a' escape '!', b similar to 'a'"},
 		{sql: "show ringside.endpoint"},

@@ -73,6 +73,9 @@ func (a *analyzer) call(name bind.Name, args []*ast.Node) {
 		a.Effects |= callsUnlisted
 		return
 	}
+	if f.Home == bind.HomeAdvisoryLocks && !f.Effects.Has(bind.SessionState) {
+		a.Effects |= bind.Locks
+	}
 	if !f.SetsConfig() || len(args) != 3 {
 		a.Effects |= f.Effects
 		return

@@ -78,6 +78,28 @@ begin
 	return true;
 end $$;
 
+-- await_prepared(wait) returns when the branches that are prepared now have ended (txn/visibility.go). It fails after
+-- so many milliseconds. It polls, because a wait for their lock would keep all later commits out.
+create or replace function ringside.await_prepared(wait int) returns void
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+declare
+	began timestamptz := clock_timestamp();
+	waited float8;
+	branches text[] := array(select p.gid from pg_prepared_xact() p where p.gid ^@ 'ringside:'
+		and p.dbid = (select d.oid from pg_database d where d.datname = current_database()));
+begin
+	while branches <> '{}' loop
+		waited := date_part('epoch', clock_timestamp() - began);
+		if waited * 1000 > wait then
+			raise serialization_failure using
+				message = format('could not serialize access: a commit on several shards has not ended within %s ms', wait),
+				hint = 'Repeat the transaction. If this goes on, ringside status shows what is still prepared.';
+		end if;
+		perform pg_sleep(least(greatest(waited / 8, 0.0005), 0.05));
+		branches := array(select p.gid from pg_prepared_xact() p where p.gid = any (branches));
+	end loop;
+end $$;
+
 -- Default privileges may withhold this.
 grant execute on function ringside.release_barrier(), ringside.pass_barrier(int), ringside.close_barrier(int, int),
-	ringside.open_barrier() to public;
+	ringside.open_barrier(), ringside.await_prepared(int) to public;

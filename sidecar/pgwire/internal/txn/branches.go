@@ -159,6 +159,7 @@ func (tx *Transaction) leaveCurrent() error {
 		return err
 	}
 	tx.c.batch.checked = time.Time{}
+	tx.visibility.awaited = nil
 	return tx.carrySettings()
 }
 

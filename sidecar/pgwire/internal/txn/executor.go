@@ -61,6 +61,9 @@ func (e executor) Resume() error {
 
 func (e executor) MustResume(home exec.Session) bool {
 	tx := e.tx
+	if tx.visibility.lockPending {
+		return true
+	}
 	return home != tx.current || !tx.c.batch.checked.IsZero() || tx.settings.unrecorded || tx.current.Failed()
 }
 
@@ -96,6 +99,9 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 		s, err := e.tx.include(shard)
 		if err != nil {
 			return nil, err
+		}
+		if s != e.tx.visibility.chosen { // whose wait is part of the statement's preamble
+			e.tx.awaitPrepared(s, true)
 		}
 		s.Affect(effects)
 		sessions[i] = s

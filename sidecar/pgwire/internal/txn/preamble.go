@@ -30,6 +30,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if err := cmp.Or(c.sequences.watch(s, st, p), r.noteEffects()); err != nil {
 		return err
 	}
+	tx.awaitPreparedFor(s, st, p, &r.route)
 	effects := r.route.Effects
 	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
 	spreads := p.Method != plan.NoMethod

@@ -55,10 +55,14 @@ func (tx *Transaction) wantsSnapshot() bool {
 	return modes.Isolation == plan.HigherIsolation && (modes.Access == plan.ReadOnly || tx.m.cfg.ConsistentReads)
 }
 
+func (tx *Transaction) aboveReadCommitted() bool {
+	return tx.c.dialect.modes.With(tx.modes).Isolation == plan.HigherIsolation
+}
+
 // locksBeforeSnapshot reports whether nothing of the sidecar's may take a snapshot ahead of a statement. LOCK takes
 // none, so that the queries behind it see all that the writers have done for which it has waited.
 func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
-	return st != nil && st.BlocksWriters && tx.c.dialect.modes.With(tx.modes).Isolation == plan.HigherIsolation
+	return st != nil && st.BlocksWriters && tx.aboveReadCommitted()
 }
 
 // shareSnapshot precedes each statement.

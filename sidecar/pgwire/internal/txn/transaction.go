@@ -49,6 +49,7 @@ type Transaction struct {
 	impure         bool            // a statement is not known to have only read tables
 	modes          plan.Modes      // that the client has named
 	snapshot       commonSnapshot
+	visibility     visibility
 	setsSequence   bool
 	drawsLate      bool // its commit may draw from a sequence, by a cursor WITH HOLD or a deferred trigger
 	ids            drawnIDs
@@ -109,6 +110,7 @@ func (tx *Transaction) sessions() []*Session {
 
 // Conclude follows a batch whose messages have all been sent. It ends the transaction too, unless the client began it.
 func (tx *Transaction) Conclude() (err error) {
+	tx.visibility.inBatch = false
 	switch {
 	case tx.current == nil:
 	case tx.wrapped && !tx.explicit:
@@ -178,6 +180,7 @@ func (tx *Transaction) detach() {
 	}
 	tx.current, tx.others, tx.survey, tx.c.batch.checked = nil, nil, survey{}, time.Time{}
 	tx.standsIn = false
+	tx.visibility = visibility{}
 }
 
 func (tx *Transaction) giveBack(s *Session) {
