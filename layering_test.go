@@ -58,7 +58,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
-		"internal/rehearsal", "internal/durability",
+		"internal/rehearsal", "internal/durability", "internal/movepause",
 	}
 	return map[string]place{
 		".":                   {0, nil, "the root is a map, not a package to use"},
@@ -80,12 +80,13 @@ func floors() map[string]place {
 		"internal/durability": {1, nil, "it asks a Redis server what it keeps, and decides nothing"},
 		"internal/sentinel":   {1, nil, "it asks Sentinels, and decides nothing"},
 		"internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
-		"shard/mover":         {3, []string{"internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
+		"shard/mover":         {3, []string{"internal/movepause", "internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "internal/ownership", "internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
 		"sidecar/proxy":       {4, []string{"internal/resultcache", "internal/tabletoken", "internal/panics", "internal/rowroute", "internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
 		"sidecar/handover":    {3, []string{"ring", "sidecar/topology", "cache", "internal/keycopy", "internal/durability", "internal/failpoint"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
 		"sidecar/admin":       {3, []string{"ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
 		"internal/ownership":  {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
 		"internal/standby":    {2, []string{"internal/pgpool"}, "it asks one server and knows no shard"},
+		"internal/movepause":  {1, []string{"ring"}, "the mover and the SQL port use it, without importing each other"},
 		"internal/vnodetable": {1, []string{"ring"}, "it packs a table and knows no topology"},
 		"internal/pgpool":     {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "internal/vnodetable"},
@@ -130,7 +131,7 @@ func floors() map[string]place {
 			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
 		}, "it knows the protocol of one session, and no transaction"},
 		"sidecar/pgwire/internal/txn": {6, append([]string{
-			"internal/unique", "internal/sql/cacheable",
+			"internal/unique", "internal/sql/cacheable", "internal/movepause",
 			"internal/check", "internal/tabletoken",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
@@ -138,7 +139,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task",
 		}, bound...), "it knows statements and sessions, and no message of a client"},
 		"sidecar/pgwire": {7, append([]string{
-			"internal/resultcache", "sidecar/pgwire/internal/results",
+			"internal/resultcache", "sidecar/pgwire/internal/results", "internal/movepause",
 			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/rowroute",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",

@@ -303,6 +303,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.shards, err = operator.NewShards(operator.ShardDeps{
 		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,
 		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
+		AskSQL: func(ctx context.Context, question []byte) [][]byte {
+			answers, _ := sqlClients.Ask(ctx, question)
+			return slices.Collect(maps.Values(answers))
+		},
 	}, reg, log)
 	if err != nil {
 		return nil, err

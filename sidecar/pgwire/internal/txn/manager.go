@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/ids"
+	"ringside/internal/movepause"
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/exec"
@@ -86,6 +87,7 @@ type Manager struct {
 	deps Deps
 
 	planner   *planner
+	moves     movepause.Gate
 	types     *backend.Types
 	shared    exec.Shared
 	greetings greetings

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/movepause"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -40,6 +41,8 @@ type Transaction struct {
 
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
 	schema    *bind.Schema       // by which its first statement was routed
+
+	moves movepause.Transaction
 
 	effects        bind.Effects    // of all statements so far
 	last           *plan.Statement // the last query
