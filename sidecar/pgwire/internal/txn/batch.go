@@ -43,7 +43,7 @@ type mark struct {
 func (b *Batch) Begin() {
 	b.Synced, b.Block, b.Rewritten, b.retry, b.checked = false, false, false, sqlerr.Retry{}, time.Time{}
 	b.Last, b.resetFailed, b.outage, b.c.task.Cancelled = false, false, outage{}, false
-	b.c.sequences.batchAt = b.c.sequences.values.clock
+	b.c.sequences.BeginBatch()
 }
 
 // Recycle prepares b for any client. large says that it has worked on a large message, whose memory it must not keep.
@@ -137,7 +137,7 @@ func (b *Batch) Fail(err error) {
 	if report.Code == sqlerr.CommitInside && tx != nil && tx.wrapped && !tx.explicit {
 		report.Hint = "The sidecar commits every write itself, to invalidate the cache. Commit from the client instead."
 	}
-	b.c.sequences.values.doubt(b.c.sequences.batchAt)
+	b.c.sequences.FailBatch()
 	b.Out.Admit()
 	b.Out.TakePending()
 	b.Out.Write(wire.AppendReport(nil, sqlerr.SeverityError, report))

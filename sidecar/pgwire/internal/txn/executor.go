@@ -20,7 +20,7 @@ func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
 	parsing := tx.c.Parsing()
-	if own := tx.ddl.own; own != nil { // a plan has types and columns, which a rollback of the DDL would take away
+	if own := tx.ddl.Own(); own != nil { // a plan has types and columns, which a rollback of the DDL would take away
 		parsing = fmt.Sprint(parsing, " schema ", own.Serial())
 	}
 	return exec.New(tx.env(), exec.Call{
@@ -42,7 +42,7 @@ func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, err
 func (tx *Transaction) env() exec.Env {
 	c := tx.c
 	return exec.Env{
-		Sessions: executor{tx}, Sequences: &c.sequences, Client: watchedClient{c}, Task: &c.task, Memory: &c.Memory,
+		Sessions: executor{tx}, Sequences: tx.drawer(), Client: watchedClient{c}, Task: &c.task, Memory: &c.Memory,
 		Shared: &tx.m.shared,
 	}
 }
@@ -53,9 +53,9 @@ func (e executor) Begin() { e.tx.wrap() }
 
 func (e executor) Resume() error {
 	for _, s := range e.tx.others {
-		s.wrote = nil // a suspended part may go on there
+		s.ForgetWrote() // a suspended part may go on there
 	}
-	e.tx.current.wrote = nil
+	e.tx.current.ForgetWrote()
 	return e.tx.leaveCurrent()
 }
 
@@ -68,7 +68,7 @@ func (e executor) MustResume(home exec.Session) bool {
 }
 
 func (e executor) RenewSchema(old *bind.Schema) bool {
-	return old != e.tx.ddl.own && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
+	return old != e.tx.ddl.Own() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
@@ -76,8 +76,8 @@ func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 		t := tx.m.topology()
 		if schema := tx.m.Schemas.Current(t); schema != nil {
 			err := tx.confirmChanges()
-			if err == nil && tx.ddl.possible && tx.open() && !t.HomeOwnsAll() { // plans spell out the tables' columns
-				schema, err = tx.ddl.schemaOf(tx)
+			if err == nil && tx.ddl.Possible() && tx.open() && !t.HomeOwnsAll() { // plans spell out the tables' columns
+				schema, err = tx.ownSchema()
 			}
 			return t, schema, err
 		}

@@ -53,8 +53,9 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 	for reloaded := false; ; {
 		t, load := m.topology(), (*Client).loadSchema
 		if schema := m.Schemas.Current(t); schema != nil {
-			if tx.schema = cmp.Or(tx.schema, schema); !m.Fences.route(&tx.routed, st.Plan) {
-				return exec.Placement{}, errFenced(t.Home())
+			tx.schema = cmp.Or(tx.schema, schema)
+			if err := tx.passFences(st.Plan); err != nil {
+				return exec.Placement{}, err
 			}
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
 				return exec.Placement{}, err
@@ -63,11 +64,11 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 				return exec.Placement{}, err
 			}
 			// Functions and triggers are known as of the schema, and under the search path that was last read.
-			if tx.ddl.ran || tx.ddl.possible || tx.settings.pathStale {
+			if tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale {
 				r.route.Effects, r.route.RunsTriggers = st.Plan.Effects, true
 			}
 			// The name may be of a view that another sidecar has just made.
-			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.ran {
+			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() {
 				return r.place(t, schema, st)
 			}
 			if m.deps.Shards.Down(t.Home()) != nil {
@@ -99,8 +100,8 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 	case effects.Has(bind.Executes) && c.preparedOnAll:
 		route.Target = plan.AllRows
 		route.Reason, route.Hint = "PREPARE has named a sharded table", "Let the driver prepare it."
-	case route.Unknown && c.tx.ddl.namedSharded && route.Target != plan.EveryShard:
-		if err := c.tx.ddl.judgeUnknown(c.tx, schema, st, route); err != nil {
+	case route.Unknown && c.tx.ddl.NamedSharded() && route.Target != plan.EveryShard:
+		if err := c.tx.judgeUnknown(schema, st, route); err != nil {
 			return exec.Placement{}, err
 		}
 	}
@@ -129,11 +130,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err != nil {
 		return nil, p, r.invalidOr(st, err)
 	}
-	if tx.operands = nil; !tx.explicit && r.route.Effects.Has(bind.Writes) {
-		if _, reports := tx.m.gates.avoided[st.Plan]; reports {
-			tx.operands = operandsOf(&st.Scanned, params)
-		}
-	}
+	tx.noteOperands(st, params, r.route.Effects)
 	if err = tx.shareSnapshot(st.Plan, p); err == nil {
 		err = tx.confirmChanges()
 	}
