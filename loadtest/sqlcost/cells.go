@@ -22,11 +22,11 @@ var (
 	sharded = layout{name: "sharded", shards: 2}
 )
 
-// cell is one comparison of throughput with PgBouncer.
+// cell is one comparison of throughput with PgBouncer, or with the program of --baseline.
 type cell struct {
 	workload
 	layout  layout
-	target  float64       // the least ratio; 0: none
+	target  float64       // the least ratio to PgBouncer; 0: none
 	latency time.Duration // added to each round trip between a proxy and its servers
 }
 
@@ -64,11 +64,11 @@ func (c cell) measure(ctx context.Context, r *bench.Runner, o *options) ([]gauge
 	if err != nil {
 		return nil, err
 	}
-	pooler, err := s.startPgBouncer(ctx)
+	peer, description, err := s.startPeer(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	proxies := []proxy{{ours.DSN(), ours.PID()}, {pooler.DSN(), pooler.PID()}}
+	proxies := []proxy{{ours.DSN(), ours.PID()}, peer}
 	got, err := bench.Interleave(bench.Rounds{Count: o.Rounds, WarmUp: 1, Rotate: true}, len(proxies),
 		func(i int) (turn, error) { return c.turn(ctx, proxies[i], turnSeconds*o.Scale) })
 	if err != nil {
@@ -77,12 +77,15 @@ func (c cell) measure(ctx context.Context, r *bench.Runner, o *options) ([]gauge
 	if err := c.check(ctx, ours.DSN()); err != nil {
 		return nil, err
 	}
+	if o.Baseline != "" {
+		c.target = 0
+	}
 	rate := compareRate("throughput", gauge.Limit{Least: c.target}, got[0], got[1])
 	if c.latency > 0 {
 		rate.Detail += fmt.Sprintf(", at a mean delay of %.2f ms", s.latency.Mean().Seconds()*1e3)
 	}
 	return []gauge.Figure{
-		rate.Against(describe(pooler)), compareProxy("processor time", gauge.Limit{}, got[0], got[1]),
+		rate.Against(description), compareProxy("processor time", gauge.Limit{}, got[0], got[1]),
 	}, ours.profileTurn(ctx, o.Profiles, c.String(), c.run)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -19,6 +20,7 @@ type cellServers struct {
 	runner  *bench.Runner
 	cell    cell
 	latency *bench.Latency
+	binary  string // of ringside; empty: the runner's
 }
 
 // startAlone starts a server that ringside never touches.
@@ -54,10 +56,28 @@ func (s cellServers) startPgBouncer(ctx context.Context) (*realpgbouncer.Pooler,
 	return pooler, err
 }
 
+// startPeer starts what the cell compares ringside with, and describes it for the report.
+func (s cellServers) startPeer(ctx context.Context, o *options) (_ proxy, description string, _ error) {
+	if o.Baseline == "" {
+		pooler, err := s.startPgBouncer(ctx)
+		if err != nil {
+			return proxy{}, "", err
+		}
+		return proxy{pooler.DSN(), pooler.PID()}, describe(pooler), nil
+	}
+	s.binary = o.Baseline
+	baseline, err := s.startRingside(ctx, o.BasePort+secondCluster)
+	if err != nil {
+		return proxy{}, "", err
+	}
+	return proxy{baseline.DSN(), baseline.PID()}, o.Baseline + ", in the same layout", nil
+}
+
 // startRingside starts a cluster of one sidecar, with the tables in the cell's layout.
 func (s cellServers) startRingside(ctx context.Context, basePort int) (sidecar, error) {
 	var shared string // the configuration, which is known when the servers run
 	o := clusterOptions(s.runner, basePort)
+	o.Binary = cmp.Or(s.binary, o.Binary)
 	o.Shards = s.cell.layout.shards
 	o.Render = func(own *localcluster.Sidecar) string {
 		return own.OwnConfig("") + shared + fmt.Sprintf(

@@ -4,7 +4,8 @@
 // The proxies take turns, round by round. A figure is the median of the rounds' ratios.
 //
 // A cell (cells.go) compares the throughput of one workload in one layout of its tables. It has servers of its own, and
-// PgBouncer's has nothing of ringside.
+// PgBouncer's has nothing of ringside. With --baseline the peer is another ringside program in the same layout, which
+// shows what a change costs. The cell then has no target.
 //
 // In the other measures both proxies stand in front of the same server (rig.go). The table that pgbench reads is
 // sharded, so ringside routes each statement by its key and has the shard check its ownership.

@@ -12,6 +12,7 @@ type options struct {
 	gauge.Options
 	BasePort int    `default:"19000" help:"First of the ports of the cluster."`
 	Profiles string `type:"existingdir" placeholder:"DIR" help:"Also write a profile of the sidecar for each measure."`
+	Baseline string `type:"existingfile" placeholder:"PATH" help:"A ringside program that replaces PgBouncer in the cells."`
 }
 
 func main() {
