@@ -53,6 +53,16 @@ type plan struct {
 	limits         rig.Limits        // exceptions to defaultLimits
 	endpoint       []string          // more pairs of `postgres:`, such as "max_clients: 3"
 	config         string            // more lines of the configuration, such as "invalidation: off"
+	tap            rig.Tap           // if set, the sidecars reach each shard and cache server through a relay with it
+}
+
+// withSettingsOfInit returns the plan with what `ringside init --sql` writes for a server of 100 connections.
+func (p plan) withSettingsOfInit() plan {
+	p.defaultLimits = true
+	p.maxConnections = 79
+	p.endpoint = slices.Concat(p.endpoint, []string{"query_wait: 60s", "lock_wait: 3s"})
+	p.config += "\nwhen_shard_unreachable: refuse"
+	return p
 }
 
 // A cluster is one test's handle of running servers and sidecars, which several tests may share.
@@ -105,13 +115,22 @@ func startServers(t testing.TB, p plan, caches int) *cluster {
 		admin.exec(roles + "; set role app;" + tables + ";" + p.schema)
 		admin.close()
 	}
-	config.Catalog = c.shards[0].DSN()
 	for _, shard := range c.shards[:shards] {
-		config.Shards = append(config.Shards, rig.Shard{DSN: shard.DSN(), MaxConnections: cmp.Or(p.maxConnections, 40)})
+		path := shard.DSN()
+		if p.tap != nil {
+			_, path = rig.RelayDSN(t, path, p.tap)
+		}
+		config.Shards = append(config.Shards, rig.Shard{DSN: path, MaxConnections: cmp.Or(p.maxConnections, 40)})
 	}
+	config.Catalog = config.Shards[0].DSN
 	for range caches {
 		server := rig.Redis(t)
-		c.caches, config.Caches = append(c.caches, server), append(config.Caches, rig.Cache{Addr: server.Addr()})
+		addr := server.Addr()
+		if p.tap != nil {
+			addr = rig.NewRelay(t, addr, p.tap).Addr()
+		}
+		c.caches = append(c.caches, server)
+		config.Caches = append(config.Caches, rig.Cache{Addr: addr})
 	}
 	c.Cluster = rig.NewCluster(t, config)
 	return c
