@@ -42,6 +42,7 @@ func (p *shardPool[C]) balance() {
 			u.refuse(now, refusal)
 		}
 		u.refuseLate(now)
+		p.pools.detector.watch(u, now)
 	}
 	p.scheduleNext(usage, now)
 }
@@ -56,7 +57,7 @@ func (p *shardPool[C]) measure(now time.Time) (usage pgpool.Usage, needy *userPo
 			case s.state == closing:
 			case s.state == inUse && age >= pinnedAfter:
 				usage.Pinned++
-			case s.state == idle && age >= spareAfter:
+			case s.state == idle && age >= spareAfter && u.queue.Len() == 0:
 				spare++
 				fallthrough
 			default:
@@ -65,6 +66,9 @@ func (p *shardPool[C]) measure(now time.Time) (usage pgpool.Usage, needy *userPo
 		}
 		u.backlog.advance(now, u.queue.Len() > 0)
 		wants := growth(u.queue.Len(), u.shared, u.backlog.time)
+		if len(u.idle) > u.maxReserve() { // its clients wait for the sake of another shard
+			wants = 0
+		}
 		if p.opening == u {
 			wants = max(wants, 1)
 		}
@@ -125,7 +129,7 @@ func (p *shardPool[C]) report(usage pgpool.Usage) error {
 // prune closes those of u's sessions that must go.
 func (p *shardPool[C]) prune(u *userPool[C], now time.Time) {
 	for _, s := range slices.Clone(u.idle) { // the longest idle first
-		if !p.keeps(s, now) || p.givesWay(s, now) {
+		if p.closes(s, now) {
 			u.close(s)
 		}
 	}
@@ -162,7 +166,7 @@ func (p *shardPool[C]) scheduleNext(reported pgpool.Usage, now time.Time) {
 		p.balanceBy(wait.Aligned(now, calmTick))
 	}
 	for _, u := range p.users {
-		if p.grant.Linger > 0 && len(u.idle) > 0 {
+		if p.grant.Linger > 0 && len(u.idle) > 0 && !u.lender.needsLastIdle(u) {
 			p.balanceBy(u.idle[0].since.Add(p.grant.Linger))
 		}
 		if u.queue.Len() > 0 {

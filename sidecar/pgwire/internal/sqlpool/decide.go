@@ -44,6 +44,9 @@ const (
 // time.
 func patience(queryWait time.Duration) time.Duration { return queryWait - queryWait/50 }
 
+// standstill is how long a pool must have lent no session to count as stuck. Three of these fit into a client's wait.
+func standstill(queryWait time.Duration) time.Duration { return min(queryWait/4, 2*time.Second) }
+
 // backstop is the server's limit on idle transactions, given the endpoint's own.
 func backstop(idleTransaction time.Duration) time.Duration {
 	if idleTransaction <= 0 {

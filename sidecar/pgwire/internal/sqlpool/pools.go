@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -59,6 +60,8 @@ type Pools[C Conn] struct {
 	deps     Deps[C]
 	shards   map[string]*shardPool[C]
 	sessions map[C]*session[C]
+	lenders  map[string]*lender[C] // by user
+	detector detector[C]
 
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc
@@ -72,6 +75,7 @@ func New[C Conn](cfg Config, deps Deps[C]) *Pools[C] {
 		deps.Log = slog.New(slog.DiscardHandler)
 	}
 	p := &Pools[C]{cfg: cfg, deps: deps, shards: map[string]*shardPool[C]{}, sessions: map[C]*session[C]{}}
+	p.lenders, p.detector.pools = map[string]*lender[C]{}, p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -93,12 +97,26 @@ func (p *Pools[C]) TryAcquire(shard, user string, prefer C, fits func(C) bool) (
 // Acquire waits for a session. done is called once, by a task or timer of the loop, or by Close; never after cancel.
 // Its error wraps shard.ErrOverloaded, is a *shard.DownError, or is the *pgconn.PgError of a refused login.
 func (p *Pools[C]) Acquire(shard, user string, done func(C, error)) (cancel func()) {
-	pool := p.shards[shard]
+	var b Borrower[C]
+	b.Begin(p, user, OneShard)
+	return b.Acquire(shard, done)
+}
+
+func (p *Pools[C]) shard(name string) *shardPool[C] {
+	pool := p.shards[name]
 	if pool == nil {
-		pool = newShardPool(p, shard)
-		p.shards[shard] = pool
+		pool = newShardPool(p, name)
+		p.shards[name] = pool
 	}
-	return pool.user(user).wait(done)
+	return pool
+}
+
+// forget drops the pool of a shard that has been removed.
+func (p *Pools[C]) forget(pool *shardPool[C]) {
+	delete(p.shards, pool.name)
+	for _, l := range p.lenders {
+		l.shards = slices.DeleteFunc(l.shards, func(u *userPool[C]) bool { return u.pool == pool })
+	}
 }
 
 // Release returns a session that is fit for another client. It does nothing for one that is being closed.

@@ -26,16 +26,15 @@ type shardPool[C Conn] struct {
 	grant    pgpool.Grant
 	taker    *userPool[C] // needs the place of another user's session; nil: none does
 
-	timer                      *evloop.Timer // runs balance
-	timerAt                    time.Time     // zero while the timer is not set
-	serveQueued, balanceQueued bool
-	serveTask, balanceTask     func() // made once, so that submitting them allocates nothing
-	notify                     func() // has balance run; any goroutine
+	timer         *evloop.Timer // runs balance
+	timerAt       time.Time     // zero while the timer is not set
+	balanceQueued bool
+	balanceTask   func() // made once, so that submitting it allocates nothing
+	notify        func() // has balance run; any goroutine
 }
 
 func newShardPool[C Conn](pools *Pools[C], name string) *shardPool[C] {
 	p := &shardPool[C]{pools: pools, name: name, users: map[string]*userPool[C]{}}
-	p.serveTask = func() { p.serveQueued = false; p.serve() }
 	p.balanceTask = func() { p.balanceQueued = false; p.balance() }
 	p.notify = func() { pools.deps.Loop.Submit(p.balanceTask) }
 	p.timer = pools.deps.Loop.AfterFunc(calmTick, func() { p.timerAt = time.Time{}; p.balance() })
@@ -47,7 +46,8 @@ func (p *shardPool[C]) now() time.Time { return p.pools.deps.Loop.Now() }
 func (p *shardPool[C]) user(name string) *userPool[C] {
 	u := p.users[name]
 	if u == nil {
-		u = &userPool[C]{pool: p, name: name}
+		u = &userPool[C]{pool: p, name: name, lender: p.pools.lender(name)}
+		u.lender.shards = append(u.lender.shards, u)
 		p.users[name] = u
 	}
 	return u
@@ -55,14 +55,7 @@ func (p *shardPool[C]) user(name string) *userPool[C] {
 
 func (p *shardPool[C]) serve() {
 	for _, u := range p.users {
-		u.serve()
-	}
-}
-
-// scheduleServe has serve run as a task, so that no client goes on from within the call of another one.
-func (p *shardPool[C]) scheduleServe() {
-	if !p.serveQueued {
-		p.serveQueued = p.pools.deps.Loop.Submit(p.serveTask)
+		u.lender.serve()
 	}
 }
 
@@ -86,10 +79,16 @@ func (p *shardPool[C]) reusable(s *session[C]) bool {
 	return p.source != nil && p.source.Reusable(s.server)
 }
 
-// keeps reports whether the idle session s stays in the pool.
-func (p *shardPool[C]) keeps(s *session[C], now time.Time) bool {
-	return p.live <= p.grant.Keep && p.reusable(s) && now.Before(s.expires) &&
-		now.Sub(s.since) < cmp.Or(p.grant.Linger, maxIdle)
+// closes reports whether the idle session s must leave the pool.
+func (p *shardPool[C]) closes(s *session[C], now time.Time) bool {
+	if !p.reusable(s) || !now.Before(s.expires) || p.pools.closed {
+		return true
+	}
+	surplus := p.live > p.grant.Keep || now.Sub(s.since) >= cmp.Or(p.grant.Linger, maxIdle)
+	if !surplus && p.taker == nil {
+		return false
+	}
+	return !s.user.lender.needsLastIdle(s.user) && (surplus || p.givesWay(s, now))
 }
 
 // givesWay reports whether the idle session s is to be closed for the sake of another user. It does so for one session

@@ -41,7 +41,7 @@ func (p *Pools[C]) Stats() []Stats {
 	var all []Stats
 	for name, pool := range p.shards {
 		if _, err := p.deps.Shards.Clients(name); err != nil && pool.live+pool.waiting == 0 && pool.opening == nil {
-			delete(p.shards, name)
+			p.forget(pool)
 			continue
 		}
 		for _, u := range pool.users {

@@ -27,12 +27,17 @@ type session[C Conn] struct {
 	since   time.Time // when it got its state
 	opened  time.Time
 	expires time.Time
+
+	borrower *Borrower[C] // nil unless it is part of a loan
 }
 
 // waiter is a client in a queue.
 type waiter[C Conn] struct {
-	since time.Time
-	done  func(C, error) // nil once it has been called or cancelled
+	borrower *Borrower[C]
+	user     *userPool[C]
+	place    *list.Element
+	since    time.Time
+	done     func(C, error) // nil once it has been called or cancelled
 }
 
 // userPool is the sessions and the queue of one user on one shard.
@@ -45,6 +50,10 @@ type userPool[C Conn] struct {
 	backlog  backlog
 	shared   int       // sessions that are neither pinned nor being closed, as of the last balance
 	servedAt time.Time // when a client last got a session
+
+	lender      *lender[C]
+	holders     []*waiter[C] // those of queue that have a session on another shard
+	holderBegan time.Time    // the loan of the last holder that got a session
 
 	failure  error // of the last attempt to open a session
 	failures int   // in a row
@@ -95,16 +104,16 @@ func (u *userPool[C]) leaveIdle(s *session[C]) {
 
 func (u *userPool[C]) release(s *session[C]) {
 	pool, now := u.pool, u.pool.now()
+	s.endLoan()
 	s.state, s.since = idle, now
 	u.idle = append(u.idle, s)
 	switch {
-	case !pool.keeps(s, now), pool.givesWay(s, now):
+	case pool.closes(s, now):
 		u.close(s)
-	case u.queue.Len() > 0:
-		pool.scheduleServe()
-	case pool.grant.Linger > 0:
+	case u.queue.Len() == 0 && pool.grant.Linger > 0:
 		pool.balanceBy(now.Add(pool.grant.Linger))
 	}
+	u.lender.scheduleServe()
 }
 
 func (u *userPool[C]) close(s *session[C]) {
@@ -116,6 +125,7 @@ func (u *userPool[C]) markClosing(s *session[C]) {
 	if s.state == idle {
 		u.leaveIdle(s)
 	}
+	s.endLoan()
 	s.state, s.since = closing, u.pool.now()
 	s.server.NoteClosed()
 	u.pool.live--
@@ -128,17 +138,18 @@ func (u *userPool[C]) forget(s *session[C]) {
 	if s.state != closing {
 		u.pool.live--
 	}
+	s.endLoan()
 	s.state = closing
 	s.server.NoteClosed()
 	u.sessions = slices.DeleteFunc(u.sessions, func(other *session[C]) bool { return other == s })
 	u.pool.scheduleBalance()
 }
 
-// wait implements Pools.Acquire.
-func (u *userPool[C]) wait(done func(C, error)) (cancel func()) {
+// wait implements Borrower.Acquire.
+func (u *userPool[C]) wait(b *Borrower[C], done func(C, error)) (cancel func()) {
 	pool := u.pool
-	w := &waiter[C]{since: pool.now(), done: done}
-	if pool.waiting >= pool.pools.cfg.QueueLimit {
+	w := &waiter[C]{borrower: b, user: u, since: pool.now(), done: done}
+	if pool.waiting >= pool.pools.cfg.QueueLimit && !b.isHolder() { // holders are no more than sessions
 		u.totals.Refused++
 		pool.pools.deps.Loop.Submit(func() {
 			var none C
@@ -148,7 +159,10 @@ func (u *userPool[C]) wait(done func(C, error)) (cancel func()) {
 		return func() { w.done = nil }
 	}
 	u.backlog.advance(w.since, u.queue.Len() > 0)
-	place := u.queue.PushBack(w)
+	w.place = u.queue.PushBack(w)
+	if b.isHolder() {
+		u.holders = append(u.holders, w)
+	}
 	pool.waiting++
 	switch {
 	case u.queue.Len() > 1:
@@ -157,12 +171,10 @@ func (u *userPool[C]) wait(done func(C, error)) (cancel func()) {
 	default:
 		pool.balanceBy(w.since.Add(min(busyTick, patience(pool.pools.cfg.QueryWait))))
 	}
-	if len(u.idle) > 0 {
-		pool.scheduleServe()
-	}
+	u.lender.scheduleServe()
 	return func() {
 		if w.done != nil {
-			u.dequeue(place).done = nil
+			u.dequeue(w.place).done = nil
 		}
 	}
 }
@@ -178,24 +190,21 @@ func (u *userPool[C]) dequeue(place *list.Element) *waiter[C] {
 	now := u.pool.now()
 	u.backlog.advance(now, true)
 	w := u.queue.Remove(place).(*waiter[C])
+	u.holders = slices.DeleteFunc(u.holders, func(holder *waiter[C]) bool { return holder == w })
 	u.pool.waiting--
 	u.totals.Waited += now.Sub(w.since)
 	return w
 }
 
 // oldest returns when the first of the waiting clients arrived. There must be one.
-func (u *userPool[C]) oldest() time.Time { return u.queue.Front().Value.(*waiter[C]).since }
+func (u *userPool[C]) oldest() time.Time { return u.front().since }
 
-// serve gives idle sessions to waiting clients.
-func (u *userPool[C]) serve() {
-	for u.queue.Len() > 0 {
-		s := u.take(nil)
-		if s == nil {
-			return
-		}
-		u.dequeue(u.queue.Front()).finish(s.conn, nil)
-	}
-}
+func (u *userPool[C]) front() *waiter[C] { return u.queue.Front().Value.(*waiter[C]) }
+
+func (u *userPool[C]) couldServe() bool { return u.queue.Len() > 0 && len(u.idle) > 0 }
+
+// maxReserve is how many idle sessions newcomers leave at most.
+func (u *userPool[C]) maxReserve() int { return max(len(u.sessions)/2, 1) }
 
 // refuse fails the clients that wait at present and arrived no later than until. A client that asks again at once
 // joins the queue behind them.
