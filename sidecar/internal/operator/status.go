@@ -33,7 +33,7 @@ type Overseer struct {
 	answers                            shared[peerAnswers]
 	moves, sessions, databases, gossip shared[findings]
 	described                          shared[struct{}]
-	owners, cached, functions          shared[findings]
+	owners, cached, functions, locks   shared[findings]
 	fitness                            fitnessWatch
 }
 
@@ -72,7 +72,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, gossip, owners, cached, unfit, functions findings
+	var moves, sessions, databases, gossip, owners, cached, unfit, functions, locks findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
@@ -84,6 +84,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	asking.Go(func() { owners = o.owners.get(ctx, t.Epoch, inspectEvery, o.inspectOwnership) })
 	asking.Go(func() { cached = o.cached.get(ctx, t.Epoch, inspectEvery, o.inspectCachedTables) })
 	asking.Go(func() { functions = o.functions.get(ctx, t.Epoch, tryFunctionsEvery, o.inspectFunctions) })
+	asking.Go(func() { locks = o.locks.get(ctx, t.Epoch, inspectEvery, o.inspectLocks) })
 	asking.Wait()
 
 	v := clusterView{
@@ -97,7 +98,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit, functions} {
+	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit, functions, locks} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)

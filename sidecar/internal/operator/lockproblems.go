@@ -1,0 +1,80 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"ringside/sidecar/admin"
+)
+
+const (
+	// Clients have queued for 2 s behind a lock on a table; only a warning if they wait for its rows.
+	tableBlocked admin.ProblemKind = "table_blocked"
+)
+
+// lockQueuesSQL lists the tables whose oldest waiter has waited for 2 s. The first waiter for a row holds the tuple's
+// lock, which names the table. The holder is a process that the oldest waiter waits for.
+const lockQueuesSQL = `with locks as materialized (select * from pg_locks), queues as (
+	select t.relation, t.locktype = 'tuple' as rows, count(distinct w.pid) as waiters, min(w.waitstart) as since,
+		(array_agg(w.pid order by t.granted desc, w.waitstart))[1] as first
+	from locks w join locks t on t.pid = w.pid and (t.locktype = 'tuple' or t.locktype = 'relation' and not t.granted)
+	where not w.granted and t.database = (select oid from pg_database where datname = current_database())
+	group by 1, 2 having min(w.waitstart) < clock_timestamp() - interval '2 seconds'
+)
+select convert_to(coalesce(json_agg(json_build_object('table', n.nspname || '.' || c.relname, 'rows', rows,
+	'waiters', waiters, 'seconds', extract(epoch from clock_timestamp() - since)::int,
+	'holder', (pg_blocking_pids(first))[1]) order by since), '[]')::text, 'UTF8')
+from queues join pg_class c on c.oid = relation join pg_namespace n on n.oid = c.relnamespace
+where n.nspname <> 'ringside'`
+
+// lockQueue is an element of the result of lockQueuesSQL.
+type lockQueue struct {
+	Table                    string
+	Rows                     bool
+	Waiters, Seconds, Holder int
+}
+
+// inspectLocks reports the tables that clients queue behind.
+func (o *Overseer) inspectLocks() (f findings) {
+	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
+	defer cancel()
+	shards := o.reporter.Topology.Current().Shards
+	queues := make([][]lockQueue, len(shards))
+	var asking sync.WaitGroup
+	for i, shard := range shards {
+		asking.Go(func() {
+			// Other findings tell of a shard that does not answer, or that withholds these functions.
+			if encoded, err := o.reporter.Fleet.ReadCatalogs(ctx, shard.Name, lockQueuesSQL); err == nil {
+				_ = json.Unmarshal(encoded, &queues[i]) // the server has encoded it
+			}
+		})
+	}
+	asking.Wait()
+	for i, shard := range shards {
+		for _, q := range queues[i] {
+			if q.Rows {
+				f.warn(q.problem(shard.Name, "rows of "+q.Table))
+			} else {
+				f.add(q.problem(shard.Name, "table "+q.Table))
+			}
+		}
+	}
+	return f
+}
+
+func (q lockQueue) problem(shard, locked string) admin.Problem {
+	holder := "a prepared transaction"
+	cure := "pg_prepared_xacts on that shard lists it"
+	if q.Holder != 0 {
+		holder = fmt.Sprint("process ", q.Holder)
+		cure = fmt.Sprintf("let its transaction end, or run `select pg_terminate_backend(%d)` on that shard", q.Holder)
+	}
+	return admin.Problem{
+		Kind: tableBlocked, Subject: shard, What: fmt.Sprintf("clients queue for %s on shard %s", locked, shard),
+		Detail: fmt.Sprintf("%d waiting, for up to %v, behind %s", q.Waiters, time.Duration(q.Seconds)*time.Second, holder),
+		Cure:   cure,
+	}
+}
