@@ -41,6 +41,7 @@
 //	   sidecar/admin               HTTP: the ring page, JSON, metrics, changes
 //	   sidecar/pgwire/internal/sqlpool  the sessions and queues of SQL clients
 //	   sidecar/pgwire/internal/schemas  the home shard's catalogs, kept for routing
+//	   sidecar/pgwire/internal/deadlock  cycles of lock waits across shards
 //	   internal/ids                ids that are unique in the cluster, drawn in blocks
 //	   internal/unique             unique and exclusion constraints across shards
 //	   internal/failover           raises sequences and records timelines after a shard's recovery

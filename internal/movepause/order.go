@@ -14,6 +14,8 @@ type Order struct {
 	// HoldRows makes a transaction wait before its first use of the vnodes, HoldNew before its first statement.
 	HoldRows bool `json:"hold_rows,omitempty"`
 	HoldNew  bool `json:"hold_new,omitempty"`
+	// Quiesce makes a transaction wait before its first session. Report.Busy is then about all that have one.
+	Quiesce bool `json:"quiesce,omitempty"`
 	// Epoch ends the pause on a sidecar whose topology has reached it; 0: none does.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// Lease ends the pause if no further order comes.

@@ -74,7 +74,9 @@ func (c *Check) Run(takes []Call, encoded [][]byte) error {
 			if a.Strays && c.NoStrays {
 				return ErrStrays
 			}
-			if batches = append(batches, a.Batches...); a.More || a.Blocked {
+			batches = append(batches, a.Batches...)
+			if a.More || a.Blocked {
+				takes[i].Blocked = a.Blocked
 				more = append(more, takes[i])
 			}
 			if a.Later && !slices.Contains(c.Kept, takes[i].Shard) {
@@ -140,8 +142,15 @@ func (c *Check) probe(batches []batch) error {
 			return err
 		}
 		probes = blocked
+		setBlocked(probes, !yields)
 	}
 	return nil
+}
+
+func setBlocked(probes []probe, blocked bool) {
+	for i := range probes {
+		probes[i].Blocked = blocked
+	}
 }
 
 // round sends each probe once, and returns those that are blocked. yields says that one of them is on an earlier shard
@@ -208,6 +217,7 @@ func (y *Yield) await(probes []probe) (waited bool, err error) {
 		if probes, _, err = y.check.round(probes); err != nil || len(probes) == 0 {
 			return waited, err
 		}
+		setBlocked(probes, true)
 		pause = wait.Backoff(pause, firstPause, lastPause)
 		if err := y.check.Caller.Sleep(pause); err != nil {
 			return true, err
@@ -221,6 +231,9 @@ func (c *Cluster) askUnblocked(caller Caller, calls []Call) ([]answer, error) {
 		answers, err := c.ask(caller, calls)
 		if err != nil || !slices.ContainsFunc(answers, func(a answer) bool { return a.Blocked }) {
 			return answers, err
+		}
+		for i, a := range answers {
+			calls[i].Blocked = a.Blocked
 		}
 		pause = wait.Backoff(pause, firstPause, lastPause)
 		if err := caller.Sleep(pause); err != nil {

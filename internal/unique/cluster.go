@@ -150,6 +150,14 @@ type Call struct {
 	origin.UniqueCall
 	// Where says in which session it must run.
 	Where Where
+	// Blocked says that the call has met a lock, and that the writer has nothing to do but wait for it.
+	Blocked bool
+}
+
+// Waiting returns the call with a longer limit for each of its waits for a lock.
+func (c Call) Waiting(limit time.Duration) Call {
+	c.Request = fmt.Appendf(nil, `{"wait":%d,%s`, max(limit.Milliseconds(), 1), c.Request[1:])
+	return c
 }
 
 // Where is a choice among the sessions of a shard.
@@ -166,12 +174,15 @@ const (
 func (s *Scope) call(shard string, where Where, r request) Call {
 	of := s.shares[shard]
 	r.Except, r.Here, r.Away = s.except, of.here, of.away
-	return Call{shard, origin.UniqueCall{Key: s.cluster.key, Vnodes: of.vnodes, Request: encode(r)}, where}
+	return Call{
+		Shard: shard, Where: where,
+		UniqueCall: origin.UniqueCall{Key: s.cluster.key, Vnodes: of.vnodes, Request: encode(r)},
+	}
 }
 
 // plainCall returns a request that is right wherever rows are.
 func (c *Cluster) plainCall(shard string, where Where, r request) Call {
-	return Call{shard, origin.UniqueCall{Key: c.key, Request: encode(r)}, where}
+	return Call{Shard: shard, Where: where, UniqueCall: origin.UniqueCall{Key: c.key, Request: encode(r)}}
 }
 
 // Caller is a writer's way to the shards.

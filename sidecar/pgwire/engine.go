@@ -2,6 +2,7 @@ package pgwire
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"math"
@@ -70,12 +71,16 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		ConsistentReads: cfg.ConsistentReads,
 	}, txn.Deps{
 		Runner: e.runner, Topology: deps.Topology, Shards: watchedShards{deps.Shards, deps.Down},
-		Rows: deps.Rows, IDs: deps.IDs, Peers: allClients{local: all, askAll: deps.AskAll},
+		Rows: deps.Rows, IDs: deps.IDs, Peers: allClients{askAll: deps.AskAll},
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
 		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, FollowTables: deps.FollowTables,
-		Schemas: all.schemas, Memory: all.memory,
+		Schemas: all.schemas, Memory: all.memory, FindDeadlocks: all.deadlocks.Request,
+		AskAll: func(ctx context.Context, question []byte) [][]byte {
+			answers, _ := deps.AskAll(ctx, question) // no promise rests on a pause
+			return answers
+		},
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{

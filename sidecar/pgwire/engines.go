@@ -15,6 +15,7 @@ import (
 	"ringside/internal/panics"
 	"ringside/internal/resultcache"
 	"ringside/internal/sql/memory"
+	"ringside/sidecar/pgwire/internal/deadlock"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/txn"
 )
@@ -36,6 +37,7 @@ type engines struct {
 	each []*engine
 
 	schemas     *schemas.Source
+	deadlocks   *deadlock.Detector
 	memory      *memory.Budget
 	storing     *resultcache.Budget
 	panics      *panics.Reporter
@@ -53,6 +55,12 @@ func newEngines(cfg Config, deps Deps) (*engines, error) {
 	if deps.Broadcast == nil {
 		deps.Broadcast = func(_ context.Context, message []byte) { all.receive(message) }
 	}
+	if deps.AskAll == nil {
+		deps.AskAll = func(_ context.Context, question []byte) ([][]byte, bool) {
+			return [][]byte{all.answer(question)}, true
+		}
+	}
+	all.deadlocks = deadlock.NewDetector(lockView{all, deps}, deps.Log)
 	var loopConfig evloop.Config
 	if runtime.GOMAXPROCS(0) > 1 {
 		loopConfig.YieldEvery = yieldSeldom

@@ -98,6 +98,7 @@ func (s *Server) Run(ctx context.Context) error {
 	watcher := &schemas.Watcher{Source: s.engines.schemas, Rank: s.deps.Rank, Log: s.deps.Log}
 	first := s.engines.each[0].runner
 	first.Go(watcher.Run)
+	first.Go(s.engines.deadlocks.Run)
 	first.Go(s.sampleCounts)
 	close(s.ready)
 	if err := s.engines.run(ctx); err != nil {

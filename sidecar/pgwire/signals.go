@@ -41,7 +41,6 @@ type clientAnswer struct {
 
 // allClients implements txn.Peers by Deps.AskAll.
 type allClients struct {
-	local  *engines
 	askAll func(ctx context.Context, question []byte) (answers [][]byte, complete bool)
 }
 
@@ -56,13 +55,7 @@ func (a allClients) Signal(ctx context.Context, p txn.Peer, terminate bool) (boo
 
 func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer, _ error) {
 	question, _ := json.Marshal(q) // its fields always encode
-	var answers [][]byte
-	complete := true
-	if a.askAll != nil {
-		answers, complete = a.askAll(ctx, question)
-	} else {
-		answers = [][]byte{a.local.answer(question)}
-	}
+	answers, complete := a.askAll(ctx, question)
 	for _, encoded := range answers {
 		var answer clientAnswer
 		switch {
@@ -85,6 +78,10 @@ func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer,
 
 // answer runs on none of the loops.
 func (all *engines) answer(question []byte) []byte {
+	if string(question) == holdersQuestion {
+		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // its fields always encode
+		return encoded
+	}
 	var q clientQuestion
 	answer, answered := clientAnswer{Late: true}, make(chan *txn.Peer, 1)
 	if json.Unmarshal(question, &q) != nil {

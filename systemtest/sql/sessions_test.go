@@ -89,7 +89,7 @@ func TestTransactionsAcrossShardsBehaveAsOnOneServer(t *testing.T) {
 				states <- sqlState(err)
 			}()
 		}
-		if got := <-states + <-states; got != "40P01" && got != "40P0140P01" {
+		if got := <-states + <-states; got != "40P01" {
 			t.Errorf("the two transactions ended with %q", got)
 		}
 	})

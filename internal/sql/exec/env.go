@@ -116,8 +116,10 @@ type Sessions interface {
 	Topology() *topology.Topology
 	// Join returns the session on a shard, which the transaction takes if it has none.
 	Join(shard string) (Session, error)
-	// Enlist is Join for a statement that has effects on several shards. It limits their waits for locks.
+	// Enlist is Join for a statement that has effects on several shards.
 	Enlist(effects bind.Effects, shards ...string) ([]Session, error)
+	// Yielding calls run, which locks tables in the sessions. It undoes and repeats that after a cycle of waits.
+	Yielding(on []Session, run func() error) error
 	// Switch is Join for a statement whose answer the session gives the client itself.
 	Switch(shard string) (Session, error)
 

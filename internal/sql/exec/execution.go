@@ -361,12 +361,17 @@ func (x *Execution) lock() error {
 		return sqlerr.NeedsBlock("LOCK TABLE")
 	}
 	sessions, err := x.enlist(names...)
-	for _, s := range sessions {
-		if err == nil {
-			s.SendQuery(string(x.statement.SQL))
-			err = x.Sessions.Settle(s)
-		}
+	if err != nil {
+		return err
 	}
 	x.finish("LOCK TABLE")
-	return err
+	return x.Sessions.Yielding(sessions, func() error {
+		for _, s := range sessions {
+			s.SendQuery(string(x.statement.SQL))
+			if err := x.Sessions.Settle(s); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }

@@ -48,6 +48,10 @@ func (r *hintReader) read(comment []byte) error {
 	if !isHint {
 		return nil
 	}
+	if IsWord(TrimBlanks(text), "one shard") {
+		r.hint.OneShard = true
+		return nil
+	}
 	if r.hint.Key != nil || r.hint.Shard != nil {
 		return errTwoHints
 	}

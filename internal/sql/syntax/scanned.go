@@ -27,7 +27,7 @@ func (s *Scanned) Clone() Scanned {
 		Offset:   s.Offset,
 		Shape:    bytes.Clone(s.Shape),
 		Literals: slices.Clone(s.Literals),
-		Hint:     Hint{Shard: bytes.Clone(s.Hint.Shard), Key: bytes.Clone(s.Hint.Key)},
+		Hint:     Hint{Shard: bytes.Clone(s.Hint.Shard), Key: bytes.Clone(s.Hint.Key), OneShard: s.Hint.OneShard},
 	}
 }
 
@@ -137,5 +137,6 @@ const (
 
 // Hint is what a comment such as /* ringside: key=42 */ says. A field is nil if it is not given.
 type Hint struct {
+	OneShard   bool // "one shard", which only BEGIN heeds
 	Shard, Key []byte
 }

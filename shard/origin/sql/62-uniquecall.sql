@@ -27,7 +27,9 @@ begin
 	select ('x' || encode(unique_call.vnodes, 'hex'))::varbit as vnodes,
 		array(select convert_to(k, 'UTF8') from jsonb_array_elements_text(request->'here') k) as here,
 		array(select convert_to(k, 'UTF8') from jsonb_array_elements_text(request->'away') k) as away into share;
-	if op in ('register', 'give', 'list') then
+	if request ? 'wait' then
+		perform set_config('lock_timeout', request->>'wait', true);
+	elsif op in ('register', 'give', 'list') then
 		perform set_config('lock_timeout', '1s', true);
 	end if;
 	begin

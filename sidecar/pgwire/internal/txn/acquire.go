@@ -75,6 +75,7 @@ func (c *Client) hold(s *Session) {
 	s.Lend((*borrower)(c))
 	c.held = append(c.held, s)
 	c.watchdog.arm()
+	c.m.LockWaits.watch(c)
 }
 
 // queue waits for the pool, at most for query_wait.

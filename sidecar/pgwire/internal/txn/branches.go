@@ -1,13 +1,8 @@
 package txn
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"slices"
-	"strconv"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
@@ -119,6 +114,9 @@ func (tx *Transaction) acquire(shard string) (*Session, error) {
 
 // acquireForTransaction is acquireWith for a session that has the client's settings and channels.
 func (c *Client) acquireForTransaction(shard string, pipelined bool) (*Session, error) {
+	if err := c.awaitQuiescence(); err != nil {
+		return nil, err
+	}
 	if err := c.refuseWithoutUnnamed(shard); err != nil {
 		return nil, err
 	}
@@ -222,32 +220,4 @@ func (tx *Transaction) forgetSavepoint(name string) error {
 	}
 	tx.prelude.truncate(first)
 	return nil
-}
-
-var limitLockWaitsStatement = wire.Own(`select pg_catalog.set_config('lock_timeout', $1::pg_catalog.text, true)
-where pg_catalog.current_setting('lock_timeout') operator(pg_catalog.=) '0'`)
-
-// limitLockWaits ends a deadlock that no server can see, unless the client has a limit of its own:
-//
-//  1. A locks a row on s1, and B one on s2.
-//  2. A waits on s2 for B, and B on s1 for A.
-func (tx *Transaction) limitLockWaits(s *Session) {
-	if len(tx.others) == 0 || s.limited || !tx.effects.Has(bind.Writes|bind.Locks) ||
-		tx.effects.Has(bind.Alters) || tx.settings.lockTimeout || tx.c.settings.values[lockTimeout] != "" {
-		return
-	}
-	// Each session has its own limit, so that one of the two transactions goes on.
-	limit := tx.m.cfg.LockWait + rand.N(tx.m.cfg.LockWait/4+1)
-	if s.limited = true; tx.locksBeforeSnapshot(tx.last) {
-		s.Post(&wire.Statement{SQL: fmt.Appendf(nil, "set local lock_timeout = %d", limit.Milliseconds())}, wire.NoArguments)
-		return
-	}
-	s.Post(limitLockWaitsStatement, wire.BinaryArguments(strconv.AppendInt(nil, limit.Milliseconds(), 10)))
-}
-
-func suspectedDeadlock(shard string, timeout *pgconn.PgError) *pgconn.PgError {
-	err := sqlerr.Refuse(sqlerr.Deadlock, "Repeat the transaction. To wait longer, set lock_timeout.",
-		"deadlock suspected: the transaction uses several shards, and has waited too long for a lock on %s", shard)
-	err.Where = timeout.Where
-	return err
 }

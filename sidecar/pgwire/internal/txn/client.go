@@ -65,6 +65,9 @@ type Client struct {
 	sequences sequences
 	listening listening
 	watchdog  watchdog
+	stall     stall
+	yielder   *yielder // of the statement that is running; nil: it does not yield
+	draining  bool     // its migration waits for the end of all other transactions
 	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
 	hasPreparedInSQL, preparedOnAll bool
 	// sessionCode is what its statements of PREPARE and its temporary objects may set, which no schema has.

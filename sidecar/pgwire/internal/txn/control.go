@@ -94,6 +94,7 @@ func (x controller) begin() error {
 		return err
 	}
 	x.explicit, x.override = true, exec.OverrideOf(x.st.Scanned.Hint)
+	x.oneShard = x.st.Scanned.Hint.OneShard
 	x.override.Key = bytes.Clone(x.override.Key)
 	return nil
 }
@@ -130,7 +131,7 @@ func (x controller) rollbackTo() error {
 		return err
 	}
 	for _, s := range x.sessions() {
-		s.limited, s.undone = false, true // the limit may be of after the savepoint
+		s.undone = true
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.ddl.forget()
@@ -274,13 +275,13 @@ func (x controller) chain() error {
 	if err != nil {
 		return fmt.Errorf("%w: the transaction has ended, but the next has not begun: %w", shard.ErrOutcomeUnknown, err)
 	}
-	c, standing := x.c, x.override
+	c, standing, oneShard := x.c, x.override, x.oneShard
 	x.rollback()
 	if err := x.end(); err != nil {
 		return err
 	}
 	next := c.Transaction()
-	next.explicit, next.override = true, standing
+	next.explicit, next.override, next.oneShard = true, standing, oneShard
 	next.modes = plan.Modes{Isolation: plan.HigherIsolation, Access: plan.ReadWrite}
 	if bytes.Contains(rows[0][0], []byte("committed")) {
 		next.modes.Isolation = plan.ReadCommitted

@@ -75,6 +75,9 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	d.required = (route.Sharded || route.Copied) && !alteration.View && !alteration.DropsVnodeIndex
 	tx.pinned, tx.ddl.ran, tx.ddl.namedSharded = true, true, tx.ddl.namedSharded || route.Sharded
 	tx.ddl.everywhere = tx.ddl.everywhere || p.Every
+	if route.Sharded {
+		tx.expectIndexes(st, route.Tables)
+	}
 	if !tx.open() {
 		tx.c.batch.Unmark()
 		if err := tx.watchMigration(home); err != nil {
@@ -85,14 +88,22 @@ func (tx *Transaction) define(st *exec.Statement) error {
 			return err
 		}
 	}
-	if err = d.send(home); err == nil {
-		tag := home.TakeTag()
-		if p.Every {
+	var tag string
+	run := func() error {
+		err := d.send(home)
+		tag = home.TakeTag()
+		if err == nil && p.Every {
 			err = d.spread(t)
 		}
-		if err == nil {
-			tx.c.batch.Out.PendComplete(tag)
-		}
+		return err
+	}
+	if p.Every && tx.open() {
+		err = d.runYielding(t, run)
+	} else {
+		err = run()
+	}
+	if err == nil {
+		tx.c.batch.Out.PendComplete(tag)
 	}
 	switch {
 	case refersAcross && sqlerr.StateOf(err) == sqlerr.ForeignKeyViolation:
@@ -102,6 +113,19 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		tx.wrap() // so that the review at its commit gives the former partition a guard
 	}
 	return err
+}
+
+// runYielding takes all sessions before any lock, since the clients that wait for the lock may use up a pool.
+func (d definer) runYielding(t *topology.Topology, run func() error) error {
+	if err := d.carrySettings(); err != nil {
+		return err
+	}
+	for _, shard := range t.Shards {
+		if _, err := d.include(shard.Name); err != nil {
+			return failedOn(shard.Name, nil, err)
+		}
+	}
+	return d.c.runYielding(d.sessions(), run)
 }
 
 // prepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one

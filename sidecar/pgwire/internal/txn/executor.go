@@ -106,10 +106,15 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 		s.Affect(effects)
 		sessions[i] = s
 	}
-	for _, s := range sessions {
-		e.tx.limitLockWaits(s.(*Session))
-	}
 	return sessions, e.tx.c.task.Interrupted()
+}
+
+func (e executor) Yielding(on []exec.Session, run func() error) error {
+	sessions := make([]*Session, len(on))
+	for i, s := range on {
+		sessions[i] = s.(*Session)
+	}
+	return e.tx.c.runYielding(sessions, run)
 }
 
 func (e executor) Wait(ready func() bool) error {

@@ -24,6 +24,8 @@ import (
 const (
 	// fenceLife ends the fence of a sidecar that has died during its commit.
 	fenceLife = 30 * time.Second
+	// watchLife does the same for fenceMessage.Watched, which has to outlast the build of an index.
+	watchLife = time.Hour
 	// maxRouted is how many different statements a transaction remembers. With more, every fence concerns it.
 	maxRouted = 64
 )
@@ -35,6 +37,9 @@ type fenceMessage struct {
 	Words []string `json:"words"` // see bind.Schema.Rerouted
 	// Writers says that it stops only statements that write, for a new unique index.
 	Writers bool `json:"writers,omitempty"`
+	// Watched precedes the DDL of such an index. Writes that name one of these words then have their rows checked
+	// whatever the schema says, so that the fence need not stop those that queue behind the DDL.
+	Watched []string `json:"watched,omitempty"`
 }
 
 // Fences has the fences that stand on one event loop.
@@ -42,12 +47,15 @@ type Fences struct {
 	m       *Manager
 	words   map[string][]string // by ID
 	writers map[string][]string // likewise, of those with fenceMessage.Writers; nil at first
+	watched map[string][]string // likewise, of fenceMessage.Watched
 }
 
 // routed is what a fence has to know of a transaction.
 type routed struct {
 	statements []*plan.Statement
-	outdated   bool // a fence has been set since the last one was routed
+	unwatched  []*plan.Statement // those of them that write, and were routed without watched
+	watched    bool              // the last one names a word of fenceMessage.Watched
+	outdated   bool              // a fence has been set since the last one was routed
 }
 
 func errFenced(shard string) error {
@@ -80,7 +88,7 @@ func Receive(managers []*Manager, encoded []byte) {
 	if json.Unmarshal(encoded, &m) != nil {
 		return
 	}
-	if first := managers[0]; len(m.Words) == 0 {
+	if first := managers[0]; len(m.Words)+len(m.Watched) == 0 {
 		first.Schemas.Renew(first.deps.Runner.Context())
 	}
 	done, pending := make(chan struct{}, len(managers)), 0
@@ -102,9 +110,15 @@ func Receive(managers []*Manager, encoded []byte) {
 }
 
 func (f *Fences) apply(m fenceMessage) {
+	if len(m.Watched) > 0 {
+		f.watched[m.ID] = append(f.watched[m.ID], m.Watched...)
+		f.m.deps.Runner.AfterFunc(watchLife, func() { delete(f.watched, m.ID) })
+		return
+	}
 	if len(m.Words) == 0 {
 		delete(f.words, m.ID)
 		delete(f.writers, m.ID)
+		delete(f.watched, m.ID)
 		return
 	}
 	standing := f.words
@@ -121,9 +135,7 @@ func (f *Fences) apply(m fenceMessage) {
 			delete(standing, m.ID)
 		}
 	})
-	fenced := func(st *plan.Statement) bool {
-		return (!m.Writers || st.Effects.Has(bind.Writes)) && st.NamesAny(m.Words)
-	}
+	fenced := func(st *plan.Statement) bool { return st.NamesAny(m.Words) }
 	for c := range f.m.clients {
 		tx := c.tx
 		if tx == nil || tx.ddl.fence == m.ID || c.task.Shielded() {
@@ -132,7 +144,11 @@ func (f *Fences) apply(m fenceMessage) {
 		if m.Writers && !tx.effects.Has(bind.Writes) {
 			continue
 		}
-		if all := tx.routed.statements; len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
+		all := tx.routed.statements
+		if m.Writers {
+			all = tx.routed.unwatched
+		}
+		if len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
 			tx.routed.outdated = true
 			for _, s := range tx.sessions() {
 				if !s.gate.open { // see setFence
@@ -148,18 +164,47 @@ func (f *Fences) route(r *routed, st *plan.Statement) bool {
 	if r.outdated = false; st.Kind == plan.DDL {
 		return true
 	}
-	if len(r.statements) < maxRouted && !slices.Contains(r.statements, st) {
-		r.statements = append(r.statements, st)
+	r.statements = withStatement(r.statements, st)
+	writes := st.Effects.Has(bind.Writes)
+	r.watched = writes && namesAny(st, f.watched)
+	if writes && !r.watched {
+		r.unwatched = withStatement(r.unwatched, st)
 	}
-	for _, words := range f.words {
+	return !f.stops(st)
+}
+
+// stops reports whether a fence stands before a statement.
+func (f *Fences) stops(st *plan.Statement) bool {
+	unchecked := st.Effects.Has(bind.Writes) && namesAny(st, f.writers) && !namesAny(st, f.watched)
+	return st.Kind != plan.DDL && (unchecked || namesAny(st, f.words))
+}
+
+func namesAny(st *plan.Statement, byID map[string][]string) bool {
+	for _, words := range byID {
 		if st.NamesAny(words) {
-			return false
+			return true
 		}
 	}
-	for _, words := range f.writers {
-		if st.Effects.Has(bind.Writes) && st.NamesAny(words) {
-			return false
+	return false
+}
+
+func withStatement(list []*plan.Statement, st *plan.Statement) []*plan.Statement {
+	if len(list) == maxRouted || slices.Contains(list, st) {
+		return list
+	}
+	return append(list, st)
+}
+
+// awaitFences lets a statement whose batch cannot be repeated wait for the end of a fence. The migration has all its
+// locks by then, so it does not wait for this transaction.
+func (c *Client) awaitFences(st *plan.Statement) error {
+	for began := c.m.now(); c.m.Fences.stops(st) && !c.batch.Repeatable(); {
+		if c.m.now().Sub(began) > c.m.cfg.QueryWait {
+			return errFenced(c.m.topology().Home())
+		}
+		if err := c.task.Sleep(topologyPoll); err != nil {
+			return err
 		}
 	}
-	return true
+	return nil
 }

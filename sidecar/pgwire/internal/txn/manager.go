@@ -36,24 +36,26 @@ type Config struct {
 
 // Deps are the components that transactions use. pgwire.Deps describes them.
 type Deps struct {
-	Runner       *task.Runner
-	Schemas      *schemas.Source
-	Memory       *memory.Budget
-	Topology     *topology.Holder
-	Shards       Shards
-	Rows         Rows
-	IDs          *ids.Source
-	Keyspaces    *keyspace.Set
-	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
-	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	FollowTables func(ctx context.Context, vacated map[string]uint32) error
-	Broadcast    func(ctx context.Context, message []byte) // to Receive, on this sidecar too
-	Peers        Peers
-	GateSQL      func(shard string) string
-	PoisonEarly  func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
-	EndCatalog   func(ctx context.Context, r *origin.Report) error
-	Password     func(user string) string
-	Suspect      func()
+	Runner        *task.Runner
+	Schemas       *schemas.Source
+	Memory        *memory.Budget
+	Topology      *topology.Holder
+	Shards        Shards
+	Rows          Rows
+	IDs           *ids.Source
+	Keyspaces     *keyspace.Set
+	Fingerprints  func(ctx context.Context, shard string) (map[string]string, error)
+	ReadCatalogs  func(ctx context.Context, shard, sql string) ([]byte, error)
+	FollowTables  func(ctx context.Context, vacated map[string]uint32) error
+	Broadcast     func(ctx context.Context, message []byte) // to Receive, on this sidecar too
+	Peers         Peers
+	GateSQL       func(shard string) string
+	PoisonEarly   func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
+	EndCatalog    func(ctx context.Context, r *origin.Report) error
+	Password      func(user string) string
+	Suspect       func()
+	AskAll        movepause.Ask
+	FindDeadlocks func()
 	// Altered follows a transaction that may have committed DDL, before its client is told.
 	Altered func()
 	Counts  *sqlstats.Counts
@@ -79,9 +81,10 @@ type Shards interface {
 
 // Manager is what the transactions of all clients of one event loop share.
 type Manager struct {
-	Pools   *sqlpool.Pools[*Session]
-	Schemas *schemas.Source // any goroutine
-	Fences  *Fences
+	Pools     *sqlpool.Pools[*Session]
+	Schemas   *schemas.Source // any goroutine
+	Fences    *Fences
+	LockWaits *LockWaits
 
 	cfg  Config
 	deps Deps
@@ -112,7 +115,8 @@ func NewManager(cfg Config, deps Deps) *Manager {
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
 	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}
-	m.Fences = &Fences{m: m, words: map[string][]string{}}
+	m.Fences = &Fences{m: m, words: map[string][]string{}, watched: map[string][]string{}}
+	m.LockWaits = &LockWaits{m: m}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,
 	})

@@ -57,7 +57,6 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	// A function that the schema takes for harmless may just have been replaced, and a hidden one may do anything.
 	tx.mayLeaveTraces = tx.mayLeaveTraces || effects != st.Plan.Effects || r.route.HidesCalls
 	tx.impure = tx.impure || !c.batch.Pure
-	tx.limitLockWaits(s)
 	if effects.Has(bind.SessionState) {
 		c.batch.Unmark() // a rollback does not release a session lock
 	}

@@ -51,6 +51,9 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 		}
 	}
 	for reloaded := false; ; {
+		if err := c.awaitFences(st.Plan); err != nil {
+			return exec.Placement{}, err
+		}
 		t, load := m.topology(), (*Client).loadSchema
 		if schema := m.Schemas.Current(t); schema != nil {
 			tx.schema = cmp.Or(tx.schema, schema)
@@ -162,6 +165,11 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 // client's unnamed portal is in that session.
 func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
 	t, tx := r.c.m.topology(), r.c.Transaction()
+	if tx.snapshot.locksFirst && st.Is(plan.Query) { // Parse takes the session's snapshot
+		if err := tx.shareSnapshot(st.Plan, exec.Placement{}); err != nil {
+			return nil, err
+		}
+	}
 	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
 	away := standing.Key != nil || tx.current != nil && tx.current.Shard() != t.Home()
 	switch {

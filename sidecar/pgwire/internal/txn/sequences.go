@@ -86,7 +86,6 @@ func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error
 		return nil, err
 	}
 	home.effects |= bind.Traces
-	q.c.tx.limitLockWaits(home)
 	q.keepLatest(home)
 	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
 	values, err = q.c.m.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {

@@ -52,19 +52,20 @@ type Session struct {
 
 // branch is the part of a transaction that is in one session.
 type branch struct {
-	replayed    int // steps of the transaction's prelude that the session has run
-	report      origin.Report
-	notices     keyNotices // that report has taken
-	claims      exec.Claims
-	effects     bind.Effects // of the statements that it was sent
-	limited     bool         // the sidecar has limited its waits for locks
-	undone      bool         // the client has rolled back to a savepoint, and perhaps all writes with it
-	unconfirmed bool         // the server has warned that a wait for its standby was cancelled
-	committing  bool         // the idle limits of the commit must run, see heartbeat.exclude
-	setsUnnamed bool         // its code may have changed a setting whose name is unknown
-	gate        gateRun
-	decision    earlyDecision
-	later       *wire.Statement // see PostLater
+	replayed     int // steps of the transaction's prelude that the session has run
+	report       origin.Report
+	notices      keyNotices // that report has taken
+	claims       exec.Claims
+	effects      bind.Effects // of the statements that it was sent
+	saved        bool         // it may be inside a savepoint of the sidecar's
+	interruption interruption
+	undone       bool // the client has rolled back to a savepoint, and perhaps all writes with it
+	unconfirmed  bool // the server has warned that a wait for its standby was cancelled
+	committing   bool // the idle limits of the commit must run, see heartbeat.exclude
+	setsUnnamed  bool // its code may have changed a setting whose name is unknown
+	gate         gateRun
+	decision     earlyDecision
+	later        *wire.Statement // see PostLater
 	// ran says that it has run a statement of the client as it is, and not only the parts of one.
 	ran bool
 	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
@@ -92,6 +93,7 @@ func (s *Session) Post(st *wire.Statement, arguments []byte) { s.Run(st, argumen
 
 // Save sends a SAVEPOINT before a statement that may be cancelled. made reports whether the server has set it.
 func (s *Session) Save(st *wire.Statement) (made func() bool) {
+	s.saved = true
 	answer := s.Ask(st)
 	s.SpareSent()
 	return func() bool { return answer.Done }
@@ -266,8 +268,11 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 		if waitedForCluster(pg) {
 			return sqlerr.Conflict(l.Shard(), "a move or a change of the ring has held its locks for too long")
 		}
-		if l.limited && pg.Routine == "ProcessInterrupts" { // and not NOWAIT
-			return suspectedDeadlock(l.Shard(), pg)
+	case sqlerr.Cancelled:
+		if l.Answering() < l.interruption.until {
+			restated := *l.interruption.err
+			restated.Where = pg.Where
+			return &restated
 		}
 	}
 	return pg

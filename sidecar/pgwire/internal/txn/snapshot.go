@@ -28,8 +28,10 @@ var (
 
 var errLateSnapshot = sqlerr.Refuse(sqlerr.NotSupported,
 	"Keep it to one shard, or begin it with its modes and then a query.",
-	"a transaction cannot have one snapshot of several shards if it imports one, begins with a LOCK that blocks "+
-		"writers, or becomes READ ONLY after a query")
+	"a transaction cannot have one snapshot of several shards if it imports one, or if a shard has taken its own")
+
+var errOneShard = sqlerr.Refuse(sqlerr.NotSupported, "Remove the comment from its BEGIN.",
+	"the transaction has begun with /* ringside: one shard */, and needs a second one")
 
 // needsFormat3 refuses consistent reads while sidecars may be running that pass no barrier.
 func needsFormat3(t *topology.Topology) error {
@@ -47,12 +49,8 @@ type commonSnapshot struct {
 	fixed   bool             // the servers have confirmed that each statement uses it
 	unused  []*Session       // that have it, and are no part of the transaction yet
 	missing map[string]error // why shards that own rows lack it
-}
-
-// wantsSnapshot reports whether the transaction must never see half of another one.
-func (tx *Transaction) wantsSnapshot() bool {
-	modes := tx.c.dialect.modes.With(tx.modes)
-	return modes.Isolation == plan.HigherIsolation && (modes.Access == plan.ReadOnly || tx.m.cfg.ConsistentReads)
+	// locksFirst says that the transaction has begun with a LOCK that blocks writers (latesnapshot.go).
+	locksFirst bool
 }
 
 func (tx *Transaction) aboveReadCommitted() bool {
@@ -67,7 +65,7 @@ func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
 
 // shareSnapshot precedes each statement.
 func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
-	if tx.snapshot.under != nil || !tx.wantsSnapshot() || tx.standingOverride().Shard != "" {
+	if tx.snapshot.under != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return nil
 	}
 	spreads := p.Method != plan.NoMethod
@@ -89,30 +87,53 @@ func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error
 		shards = slices.Insert(shards, 0, t.Home())
 	}
 	switch {
-	case tx.pinned && tx.current != nil:
-		tx.snapshot.keepTo(tx.current.Shard(), t, shards)
+	case tx.oneShard && !tx.m.cfg.ConsistentReads:
+		return tx.keepToOneShard(p, t, shards)
+	case tx.snapshot.locksFirst && st.BlocksWriters:
 		return nil
-	case tx.modes.ImportsSnapshot || st.BlocksWriters: // it cannot wait for the barrier without taking a snapshot
+	case tx.snapshot.locksFirst && tx.current != nil:
+		return tx.snapshot.takeBehindLocks(tx, t, shards)
+	case tx.pinned && tx.current != nil:
+		tx.snapshot.keepTo(tx.current.Shard(), t, shards, errLateSnapshot)
+		return nil
+	case tx.modes.ImportsSnapshot:
 		if spreads {
 			return errLateSnapshot
 		}
-		tx.snapshot.keepTo(cmp.Or(p.Shard, t.Home()), t, shards)
+		tx.snapshot.keepTo(cmp.Or(p.Shard, t.Home()), t, shards, errLateSnapshot)
 		return nil
 	case tx.current != nil:
 		if err := tx.restart(); err != nil {
 			return err
 		}
 	}
+	if st.BlocksWriters {
+		tx.snapshot.locksFirst = true
+		return nil
+	}
 	tx.wrap()
 	return tx.snapshot.take(tx, t, shards)
 }
 
+// keepToOneShard is shareSnapshot under the hint "one shard". The first statement that needs a shard chooses it.
+func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, shards []string) error {
+	switch {
+	case p.Method != plan.NoMethod:
+		return errOneShard
+	case tx.pinned && tx.current != nil:
+		tx.snapshot.keepTo(tx.current.Shard(), t, shards, errOneShard)
+	case p.Shard != "":
+		tx.snapshot.keepTo(p.Shard, t, shards, errOneShard)
+	}
+	return nil
+}
+
 // keepTo is for a transaction that has or will have its snapshot without the barrier, and so may read only one shard.
-func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string) {
+func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
 	*v = commonSnapshot{under: t, missing: map[string]error{}}
 	for _, name := range shards {
 		if name != shard {
-			v.missing[name] = errLateSnapshot
+			v.missing[name] = refusal
 		}
 	}
 }

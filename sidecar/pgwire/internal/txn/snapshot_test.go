@@ -36,10 +36,9 @@ func TestATransactionThatNeedsNoBarrierPaysNothing(t *testing.T) {
 	repeatable, st := plan.Modes{Isolation: plan.HigherIsolation}, &plan.Statement{}
 	readOnly := plan.Modes{Access: plan.ReadOnly}
 	for name, tx := range map[string]*Transaction{
-		"READ COMMITTED":                 transactionOn(t, topology.Format3, true, readOnly, "s1", "s2"),
-		"REPEATABLE READ that may write": transactionOn(t, topology.Format3, false, repeatable, "s1", "s2"),
-		"one shard":                      transactionOn(t, topology.Format3, true, repeatable.With(readOnly), "s1"),
-		"one shard in format 2":          transactionOn(t, topology.Format2, true, repeatable, "s1"),
+		"READ COMMITTED":        transactionOn(t, topology.Format3, true, readOnly, "s1", "s2"),
+		"one shard":             transactionOn(t, topology.Format3, true, repeatable.With(readOnly), "s1"),
+		"one shard in format 2": transactionOn(t, topology.Format2, true, repeatable, "s1"),
 	} {
 		var err error
 		allocations := testing.AllocsPerRun(10, func() {

@@ -38,6 +38,7 @@ type Transaction struct {
 	pinned   bool
 	prelude  prelude
 	override exec.Override // by a comment on BEGIN
+	oneShard bool          // likewise: it needs no snapshot of other shards
 
 	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
 	schema    *bind.Schema       // by which its first statement was routed
@@ -157,7 +158,7 @@ func (tx *Transaction) Abort() {
 	if tx.failed = true; tx.current == nil {
 		return
 	}
-	if slices.ContainsFunc(tx.sessions(), (*Session).isIdle) { // as one that is lost is
+	if slices.ContainsFunc(tx.sessions(), (*Session).isIdle) || !tx.freeLocks() { // a lost session is idle
 		tx.abandon(sqlerr.ErrFailedTransaction)
 	} else if tx.effects.Has(bind.ChangesSettings | bind.LocalSettings) {
 		tx.pinned = true // the prelude may have the failed step
@@ -238,7 +239,8 @@ func (tx *Transaction) end() (err error) {
 	c.front.TransactionEnded()
 	ack := tx.ack
 	clear(tx.routed.statements)
-	*tx = Transaction{routed: routed{statements: tx.routed.statements[:0]}}
+	clear(tx.routed.unwatched)
+	*tx = Transaction{routed: routed{statements: tx.routed.statements[:0], unwatched: tx.routed.unwatched[:0]}}
 	m.spares.Put(tx)
 	ack.await(c)
 	return err

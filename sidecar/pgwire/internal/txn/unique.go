@@ -20,7 +20,7 @@ import (
 
 const (
 	// copyPatience is how long a statement that cannot be repeated waits for a writer on an earlier shard before it
-	// yields. It is well below lock_wait, for which that writer waits for several such statements.
+	// yields.
 	copyPatience = 250 * time.Millisecond
 	// maxMisdirected is how often an upsert is repeated whose rows have met other conflicts than were foreseen.
 	maxMisdirected = 8
@@ -41,6 +41,8 @@ type UniqueWatch struct {
 	st     *plan.Statement // nil: there is no statement, and the rows are those kept for deferrable constraints
 	caller uniqueCaller
 	gated  bool // it is left to the gate, and has no savepoints
+	// maySkip says that its DO NOTHING may cover an index that is newer than its schema.
+	maySkip bool
 
 	// Of the present attempt.
 	check    unique.Check
@@ -70,6 +72,7 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	}
 	// The schema lacks what the transaction's own DDL has made.
 	unknown, standing := tx.ddl.ran || tx.ddl.possible || tx.settings.pathStale, tx.standingOverride()
+	unknown = unknown || tx.routed.watched
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
 		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
 	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
@@ -87,7 +90,7 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 		return nil, false
 	}
 	need.filled = slices.Clone(need.filled)
-	return &UniqueWatch{uniqueNeed: need, st: st.Plan}, false
+	return &UniqueWatch{uniqueNeed: need, st: st.Plan, maySkip: tx.routed.watched && hasWord(st, "nothing")}, false
 }
 
 // ConfirmAlone has the shard confirm that it owns all rows. See unique.Scope.Alone.
@@ -146,7 +149,9 @@ func (w *UniqueWatch) arm(s *Session) {
 		return
 	}
 	if w.armed = append(w.armed, armedSession{Session: s}); !w.gated {
-		if s.Post(uniqueSavepointStatement, wire.NoArguments); w.spreads {
+		s.saved = true
+		s.Post(uniqueSavepointStatement, wire.NoArguments)
+		if w.spreads {
 			s.SpareSent()
 		}
 	}
@@ -238,7 +243,7 @@ func (w *UniqueWatch) undo() error {
 		return nil
 	}
 	for _, a := range w.armed {
-		a.later, a.undone, a.limited, a.wrote = nil, true, false, nil
+		a.later, a.undone, a.wrote = nil, true, nil
 		a.Post(undoUniqueStatement, wire.NoArguments)
 		a.Post(releaseUniqueStatement, wire.NoArguments)
 	}
@@ -269,6 +274,8 @@ func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected 
 			return cmp.Or[error](err, errYielded(yield))
 		}
 		return cmp.Or(w.restateWait(yield.Outcome(), false), errYielded(yield))
+	case violation != nil && w.maySkip && w.proposed == nil:
+		return cmp.Or(w.undo(), errFenced(w.scope.Topology.Home()))
 	case violation != nil && (w.proposed == nil || !w.proposed.Decides(violation)):
 		return w.refuse(violation)
 	case violation == nil && !errors.Is(err, unique.ErrStrays):

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,9 +44,18 @@ type uniqueCaller struct {
 	began time.Time // of the statement
 
 	// Set at the first wait.
-	deadline time.Time
-	timeout  error
+	waitingSince time.Time
+	deadline     time.Time // zero: none
+	timeout      error
 }
+
+const (
+	// pollFor is how long a writer polls for the end of another one. After that it waits for the lock itself, in a
+	// session of the clients' pool, so that the search for deadlocks sees the wait.
+	pollFor = 250 * time.Millisecond
+	// probeWait limits each such wait. The search needs it to last well beyond deadlock.Timeout.
+	probeWait = 5 * time.Second
+)
 
 func (c *uniqueCaller) session(call unique.Call) *Session {
 	s := c.tx.Other(call.Shard)
@@ -64,8 +73,14 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 	inside := make([]*backend.Answer, len(calls))
 	var sessions []*Session
 	var aside []unique.Call
+	if err := c.awaitAside(calls); err != nil {
+		return nil, err
+	}
 	for i, call := range calls {
 		if s := c.session(call); s != nil {
+			if limit := c.lockLimit(call); limit > 0 {
+				call = call.Waiting(limit)
+			}
 			inside[i], sessions = s.sendUniqueCall(call), append(sessions, s)
 			s.Submit()
 		} else {
@@ -93,39 +108,64 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 	return answers, nil
 }
 
-// Sleep ends a wait for another writer as a wait for its lock would end: by the client's own limits, or else by
-// lock_wait, since no server sees a deadlock across shards.
+// awaitAside waits for the lock that has blocked a call in one of the sidecar's own sessions, which are too few for
+// long waits. It makes that call in a borrowed session, and rolls it back.
+func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
+	i := slices.IndexFunc(calls, func(call unique.Call) bool { return c.lockLimit(call) > 0 && c.session(call) == nil })
+	if i < 0 {
+		return nil
+	}
+	s, err := c.tx.c.borrow(calls[i].Shard)
+	if err != nil {
+		return err
+	}
+	defer c.tx.c.returnBorrowed([]*Session{s})
+	s.sendUniqueCall(calls[i].Waiting(c.lockLimit(calls[i])))
+	return withoutParameters(s.Settle())
+}
+
+// lockLimit returns how long a call is to wait for a lock, or 0 if it polls.
+func (c *uniqueCaller) lockLimit(call unique.Call) time.Duration {
+	now := c.tx.m.now()
+	switch {
+	case !call.Blocked || c.waitingSince.IsZero() || now.Sub(c.waitingSince) < pollFor:
+		return 0
+	case c.deadline.IsZero():
+		return probeWait
+	}
+	return min(probeWait, c.deadline.Sub(now))
+}
+
+// Sleep ends a wait for another writer as a wait for its lock would end: by the client's own limits.
 func (c *uniqueCaller) Sleep(d time.Duration) error {
 	m := c.tx.m
-	if c.timeout == nil {
+	if c.waitingSince.IsZero() {
+		c.waitingSince = m.now()
 		if err := c.setDeadline(); err != nil {
 			return err
 		}
 	}
-	if m.now().After(c.deadline) {
+	if !c.deadline.IsZero() && m.now().After(c.deadline) {
 		return c.timeout
 	}
 	return c.tx.c.task.Sleep(d)
 }
 
 func (c *uniqueCaller) setDeadline() error {
-	s, m := c.tx.current, c.tx.m
-	rows, err := s.Fetch(timeoutsStatement)
+	rows, err := c.tx.current.Fetch(timeoutsStatement)
 	if err != nil {
 		return err
 	}
 	limit := func(i int) time.Duration {
 		return time.Duration(binary.BigEndian.Uint32(rows[len(rows)-2+i][0])) * time.Millisecond
 	}
-	c.deadline = m.now().Add(m.cfg.LockWait + rand.N(m.cfg.LockWait/4+1))
-	c.timeout = sqlerr.Refuse(sqlerr.Deadlock, "Repeat the transaction. To wait longer, set lock_timeout.",
-		"deadlock suspected: the statement has waited too long for a transaction on another shard that writes the same value")
-	if !s.limited && limit(0) > 0 {
-		c.deadline = m.now().Add(limit(0))
+	if limit(0) > 0 {
+		c.deadline = c.waitingSince.Add(limit(0))
 		c.timeout = sqlerr.Refuse(sqlerr.LockNotAvailable, "", "canceling statement due to lock timeout")
 	}
-	if end := c.began.Add(limit(1)); limit(1) > 0 && end.Before(c.deadline) {
-		c.deadline, c.timeout = end, sqlerr.Refuse(sqlerr.Cancelled, "", "canceling statement due to statement timeout")
+	if end := c.began.Add(limit(1)); limit(1) > 0 && (c.deadline.IsZero() || end.Before(c.deadline)) {
+		c.deadline = end
+		c.timeout = sqlerr.Refuse(sqlerr.Cancelled, "", "canceling statement due to statement timeout")
 	}
 	return nil
 }

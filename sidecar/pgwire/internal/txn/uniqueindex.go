@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 	"strings"
@@ -34,6 +35,33 @@ func (tx *Transaction) newIndexes() *newIndexes {
 		return nil
 	}
 	return &newIndexes{tx, scope, uniqueCaller{tx: tx, began: tx.m.now()}}
+}
+
+// expectIndexes precedes DDL on some tables. If it may make such an index, all sidecars watch their writers from now on.
+func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
+	n := tx.newIndexes()
+	if n == nil || n.scope.Alone() || !hasWord(st, "unique", "primary", "exclude") {
+		return
+	}
+	var words []string
+	for _, table := range tables {
+		words = append(words, tx.schema.WordsOfWriters(table)...)
+	}
+	if len(words) > 0 {
+		tx.ddl.fence = cmp.Or(tx.ddl.fence, rand.Text())
+		m := fenceMessage{ID: tx.ddl.fence, Watched: words}
+		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
+	}
+}
+
+func hasWord(st *exec.Statement, words ...string) bool {
+	lexer := syntax.NewLexer(st.Scanned.Text, false)
+	for t := lexer.Next(); t.Kind != syntax.EndToken; t = lexer.Next() {
+		if slices.ContainsFunc(words, t.Is) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkDefinedIndexes follows a statement of DDL, so that it gets the error of its own index.

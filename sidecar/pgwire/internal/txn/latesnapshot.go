@@ -1,0 +1,81 @@
+package txn
+
+import (
+	"cmp"
+	"fmt"
+
+	"ringside/internal/pgpool"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/topology"
+)
+
+// A transaction that begins with LOCK must take its snapshot behind those locks. Its own sessions would take one by
+// waiting for the barrier, so a second session on each shard closes it.
+
+var (
+	// lacksSnapshotStatement says whether the session with the mark $1 is yet to take its snapshot.
+	lacksSnapshotStatement = wire.Own(fmt.Sprintf(`select exists (
+	select from pg_catalog.pg_locks l join pg_catalog.pg_stat_activity a on a.pid = l.pid and a.datid = l.database
+	where l.locktype = 'advisory' and l.classid = %d and l.objid = $1::pg_catalog.int4 and a.backend_xmin is null)`,
+		pgpool.LockOwner))
+	emptyQueryStatement = wire.Own("select")
+)
+
+// takeBehindLocks is take for a transaction that has run nothing but LOCK.
+func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, shards []string) error {
+	c := tx.c
+	var own, closers []*Session
+	defer func() { c.returnBorrowed(closers) }()
+	if err := tx.current.Settle(); err != nil {
+		return err
+	}
+	missing := map[string]error{}
+	for _, name := range shards {
+		s := onShard(tx.sessions(), name)
+		if s == nil {
+			var err error
+			if s, err = tx.newSession(name); err != nil {
+				missing[name] = err
+				continue
+			}
+			v.unused = append(v.unused, s)
+		}
+		tx.prelude.replay(s)
+		own = append(own, s)
+	}
+	if err := cmp.Or(settleAll(own), c.task.Interrupted()); err != nil {
+		return err
+	}
+	var lacking []*backend.Answer
+	for _, s := range own {
+		closer, err := c.borrow(s.Shard())
+		if err != nil {
+			return err
+		}
+		closers = append(closers, closer)
+		lacking = append(lacking, closer.Ask(lacksSnapshotStatement, s.mark()))
+	}
+	barrier := newReadBarrier(c, closers)
+	if _, err := barrier.close(); err != nil {
+		return err
+	}
+	defer barrier.openAll()
+	for i, s := range own {
+		if !saidTrue(lacking[i]) {
+			missing[s.Shard()] = errLateSnapshot
+		}
+		s.Post(emptyQueryStatement, wire.NoArguments)
+	}
+	if err := settleAll(own); err != nil {
+		return err
+	}
+	for _, closer := range closers {
+		barrier.open(closer) // it fails if the server has ended the session, and with it the barrier
+	}
+	if err := settleAll(closers); err != nil {
+		return err
+	}
+	v.under, v.fixed, v.missing = t, true, missing
+	return nil
+}
