@@ -1,11 +1,14 @@
 package txn
 
 import (
+	"errors"
 	"slices"
 	"time"
 
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/sqlpool"
 )
 
 // This file takes sessions from the pool for a client, and gives them back.
@@ -57,14 +60,30 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 	return s, nil
 }
 
-// tryAcquire is Pools.TryAcquire, but closes the sessions that idle_session_timeout might end under the next statement.
+// tryAcquire is Borrower.TryAcquire, but closes sessions that idle_session_timeout might end under the next statement.
 func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
+	c.announce()
 	for {
-		s, ok := c.m.Pools.TryAcquire(shard, c.User, prefer, fits)
+		s, ok := c.loans.TryAcquire(shard, prefer, fits)
 		if !ok || s.idleLimit == 0 || c.m.now().Sub(s.Used) < s.idleLimit/2 {
 			return s, ok
 		}
 		s.Close()
+	}
+}
+
+// announce tells the pools what the client's next request is for.
+func (c *Client) announce() {
+	t := c.m.topology()
+	switch {
+	case len(c.held) > 0:
+		c.loans.Extend(c.held[0].Shard() == t.Home())
+	case len(t.Shards) == 1 || c.Shard != "" || c.SessionMode: // in session mode no reserve would come back
+		c.loans.Begin(c.m.Pools, c.User, sqlpool.OneShard)
+	case c.InBlock():
+		c.loans.Begin(c.m.Pools, c.User, sqlpool.Block)
+	default:
+		c.loans.Begin(c.m.Pools, c.User, sqlpool.Autocommit)
 	}
 }
 
@@ -82,7 +101,7 @@ func (c *Client) hold(s *Session) {
 func (c *Client) queue(shard string) (s *Session, err error) {
 	done := false
 	c.WaitingSince = c.m.now()
-	withdraw := c.m.Pools.Acquire(shard, c.User, func(got *Session, failed error) {
+	withdraw := c.loans.Acquire(shard, func(got *Session, failed error) {
 		s, err, done = got, failed, true
 		c.task.Wake()
 	})
@@ -98,7 +117,20 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 		withdraw()
 		return nil, c.task.Interrupted()
 	}
+	if deadlock, ok := errors.AsType[*sqlpool.DeadlockError](err); ok {
+		return nil, refuseVictim(deadlock)
+	}
 	return s, err
+}
+
+// refuseVictim gives 40P01 only for a cycle that is certain.
+func refuseVictim(deadlock *sqlpool.DeadlockError) error {
+	state := sqlerr.NoSession
+	if deadlock.Certain {
+		state = sqlerr.Deadlock
+	}
+	return sqlerr.Refuse(state, "Repeat the transaction. If this is frequent, raise the budget: "+
+		"ringside shard set "+deadlock.Shard+" --max-connections N.", "%v", deadlock)
 }
 
 // Release gives a session back to the pool, or closes it if its state is in doubt.

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
 )
 
@@ -78,6 +79,7 @@ type Client struct {
 	tx     *Transaction // nil between transactions
 	held   []*Session   // at most one for each shard
 	recent []*Session   // that it has released last on each shard, and prefers
+	loans  sqlpool.Borrower[*Session]
 }
 
 // NewClient returns a client that is idle. The caller calls Remove once it has left.
