@@ -24,6 +24,7 @@ var (
 	historyHome      = []string{"home_uncached", "home_rows", "home_results"}
 	historySharded   = []string{"sharded_uncached", "sharded_rows", "sharded_results"}
 	historyReference = []string{"reference_uncached", "reference_rows", "reference_results"}
+	historyResults   = []string{"home_results", "sharded_results", "reference_results"}
 	historyTables    = slices.Concat(historyHome, historySharded, historyReference)
 )
 
@@ -42,7 +43,7 @@ func startForHistories(t *testing.T, tap rig.Tap) *cluster {
 		sidecars: 2, shards: historyShards, tap: tap, schema: historySchema(),
 		sharded:  map[string]string{"children": "id"},
 		settings: map[string]string{"max_prepared_transactions": "100"},
-		endpoint: []string{"cached_tables: [home_results, sharded_results, reference_results]"},
+		endpoint: []string{"cached_tables: [" + strings.Join(historyResults, ", ") + "]"},
 		keyspaces: []string{
 			cachedKeyspace("home_rows", "{id:int}", "sharded: false"),
 			cachedKeyspace("sharded_rows", "{id:int}", "value: n"),
@@ -59,6 +60,13 @@ func startForHistories(t *testing.T, tap rig.Tap) *cluster {
 	defer owner.close() // a sidecar that stops would wait for it
 	owner.exec(historyForeignKey)
 	return c
+}
+
+// resumeResults ends the pause that the sidecars give a cached table after 30 s with more writes than hits.
+func resumeResults(c *cluster) {
+	if strings.Contains(c.First().MustRun("table", "list"), "paused") {
+		c.First().MustRun(append([]string{"table", "cache", "--wait"}, historyResults...)...)
+	}
 }
 
 // endpoints returns the DSN of each sidecar, for app.

@@ -56,6 +56,7 @@ func TestConcurrentHistories(t *testing.T) {
 // A historySuite runs workloads under each delay.
 type historySuite struct {
 	historySetting
+	cluster *cluster // nil: one server
 	delayer *commitDelayer
 	rounds  int  // of each workload under each delay
 	mixed   bool // the workloads also run beside each other
@@ -68,6 +69,9 @@ func (s historySuite) run(t *testing.T, workloads []historyWorkload) (complete b
 	for _, w := range workloads {
 		t.Run(w.name, func(t *testing.T) {
 			started++
+			if s.cluster != nil {
+				resumeResults(s.cluster.handle(t))
+			}
 			h := s.newHistory(t)
 			s.delayer.eachStep(t, func(step string) {
 				h.delayed = step
@@ -110,15 +114,17 @@ func (s historySuite) runMixed(t *testing.T, workloads []historyWorkload) {
 
 // runOnCluster also makes sure that the caches and the relays have taken part.
 func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []historyWorkload) {
+	s.cluster = c
+	resumeResults(c)
 	var rows, results float64 // hits of the workloads
 	for _, sidecar := range c.Sidecars {
 		reader := newResultReader(t, sidecar, "app")
-		for _, table := range []string{"home_results", "sharded_results", "reference_results"} {
+		for _, table := range historyResults {
 			reader.hit("", "select n from "+table+" where grp = 0")
 		}
 		results -= resultHits(sidecar)
 	}
-	if complete := s.run(t, workloads); !complete || t.Failed() {
+	if complete := s.run(t, workloads); !complete {
 		return
 	}
 	s.delayer.wantEachDelayed(t)
@@ -127,7 +133,10 @@ func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []history
 		results += resultHits(sidecar)
 	}
 	t.Logf("%v answers from cached rows, and %v from cached results", rows, results)
-	if rows == 0 || results == 0 {
-		t.Error("want answers from both caches")
+	if results == 0 {
+		t.Error("no cached result has answered")
+	}
+	if rows == 0 && !s.consistent { // with consistent_reads, a SELECT uses no cached row
+		t.Error("no cached row has answered")
 	}
 }
