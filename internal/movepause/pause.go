@@ -38,6 +38,7 @@ func WithSidecars(ctx context.Context, ask Ask) context.Context {
 type Pause struct {
 	ask   Ask // nil: no pause is in force
 	order Order
+	began time.Time
 }
 
 // Begin returns when no short transaction uses the vnodes, or after about drainLimit. block is the longest block of
@@ -47,7 +48,7 @@ func (p *Pause) Begin(ctx context.Context, vnodes []uint16, block time.Duration)
 	if ask == nil || p.ask != nil {
 		return
 	}
-	p.ask = ask
+	p.ask, p.began = ask, time.Now()
 	p.order = Order{ID: rand.Text(), Vnodes: vnodesOf(vnodes), HoldRows: true, Lease: block + leaseMargin}
 	p.drain(ctx)
 	if p.order.HoldNew {
@@ -58,7 +59,7 @@ func (p *Pause) Begin(ctx context.Context, vnodes []uint16, block time.Duration)
 
 func (p *Pause) drain(ctx context.Context) {
 	o, poll := &p.order, time.Duration(0)
-	for began := time.Now(); time.Since(began) < drainLimit && ctx.Err() == nil; {
+	for time.Since(p.began) < drainLimit && ctx.Err() == nil {
 		switch report := p.send(ctx); {
 		case !report.Busy && !o.HoldRows: // a transaction may have come to the rows since its sidecar's report
 			o.HoldRows = true
@@ -66,7 +67,7 @@ func (p *Pause) drain(ctx context.Context) {
 			o.HoldNew = false
 		case !report.Busy:
 			return
-		case report.Blocking && o.HoldRows && time.Since(began) >= stallAfter:
+		case report.Blocking && o.HoldRows && time.Since(p.began) >= stallAfter:
 			o.HoldRows, o.HoldNew = false, true
 		default:
 			poll = wait.Backoff(poll, firstPoll, lastPoll)
@@ -76,14 +77,15 @@ func (p *Pause) drain(ctx context.Context) {
 }
 
 // End lets the transactions of each sidecar go on, once it has the topology of an epoch. It works after ctx has ended,
-// and does nothing outside a pause.
-func (p *Pause) End(ctx context.Context, epoch uint64) {
+// and returns the length of the pause, or 0 if there is none.
+func (p *Pause) End(ctx context.Context, epoch uint64) time.Duration {
 	if p.ask == nil {
-		return
+		return 0
 	}
 	p.order.Epoch = epoch
 	p.send(context.WithoutCancel(ctx))
-	*p = Pause{}
+	p.ask = nil
+	return time.Since(p.began)
 }
 
 // send takes a sidecar that does not answer for one without transactions.

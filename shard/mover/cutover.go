@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/movepause"
 	"ringside/internal/standby"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
@@ -27,6 +28,7 @@ type cutOver struct {
 	*job
 	rows     *selection
 	comparer *comparer
+	clients  movepause.Pause // of SQL transactions, from before the freeze until the new map or the thaw
 
 	held bool // both shards keep their views
 	// loose: no shard can be keeping its view for this part, not even for a driver that died between the two shards.
@@ -79,6 +81,9 @@ func (c *cutOver) begin(ctx context.Context) error {
 	if err == nil {
 		err = c.requireCopies(ctx) // by the latest topology, which readSharded has brought
 	}
+	if err == nil && c.comparer.compared {
+		err = c.awaitTransactions(ctx)
+	}
 	if why, ok := errors.AsType[*putOff](err); ok {
 		return cmpErr(c.later(ctx, why), shard.ErrMoveState)
 	}
@@ -86,6 +91,37 @@ func (c *cutOver) begin(ctx context.Context) error {
 		return cmpErr(err, shard.ErrMoveState)
 	}
 	return c.freeze(ctx)
+}
+
+// awaitTransactions lets the short transactions that use the rows end. Other writers go on meanwhile, and the changes
+// of a long wait would not fit into the block of writes.
+func (c *cutOver) awaitTransactions(ctx context.Context) error {
+	began := time.Now()
+	c.pauseClients(ctx)
+	if time.Since(began) < pollingTime {
+		return nil
+	}
+	return c.rows.within(ctx, c.comparer.polish)
+}
+
+func (c *cutOver) pauseClients(ctx context.Context) {
+	c.clients.Begin(ctx, c.spec.Vnodes, c.block.most)
+}
+
+func (c *cutOver) resumeClients(ctx context.Context) {
+	if paused := c.clients.End(ctx, c.deps.Ring().Epoch); paused > 0 {
+		c.log.Info("SQL transactions on the moving rows go on", "paused", paused.Round(time.Millisecond))
+	}
+}
+
+// afterStep ends the pause, unless the transactions would meet the freeze or the former map. If steps keep failing,
+// the pause expires.
+func (c *cutOver) afterStep(ctx context.Context, step shard.MoveStep, err error) {
+	committed := step == shard.MoveCommit || step == shard.MoveGive
+	unpublished := committed || (step == shard.MovePublish && err != nil)
+	if !c.block.active() && !unpublished {
+		c.resumeClients(ctx)
+	}
 }
 
 // freezeSQL freezes the source unless something is in the way, and says what. It raises no error, since it is polled.
@@ -107,7 +143,14 @@ select exists (select from frozen), locked, held, owed, seconds from facts`
 func (c *cutOver) freeze(ctx context.Context) error {
 	c.count(func(g *gauge) { g.attempts++ })
 	c.settled = false
-	err := retryLock(ctx, func(queue bool) error { return c.tryFreeze(ctx, queue) })
+	err := retryLock(ctx, func(queue bool) error {
+		c.pauseClients(ctx)
+		err := c.tryFreeze(ctx, queue)
+		if err != nil && queue { // retryLock now leaves the writers alone for a while
+			c.resumeClients(ctx)
+		}
+		return err
+	})
 	switch {
 	case errors.Is(err, errBusy):
 		return c.later(ctx, errors.New(c.busy(ctx)))

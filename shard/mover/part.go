@@ -77,8 +77,10 @@ func (p *part) run(ctx context.Context) (ended bool, err error) {
 	defer p.from.close()
 	defer p.to.close()
 	defer p.leaveTurns()
+	defer p.cutOver.resumeClients(ctx)
 	for ctx.Err() == nil {
 		step, err := p.once(ctx)
+		p.cutOver.afterStep(ctx, step, err)
 		switch {
 		case step == shard.MoveDone && (err == nil || errors.Is(err, errStopped)):
 			p.finish()

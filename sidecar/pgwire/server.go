@@ -77,7 +77,7 @@ func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.Poo
 // Receive takes a message of Deps.Broadcast, and returns when it is in force.
 func (s *Server) Receive(message []byte) { s.engines.receive(message) }
 
-// Answer takes a question of Deps.AskAll. Any goroutine.
+// Answer takes a question of Deps.AskAll, or of a mover. Any goroutine.
 func (s *Server) Answer(question []byte) []byte { return s.engines.answer(question) }
 
 func (s *Server) user(name string) (User, bool) {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"ringside/internal/movepause"
 	"ringside/internal/sql/sqlerr"
 	"ringside/sidecar/pgwire/internal/txn"
 )
@@ -81,6 +82,10 @@ func (all *engines) answer(question []byte) []byte {
 	if string(question) == holdersQuestion {
 		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // its fields always encode
 		return encoded
+	}
+	var move movepause.Envelope
+	if json.Unmarshal(question, &move) == nil && move.Order != nil {
+		return all.pauseForMove(move.Order)
 	}
 	var q clientQuestion
 	answer, answered := clientAnswer{Late: true}, make(chan *txn.Peer, 1)

@@ -2,6 +2,7 @@ package exec
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"ringside/internal/sql/bind"
@@ -19,11 +20,20 @@ type Claims struct {
 	Many  bool   // there are more keys than these
 	All   bool
 	Since *topology.Topology // when the transaction got its session
+	// placedBy is the oldest topology that may have placed the keys of Many; nil: Since.
+	placedBy *topology.Topology
 }
 
 // Reset empties the claims for a transaction that gets its session under a topology.
 func (c *Claims) Reset(since *topology.Topology) {
 	*c = Claims{Keys: c.Keys[:0], texts: wire.Spare(c.texts), Since: since}
+}
+
+// Follow says that t places the further claims, so that they do not count as lost by an earlier move.
+func (c *Claims) Follow(t *topology.Topology) {
+	if !c.Many {
+		c.placedBy = t
+	}
 }
 
 // Add claims keys, and keeps none of their memory.
@@ -51,8 +61,8 @@ func (c *Claims) Lost(t *topology.Topology, shard string) bool {
 		return false
 	case c.All:
 		return !t.HomeOwnsAll()
-	case c.Many:
-		return MayHaveGiven(shard, c.Since, t)
+	case c.Many && t != c.placedBy && MayHaveGiven(shard, cmp.Or(c.placedBy, c.Since), t):
+		return true
 	}
 	return slices.ContainsFunc(c.Keys, func(key bind.Key) bool {
 		owner := OwnerOf(t, key)

@@ -23,7 +23,7 @@ const (
 	TopicStatements Topic = 5 // the shapes of each sidecar's SQL statements
 	TopicUsage      Topic = 6 // each sidecar's commits and hits of the cached tables
 	TopicForms      Topic = 7 // the forms of each sidecar's queries
-	TopicSQLClients Topic = 8 // the SQL client that has a process id
+	TopicSQLClients Topic = 8 // the SQL client that has a process id, or the clients that a cut-over waits for
 	TopicShards     Topic = 9 // the shards that each sidecar reaches
 )
 

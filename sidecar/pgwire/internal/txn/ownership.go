@@ -153,6 +153,7 @@ func (tx *Transaction) confirmChanges() error {
 		if moved {
 			return rowsMoved(s)
 		}
+		s.claims.Follow(t)
 	}
 	tx.confirmed = t
 	return nil

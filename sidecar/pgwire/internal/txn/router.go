@@ -124,10 +124,10 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err := tx.Usable(); err != nil {
 		return nil, exec.Placement{}, err
 	}
-	p, err := r.Locate(st, params)
+	p, err := r.locateAfterPause(st, params)
 	if err == nil && p.Check == exec.CheckHome && r.behind(p.Shard) {
 		if err = r.catchUp(p.Shard); err == nil {
-			p, err = r.Locate(st, params)
+			p, err = r.locateAfterPause(st, params)
 		}
 	}
 	if err != nil {
