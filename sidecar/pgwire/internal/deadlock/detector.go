@@ -121,9 +121,13 @@ func (d *Detector) readWaits(ctx context.Context) (all []Wait) {
 }
 
 func (d *Detector) waitsOn(ctx context.Context, shard string) (waits []Wait) {
-	encoded, err := d.cluster.Query(ctx, shard, waitsSQL)
+	encoded, err := d.cluster.Query(ctx, shard, exactWaitsSQL)
+	assumed := err != nil && ctx.Err() == nil
+	if assumed {
+		encoded, err = d.cluster.Query(ctx, shard, assumedWaitsSQL)
+	}
 	if err == nil {
-		waits, err = parseWaits(shard, encoded)
+		waits, err = parseWaits(shard, encoded, assumed)
 	}
 	if err != nil {
 		d.log.Debug("the search for deadlocks lacks a shard's lock waits", "shard", shard, "error", err)

@@ -47,14 +47,15 @@ type TableLock struct{ Table, Mode string }
 // Wait is an Edge as one reading has found it.
 type Wait struct {
 	Edge
-	Age  time.Duration
-	Lock TableLock // zero unless the waiter wants a table's lock
+	Age     time.Duration
+	Lock    TableLock // zero unless the waiter wants a table's lock
+	Assumed bool      // the server has not confirmed the blocker
 }
 
 // Cycle is the waits that lead from a client back to that client.
 type Cycle struct {
 	Waits []Wait // the client's own is the first, and a wait for the client the last
-	// Proven is false if the cycle rests on an assumption: about a sidecar that has not answered, or about a pool.
+	// Proven is false if the cycle rests on an assumption: about a sidecar that has not answered, a pool or a blocker.
 	Proven bool
 }
 
@@ -122,7 +123,8 @@ func (s *search) from(v visit) []Wait {
 	}
 	s.seen[v] = true
 	for _, w := range s.waits[v.session] {
-		if w.Age < Timeout && !s.victim.Yields {
+		tooYoung := w.Age < Timeout && !s.victim.Yields
+		if tooYoung || (w.Assumed && !s.assumes) {
 			continue
 		}
 		if s.closes(w.Blocker, v.linked) {

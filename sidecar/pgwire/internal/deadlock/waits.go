@@ -11,7 +11,7 @@ import (
 
 // waitsSQL lists the lock waits of a shard's database. Any role sees them. It leaves out the waits for prepared
 // transactions and at the barrier, which end by themselves.
-var waitsSQL = fmt.Sprintf(`with locks as materialized (select * from pg_locks), sessions as materialized (
+const waitsSQL = `with locks as materialized (select * from pg_locks), sessions as materialized (
 	select pid, min(virtualtransaction) as transaction, coalesce(min(objid::int) filter (
 		where granted and locktype = 'advisory' and classid = %d and objsubid = 2), -pid) as id
 	from locks where pid in (select pid from pg_stat_activity where datname = current_database()) group by pid
@@ -22,9 +22,17 @@ select convert_to(coalesce(json_agg(json_build_object('waiter', waiter.id, 'bloc
 	'table', (select format('%%s.%%I', c.relnamespace::regnamespace, c.relname) from pg_class c
 		where l.locktype = 'relation' and c.oid = l.relation and c.relkind in ('r', 'p')))), '[]')::text, 'UTF8')
 from locks l join sessions waiter using (pid)
-cross join lateral unnest(pg_blocking_pids(l.pid)) b(pid) join sessions blocker on blocker.pid = b.pid
-where not l.granted and l.waitstart is not null and not (l.locktype = 'advisory' and l.classid = %d)`,
-	pgpool.LockOwner, origin.LockBarrier)
+cross join lateral (%s) b(pid) join sessions blocker on blocker.pid = b.pid
+where not l.granted and l.waitstart is not null and not (l.locktype = 'advisory' and l.classid = %d)`
+
+var (
+	exactWaitsSQL = fmt.Sprintf(waitsSQL, pgpool.LockOwner, "select unnest(pg_blocking_pids(l.pid))", origin.LockBarrier)
+	// assumedWaitsSQL is for a server that withholds pg_blocking_pids. All that are ahead at a lock count as blockers.
+	assumedWaitsSQL = fmt.Sprintf(waitsSQL, pgpool.LockOwner, `select h.pid from locks h
+	where h.pid <> l.pid and (h.granted or h.waitstart < l.waitstart)
+		and to_jsonb(h) @> to_jsonb(l) - '{pid,virtualtransaction,mode,granted,fastpath,waitstart}'::text[]`,
+		origin.LockBarrier)
+)
 
 // lockModes has the modes of pg_locks that conflict with reads or writes, as LOCK TABLE spells them.
 var lockModes = map[string]string{
@@ -39,7 +47,7 @@ type waitRow struct {
 	Seconds               float64
 }
 
-func parseWaits(shard string, encoded []byte) ([]Wait, error) {
+func parseWaits(shard string, encoded []byte, assumed bool) ([]Wait, error) {
 	var rows []waitRow
 	if err := json.Unmarshal(encoded, &rows); err != nil {
 		return nil, err
@@ -47,6 +55,7 @@ func parseWaits(shard string, encoded []byte) ([]Wait, error) {
 	waits := make([]Wait, len(rows))
 	for i, row := range rows {
 		waits[i].Edge = Edge{Session{shard, row.Waiter}, Session{shard, row.Blocker}, row.Instance}
+		waits[i].Assumed = assumed
 		waits[i].Age = time.Duration(row.Seconds * float64(time.Second))
 		if mode := lockModes[row.Mode]; mode != "" && row.Table != "" {
 			waits[i].Lock = TableLock{row.Table, mode}
