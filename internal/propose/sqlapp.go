@@ -132,7 +132,7 @@ func (db *database) renderSQL(p *page) {
 	}
 	p.linef("    - { name: %s, password: %s }", word(a.role), a.password)
 	p.linef("  query_wait: 60s  # for a free connection, so that a burst is slow rather than refused")
-	p.linef("  lock_wait: 3s    # for a lock in a transaction on several shards, which ends their deadlocks")
+	p.linef("  lock_wait: 3s    # for a commit on several shards that is in doubt; deadlocks end without it")
 	if tables := db.cachedFromStart(); len(tables) > 0 {
 		p.comment("  ", "A SELECT that reads only these tables is answered from the cache (docs/guides/caching.md). Each "+
 			"gets a trigger. The list counts at the first start; later, use `ringside table cache` and `table uncache`.")

@@ -28,7 +28,7 @@ type Postgres struct {
 	MaxClients      int           `yaml:"max_clients"`
 	MaxWaiting      int           `yaml:"max_waiting"`      // clients that wait for a session of one shard
 	QueryWait       time.Duration `yaml:"query_wait"`       // how long one of them waits
-	LockWait        time.Duration `yaml:"lock_wait"`        // for a lock, across shards; 0: QueryWait
+	LockWait        time.Duration `yaml:"lock_wait"`        // for a commit in doubt; 0: QueryWait
 	IdleTransaction time.Duration `yaml:"idle_transaction"` // 0: no limit
 	MaxMessage      Size          `yaml:"max_message"`
 	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together

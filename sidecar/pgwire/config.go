@@ -45,7 +45,7 @@ type Config struct {
 
 	QueueLimit      int           // clients of one loop that wait for a session of one shard
 	QueryWait       time.Duration // how long one of them waits
-	LockWait        time.Duration // for a lock, in a transaction on several shards; 0: QueryWait
+	LockWait        time.Duration // for a commit in doubt, or in a deadlock that cannot be proved; 0: QueryWait
 	IdleTransaction time.Duration // 0: no limit
 	ViewTTL         time.Duration
 	WriteTimeout    time.Duration // for which a shard lets a transaction idle that is ready to commit; 0: some seconds

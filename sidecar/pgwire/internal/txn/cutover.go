@@ -9,13 +9,17 @@ import (
 
 // This file makes statements wait for a move's cut-over. Package movepause has the rules.
 
-// PauseForMove puts a mover's order in force, and reports on the open transactions.
+// PauseForMove puts a mover's or a migration's order in force, and reports on the open transactions.
 func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	m.moves.Apply(o, m.now())
 	if o.Epoch > m.topology().Epoch {
 		m.deps.Suspect()
 	}
 	for c := range m.clients {
+		if o.Quiesce {
+			all.Busy = all.Busy || (c.tx.hasSession() && !c.draining)
+			continue
+		}
 		if tx := c.tx; tx != nil && tx.abandoned == nil {
 			all.Add(tx.moves.Report(o, tx.current != nil, m.now()))
 		}
