@@ -7,13 +7,14 @@
 //
 // The packages stand on floors, and imports lead only downward:
 //
-//	10 cmd/ringside                flags and output, one file per subcommand
+//	11 cmd/ringside                flags and output, one file per subcommand
 //	   loadtest, examples          load over the wire, checked and reported; programs to read and run
-//	9  sidecar                     wiring: it builds, starts and stops everything below
-//	8  sidecar/internal/bootstrap  the first topology and the set-up of the shards
+//	10 sidecar                     wiring: it builds, starts and stops everything below
+//	9  sidecar/internal/bootstrap  the first topology and the set-up of the shards
 //	   sidecar/internal/operator   what operators ask for
-//	7  sidecar/pgwire              the PostgreSQL front end: messages, portals, prepared statements
-//	6  sidecar/pgwire/internal/txn transactions of SQL clients: sessions, checks, commits that invalidate
+//	8  sidecar/pgwire              the PostgreSQL front end: messages, portals, prepared statements
+//	7  sidecar/pgwire/internal/txn transactions of SQL clients: sessions, settings, routing, checks
+//	6  sidecar/pgwire/internal/commit   commits that invalidate, on one shard or on several
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
 //	   sidecar/internal/restorepoint one consistent restore point on all servers
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change

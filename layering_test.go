@@ -35,8 +35,8 @@ const beside = -1
 
 // The top floors.
 const (
-	wiring   = 9
-	programs = 10
+	wiring   = 10
+	programs = 11
 )
 
 func floors() map[string]place {
@@ -48,6 +48,10 @@ func floors() map[string]place {
 		offline = "it judges servers by the sidecar's own rules, and needs no running sidecar"
 	)
 	bound := []string{"internal/sql/syntax", "internal/sql/bind"}
+	const partOfTxn = "it owns its state and is given facts, so that it can be tested on scripted sessions without a transaction"
+	onSessions := append([]string{
+		"internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/task",
+	}, bound...)
 	serving := []string{
 		"ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "internal/heat", "internal/nearcache", "sidecar/topology", "sidecar/config", "cache", "membership",
 		"shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "sidecar/proxy", "sidecar/handover", "sidecar/admin",
@@ -131,7 +135,14 @@ func floors() map[string]place {
 			"shard", "shard/origin", "sidecar/topology", "internal/evloop", "internal/failpoint", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire", "sidecar/pgwire/internal/task",
 		}, "it knows the protocol of one session, and no transaction"},
-		"sidecar/pgwire/internal/txn": {6, append([]string{
+		"sidecar/pgwire/internal/commit": {6, append([]string{
+			"shard", "shard/origin", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/sqlpool",
+			"internal/evloop", "internal/panics", "internal/pgpool", "internal/tabletoken", "internal/sql/plan",
+		}, onSessions...), partOfTxn},
+		"sidecar/pgwire/internal/scripted": {beside, append([]string{"internal/evloop", "internal/pgpool", "internal/rig"}, onSessions...),
+			"the tests of a transaction's parts import it, so it imports none of them"},
+		"sidecar/pgwire/internal/txn": {7, append([]string{
+			"sidecar/pgwire/internal/commit",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
 			"internal/check", "internal/tabletoken", "sidecar/pgwire/internal/deadlock",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
@@ -139,7 +150,7 @@ func floors() map[string]place {
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task",
 		}, bound...), "it knows statements and sessions, and no message of a client"},
-		"sidecar/pgwire": {7, append([]string{
+		"sidecar/pgwire": {8, append([]string{
 			"internal/resultcache", "sidecar/pgwire/internal/results", "internal/movepause",
 			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/rowroute",
@@ -207,8 +218,8 @@ func floors() map[string]place {
 			"sidecar/topology", "internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
 			"internal/sentinel",
 		}, offline},
-		"sidecar/internal/bootstrap": {8, slices.Concat(serving, services), "it runs before the front ends"},
-		"sidecar/internal/operator":  {8, slices.Concat(serving, services, []string{"internal/pgpool"}), "it asks the components, and only the wiring builds them"},
+		"sidecar/internal/bootstrap": {9, slices.Concat(serving, services), "it runs before the front ends"},
+		"sidecar/internal/operator":  {9, slices.Concat(serving, services, []string{"internal/pgpool"}), "it asks the components, and only the wiring builds them"},
 		"sidecar/internal/testrig": {beside, []string{
 			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/feed",
 			"internal/rig", "internal/realredis",
@@ -297,7 +308,7 @@ func outsides() []outside {
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/dial", "internal/childproc", "internal/realredis", "internal/realpg", "internal/top", "internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop, in the dialer and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
-		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/rig/bubble", "internal/refpage", "sidecar/internal/testrig"}, true, "what serves does not link the tools of tests"},
+		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/rig/bubble", "internal/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
 	}
 }
 

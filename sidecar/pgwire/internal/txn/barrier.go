@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/internal/wait"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/commit"
 )
 
 // This file orders the commits on several shards against the snapshots of readers. Without that:
@@ -23,25 +23,20 @@ import (
 // the whole commit. A prepared branch keeps its lock when its sidecar dies.
 //
 // Both sides first try all shards at once. If that fails they wait in the order of the shards' names, and hold no later
-// shard meanwhile, so they cannot deadlock.
+// shard meanwhile, so they cannot deadlock. Package commit has the side of the commits.
 
 const (
-	// barrierTry is the wait of the first try. It covers the moment for which one's own side holds a lock exclusively.
-	barrierTry = 3 * time.Millisecond
 	// The pause of a reader between two turns doubles from the first of these to the second.
 	firstBarrierPause = 5 * time.Millisecond
 	lastBarrierPause  = 100 * time.Millisecond
 
-	undoBarrierSQL    = "rollback to savepoint ringside_barrier; release savepoint ringside_barrier"
 	releaseBarrierSQL = "select ringside.release_barrier()"
 )
 
 var (
-	barrierSavepointStatement = wire.Own("savepoint ringside_barrier")
-	keepBarrierStatement      = wire.Own("release savepoint ringside_barrier")
-	passBarrierStatement      = wire.Own("select ringside.pass_barrier($1)")
-	closeBarrierStatement     = wire.Own("select ringside.close_barrier($1, $2)")
-	openBarrierStatement      = wire.Own("select ringside.open_barrier()")
+	keepBarrierStatement  = wire.Own("release savepoint ringside_barrier")
+	closeBarrierStatement = wire.Own("select ringside.close_barrier($1, $2)")
+	openBarrierStatement  = wire.Own("select ringside.open_barrier()")
 )
 
 // barrierLimits bound the waits at the barrier. A commit outwaits a reader's turn and its hold together.
@@ -67,59 +62,6 @@ func saidTrue(a *backend.Answer) bool { return a != nil && a.Done && wire.IsTrue
 
 func byShard(sessions []*Session) []*Session {
 	return slices.SortedFunc(slices.Values(sessions), func(a, b *Session) int { return cmp.Compare(a.Shard(), b.Shard()) })
-}
-
-// commitBarrier is the barrier as one commit passes it: the answers to its first tries.
-type commitBarrier map[*Session]*backend.Answer
-
-// tryBarrier sends the first tries behind the fences, so that they take no round trip. It leaves out the branches that
-// seem to have changed nothing, and a single one that has.
-func tryBarrier(sessions []*Session) commitBarrier {
-	likely := slices.DeleteFunc(slices.Clone(sessions), func(s *Session) bool {
-		return !s.likelyWriter() && !s.effects.Has(bind.Alters)
-	})
-	if len(likely) < 2 {
-		return nil
-	}
-	tries := commitBarrier{}
-	for _, s := range likely {
-		s.Post(barrierSavepointStatement, wire.NoArguments)
-		tries[s] = s.Ask(passBarrierStatement, millisecondsOf(barrierTry))
-	}
-	return tries
-}
-
-// pass returns when all writers have passed. The tries have been answered.
-func (tries commitBarrier) pass(tx *Transaction, writers []*Session) error {
-	writers = byShard(writers)
-	first := slices.IndexFunc(writers, func(s *Session) bool { return !saidTrue(tries[s]) })
-	if first < 0 {
-		return nil
-	}
-	for s := range tries {
-		if !slices.Contains(writers[:first], s) {
-			backend.Query(s.Backend, undoBarrierSQL, backend.Discard)
-			s.decision = earlyDecision{} // it has followed the savepoint
-		}
-	}
-	limits := tx.m.cfg.barrierLimits()
-	// The fence has limited each statement to WriteTimeout.
-	turn, end := min(limits.turn, cmp.Or(tx.m.cfg.WriteTimeout/2, limits.turn)), tx.m.now().Add(limits.patience)
-	for rest := writers[first:]; len(rest) > 0; {
-		if tx.m.now().After(end) {
-			return sqlerr.Refuse(sqlerr.Serialization, "Repeat the transaction.",
-				"could not serialize access: readers have kept the commit waiting on shard %s for %v",
-				rest[0].Shard(), limits.patience)
-		}
-		passed := rest[0].Ask(passBarrierStatement, millisecondsOf(turn))
-		if err := cmp.Or(rest[0].Settle(), tx.c.task.Interrupted()); err != nil {
-			return err
-		}
-		if saidTrue(passed) {
-			rest = rest[1:]
-		}
-	}
-	return nil
 }
 
 // readBarrier is the barrier as one reader closes it. Its sessions are in transaction blocks.
@@ -165,7 +107,7 @@ func (b *readBarrier) close() (failed *Session, err error) {
 func (b *readBarrier) takeTurn() (*Session, error) {
 	tries := make([]*backend.Answer, len(b.sessions))
 	for i, s := range b.sessions {
-		tries[i] = b.sendClose(s, barrierTry)
+		tries[i] = b.sendClose(s, commit.BarrierTry)
 	}
 	errs := settleEach(b.sessions)
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
@@ -190,7 +132,7 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 
 func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer {
 	b.saved[s] = nil
-	s.Post(barrierSavepointStatement, wire.NoArguments)
+	s.Post(commit.BarrierSavepoint, wire.NoArguments)
 	return s.Ask(closeBarrierStatement, millisecondsOf(limit), millisecondsOf(b.limits.idle))
 }
 
@@ -213,7 +155,7 @@ func (b *readBarrier) openAll() {
 		}
 		if saved && (opened == nil || !opened.Done) {
 			_ = s.Settle()
-			backend.Query(s.Backend, undoBarrierSQL+"; "+releaseBarrierSQL, backend.Discard)
+			backend.Query(s.Backend, commit.UndoBarrierSQL+"; "+releaseBarrierSQL, backend.Discard)
 			holding = append(holding, s)
 		}
 	}

@@ -46,7 +46,7 @@ func (tx *Transaction) restart() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
 	}
-	if err := (committer{tx}).invalidateUnwrapped(); err != nil {
+	if err := tx.invalidateUnwrapped(); err != nil {
 		return err
 	}
 	tx.rollback()

@@ -26,7 +26,7 @@ type Frontend interface {
 	Notify(s *Session, m wire.Message)
 	// TransactionEnded says that the portals are gone.
 	TransactionEnded()
-	// CommitsInTwoPhases precedes such a commit.
+	// CommitsInTwoPhases says that the transaction has attempted such a commit.
 	CommitsInTwoPhases()
 	// EndsBatch reports whether at most one more statement is executed before Sync.
 	EndsBatch() bool

@@ -1,265 +1,227 @@
 package txn
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"time"
 
-	"ringside/internal/panics"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard"
 	"ringside/shard/origin"
-	"ringside/sidecar/pgwire/internal/backend"
-	"ringside/sidecar/pgwire/internal/task"
+	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/topology"
 )
 
-// committer commits a transaction. This file and gate.go have what one shard needs; twophase.go has the rest.
-type committer struct{ *Transaction }
+// This file describes a transaction to package commit, and takes the result.
+
+// gateAge is commit.Config.GateAge. It may pass twice: on the sidecar, and on the shard.
+const gateAge = recheckAfter / 2
+
+// EarlyCommit is what Deps.PoisonEarly returns.
+type EarlyCommit = commit.EarlyCommit
+
+func newCommitter(cfg Config, deps Deps) *commit.Committer {
+	barrier := cfg.barrierLimits()
+	return commit.New(commit.Config{
+		WriteTimeout: cfg.WriteTimeout, LockWait: cfg.LockWait, GateAge: gateAge,
+		BarrierTimeout: barrier.patience, BarrierTurn: barrier.turn,
+	}, commit.Deps{
+		Runner: deps.Runner, Rows: deps.Rows, GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly,
+		Counts: deps.Counts, Panics: deps.Panics, Log: deps.Log,
+	})
+}
 
 // commit ends the transaction in its sessions, and with chain begins the next in the current one. A nil result may be
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
-func (x committer) commit(chain bool) error {
-	if err := x.checkUniqueAtCommit(); err != nil {
+func (tx *Transaction) commit(chain bool) error {
+	if err := tx.checkUniqueAtCommit(); err != nil {
 		return err
 	}
-	s := x.current
-	if x.committing = true; x.effects.Has(bind.Alters) {
-		if err := x.watchMigration(x.sessions()...); err != nil { // before the transaction holds any view
+	tx.committing = true
+	if tx.effects.Has(bind.Alters) {
+		if err := tx.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
 			return err
 		}
-		if err := x.ddl.beforeCommit(x.Transaction); err != nil {
-			return x.explainRefusal(s, err)
+		if err := tx.ddl.beforeCommit(tx); err != nil {
+			return tx.explainRefusal(tx.current, err)
 		}
-		x.poisonCatalog()
+		tx.poisonCatalog()
 	}
-	if len(x.others) > 0 {
-		if err := x.noteFinalSettings(); err != nil {
-			return err
-		}
-		return x.commitAcross(chain)
-	}
-	return x.commitIn(s, chain)
-}
-
-// commitIn is commit for the one session that may have changed rows.
-func (x committer) commitIn(s *Session, chain bool) error {
-	if s.committing = true; !s.Busy() && x.checkIsOld() {
-		if err := x.recheck(s); err != nil {
-			return x.explainRefusal(s, err)
-		}
-	}
-	undo := ""
-	if way := x.wayOf(s); way != afterPreparing && !chain {
-		if stopped, err := x.commitAtOnce(s, way); !stopped {
-			return err
-		}
-		undo = undoGateSQL
-	}
-	if undo != "" && x.routed.outdated { // see setFence
-		return errFenced(s.Shard())
-	}
-	if err := x.c.batch.watch.checkAfterGate(&undo); err != nil {
-		return x.explainRefusal(s, err)
-	}
-	mayHaveWritten := x.effects.Has(bind.Writes|bind.Alters) || s.hasReported()
-	var early *earlyPoison
-	if mayHaveWritten {
-		early = x.poisonEarly(s)
-		defer early.end()
-		s.TakeRows()
-		backend.Query(s.Backend, undo+x.prepareSQL(s), backend.Collect) // behind the client's last statement
-		x.ids.ask(s)
-		if x.reliesOnReads(s) {
-			s.sendRecheck()
-		}
-	}
-	err := x.recheck(s)
-	if err == nil && mayHaveWritten {
-		err = s.report.Prepared(s.TakeLastRow())
-	}
-	if err == nil {
-		err = x.ids.check(x.Transaction)
-	}
+	beginNext, err := tx.settleBeforeOthers(chain)
 	if err != nil {
-		return x.explainRefusal(s, err)
-	}
-	if err := cmp.Or(x.watchMigration(s), x.c.task.Interrupted()); err != nil {
 		return err
 	}
-	if s.hasReported() && !x.explicit {
-		x.m.gates.avoid(x.last, x.m.now(), x.operands.placesOf(s.notices.all))
-	}
-	defer x.c.task.Restore(x.c.task.Shield())
-	if chain {
-		return x.commitPrepared(s, "commit and chain", early)
-	}
-	return x.commitPrepared(s, "commit", early)
+	described := tx.describe()
+	described.Chain, described.BeginNext = chain, beginNext
+	return tx.takeResult(tx.m.committer.Run(described))
 }
 
-// reliesOnReads reports whether the claims of s must be checked again once the guard holds its locks. The guard knows
-// nothing of a row that was only read or locked.
-func (x committer) reliesOnReads(s *Session) bool {
-	return x.explicit && len(s.claims.Keys) > 1 || len(x.others) > 0 && s.claims.Any()
-}
-
-// prepareSQL has the deferred guard fence the transaction, and asks for the shard's view.
-func (x committer) prepareSQL(s *Session) string {
-	return x.m.deps.Rows.PrepareSQL(s.Shard(), x.effects.Has(bind.Alters))
-}
-
-// commitPrepared commits, and has the row service invalidate around that what the shard has reported. early may be nil.
-func (x committer) commitPrepared(s *Session, sql string, early *earlyPoison) error {
-	if !s.hasReported() {
-		return s.commit(sql)
+// settleBeforeOthers waits for the current session if there are others, which must not hold their views while its
+// statement runs. With chain it returns commit.Facts.BeginNext.
+func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err error) {
+	if len(tx.others) == 0 {
+		return "", nil
 	}
-	x.m.deps.Counts.InvalidatingCommits++
-	var err error
-	x.c.task.Offload(func(ctx context.Context) {
-		tx := clientTx{task: &x.c.task, s: s, commit: sql}
-		if commit := early.await(); commit != nil {
-			err = commit(ctx, tx, &s.report)
-		} else {
-			err = x.m.deps.Rows.CommitSQL(ctx, s.Shard(), tx, &s.report)
+	if err := tx.noteFinalSettings(); err != nil {
+		return "", err
+	}
+	if tx.prelude.overflowed {
+		return "", errPreludeOverflow
+	}
+	if err := tx.recheck(tx.current); err != nil || !chain {
+		return "", tx.explainRefusal(tx.current, err)
+	}
+	rows, err := tx.current.Fetch(beginAgainStatement)
+	if err != nil {
+		return "", err
+	}
+	return string(rows[0][0]), nil
+}
+
+func (tx *Transaction) describe() commit.Transaction {
+	t := tx.m.topology()
+	branches := []*commit.Branch{tx.current.describe(t)}
+	for _, s := range tx.others {
+		branches = append(branches, s.describe(t))
+	}
+	return commit.Transaction{Branches: branches, Task: &tx.c.task, Checks: commitChecks{tx}, Facts: commit.Facts{
+		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.checked,
+		Last: tx.last, Operands: tx.operands, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
+		Bare: len(tx.m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(t) && !t.CachesResults(),
+	}}
+}
+
+func (s *Session) describe(t *topology.Topology) *commit.Branch {
+	return &commit.Branch{Backend: s.Backend, State: &s.State, Session: commitSession{s}, BranchFacts: commit.BranchFacts{
+		Effects: s.effects, Home: s.Shard() == t.Home(), Ran: s.ran, Undone: s.undone,
+		Claims: s.claims.Any(), Keys: len(s.claims.Keys),
+	}}
+}
+
+// takeResult returns the error as the client is to get it.
+func (tx *Transaction) takeResult(result commit.Result, err error) error {
+	if result.Final {
+		tx.c.batch.Unmark()
+	}
+	if result.AtOnce {
+		tx.survey.due = true
+	}
+	if len(result.Notices) > 0 {
+		tx.c.batch.Out.Pass(result.Notices)
+	}
+	for i := range result.Invalidated {
+		on := &result.Invalidated[i]
+		tx.migration.noteFlushed(on.Shard, &on.Report, tx.m.deps.Keyspaces)
+		tx.ack.Include(&on.Report)
+	}
+	if result.TwoPhases {
+		tx.c.front.CommitsInTwoPhases()
+		aborted := err != nil && !errors.Is(err, shard.ErrOutcomeUnknown)
+		if aborted && tx.effects.Has(maySet) {
+			tx.undoSettings(result.Plan.Writers[1:])
 		}
-	})
-	x.deferAcknowledgement(s)
-	return err
-}
-
-// commit runs sql, which ends with COMMIT. If the session ends before the answer, the outcome is unknown.
-func (s *Session) commit(sql string) error {
-	switch {
-	case s.Lost() != nil:
-		return s.Lost()
-	case s.Status() != wire.StatusOpen:
-		return sqlerr.ErrFailedTransaction // the server would answer COMMIT with ROLLBACK
 	}
-	err := s.Exec(sql)
-	if err == nil || s.Lost() != nil {
-		s.client.batch.Unmark()
-	}
-	if err != nil && s.Lost() != nil {
-		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, s.Lost())
+	if result.RefusedBy != "" {
+		return tx.explainRefusal(onShard(tx.sessions(), result.RefusedBy), err)
 	}
 	return err
 }
 
-// clientTx implements origin.ClientTx for the goroutine that runs the row service's commit.
-type clientTx struct {
-	task   *task.Task
-	s      *Session
-	commit string
-}
-
-func (t clientTx) Exec(sql string) ([][]byte, error) {
-	var row [][]byte
-	var err error
-	if !t.task.OnLoop(func() { row, err = t.s.execForService(sql) }) {
-		return nil, sqlerr.ErrStopped
+// undoSettings follows an aborted two-phase commit. A session keeps what SET has done once it has prepared, whatever
+// becomes of the transaction.
+func (tx *Transaction) undoSettings(prepared []string) {
+	defer tx.c.task.Restore(tx.c.task.Shield())
+	for _, s := range tx.sessions() {
+		if s.isIdle() && slices.Contains(prepared, s.Shard()) {
+			s.settings = unknownSettings
+			if s.configure(tx.c.settings) != nil {
+				s.Close()
+			}
+		}
 	}
-	return row, err
-}
-
-func (t clientTx) Commit(before string) error {
-	sql := t.commit
-	if before != "" {
-		sql = before + "; " + sql
-	}
-	var err error
-	if !t.task.OnLoop(func() { err = t.s.commit(sql) }) {
-		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, sqlerr.ErrStopped)
-	}
-	return err
 }
 
 // invalidateUnwrapped handles keys that a statement has reported although it looked like a read, as one of a view that
 // calls a function. The change is committed, and has not been acknowledged.
-func (x committer) invalidateUnwrapped() error {
-	if !x.wroteUnwrapped() {
+func (tx *Transaction) invalidateUnwrapped() error {
+	if !tx.wroteUnwrapped() {
 		return nil
 	}
-	x.c.batch.Unmark()
-	return x.invalidateCommitted(x.sessions()...)
+	return tx.takeResult(tx.m.committer.Invalidate(&tx.c.task, tx.describe().Branches))
 }
 
 func (tx *Transaction) wroteUnwrapped() bool {
-	return !tx.open() && (tx.current.hasReported() || slices.ContainsFunc(tx.others, (*Session).hasReported))
-}
-
-// invalidateCommitted invalidates what sessions have reported. It does so for all at once, so that they share a flush.
-func (x committer) invalidateCommitted(sessions ...*Session) error {
-	var all panics.Group
-	errs := make([]error, len(sessions))
-	x.c.task.Offload(func(ctx context.Context) {
-		for i, s := range sessions {
-			if s.hasReported() {
-				all.Go(func() { errs[i] = x.m.deps.Rows.CommittedSQL(ctx, s.Shard(), &s.report) })
-			}
-		}
-		all.Wait()
-	})
-	err := cmp.Or(errs...)
-	for _, s := range sessions {
-		x.deferAcknowledgement(s)
-		s.report.Reset()
-	}
-	if err != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
-		return fmt.Errorf("%w: %w", shard.ErrOutcomeUnknown, err)
-	}
-	return err
-}
-
-// deferAcknowledgement takes over from a session's report when the client may be told of the commit, and which
-// flushes it need not wait for again.
-func (x committer) deferAcknowledgement(s *Session) {
-	x.migration.noteFlushed(s, x.m.deps.Keyspaces)
-	x.ack.include(&s.report)
-}
-
-// acknowledgement is what must pass between a commit and telling the client of it.
-type acknowledgement struct {
-	notBefore time.Time // until then a sidecar may serve a near copy of the committed rows; zero: none does
-	waits     []func()  // return when no sidecar serves a copy that the commit could not delete
-}
-
-// include adds what a report says must pass.
-func (a *acknowledgement) include(r *origin.Report) {
-	if t := r.NotBefore(); t.After(a.notBefore) {
-		a.notBefore = t
-	}
-	a.waits = append(a.waits, r.Waits()...)
-}
-
-// await holds no session. A request to cancel does not end it, since the transaction is committed.
-func (a acknowledgement) await(c *Client) {
-	for _, wait := range a.waits {
-		c.task.Offload(func(context.Context) { wait() })
-	}
-	if !a.notBefore.IsZero() {
-		c.task.WaitAtMost(a.notBefore.Sub(c.m.now()), func() bool { return c.task.Gone })
-	}
+	return !tx.open() && (tx.current.HasReported() || slices.ContainsFunc(tx.others, (*Session).HasReported))
 }
 
 var keptSinceStatement = wire.Own(origin.KeptSinceSQL)
 
 // explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If no rows have left
 // the shard since the transaction began, repeating it would not help.
-func (x committer) explainRefusal(s *Session, err error) error {
+func (tx *Transaction) explainRefusal(s *Session, err error) error {
 	refusal, ok := errors.AsType[*sqlerr.ConflictError](err)
 	if !ok || refusal.ByCheck || refusal.Cause.Code != sqlerr.NotOwner ||
-		refusal.Cause.ConstraintName == origin.OldSnapshot || x.m.topology().ChangingTable() != nil {
+		refusal.Cause.ConstraintName == origin.OldSnapshot || tx.m.topology().ChangingTable() != nil {
 		return err
 	}
-	x.rollback()
-	if s.checkSince(keptSinceStatement, x.began) != nil {
+	tx.rollback()
+	if s.checkSince(keptSinceStatement, tx.began) != nil {
 		return err
 	}
 	return sqlerr.Refuse(sqlerr.NotSupported,
 		"Its statements, triggers and functions must keep to rows of the same shard key.",
 		"the transaction has changed a row on %s that belongs on another shard: %s", s.Shard(), refusal.Cause.Message)
+}
+
+// noteOperands keeps the literals and parameters of a statement, if its commit can guess its keys from them.
+func (tx *Transaction) noteOperands(st *exec.Statement, params *bind.Params, effects bind.Effects) {
+	tx.operands = nil
+	if !tx.explicit && effects.Has(bind.Writes) {
+		tx.operands = tx.m.committer.OperandsOf(st.Plan, &st.Scanned, params)
+	}
+}
+
+// AskWrote follows the parts of a statement that writes, so that its commit has the answer without a round trip.
+func (s *Session) AskWrote() {
+	s.client.batch.watch.sendTake(s)
+	s.AskWroteIn(s.Backend)
+}
+
+// likelyWriter reports whether the session was sent a write, and has not said that this has found no row.
+func (s *Session) likelyWriter() bool { return s.effects.Has(bind.Writes) && s.MayHaveWritten() }
+
+// commitChecks implements commit.Checks.
+type commitChecks struct{ tx *Transaction }
+
+func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
+func (c commitChecks) DrawnIDs() error      { return c.tx.ids.check(c.tx) }
+
+func (c commitChecks) WithoutGate(shard string, undo *string) error {
+	if *undo != "" && c.tx.routed.outdated { // a fence spares a session that is in the gate
+		return errFenced(shard)
+	}
+	return c.tx.c.batch.watch.checkAfterGate(undo)
+}
+
+func (c commitChecks) BeforeCommit(shard string) error {
+	return c.tx.watchMigration(onShard(c.tx.sessions(), shard))
+}
+
+// commitSession implements commit.Session.
+type commitSession struct{ s *Session }
+
+func (c commitSession) CatchUp()         { c.s.client.tx.prelude.replay(c.s) }
+func (c commitSession) SendRecheck()     { c.s.sendRecheck() }
+func (c commitSession) Recheck() error   { return c.s.client.tx.recheck(c.s) }
+func (c commitSession) AskWrote()        { c.s.AskWrote() }
+func (c commitSession) SendAfterCommit() { c.s.client.tx.sendSurvey(c.s) }
+
+func (c commitSession) AskDrawnIDs(inGate bool) {
+	if drawn := &c.s.client.tx.ids; inGate {
+		drawn.joinGate(c.s)
+	} else {
+		drawn.ask(c.s)
+	}
 }

@@ -241,7 +241,7 @@ func (x controller) finish() error {
 	case commits && !x.open():
 		err = x.recheck(x.current)
 	case commits:
-		err = committer{x.Transaction}.commit(chains)
+		err = x.commit(chains)
 	case chains:
 		err = x.current.Exec("rollback and chain") // chain rolls the other sessions back
 	default:

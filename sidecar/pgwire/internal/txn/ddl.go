@@ -2,10 +2,7 @@ package txn
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
 	"slices"
-	"strings"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
@@ -45,7 +42,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if err != nil {
 		return err
 	}
-	d := definer{Transaction: tx, st: st, home: home, remote: st.Plan.Effects &^ bind.Writes} // see onlyDefines
+	d := definer{Transaction: tx, st: st, home: home, remote: st.Plan.Effects &^ bind.Writes} // for commit.OneByOne
 	d.send = func(s *Session) error {
 		backend.Query(s.Backend, st.SQL, backend.Discard)
 		return s.Settle()
@@ -122,7 +119,7 @@ func (d definer) runYielding(t *topology.Topology, run func() error) error {
 	}
 	for _, shard := range t.Shards {
 		if _, err := d.include(shard.Name); err != nil {
-			return failedOn(shard.Name, nil, err)
+			return sqlerr.FailedOn(shard.Name, nil, err)
 		}
 	}
 	return d.c.runYielding(d.sessions(), run)
@@ -174,7 +171,7 @@ func (d definer) spread(t *topology.Topology) error {
 			if d.open() {
 				done = nil
 			}
-			return failedOn(other.Name, done, err)
+			return sqlerr.FailedOn(other.Name, done, err)
 		}
 		done = append(done, other.Name)
 	}
@@ -241,7 +238,7 @@ func (d definer) runOn(name string) error {
 		s.Post(judgeSequencesStatement, wire.NoArguments)
 	}
 	err = cmp.Or(err, s.Settle())
-	switch missing := !d.required && isUndefined(sqlerr.StateOf(err)); {
+	switch missing := !d.required && sqlerr.IsUndefined(sqlerr.StateOf(err)); {
 	case missing:
 		skipped := sqlerr.Refuse("00000", "", "skipped on shard %s: %s", name, sqlerr.ForClient(err).Message)
 		d.c.batch.Out.Write(wire.AppendReport(nil, "NOTICE", skipped))
@@ -290,34 +287,4 @@ func (d definer) compareReferences(t *topology.Topology) error {
 		return err
 	}
 	return exec.Resend(d.env(), d.home, d.st, t, differing)
-}
-
-// isUndefined reports whether a SQLSTATE says that a table, object, function or schema does not exist.
-func isUndefined(state string) bool {
-	return state == "42P01" || state == sqlerr.UndefinedObject || state == "42883" || state == "3F000"
-}
-
-// failedOn adds to an error the shard that it came from, and the shards that have the change nonetheless.
-func failedOn(name string, done []string, err error) error {
-	if errors.Is(err, sqlerr.ErrGone) || sqlerr.IsConflict(err) && len(done) == 0 {
-		return err
-	}
-	report := *sqlerr.ForClient(err)
-	if !strings.Contains(report.Message, "shard "+name) {
-		report.Message = fmt.Sprintf("shard %s: %s", name, report.Message)
-	}
-	outcome := "No shard has been changed."
-	if len(done) > 0 {
-		outcome = fmt.Sprintf("The change is committed on %s only.", strings.Join(done, ", "))
-		report.Hint = "Repeat it on each other shard, with a comment such as /* ringside: shard=" + name + " */."
-		if report.Code == sqlerr.Serialization {
-			report.Code = sqlerr.SystemError // repeating the transaction is no cure
-		}
-	}
-	if len(done) == 0 && report.Hint == "" && isUndefined(report.Code) {
-		report.Code = sqlerr.NotSupported // the home shard has found it
-		report.Hint = "Create what is missing there, with the comment /* ringside: shard=" + name + " */."
-	}
-	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
-	return &report
 }

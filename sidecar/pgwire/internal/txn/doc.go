@@ -7,7 +7,8 @@
 //	Router       takes a statement to its session, and sends what must come before it
 //	Transaction  the sessions of one transaction, and the prelude that keeps them alike
 //	Session      a pooled backend with what it has in it, and its part of the present transaction
-//	committer    commits on one shard or on several
+//
+// Package commit commits a transaction.
 //
 // Everything belongs to the event loop, and is called by the client's task unless noted.
 //

@@ -151,7 +151,7 @@ func (f *Fences) apply(m fenceMessage) {
 		if len(all) == maxRouted || slices.ContainsFunc(all, fenced) {
 			tx.routed.outdated = true
 			for _, s := range tx.sessions() {
-				if !s.gate.open { // see setFence
+				if !s.InGate() { // see setFence
 					s.Abort(errFenced(s.Shard()))
 				}
 			}

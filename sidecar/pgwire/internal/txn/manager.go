@@ -17,6 +17,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
@@ -41,7 +42,7 @@ type Deps struct {
 	Memory        *memory.Budget
 	Topology      *topology.Holder
 	Shards        Shards
-	Rows          Rows
+	Rows          commit.Rows
 	IDs           *ids.Source
 	Keyspaces     *keyspace.Set
 	Fingerprints  func(ctx context.Context, shard string) (map[string]string, error)
@@ -62,14 +63,6 @@ type Deps struct {
 	Load    Load
 	Panics  *panics.Reporter
 	Log     *slog.Logger
-}
-
-// Rows is what a commit needs of the row service, to invalidate the cached rows that it changes.
-type Rows interface {
-	PrepareSQL(shard string, altered bool) string
-	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
-	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
-	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
 // Shards is what transactions need of *origin.Fleet.
@@ -94,7 +87,7 @@ type Manager struct {
 	types     *backend.Types
 	shared    exec.Shared
 	greetings greetings
-	gates     gates
+	committer *commit.Committer
 	code      codeVersions
 	apart     apartSequences
 	relays    relays
@@ -109,7 +102,7 @@ type Manager struct {
 func NewManager(cfg Config, deps Deps) *Manager {
 	m := &Manager{
 		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
-		Schemas: deps.Schemas,
+		Schemas: deps.Schemas, committer: newCommitter(cfg, deps),
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{}, unreadable: map[string]time.Time{},
 	}

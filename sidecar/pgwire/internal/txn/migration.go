@@ -12,9 +12,6 @@ import (
 	"ringside/shard/origin"
 )
 
-// alteredNotice is the message by which ringside.prepare_commit tells of DDL that a function has run.
-const alteredNotice = "ringside_altered"
-
 // migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
 // from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
 // that takes no exclusive lock on such a table: DETACH PARTITION CONCURRENTLY, or renaming an enum's value or a schema.
@@ -51,11 +48,11 @@ func (tx *Transaction) watchMigration(sessions ...*Session) (err error) {
 	return nil
 }
 
-// noteFlushed takes a session whose report the row service has invalidated.
-func (m migration) noteFlushed(s *Session, keyspaces *keyspace.Set) {
-	if on := m[s.Shard()]; on != nil {
+// noteFlushed takes a shard's report that the row service has invalidated.
+func (m migration) noteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
+	if on := m[name]; on != nil {
 		for _, ks := range keyspaces.Keyspaces() {
-			if _, all := s.report.Keys(ks, origin.ReporterOf(ks)); all {
+			if _, all := report.Keys(ks, origin.ReporterOf(ks)); all {
 				on.flushed[ks.Name] = true
 			}
 		}

@@ -19,6 +19,7 @@ var (
 
 	unlockSQL       = "select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL
 	unlockStatement = wire.Own(unlockSQL)
+	commitStatement = wire.Own("commit")
 
 	// The same for a Query, each with a semicolon at its end.
 	resetSettingsSQL = joinAll(resetSettings)

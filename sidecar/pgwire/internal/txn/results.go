@@ -93,7 +93,7 @@ func (tx *Transaction) endCatalog() (err error) {
 			}
 			err = end(ctx, &report)
 		})
-		tx.ack.include(&report)
+		tx.ack.Include(&report)
 	}
 	return err
 }

@@ -1,7 +1,7 @@
 package txn
 
 import (
-	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -17,6 +17,8 @@ import (
 	"ringside/internal/sql/wire"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
 )
 
@@ -52,24 +54,17 @@ type Session struct {
 
 // branch is the part of a transaction that is in one session.
 type branch struct {
+	commit.State
 	replayed     int // steps of the transaction's prelude that the session has run
-	report       origin.Report
-	notices      keyNotices // that report has taken
 	claims       exec.Claims
 	effects      bind.Effects // of the statements that it was sent
 	saved        bool         // it may be inside a savepoint of the sidecar's
 	interruption interruption
-	undone       bool // the client has rolled back to a savepoint, and perhaps all writes with it
-	unconfirmed  bool // the server has warned that a wait for its standby was cancelled
-	committing   bool // the idle limits of the commit must run, see heartbeat.exclude
-	setsUnnamed  bool // its code may have changed a setting whose name is unknown
-	gate         gateRun
-	decision     earlyDecision
+	undone       bool            // the client has rolled back to a savepoint, and perhaps all writes with it
+	setsUnnamed  bool            // its code may have changed a setting whose name is unknown
 	later        *wire.Statement // see PostLater
 	// ran says that it has run a statement of the client as it is, and not only the parts of one.
 	ran bool
-	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
-	wrote *backend.Answer
 	// calling is the messages of its last calls of package unique. keepsRows says that their last check has rows.
 	calling   resetRun
 	keepsRows bool
@@ -88,9 +83,6 @@ func (s *Session) Client() *Client { return s.client }
 // Kept reports whether a client has the session between transactions too.
 func (s *Session) Kept() bool { return s.kept }
 
-// Post sends one of the sidecar's own statements, of which only an error matters.
-func (s *Session) Post(st *wire.Statement, arguments []byte) { s.Run(st, arguments, backend.Discard) }
-
 // Save sends a SAVEPOINT before a statement that may be cancelled. made reports whether the server has set it.
 func (s *Session) Save(st *wire.Statement) (made func() bool) {
 	s.saved = true
@@ -105,7 +97,7 @@ func (s *Session) PostLater(st *wire.Statement) { s.later = st }
 // use precedes whatever a session of the transaction is sent for the client.
 func (s *Session) use() {
 	s.postDeferred()
-	s.wrote = nil
+	s.ForgetWrote()
 }
 
 func (s *Session) postDeferred() {
@@ -143,8 +135,6 @@ func shownValue(name, value string) string {
 	return value
 }
 
-func (s *Session) hasReported() bool { return !s.report.Empty() }
-
 func (s *Session) isIdle() bool { return s.Status() == wire.StatusIdle }
 
 // onShard returns the session of a list that is on a shard, or nil.
@@ -158,19 +148,10 @@ func onShard(list []*Session, shard string) *Session {
 }
 
 // settleEach settles sessions in one round trip, and returns their errors.
-func settleEach(sessions []*Session) []error {
-	for _, s := range sessions {
-		s.Submit()
-	}
-	errs := make([]error, len(sessions))
-	for i, s := range sessions {
-		errs[i] = s.Settle()
-	}
-	return errs
-}
+func settleEach(sessions []*Session) []error { return backend.SettleEach(sessions) }
 
 // settleAll is settleEach that returns the first error.
-func settleAll(sessions []*Session) error { return cmp.Or(settleEach(sessions)...) }
+func settleAll(sessions []*Session) error { return backend.SettleAll(sessions) }
 
 // listener is a Session as its backend knows it.
 type listener Session
@@ -204,8 +185,7 @@ func (l *listener) Receive(m wire.Message) {
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
 	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
 		// With debug_print_plan it would show the sidecar's key.
-	case m.Kind() == wire.Notice && l.gate.open && l.Answering() >= l.gate.from && len(l.gate.notices) < wire.MaxSpare:
-		l.gate.notices = append(l.gate.notices, m...)
+	case m.Kind() == wire.Notice && l.HoldNotice(m, l.Answering()):
 	case m.Kind() == wire.Notice:
 		c.batch.Out.Pass(m)
 	default:
@@ -225,7 +205,7 @@ func (l *listener) Receive(m wire.Message) {
 // hidesNotice takes a report of changed keys, and recognizes the warning about a second BEGIN of the sidecar's making.
 // It also notes the warning about a cancelled wait for a standby.
 func (l *listener) hidesNotice(m wire.Message) bool {
-	var state, text, detail []byte
+	var state, text, detail, routine []byte
 	for body := m.Body(); len(body.Rest) > 1; {
 		switch field, value := body.Byte(), body.Text(); field {
 		case 'C':
@@ -235,16 +215,15 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 		case 'D':
 			detail = value
 		case 'R':
-			l.unconfirmed = l.unconfirmed || string(value) == pgpool.CancelledWaitRoutine
+			routine = value
 		}
 	}
 	tx := l.client.tx
-	if tx != nil && tx.committing && string(text) == alteredNotice {
+	if tx != nil && tx.committing && string(text) == commit.AlteredNotice {
 		tx.effects, tx.ddl.possible = tx.effects|bind.Alters, true
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
-	if l.report.Note(state, text, detail) {
-		l.notices.add(state, text, detail)
+	if l.TakeNotice(state, text, detail, routine) {
 		return true
 	}
 	return second && string(state) == sqlerr.InTransaction
@@ -298,3 +277,6 @@ func unseenReferenceWrite(t *topology.Topology, refusal *pgconn.PgError) *pgconn
 	err.Where = refusal.Where
 	return err
 }
+
+// isSilent reports whether the session was given up because its shard does not answer.
+func (s *Session) isSilent() bool { return errors.Is(s.Lost(), sqlpool.ErrSilent) }

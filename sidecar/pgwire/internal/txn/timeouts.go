@@ -228,7 +228,7 @@ func (w *watchdog) tick() {
 		}
 	}
 	for _, s := range c.held {
-		if s.Next() == s.watched && (s.kept && s.isIdle() || !s.isIdle() && !s.committing) {
+		if s.Next() == s.watched && (s.kept && s.isIdle() || !s.isIdle() && !s.Committing()) {
 			s.KeepAlive()
 		}
 		s.watched = s.Next()

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/topology"
 )
 
@@ -47,7 +48,7 @@ type Transaction struct {
 
 	effects        bind.Effects    // of all statements so far
 	last           *plan.Statement // the last query
-	operands       operands        // of that, if it may change cached rows in autocommit
+	operands       commit.Operands // of that, if it may change cached rows in autocommit
 	runsTriggers   bool            // a statement may have fired a trigger of the application
 	mayLeaveTraces bool            // in its sessions, although effects does not say so
 	impure         bool            // a statement is not known to have only read tables
@@ -63,7 +64,7 @@ type Transaction struct {
 	migration      migration // nil unless DDL is about to commit, or has
 	routed         routed
 	audits         audits
-	ack            acknowledgement
+	ack            commit.Acknowledgement
 }
 
 // open reports whether the session has had a BEGIN, or will get one first.
@@ -118,7 +119,7 @@ func (tx *Transaction) Conclude() (err error) {
 	switch {
 	case tx.current == nil:
 	case tx.wrapped && !tx.explicit:
-		err = committer{tx}.commit(false)
+		err = tx.commit(false)
 	case tx.explicit && !tx.failed:
 		limits := tx.c.watchdog.ask(tx.current)
 		if err = tx.recheck(tx.current); err == nil {
@@ -148,7 +149,7 @@ func (tx *Transaction) rollback() {
 			s.Close()
 		}
 		if tx.open() {
-			s.report.Reset()
+			s.ForgetReport()
 		}
 	}
 }
@@ -213,7 +214,7 @@ func (tx *Transaction) end() (err error) {
 	c.batch.Unmark()
 	tx.preferSetter()
 	if s := tx.current; s != nil {
-		err = committer{tx}.invalidateUnwrapped()
+		err = tx.invalidateUnwrapped()
 		tx.completeSurvey(s)
 		if !tx.settings.undone && !c.task.Gone && s.Lost() == nil {
 			tx.reviewCode(s)
@@ -242,6 +243,6 @@ func (tx *Transaction) end() (err error) {
 	clear(tx.routed.unwatched)
 	*tx = Transaction{routed: routed{statements: tx.routed.statements[:0], unwatched: tx.routed.unwatched[:0]}}
 	m.spares.Put(tx)
-	ack.await(c)
+	ack.Await(&c.task, m.now)
 	return err
 }

@@ -104,7 +104,7 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 	last = last && !tx.explicit
 	// Where most executions leave the values alone, the gate tells of one that does not, which saves a round trip.
 	w.gated = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
-		committer{tx}.wayOf(s) == throughGate
+		tx.m.committer.UsesGate(tx.describe())
 	w.caller, w.spreads = uniqueCaller{tx: tx, began: tx.m.now()}, s == nil
 	var moves sqlerr.Retry
 	for attempt, misdirected := 0, 0; ; attempt++ {
@@ -243,7 +243,8 @@ func (w *UniqueWatch) undo() error {
 		return nil
 	}
 	for _, a := range w.armed {
-		a.later, a.undone, a.wrote = nil, true, nil
+		a.later, a.undone = nil, true
+		a.ForgetWrote()
 		a.Post(undoUniqueStatement, wire.NoArguments)
 		a.Post(releaseUniqueStatement, wire.NoArguments)
 	}

@@ -1,4 +1,4 @@
-package txn
+package commit
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"ringside/internal/sql/bind"
-	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/internal/tabletoken"
@@ -41,18 +41,27 @@ type keyNotices struct {
 }
 
 func (n *keyNotices) add(code, reporter, keys []byte) {
-	if n.bytes += len(code) + len(reporter) + len(keys); n.bytes > maxNoticeBytes {
+	n.bytes += len(code) + len(reporter) + len(keys)
+	if n.bytes > maxNoticeBytes {
 		n.all = nil
 	} else {
 		n.all = append(n.all, keyNotice{string(code), string(reporter), string(keys)})
 	}
 }
 
-// operands are a statement's literals and parameters as a shard would report them in a key: in hexadecimal.
-type operands []string
+// Operands are a statement's literals and parameters as a shard would report them in a key: in hexadecimal.
+type Operands []string
+
+// OperandsOf returns those of a write in autocommit, or nil if its commit could not guess keys from them.
+func (c *Committer) OperandsOf(st *plan.Statement, text *syntax.Scanned, params *bind.Params) Operands {
+	if _, reports := c.gates.avoided[st]; !reports {
+		return nil
+	}
+	return operandsOf(text, params)
+}
 
 // operandsOf returns nil for a statement with too many. A value that it does not understand matches no key.
-func operandsOf(text *syntax.Scanned, params *bind.Params) (all operands) {
+func operandsOf(text *syntax.Scanned, params *bind.Params) (all Operands) {
 	if len(text.Literals)+len(params.Values) > maxOperands {
 		return nil
 	}
@@ -93,7 +102,7 @@ type keyPlace struct {
 
 // placesOf returns nil unless all reported keys are made of operands. Of equal operands it takes the last, since a
 // condition follows the assignments.
-func (o operands) placesOf(notices []keyNotice) (places []keyPlace) {
+func (o Operands) placesOf(notices []keyNotice) (places []keyPlace) {
 	for _, n := range notices {
 		if n.code == tabletoken.NoticeCode {
 			places = append(places, keyPlace{code: n.code, reporter: n.reporter})
@@ -117,7 +126,7 @@ func (o operands) placesOf(notices []keyNotice) (places []keyPlace) {
 }
 
 // at is the reverse of placesOf.
-func (o operands) at(places []keyPlace) (notices []keyNotice) {
+func (o Operands) at(places []keyPlace) (notices []keyNotice) {
 	for _, place := range places {
 		columns := make([]string, len(place.operands))
 		for i, operand := range place.operands {
@@ -141,16 +150,16 @@ type earlyPoison struct {
 }
 
 // poisonEarly returns nil if there is no guess. Otherwise the caller must call end.
-func (x committer) poisonEarly(s *Session) *earlyPoison {
-	notices := s.notices.all
-	if s.Busy() {
-		notices = x.operands.at(x.m.gates.avoided[x.last].places)
+func (r *run) poisonEarly(b *Branch) *earlyPoison {
+	notices := b.notices.all
+	if b.Busy() {
+		notices = r.Operands.at(r.gates.avoided[r.Last].places)
 	}
-	deps := &x.m.deps
-	if len(notices) == 0 || deps.PoisonEarly == nil || s.Failed() || x.effects.Has(bind.Alters) {
+	deps := &r.deps
+	if len(notices) == 0 || deps.PoisonEarly == nil || b.Failed() || r.alters() {
 		return nil
 	}
-	e, name := &earlyPoison{commit: make(chan EarlyCommit, 1), over: make(chan struct{})}, s.Shard()
+	e, name := &earlyPoison{commit: make(chan EarlyCommit, 1), over: make(chan struct{})}, b.Shard()
 	deps.Runner.Go(func(ctx context.Context) {
 		defer close(e.commit)
 		_ = deps.Panics.Run(func() { // it reports the panic, and the commit puts its own poison
@@ -184,13 +193,5 @@ func (e *earlyPoison) await() EarlyCommit {
 func (e *earlyPoison) end() {
 	if e != nil {
 		close(e.over)
-	}
-}
-
-// noteOperands keeps the literals and parameters of a statement, if its commit can guess its keys from them.
-func (tx *Transaction) noteOperands(st *exec.Statement, params *bind.Params, effects bind.Effects) {
-	tx.operands = nil
-	if _, reports := tx.m.gates.avoided[st.Plan]; reports && !tx.explicit && effects.Has(bind.Writes) {
-		tx.operands = operandsOf(&st.Scanned, params)
 	}
 }

@@ -1,4 +1,4 @@
-package txn
+package commit
 
 import (
 	"bytes"
@@ -13,7 +13,8 @@ import (
 )
 
 func TestKeysAreGuessedFromWhereTheyWereLastTime(t *testing.T) {
-	of := func(sql string, params bind.Params) operands {
+	var none bind.Params
+	of := func(sql string, params bind.Params) Operands {
 		var text syntax.Scanned
 		if _, err := new(syntax.Scanner).Next([]byte(sql), &text); err != nil {
 			t.Fatal(err)
@@ -34,20 +35,20 @@ func TestKeysAreGuessedFromWhereTheyWereLastTime(t *testing.T) {
 		}
 		return notices
 	}
-	binaries := func(oid uint32, value []byte) operands {
+	binaries := func(oid uint32, value []byte) Operands {
 		return of("delete from t where id = $1", bind.Params{Types: []uint32{oid}, Formats: []int16{1}, Values: [][]byte{value}})
 	}
 	for name, c := range map[string]struct {
-		last, next     operands
+		last, next     Operands
 		reported, want string
 	}{
 		"a condition behind an equal value": {
-			of("update t set n = 7 where id = 7", NoParams), of("update t set n = 1 where id = 8", NoParams), "7", "8"},
+			of("update t set n = 7 where id = 7", none), of("update t set n = 1 where id = 8", none), "7", "8"},
 		"two columns and two rows": {
-			of("insert into t values (1, 'a'), (2, 'b')", NoParams), of("insert into t values (3, 'c'), (4, 'd')", NoParams),
+			of("insert into t values (1, 'a'), (2, 'b')", none), of("insert into t values (3, 'c'), (4, 'd')", none),
 			"a,1 b,2", "c,3 d,4"},
 		"a key that the statement lacks": {
-			of("update t set n = 1 where name = 'a'", NoParams), of("update t set n = 1 where name = 'b'", NoParams), "7", ""},
+			of("update t set n = 1 where name = 'a'", none), of("update t set n = 1 where name = 'b'", none), "7", ""},
 		"binary integers": {binaries(wire.OIDInt8, wire.Int8(7)), binaries(wire.OIDInt4, wire.Int4(1<<32-2)), "7", "-2"},
 		"binary uuids": {binaries(2950, make([]byte, 16)), binaries(2950, bytes.Repeat([]byte{0xab}, 16)),
 			"00000000-0000-0000-0000-000000000000", "abababab-abab-abab-abab-abababababab"},

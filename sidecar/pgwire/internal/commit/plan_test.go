@@ -1,4 +1,4 @@
-package txn
+package commit
 
 import (
 	"fmt"
@@ -13,16 +13,16 @@ import (
 // Guards P10: several writers commit atomically, or the transaction is refused.
 func TestPlanCommit(t *testing.T) {
 	// A branch is described by letters.
-	describe := func(letters string) branchFacts {
+	describe := func(letters string) observed {
 		has := func(letter string) bool { return strings.Contains(letters, letter) }
-		f := branchFacts{home: has("h"), BranchState: origin.BranchState{
+		f := observed{BranchFacts: BranchFacts{Home: has("h")}, BranchState: origin.BranchState{
 			Wrote: has("w") || has("d"), Serializable: has("s"), HasRoom: !has("0"),
 		}}
 		for letter, effects := range map[string]bind.Effects{
 			"w": bind.Writes, "d": bind.Alters, "c": bind.DeclaresCursor | bind.SessionState,
 		} {
 			if has(letter) {
-				f.effects |= effects
+				f.Effects |= effects
 			}
 		}
 		if has("g") {
@@ -47,12 +47,14 @@ func TestPlanCommit(t *testing.T) {
 		{"a serializable writer that has read elsewhere", "whs s", "0A000"},
 		{"serializable DDL", "dhs ds", "[0 1] false"},
 	} {
-		var branches []branchFacts
+		var branches []observed
 		for letters := range strings.FieldsSeq(c.branches) {
-			branches = append(branches, describe(letters))
+			b := describe(letters)
+			b.shard = fmt.Sprint(len(branches))
+			branches = append(branches, b)
 		}
-		plan, err := planCommit(branches)
-		got := fmt.Sprint(plan.writers, plan.oneByOne)
+		p, err := planByStates(branches)
+		got := fmt.Sprint(p.Writers, p.Kind == OneByOne)
 		if _, noRoom := err.(noRoomError); noRoom {
 			got = "no room"
 		} else if err != nil {
