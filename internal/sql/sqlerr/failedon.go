@@ -32,6 +32,12 @@ func FailedOn(name string, done []string, err error) error {
 		report.Code = NotSupported // the home shard has found it
 		report.Hint = "Create what is missing there, with the comment /* ringside: shard=" + name + " */."
 	}
+	if report.Code == OutcomeUnknown {
+		outcome = fmt.Sprintf("The change may be committed on %s.", name)
+		if len(done) > 0 {
+			outcome += fmt.Sprintf(" It is committed on %s.", strings.Join(done, ", "))
+		}
+	}
 	report.Detail = strings.TrimSpace(outcome + " " + report.Detail)
 	return &report
 }

@@ -63,7 +63,10 @@ func (r *run) prepareSQL(b *Branch) string {
 // commitReported commits, and has the row service invalidate around that what the shard has reported. early may be nil.
 func (r *run) commitReported(b *Branch, sql string, early *earlyPoison) error {
 	if !b.HasReported() {
-		return r.sendCommit(b, sql)
+		if err := r.sendCommit(b, sql); err != nil || !b.HasReported() {
+			return err
+		}
+		return r.invalidateCommitted(b) // COMMIT itself has written, for a held cursor
 	}
 	r.deps.Counts.InvalidatingCommits++
 	var err error
