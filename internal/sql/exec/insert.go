@@ -49,14 +49,9 @@ func (x *Execution) splitInsert() error {
 		}
 		x.uniques().Take(sessions[i])
 		sessions[i].Submit()
-		// Two upserts of the same rows in the same order do not deadlock on one server. In parallel they would:
-		//
-		//  1. A is first on s1, and B on s2.
-		//  2. A waits on s2 for B, and B on s1 for A.
-		if split.Conflicts {
-			if err := x.Sessions.Wait(parts[i].ready); err != nil {
-				return err
-			}
+		// A new row may wait for a unique value or for its parent, so the order of lockorder.go applies.
+		if err := x.Sessions.Wait(parts[i].ready); err != nil {
+			return err
 		}
 	}
 	return x.answerInsert(split, parts)
@@ -155,11 +150,6 @@ type insertedPart struct {
 // answerInsert gives the client the rows of RETURNING, and one tag. A server sends no row before its statement has
 // ended, so the client gets either rows or an error.
 func (x *Execution) answerInsert(split *insert.Plan, parts []insertedPart) error {
-	for _, part := range parts {
-		if err := x.Sessions.Wait(part.ready); err != nil {
-			return err
-		}
-	}
 	peek := func(i int) (key []byte, more bool, err error) {
 		p := &parts[i]
 		if p.row == nil {

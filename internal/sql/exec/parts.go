@@ -77,26 +77,44 @@ func (s *scattered) sendParts() error {
 			"the statement needs several shards, and more than %d of their columns in one place", maxColumns)
 	}
 	r, formats := s.requestOfParts()
-	for _, session := range s.sessions {
+	ends := s.text == &s.statement.Scanned && !s.gathers() && !s.follower.moves() && r.Fetch == 0 && !r.Paused
+	atOnce := len(s.sessions)
+	if s.writesInTurn() {
+		atOnce = 1
+	}
+	for _, session := range s.sessions[:atOnce] {
 		if err := s.sendPartsTo(session, r, formats); err != nil {
 			return err
 		}
+		s.submitPart(session, ends)
 	}
-	s.submitParts(s.text == &s.statement.Scanned && !s.gathers() && !s.follower.moves() && r.Fetch == 0 && !r.Paused)
+	if !slices.Contains(s.sessions, s.home) {
+		s.submitPart(s.home, ends)
+	}
+	if err := s.confirmPlan(); err != nil {
+		return err
+	}
+	for _, session := range s.sessions[atOnce:] {
+		if err := s.awaitLocks(s.parts[len(s.parts)-1]); err != nil {
+			return err
+		}
+		if err := s.sendPartsTo(session, r, formats); err != nil {
+			return err
+		}
+		s.submitPart(session, ends)
+	}
 	return nil
 }
 
-// submitParts has the shards answer. ends says that they will then have run all of the client's statement.
-func (s *scattered) submitParts(ends bool) {
-	for _, session := range s.withHome() {
-		switch {
-		case session == s.home && s.gathers():
-			session.Flush() // the last step belongs to the same transaction
-		case ends && s.effects.Has(bind.Writes) && s.sink == nil:
-			session.AskWrote()
-		default:
-			session.Submit()
-		}
+// submitPart has a shard answer. ends says that the shard will then have run all of the client's statement.
+func (s *scattered) submitPart(session Session, ends bool) {
+	switch {
+	case session == s.home && s.gathers():
+		session.Flush() // the last step belongs to the same transaction
+	case ends && s.effects.Has(bind.Writes) && s.sink == nil:
+		session.AskWrote()
+	default:
+		session.Submit()
 	}
 }
 
@@ -148,6 +166,7 @@ func (s *scattered) requestOfParts() (r Request, formats []int16) {
 	}
 	sql := s.sqlOfParts()
 	r.Statement = s.statementOf(s.comments.AppendTo(sql), s.argumentsOn(s.home).Types)
+	r.Paused = s.readsInTurn()
 	switch {
 	case s.gathers():
 		return r, travelFormats(p.parts)
@@ -237,7 +256,12 @@ func (s *scattered) confirmParts() error {
 			return err
 		}
 	}
-	for _, c := range s.parts {
+	for i, c := range s.parts {
+		if i > 0 && s.readsInTurn() {
+			if err := s.awaitLocks(s.parts[i-1]); err != nil {
+				return err
+			}
+		}
 		answered := c.ready
 		if s.prepared.Locking == scatter.LockInTurn {
 			answered = func() bool { return c.described }

@@ -196,7 +196,9 @@ func (m rowMover) storeRows() error {
 			}
 		}
 	}
-	m.submitParts(m.text == &m.statement.Scanned)
+	for _, session := range m.withHome() {
+		m.submitPart(session, m.text == &m.statement.Scanned)
+	}
 	return m.Sessions.Settle(m.sessions...)
 }
 

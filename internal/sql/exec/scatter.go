@@ -149,8 +149,8 @@ func (s *scattered) start() error {
 	}
 	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy
 	steps := []func() error{
-		s.lookUp, s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.closeBarrier, s.sendParts,
-		s.confirm,
+		s.lookUp, s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.lockBeforeBarrier,
+		s.closeBarrier, s.sendParts, s.confirmParts,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -309,17 +309,14 @@ func (s *scattered) argumentsOn(session Session) wire.Arguments {
 
 func (s *scattered) gathers() bool { return s.prepared.Final != nil || s.method == plan.Cursor }
 
-// confirm waits for the beginning of each answer, and checks that the plan fits what the shards have now.
-func (s *scattered) confirm() error {
+// confirmPlan checks that the plan fits what the home shard has now.
+func (s *scattered) confirmPlan() error {
 	if s.kept {
 		if err := s.confirmKept(); err != nil {
 			return err
 		}
 	}
-	if err := s.confirmFunctions(); err != nil {
-		return err
-	}
-	return s.confirmParts()
+	return s.confirmFunctions()
 }
 
 func (s *scattered) confirmKept() error {

@@ -59,10 +59,8 @@ type Result struct {
 
 // Plan is the statements that take the place of an INSERT.
 type Plan struct {
-	Parts []Part // one or more, by the names of their shards
+	Parts []Part // one or more: the home shard's, and then by the names of their shards
 	Rows  []Row  // in the client's order
-	// Conflicts says that the statement has ON CONFLICT, so that not every row need be returned.
-	Conflicts bool
 	// ReturnsKey says that each part returns a further column, the text of the row's shard key.
 	ReturnsKey bool
 }

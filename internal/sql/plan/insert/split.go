@@ -29,7 +29,7 @@ func (s *insert) split() (*Plan, error) {
 	if len(shards) > 1 && len(s.with) > 0 { // each shard would evaluate it by itself
 		return nil, errWith
 	}
-	p := &Plan{Rows: rows, Conflicts: s.conflict, ReturnsKey: s.conflict && s.returning && len(shards) > 1}
+	p := &Plan{Rows: rows, ReturnsKey: s.conflict && s.returning && len(shards) > 1}
 	judged := *s
 	switch {
 	case locates:
@@ -102,9 +102,12 @@ func (s *insert) group(rows []Row) (shards []string, members [][]int) {
 	if len(rows) == 0 {
 		shards = []string{s.Home}
 	}
+	if at := slices.Index(shards, s.Home); at > 0 {
+		shards = slices.Insert(slices.Delete(shards, at, at+1), 0, s.Home)
+	}
 	members = make([][]int, len(shards))
 	for i, owner := range owners {
-		part, _ := slices.BinarySearch(shards, owner)
+		part := slices.Index(shards, owner)
 		rows[i].Part, members[part] = part, append(members[part], i)
 	}
 	return shards, members

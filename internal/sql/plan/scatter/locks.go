@@ -19,7 +19,7 @@ import (
 type Locking uint8
 
 const (
-	// LockAtOnce is for a Part that locks nothing, or all its rows. The shards run it at the same time.
+	// LockAtOnce is for a Part that locks at most one row. The shards run it at the same time.
 	LockAtOnce Locking = iota
 	// LockInTurn is for a query without an order. One shard after the other is asked for the rows that are missing.
 	LockInTurn
@@ -27,10 +27,15 @@ const (
 	// later. The first LockWindow rows try none. After the client's columns a row has two flags, for a candidate that
 	// is locked and one that is announced, and then the sort keys of the latter.
 	LockInOrder
+	// LockWhole is for any other Part that writes or locks. One shard after the other runs all of it.
+	LockWhole
 )
 
 func (l Locking) String() string {
-	return [...]string{"on all shards at once", "on one shard after the other", "in the order of the sort keys"}[l]
+	return [...]string{
+		"on all shards at once", "on one shard after the other", "in the order of the sort keys",
+		"all rows of one shard after the other",
+	}[l]
 }
 
 const (
@@ -55,6 +60,7 @@ func (p *planner) planLocks(q *ast.SelectStmt, bounded bool) bool {
 		p.plan.Locking = LockInTurn
 		return false
 	}
+	p.plan.Locking = LockWhole
 	if len(q.LockingClause) == 0 && !locksInCondition(q) {
 		return false // one server locks all rows of a subquery before it sorts them
 	}

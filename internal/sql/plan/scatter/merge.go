@@ -1,9 +1,11 @@
 package scatter
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -24,8 +26,8 @@ type merger struct {
 	target bind.Relation
 }
 
-func (m merger) planMerge(statement *ast.Node) {
-	p := m.planner
+func (m merger) planMerge(d dml) {
+	p, statement := m.planner, d.statement
 	own := &ast.Node{Node: &ast.Node_RangeVar{RangeVar: m.Relation}}
 	source, sourceOK := p.locality.itemSpread(m.SourceRelation, nil)
 	target, targetOK := p.locality.fromSpread([]*ast.Node{own}, conjuncts(m.JoinCondition), source.keys)
@@ -60,11 +62,24 @@ func (m merger) planMerge(statement *ast.Node) {
 	p.confineQueries(statement)
 	p.confineApart(p.confineJoins(m.SourceRelation))
 	m.JoinCondition = p.confined(m.JoinCondition, []*ast.Node{own})
+	p.planWriteLocks(d, and(m.JoinCondition, m.changesMatch()))
 	if splitBy != nil {
 		m.splitSource(splitBy)
 	}
 	p.plan.Volatile, p.plan.Changed = true, []string{m.target.Root}
 	p.plan.Parts = []Part{{SQL: p.print(statement)}}
+}
+
+// changesMatch returns the condition under which a matched row is updated or deleted.
+func (m merger) changesMatch() *ast.Node {
+	changes := expr("false")
+	for _, n := range slices.Backward(m.MergeWhenClauses) {
+		if when := n.GetMergeWhenClause(); when.MatchKind == ast.MergeMatchKind_MERGE_WHEN_MATCHED {
+			acts := expr(strconv.FormatBool(when.CommandType != ast.CmdType_CMD_NOTHING))
+			changes = expr("case when $1 then $2 else $3 end", cmp.Or(when.Condition, truth()), acts, changes)
+		}
+	}
+	return changes
 }
 
 // insertedKey returns the shard key of the row that a clause inserts, or nil if that is its default. It refuses a

@@ -70,6 +70,10 @@ type GenericPlan struct {
 	Lookups []Lookup
 	// Locking says how a Part that locks rows must be fetched.
 	Locking Locking
+	// LockRows is nil, or a query that locks the rows which a write is going to change.
+	LockRows *Template
+	// Target is the OID of the table that a Part writes, or whose rows LockRows locks.
+	Target uint32
 	// NeverWaits says that a Part with LockInOrder skips a locked row, or fails.
 	NeverWaits bool
 	// SumsCounts says that the Part gives one row of int8 columns on each shard, whose sums are the answer.
@@ -163,7 +167,7 @@ func (p *GenericPlan) Size() int {
 	for i := range p.Answers {
 		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
 	}
-	return size + p.Rekey.size()
+	return size + p.Rekey.size() + p.LockRows.size()
 }
 
 // String describes the plan in several lines, of which none is indented. Holes are in braces.

@@ -34,8 +34,9 @@ func (p *planner) planWrite(w dml) {
 	if p.binder.bindDML(w, nil); p.err != nil || len(p.questions) > 0 {
 		return
 	}
+	p.plan.Target = table.OID
 	if statement.GetMergeStmt() != nil {
-		merger{p, statement.GetMergeStmt(), table}.planMerge(statement)
+		merger{p, statement.GetMergeStmt(), table}.planMerge(w)
 		return
 	}
 	s, ok := p.locality.fromSpread(w.items(), conjuncts(*w.where), nil)
@@ -46,6 +47,7 @@ func (p *planner) planWrite(w dml) {
 	}
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(w.items(), *w.where)
+	p.planWriteLocks(w, *w.where)
 	alias := w.table.Alias.Aliasname
 	p.plan.Rekey = rekeyer{p.facts, w.write, table, alias}.rekey()
 	for _, n := range *w.assignments {
