@@ -120,6 +120,9 @@ type Sessions interface {
 	Enlist(effects bind.Effects, shards ...string) ([]Session, error)
 	// Yielding calls run, which locks tables in the sessions. It undoes and repeats that after a cycle of waits.
 	Yielding(on []Session, run func() error) error
+	// GotLocks says that the statement has locked rows. Sessions that it enlists from now on see all of each commit
+	// that held those locks before.
+	GotLocks()
 	// Switch is Join for a statement whose answer the session gives the client itself.
 	Switch(shard string) (Session, error)
 

@@ -290,6 +290,15 @@ func (x *Execution) emit(row wire.Message) error {
 	return x.Client.AwaitRoom()
 }
 
+func (x *Execution) emitAll(rows []wire.Message) error {
+	for _, row := range rows {
+		if err := x.emit(row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // holdRows reserves memory for more rows that are kept.
 func (x *Execution) holdRows(bytes int) error {
 	x.holds += bytes

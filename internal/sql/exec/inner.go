@@ -53,7 +53,7 @@ func (x *Execution) newInner(sql []byte, a wire.Arguments, formats []int16) (*Ex
 	switch {
 	case r.Sharded && r.Method == plan.NoMethod:
 		return nil, needsSeveral(r)
-	case r.Sharded && r.Method == plan.Reference:
+	case r.Sharded && r.Method == plan.Reference, r.ParentLock.Table != "":
 		p.Method = plan.Scatter
 	}
 	if _, err := x.Sessions.Join(x.home.Shard()); err != nil {
@@ -76,6 +76,9 @@ func (x *Execution) runInner(sql []byte, a wire.Arguments, formats []int16, sink
 	}
 	in.sink = sink
 	err = in.Run(0)
+	if in.effects.Has(bind.Locks) {
+		x.Sessions.GotLocks()
+	}
 	return in.tag, err
 }
 
@@ -84,7 +87,7 @@ func (x *Execution) runAtHome() error {
 	if _, err := x.Sessions.Enlist(x.effects, x.home.Shard()); err != nil {
 		return err
 	}
-	tag, err := x.emitAtHome()
+	tag, err := x.emitAtHome(x.emit)
 	x.finish(tag)
 	return err
 }

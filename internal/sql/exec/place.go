@@ -69,6 +69,7 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 	if own.Key == nil {
 		named = cmp.Or(named, standing.Shard)
 	}
+	namesKey := own.Key != nil || (standing.Key != nil && r.Target != plan.Home)
 	switch {
 	case named != "" && t.ShardIndex(named) < 0:
 		return Placement{}, sqlerr.Refuse(sqlerr.UndefinedObject, "ringside nodes lists the shards.",
@@ -81,6 +82,8 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 			"the statement may signal a server process, whose id can be another client's on each shard")
 	case r.Target == plan.EveryShard:
 		return Placement{Shard: t.Home(), Every: len(t.Shards) > 1}, nil
+	case r.ParentLock.Table != "" && !t.HomeOwnsAll() && !namesKey:
+		return placeParentLock(t, r)
 	case r.Method == plan.Reference && (r.Target == plan.Home || t.HomeOwnsAll()):
 		p := spread(t, r)
 		if len(t.Shards) == 1 { // the table's trigger refuses the write if a copy exists by now
@@ -119,6 +122,15 @@ func Place(t *topology.Topology, r *plan.Route, own, standing Override) (Placeme
 
 func spread(t *topology.Topology, r *plan.Route) Placement {
 	return Placement{Shard: t.Home(), Method: r.Method, Keys: r.Keys, Reason: r.Method.String()}
+}
+
+func placeParentLock(t *topology.Topology, r *plan.Route) (Placement, error) {
+	lock := r.ParentLock
+	if lock.Method == plan.NoMethod || (r.Sharded && r.Method == plan.NoMethod) {
+		return Placement{}, sqlerr.Refuse(sqlerr.NotSupported, "Lock the rows by a plain SELECT, or use FOR NO KEY UPDATE.",
+			"the statement would lock rows of the reference table %s in one shard's copy only", lock.Table)
+	}
+	return Placement{Shard: t.Home(), Method: lock.Method, Reason: plan.Lock.String()}, nil
 }
 
 func needsSeveral(r *plan.Route) error {

@@ -1,11 +1,13 @@
 package exec
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -23,6 +25,8 @@ var (
 	stageReferencesStatement = wire.Own(origin.StageReferencesSQL)
 	applyReferencesStatement = wire.Own(origin.ApplyReferencesSQL)
 	resendReferenceStatement = wire.Own(origin.ResendReferenceSQL)
+	tryReferencesStatement   = wire.Own("select ringside.try_references()")
+	awaitCopiesStatement     = wire.Own("select ringside.await_copies()")
 )
 
 // writeReference takes no session on another shard before the statement has its locks on the home shard. So writers of
@@ -35,21 +39,80 @@ func (x *Execution) writeReference() error {
 		return err
 	}
 	x.home.Affect(x.statement.Plan.Effects)
-	x.home.Post(writeReferencesStatement, wire.NoArguments)
-	run := x.emitAtHome
-	if x.described.description == nil && len(x.arguments.Values) == 0 && x.sink == nil {
-		run = x.relayAtHome
+	for held := x.holds; ; x.holds = held {
+		w := &referenceWrite{Execution: x}
+		if len(x.schema.Parents()) > 0 {
+			w.saved = save([]Session{x.home})
+		}
+		if err := w.run(); !errors.Is(err, errYielded) {
+			return err
+		}
+		x.Close()
+		if err := x.Task.Interrupted(); err != nil {
+			return err
+		}
 	}
-	tag, err := run()
+}
+
+var errYielded = errors.New("the write of a reference table has waited for a copy, and is undone")
+
+// referenceWrite is one attempt to write reference tables. It yields to locks on the copies, as parents.go explains.
+type referenceWrite struct {
+	*Execution
+	saved    *savepoint     // nil: the attempt cannot be undone
+	withheld []wire.Message // the client's rows, while it can
+	size     int            // of those rows
+}
+
+func (w *referenceWrite) run() error {
+	tag, err := w.writeOriginals()
 	if err != nil {
 		return err
 	}
-	x.finish(tag)
-	return x.replicate()
+	w.finish(tag)
+	if strings.HasPrefix(tag, "COPY") { // its data has passed
+		if err := w.keep(); err != nil {
+			return err
+		}
+	}
+	if err := w.replicate(); err != nil {
+		return err
+	}
+	return w.keep()
 }
 
-// emitAtHome runs the client's statement on the home shard, emits its rows, and returns its tag.
-func (x *Execution) emitAtHome() (string, error) {
+func (w *referenceWrite) writeOriginals() (tag string, _ error) {
+	w.home.Post(writeReferencesStatement, wire.NoArguments)
+	if w.described.description == nil && len(w.arguments.Values) == 0 && w.sink == nil {
+		return w.relayAtHome()
+	}
+	return w.emitAtHome(w.withhold)
+}
+
+func (w *referenceWrite) withhold(row wire.Message) error {
+	if w.saved == nil {
+		return w.emit(row)
+	}
+	w.withheld = append(w.withheld, bytes.Clone(row))
+	w.size += len(row)
+	if w.size > maxReadAhead {
+		return w.keep()
+	}
+	return w.holdRows(len(row))
+}
+
+// keep makes the attempt the last one.
+func (w *referenceWrite) keep() error {
+	if w.saved == nil {
+		return nil
+	}
+	w.saved.releaseLater()
+	w.saved = nil
+	return w.emitAll(w.withheld)
+}
+
+// emitAtHome runs the client's statement on the home shard, gives emit its rows, and returns its tag.
+func (x *Execution) emitAtHome(emit func(wire.Message) error) (string, error) {
 	c, err := x.submit(x.home, request(string(x.statement.SQL), x.arguments, x.formats))
 	for err == nil {
 		var row wire.Message
@@ -57,7 +120,7 @@ func (x *Execution) emitAtHome() (string, error) {
 			return c.tag, nil
 		}
 		if err == nil {
-			err = x.emit(row)
+			err = emit(row)
 		}
 	}
 	return "", err
@@ -79,7 +142,8 @@ func Resend(env Env, home Session, st *Statement, t *topology.Topology, tables [
 		home.Post(resendReferenceStatement, wire.BinaryArguments(table))
 	}
 	x := &Execution{Env: env, home: home, statement: st, effects: st.Plan.Effects, topology: t}
-	if err := x.replicate(); err != nil {
+	w := &referenceWrite{Execution: x}
+	if err := w.replicate(); err != nil {
 		x.abandon()
 		return err
 	}
@@ -88,26 +152,25 @@ func Resend(env Env, home Session, st *Statement, t *topology.Topology, tables [
 }
 
 // replicate makes the changes that the home shard has noted in every copy.
-func (x *Execution) replicate() error {
+func (w *referenceWrite) replicate() error {
 	var take wire.Arguments
-	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, referenceTables(x.topology)))
-	owners := slices.DeleteFunc(ShardsWith(x.topology, nil), func(name string) bool { return name == x.home.Shard() })
-	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, owners))
-	chunks, err := x.submit(x.home, request(origin.TakeReferencesSQL, take, []int16{wire.BinaryFormat}))
+	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, referenceTables(w.topology)))
+	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, w.otherOwners()))
+	chunks, err := w.submit(w.home, request(origin.TakeReferencesSQL, take, []int16{wire.BinaryFormat}))
 	if err != nil {
 		return err
 	}
 	var staged []Session
 	for {
-		row, err := x.next(chunks)
+		row, err := w.next(chunks)
 		if err != nil {
 			return err
 		}
 		if row == nil {
-			return x.applyStaged(staged)
+			return w.applyStaged(staged)
 		}
 		values := row.Values(nil)
-		copies, err := x.stage(values[0], values[1])
+		copies, err := w.stage(values[0], values[1])
 		if err != nil {
 			return err
 		}
@@ -120,18 +183,21 @@ func (x *Execution) replicate() error {
 }
 
 // stage sends a chunk to the listed shards, and returns their sessions. It waits while one of them does not read.
-func (x *Execution) stage(listed, chunk []byte) ([]Session, error) {
-	shards, err := CopyShards(x.Sessions.Topology(), listed)
+func (w *referenceWrite) stage(listed, chunk []byte) ([]Session, error) {
+	shards, err := CopyShards(w.Sessions.Topology(), listed)
 	if err != nil {
 		return nil, err
 	}
-	copies, err := x.enlist(shards...)
+	copies, err := w.enlist(shards...)
 	if err != nil {
 		return nil, err
+	}
+	if w.saved != nil {
+		w.saved.extend(copies)
 	}
 	arguments := wire.BinaryArguments(chunk)
 	for _, session := range copies {
-		if err := x.Sessions.Wait(func() bool { return !session.Full() }); err != nil {
+		if err := w.Sessions.Wait(func() bool { return !session.Full() }); err != nil {
 			return nil, err
 		}
 		session.Post(stageReferencesStatement, arguments)
@@ -139,19 +205,50 @@ func (x *Execution) stage(listed, chunk []byte) ([]Session, error) {
 	return copies, nil
 }
 
-func (x *Execution) applyStaged(copies []Session) (first error) {
-	for _, session := range copies {
-		session.Post(applyReferencesStatement, wire.NoArguments)
-		session.Submit()
+// applyStaged changes the copies in the order of lockorder.go, since their foreign keys lock sharded rows.
+func (w *referenceWrite) applyStaged(copies []Session) error {
+	r := Request{Statement: applyReferencesStatement, Arguments: wire.NoArguments}
+	if w.saved != nil {
+		r.Statement = tryReferencesStatement
 	}
 	for _, session := range copies {
-		err := x.Sessions.Settle(session)
+		applied, err := w.open(session, r)
+		if err != nil {
+			return err
+		}
+		err = w.Sessions.Settle(session)
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == sqlerr.WrongState {
 			pg.Message = fmt.Sprintf("shard %s: %s", session.Shard(), pg.Message)
 		}
-		first = cmp.Or(first, err)
+		if err != nil {
+			return err
+		}
+		if w.saved != nil && !wire.IsTrue(applied.pop().Values(nil)[0]) {
+			return cmp.Or(w.yield(session), errYielded)
+		}
 	}
-	return first
+	return nil
+}
+
+// yield undoes the attempt. Before it does so in the session that is blocked, it waits for the locks there.
+func (w *referenceWrite) yield(blocked Session) error {
+	if err := w.Sessions.SettleAll(); err != nil {
+		return err
+	}
+	waiting := w.saved.split(blocked)
+	if err := w.saved.rollBack(w.Sessions); err != nil {
+		return err
+	}
+	blocked.Post(awaitCopiesStatement, wire.NoArguments)
+	if err := w.Sessions.Settle(blocked); err != nil {
+		return err
+	}
+	return waiting.rollBack(w.Sessions)
+}
+
+// otherOwners returns the shards that have rows, but for the home shard.
+func (x *Execution) otherOwners() []string {
+	return slices.DeleteFunc(ShardsWith(x.topology, nil), func(name string) bool { return name == x.home.Shard() })
 }
 
 func referenceTables(t *topology.Topology) (names []string) {

@@ -1,6 +1,8 @@
 package exec
 
 import (
+	"slices"
+
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 )
@@ -10,7 +12,7 @@ var (
 	releaseStatement   = wire.Own("release ringside_scatter")
 )
 
-// savepoint is the point in some sessions from which a statement can be repeated. It is used up by any of its methods.
+// savepoint is the point in some sessions from which a statement can be repeated. A release or a rollback uses it up.
 type savepoint struct {
 	sessions []Session
 	made     []func() bool // for each session
@@ -18,11 +20,28 @@ type savepoint struct {
 
 // save sends the savepoint, and does not wait.
 func save(sessions []Session) *savepoint {
-	p := &savepoint{sessions: sessions}
-	for _, s := range sessions {
-		p.made = append(p.made, s.Save(savepointStatement))
-	}
+	p := &savepoint{}
+	p.extend(sessions)
 	return p
+}
+
+// extend sends the savepoint to those of the sessions that lack it.
+func (p *savepoint) extend(sessions []Session) {
+	for _, s := range sessions {
+		if !slices.Contains(p.sessions, s) {
+			p.sessions = append(p.sessions, s)
+			p.made = append(p.made, s.Save(savepointStatement))
+		}
+	}
+}
+
+// split takes one of its sessions from the savepoint, and returns the savepoint of that session.
+func (p *savepoint) split(s Session) *savepoint {
+	i := slices.Index(p.sessions, s)
+	own := &savepoint{sessions: []Session{s}, made: []func() bool{p.made[i]}}
+	p.sessions = slices.Delete(p.sessions, i, i+1)
+	p.made = slices.Delete(p.made, i, i+1)
+	return own
 }
 
 func (p *savepoint) release() {

@@ -36,6 +36,9 @@ func (x *Execution) runStages(p *scatter.GenericPlan) (err error) {
 	if p.Creates != nil {
 		return ofRewritten(r.createTable(), p.Views)
 	}
+	if len(p.Parents) > 0 {
+		return ofRewritten(r.lockParents(), false)
+	}
 	if p.WritesView { // a server checks the rights for a write when it starts its plan, also just to explain it
 		if _, err := x.rowAtHome(request("explain "+string(x.statement.Scanned.Text), x.arguments, nil)); err != nil {
 			return ofRewritten(err, false)
@@ -209,13 +212,8 @@ func (r *stagedRun) answer(statement scatter.Template) error {
 	if r.plan.Recounts != nil && len(held) < r.parts[*r.plan.Recounts].rows {
 		return errRowsChanged
 	}
-	for _, row := range held {
-		if err := r.emit(row); err != nil {
-			return err
-		}
-	}
 	r.finish(last.tag)
-	return nil
+	return r.emitAll(held)
 }
 
 var newTableStatement = wire.Own(`select name, pg_catalog.to_regclass(name) is not null from pg_catalog.format('%I.%I',

@@ -43,6 +43,7 @@ type analyzer struct {
 const (
 	cursorWithHold = 0x20 // in DeclareCursorStmt.Options
 	shareLock      = 5    // LockStmt.Mode
+	exclusiveLock  = 7
 )
 
 func (a *analyzer) statement(tree *ast.Node) {
@@ -121,6 +122,9 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.collect(tree, nil)
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
 		a.BlocksWriters = n.LockStmt.Mode >= shareLock
+		if n.LockStmt.Mode >= exclusiveLock {
+			a.keyLocked = a.names.Relations
+		}
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeNotifications, tree.GetUnlistenStmt() != nil
 	case *ast.Node_NotifyStmt:

@@ -47,6 +47,7 @@ type Route struct {
 	Signals   bool          // it may signal a server process, by an id that means another one on each shard
 
 	Portability Portability // of a statement whose target is Anywhere or Home
+	ParentLock  ParentLock
 	Reach
 
 	reader bind.KeyReader
@@ -64,6 +65,7 @@ func (s *Statement) Route(
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Portability, r.Signals = p.portable, s.Kind != DDL && (s.signals || p.code.Signals)
+	r.ParentLock = p.parent
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)

@@ -17,6 +17,7 @@ type routing struct {
 	target   Target
 	method   Method
 	portable Portability
+	parent   ParentLock
 	bind.Verdict
 	unknown, sharded, switching, catalog, copies bool
 
@@ -75,6 +76,7 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	p.policies, p.code = s.Policies(schema, path), s.Code(schema, path)
 	p.decide(s)
 	p.chooseMethod(s)
+	p.parent = p.parentLockOf(s)
 	p.portable = p.portability(s)
 	if s.explains && p.target == AllRows {
 		p.Hint = "EXPLAIN shows the plan of one shard: name it with /* ringside: shard=NAME */." +

@@ -254,7 +254,32 @@ begin
 	end if;
 end $$;
 
+-- try_references() is apply_references, but changes nothing and returns false if it meets a lock. Its limit outlasts
+-- the usual wait for a writer that has committed on the home shard.
+create or replace function ringside.try_references() returns boolean
+language plpgsql volatile set lock_timeout = '50ms' as $$
+begin
+	perform ringside.apply_references();
+	return true;
+exception when lock_not_available then
+	return false;
+end $$;
+
+-- await_copies() waits for the locks that the staged changes need. The caller has undone those changes on the home
+-- shard, so they may no longer fit. It rolls back here too, and its next attempt gets any error that stands.
+create or replace function ringside.await_copies() returns void
+language plpgsql volatile as $$
+begin
+	perform ringside.apply_references();
+exception
+	when lock_not_available or transaction_rollback then
+		raise;
+	when others then
+		null;
+end $$;
+
 -- Default privileges may withhold these rights.
 grant execute on function ringside.take_references(bytea[], bytea[]), ringside.stage_references(bytea),
 	ringside.refuse_copy(text, text), ringside.staged_rows(oid, int), ringside.reference_rows(anyelement, oid, int),
-	ringside.staged_statement(), ringside.forget_references(), ringside.apply_references() to public;
+	ringside.staged_statement(), ringside.forget_references(), ringside.apply_references(),
+	ringside.try_references(), ringside.await_copies() to public;

@@ -87,6 +87,8 @@ type GenericPlan struct {
 	// Stages and Creates take the place of all the above.
 	Stages  []Stage
 	Creates *Creation
+	// Parents are set if the only Stage is a query for the home shard, whose last columns are their primary keys.
+	Parents []Parent
 	// WritesView says that a Stage writes a table in place of a view, so the client's right to the view is unchecked.
 	WritesView bool
 	// Recounts is nil, or an index in Fill.Parts. If the last Stage has fewer rows than that Part, a row has changed

@@ -44,6 +44,9 @@ func (p *GenericPlan) describeStages() (lines []string) {
 			lines = append(lines, fmt.Sprintf("stage %d%s: %s", i+1, gives, sql))
 		}
 	}
+	for _, parent := range p.Parents {
+		lines = append(lines, "lock the same rows in each copy of "+parent.Table)
+	}
 	if p.Recounts != nil {
 		lines = append(lines, fmt.Sprintf("again if the answer has fewer rows than part %d", *p.Recounts+1))
 	}
@@ -66,7 +69,7 @@ type step struct {
 }
 
 func (s *stager) planStages(statement *ast.Node) {
-	if s.planCreation(statement) {
+	if s.planCreation(statement) || s.planParentLocks(statement.GetSelectStmt()) {
 		return
 	}
 	d, writes := dmlOf(statement)

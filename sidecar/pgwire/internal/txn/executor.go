@@ -117,6 +117,8 @@ func (e executor) Yielding(on []exec.Session, run func() error) error {
 	return e.tx.c.runYielding(sessions, run)
 }
 
+func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }
+
 func (e executor) Wait(ready func() bool) error {
 	sessions, waiter := e.tx.sessions(), &e.tx.c.task
 	for {
