@@ -27,6 +27,9 @@ type inner struct {
 	depth int
 	// stores says that the values which it gathers may end up in a table, so that they must be exact.
 	stores bool
+	// repeats says that the caller repeats a write which fails for isOutdated. The execution then undoes the write, and
+	// returns errRowsChanged.
+	repeats bool
 
 	// These are of an INSERT, which may turn out to need stages.
 	spareIDs, takenIDs []drawnIDs // that it may use, and that its plan has

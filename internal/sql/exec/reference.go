@@ -41,7 +41,7 @@ func (x *Execution) writeReference() error {
 	x.home.Affect(x.statement.Plan.Effects)
 	for held := x.holds; ; x.holds = held {
 		w := &referenceWrite{Execution: x}
-		if len(x.schema.Parents()) > 0 {
+		if x.repeats || len(x.schema.Parents()) > 0 {
 			w.saved = save([]Session{x.home})
 		}
 		if err := w.run(); !errors.Is(err, errYielded) {
@@ -66,6 +66,10 @@ type referenceWrite struct {
 
 func (w *referenceWrite) run() error {
 	tag, err := w.writeOriginals()
+	if isOutdated(err) && w.repeats {
+		w.abandon()
+		return cmp.Or(w.saved.rollBack(w.Sessions), errRowsChanged)
+	}
 	if err != nil {
 		return err
 	}

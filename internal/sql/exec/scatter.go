@@ -2,6 +2,7 @@ package exec
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -100,6 +101,8 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 			return nil, err
 		case isOutdated(err) && s.saved != nil && len(s.prepared.Lookups) > 0 && !q.unnarrowed:
 			q.unnarrowed, err = true, sqlerr.Conflict(s.home.Shard(), "the keys of a join have changed")
+		case isOutdated(err) && s.saved != nil && x.repeats:
+			return nil, cmp.Or(s.undo(), errRowsChanged)
 		case sqlerr.IsConflict(err):
 			x.shares.failed(s.confinement, x.Now())
 		default:
@@ -173,7 +176,7 @@ func (s *scattered) start() error {
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys()
+	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys() || s.repeats
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
 	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
 		s.Sessions.NeedsBarrier() {

@@ -23,7 +23,7 @@ type stagedRun struct {
 	parts map[int]*columnArrays // by their index in fill.Parts
 }
 
-var errRowsChanged = errors.New("concurrent transactions keep changing the rows that the query is to lock")
+var errRowsChanged = errors.New("concurrent transactions keep changing the rows that the statement is to write or lock")
 
 // runStages runs the client's statement by a plan that is Staged.
 func (x *Execution) runStages(p *scatter.GenericPlan) (err error) {
@@ -56,7 +56,21 @@ func (x *Execution) runStages(p *scatter.GenericPlan) (err error) {
 		if err = x.Sessions.Backoff(&attempts, sqlerr.Conflict(x.home.Shard(), "%v", err), func() error { return nil }); err != nil {
 			return err
 		}
+		if err := r.lockFoundRows(); err != nil {
+			return ofRewritten(err, p.Views)
+		}
 	}
+}
+
+// lockFoundRows keeps other transactions from changing the rows of a write again while it is repeated.
+func (r *stagedRun) lockFoundRows() error {
+	if r.plan.LockRows == nil {
+		return nil
+	}
+	if allowed, err := r.holdsForTable(mayLockStatement, r.plan.Target); !allowed {
+		return err
+	}
+	return r.runStage(scatter.Stage{SQL: []scatter.Template{*r.plan.LockRows}, Gives: -1})
 }
 
 func (r *stagedRun) runAll() error {
@@ -192,6 +206,7 @@ func (r *stagedRun) answer(statement scatter.Template) error {
 	if err != nil {
 		return err
 	}
+	last.repeats = r.plan.LockRows != nil
 	var held []wire.Message // until they are counted
 	size := 0
 	last.sink = func(row wire.Message) error {

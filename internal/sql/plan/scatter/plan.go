@@ -70,7 +70,8 @@ type GenericPlan struct {
 	Lookups []Lookup
 	// Locking says how a Part that locks rows must be fetched.
 	Locking Locking
-	// LockRows is nil, or a query that locks the rows which a write is going to change.
+	// LockRows is nil, or a query that locks the rows which a write is going to change. With Stages it is set if
+	// the last one fails for a row that has changed since the first.
 	LockRows *Template
 	// Target is the OID of the table that a Part writes, or whose rows LockRows locks.
 	Target uint32

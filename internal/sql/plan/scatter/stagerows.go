@@ -45,7 +45,12 @@ func (s *stager) findRows(d dml) {
 	}
 	query.TargetList = newSelect(f.found.columns, nil, nil).TargetList
 	from := []*ast.Node{s.rowsOf(s.read(query), f.found.alias, len(f.found.columns))}
-	if *d.where = and(conditions...); d.statement.GetUpdateStmt() != nil {
+	if len(f.inputs) > 0 {
+		s.plan.Target = table.OID
+		s.plan.LockRows = new(s.print(selectNode(d.lockQuery(from, and(same...)))))
+	}
+	*d.where = and(conditions...)
+	if d.statement.GetUpdateStmt() != nil {
 		d.statement.GetUpdateStmt().FromClause = from
 	} else {
 		d.statement.GetDeleteStmt().UsingClause = from
