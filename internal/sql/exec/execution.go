@@ -40,6 +40,9 @@ type Call struct {
 	Arguments []byte // of its Bind; nil for a Query, whose answer begins with the RowDescription
 	Home      Session
 	Described *Cursor
+	// ShardClocks says that other statements of the transaction may store now() or compare with it, each by the clock
+	// of its shard. See scatter.Fill.
+	ShardClocks bool
 }
 
 // Execution is one run of a statement on several shards. Its operator sends requests to the sessions that it enlists,
@@ -55,6 +58,8 @@ type Execution struct {
 	parsing   string
 	bound     wire.Binding
 	described *Cursor
+
+	shardClocks bool
 
 	// These are set when it begins to run.
 	topology  *topology.Topology
@@ -83,7 +88,7 @@ type Execution struct {
 func New(env Env, call Call) *Execution {
 	x := &Execution{
 		Env: env, home: call.Home, statement: call.Statement, method: call.Placement.Method, dialect: call.Dialect,
-		effects: call.Effects, parsing: call.Parsing, described: call.Described,
+		effects: call.Effects, parsing: call.Parsing, described: call.Described, shardClocks: call.ShardClocks,
 	}
 	if call.Arguments != nil {
 		x.bound.DecodeArguments(bytes.Clone(call.Arguments))

@@ -34,6 +34,7 @@ type inner struct {
 	// These are of an INSERT, which may turn out to need stages.
 	spareIDs, takenIDs []drawnIDs // that it may use, and that its plan has
 	evaluated          bool       // it has run a function that may write
+	queried            []Session  // that have each run one of its queries alone
 }
 
 type drawnIDs struct {
@@ -64,7 +65,7 @@ func (x *Execution) newInner(sql []byte, a wire.Arguments, formats []int16) (*Ex
 	}
 	in := New(x.Env, Call{
 		Statement: st, Placement: p, Effects: r.Effects, Dialect: x.dialect, Parsing: x.parsing,
-		Arguments: a.Encode(formats), Home: x.home, Described: x.home.Describe(&st.Statement),
+		Arguments: a.Encode(formats), Home: x.home, Described: x.home.Describe(&st.Statement), ShardClocks: x.shardClocks,
 	})
 	in.depth, in.holds, in.spareIDs, in.comments = x.depth+1, x.holds, x.spareIDs, x.comments
 	in.stores = x.stores

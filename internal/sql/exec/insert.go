@@ -89,12 +89,18 @@ func (x *Execution) planInsert() (split *insert.Plan, err error) {
 	if x.uniques().Locates() {
 		in.Locate = x.locate
 	}
+	if x.shardClocks {
+		in.AskSources = x.askSources
+	}
 	if len(in.Text) < LongText && !insert.HasQuery(in.Text, in.Backslashes) {
 		return insert.New(in)
 	}
 	in.Draw, in.Evaluate = fromOffLoop(x.Task, in.Draw), fromOffLoop(x.Task, in.Evaluate)
 	if in.Locate != nil {
 		in.Locate = fromOffLoop(x.Task, in.Locate)
+	}
+	if in.AskSources != nil {
+		in.AskSources = fromOffLoop(x.Task, in.AskSources)
 	}
 	x.Task.Offload(func(context.Context) { split, err = insert.New(in) })
 	return split, cmp.Or(err, x.Task.Interrupted())

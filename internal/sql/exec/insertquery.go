@@ -140,6 +140,9 @@ func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wi
 	if err != nil {
 		return nil, nil, err
 	}
+	if !slices.Contains(x.queried, sessions[0]) {
+		x.queried = append(x.queried, sessions[0])
+	}
 	sessions[0].Check(p)
 	c, err := x.submit(sessions[0], r)
 	if err != nil {
@@ -150,4 +153,19 @@ func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wi
 		return nil, nil, err
 	}
 	return c.columns, rows, nil
+}
+
+// askSources is insert.Input.AskSources. The home shard is among the queried ones, since it has named the types.
+func (x *Execution) askSources(sql string) (values [][]byte, _ error) {
+	for _, session := range x.queried {
+		c, err := x.open(session, request(sql, wire.Arguments{}, nil))
+		if err != nil {
+			return nil, err
+		}
+		if err := x.Sessions.Settle(session); err != nil {
+			return nil, err
+		}
+		values = append(values, c.pop().Values(nil)[0])
+	}
+	return values, nil
 }

@@ -255,7 +255,8 @@ func (s *scattered) completeFill() (err error) {
 // fillOf returns the literals and the times for a plan, and the client's parameters with those of the times. The times
 // are the home shard's, so that they are the same on all shards.
 func (x *Execution) fillOf(p *scatter.GenericPlan, text *syntax.Scanned) (f scatter.Fill, a wire.Arguments, _ error) {
-	if a, f.Text = x.arguments, text; p.UsesNow || p.UsesStatementTime {
+	a, f = x.arguments, scatter.Fill{Text: text, ShardClocks: x.shardClocks}
+	if p.UsesNow || p.UsesStatementTime {
 		row, err := x.rowAtHome(Request{Statement: timesStatement, Arguments: wire.NoArguments})
 		if err != nil {
 			return f, a, err

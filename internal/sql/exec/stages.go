@@ -33,6 +33,9 @@ func (x *Execution) runStages(p *scatter.GenericPlan) (err error) {
 	if r.fill, r.times, err = x.fillOf(p, &x.statement.Scanned); err != nil {
 		return err
 	}
+	if x.shardClocks { // the plan of each stage chooses its clocks
+		r.fill.Now = "pg_catalog.now()"
+	}
 	if p.Creates != nil {
 		return ofRewritten(r.createTable(), p.Views)
 	}

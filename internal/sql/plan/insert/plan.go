@@ -27,6 +27,9 @@ type Input struct {
 	// Locate returns the shard key by which each row of an ON CONFLICT is to be sent, or nil if that is its own. It is
 	// nil where constraints do not hold across shards.
 	Locate func(Proposal) ([][]byte, error)
+	// AskSources runs a query of one value on each shard whose clock Evaluate has read. It is nil unless a row must get
+	// now() from its own shard, as it does from VALUES.
+	AskSources func(sql string) ([][]byte, error)
 }
 
 // Draw asks for the next values of a sequence.
@@ -94,6 +97,7 @@ type insert struct {
 	key      int      // the index of the shard key in columns
 	keys     bind.KeyReader
 	facts    map[string]fact // by column; nil until they are needed
+	starts   arrayText       // the values that now() may have had in the query; nil: they are stored as they are
 }
 
 // column is one column of the new rows.

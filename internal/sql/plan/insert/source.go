@@ -9,18 +9,20 @@ import (
 
 // OIDs of built-in types.
 const (
-	oidName    = 19
-	oidInt8    = 20
-	oidInt2    = 21
-	oidInt4    = 23
-	oidText    = 25
-	oidUnknown = 705
-	oidBpchar  = 1042
-	oidVarchar = 1043
-	oidNumeric = 1700
-	oidRecord  = 2249
-	oidRecords = 2287
-	oidUUID    = 2950
+	oidName        = 19
+	oidInt8        = 20
+	oidInt2        = 21
+	oidInt4        = 23
+	oidText        = 25
+	oidUnknown     = 705
+	oidBpchar      = 1042
+	oidVarchar     = 1043
+	oidTimestamp   = 1114
+	oidTimestamptz = 1184
+	oidNumeric     = 1700
+	oidRecord      = 2249
+	oidRecords     = 2287
+	oidUUID        = 2950
 )
 
 // fact is what only a server can write of a column, since it depends on the session's search path.
@@ -88,8 +90,26 @@ func (s *insert) takeQuery() error {
 			s.columns[j].cells[i] = cell{kind: valueCell, text: value}
 		}
 	}
-	return s.chooseCasts(result.Types)
+	if err := s.chooseCasts(result.Types); err != nil {
+		return err
+	}
+	return s.readStarts(w.SQL)
 }
+
+// readStarts sets starts if the query may give a column the value of now().
+func (s *insert) readStarts(query []byte) error {
+	if s.AskSources == nil || !slices.ContainsFunc(s.columns, column.takesTime) ||
+		!mentions(query, s.Backslashes, "now", "current_timestamp", "transaction_timestamp", "localtimestamp") {
+		return nil
+	}
+	times, err := s.AskSources("select pg_catalog.now()")
+	for _, text := range times {
+		s.starts.add(text)
+	}
+	return err
+}
+
+func (c column) takesTime() bool { return c.source == oidTimestamp || c.source == oidTimestamptz }
 
 // chooseCasts lets the shards assign values of the query's own types, as a single server would.
 func (s *insert) chooseCasts(types []uint32) error {

@@ -140,9 +140,17 @@ func (s *insert) writeArrays(rows []int, returnsKey bool) (Query, error) {
 		if err != nil {
 			return Query{}, err
 		}
-		if w.comma(i).own("c", strconv.Itoa(i)); cast != "" {
-			w.own("::", cast)
+		value := "c" + strconv.Itoa(i)
+		if cast != "" {
+			value += "::" + cast
 		}
+		w.comma(i)
+		if s.starts == nil || i == s.key || !s.columns[i].takesTime() {
+			w.own(value)
+			continue
+		}
+		w.own("case when ", value, " operator(pg_catalog.=) any (").argument(s.starts.text(), cast+"[]")
+		w.own(") then pg_catalog.now()::", cast, " else ", value, " end")
 	}
 	w.own(" from rows from (")
 	for i := range s.columns {

@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/syntax"
 )
 
 // clockValue returns the constant that takes the place of an expression such as now(), or nil for any other. Each
@@ -51,4 +54,61 @@ func (b *binder) timeOf(kind holeKind) *ast.Node {
 		b.plan.UsesStatementTime = true
 	}
 	return expr("$1::pg_catalog.timestamptz", b.markers.constant(hole{kind: kind}))
+}
+
+// isNow reports whether an expression is the constant for now(), perhaps cast.
+func (fs *facts) isNow(n *ast.Node) bool {
+	for n.GetTypeCast() != nil {
+		n = n.GetTypeCast().Arg
+	}
+	h, isHole := fs.markers.holeOf(n.GetAConst())
+	return isHole && h.kind == nowHole
+}
+
+// chooseClocks decides for each now() of a shard's statement whether Fill.ShardClocks applies. A transaction begins at
+// another time on each shard. Defaults, triggers and statements by key store that time, so with the home shard's:
+//
+//  1. A transaction begins on s2, and sets seen = now() there.
+//  2. It deletes the rows of all shards where seen < now(), and loses the one that it has just set.
+//
+// Values that a query only returns, groups or sorts keep one time, and reference tables have the home shard's.
+func (fs *facts) chooseClocks(statement syntax.Message) {
+	if !fs.plan.UsesNow {
+		return
+	}
+	own, copies := aliasSet{}, aliasSet{}
+	for alias, table := range fs.tables {
+		own[alias] = table.Placement == bind.PlacedSharded
+		copies[alias] = table.Placement == bind.PlacedReference
+	}
+	walk(statement, func(n *ast.Node) bool {
+		if sub := n.GetRangeSubselect(); sub != nil {
+			own[sub.Alias.GetAliasname()] = fs.traitsOf(sub)&sharded != 0
+		}
+		return true
+	})
+	fs.setClock(statement, fs.plan.Writes)
+	walk(statement, func(n *ast.Node) bool {
+		switch {
+		case !mayCompare(n.GetAExpr()):
+		case usedBy(n).within(own) > 0:
+			fs.setClock(n, true)
+		case usedBy(n).within(copies) > 0:
+			fs.setClock(n, false)
+		}
+		return true
+	})
+}
+
+func mayCompare(e *ast.A_Expr) bool {
+	return e != nil && !slices.Contains([]string{"+", "-", "*", "/", "||"}, lastName(e.Name))
+}
+
+func (fs *facts) setClock(root syntax.Message, onShard bool) {
+	walk(root, func(n *ast.Node) bool {
+		if n.GetAConst() != nil && fs.isNow(n) {
+			take(n, fs.markers.constant(hole{kind: nowHole, onShard: onShard}))
+		}
+		return true
+	})
 }

@@ -37,8 +37,9 @@ func (p *planner) proveKeys(query *ast.Node) *bind.Proof {
 	return nil
 }
 
-// confineQueries confines the tables of each SELECT in a tree.
+// confineQueries confines the tables of each SELECT in a statement for the shards, and chooses its clocks.
 func (p *planner) confineQueries(root syntax.Message) {
+	p.chooseClocks(root)
 	var queries []*ast.SelectStmt
 	syntax.Walk(root, func(m syntax.Message) bool {
 		if q, ok := m.(*ast.SelectStmt); ok {

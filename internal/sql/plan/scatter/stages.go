@@ -169,7 +169,8 @@ func (s *stager) replaceByRows(q *ast.SelectStmt, part int) *ast.SelectStmt {
 	}
 	rows := selectFrom(alias, columns, s.rowsOf(part, alias, columns))
 	for i, value := range outputs(q) {
-		if value.GetAConst() != nil && !isSetOperation(q) { // a literal may take its type from its place
+		// A literal may take its type from its place, and now() its value from the shard that stores it.
+		if (value.GetAConst() != nil || s.isNow(value)) && !isSetOperation(q) {
 			rows.TargetList[i] = target("", value)
 		}
 	}

@@ -24,6 +24,8 @@ type Fill struct {
 	Confine func(key, vnode string) string
 	// Now and StatementTime are SQL for now() and statement_timestamp(): constants, or parameters of type timestamptz.
 	Now, StatementTime string
+	// ShardClocks leaves now() to a shard where it is stored in that shard's rows, or compared with them.
+	ShardClocks bool
 	// Parts are for Final and for Stages. Each is a SELECT that has the rows of a Part with its column names, types and
 	// collations.
 	Parts []string
@@ -88,6 +90,7 @@ type hole struct {
 	first, last   int32
 	before, after int32  // how many more bytes of the client's text a literalHole takes at its ends
 	key, vnode    string // of a confineHole
+	onShard       bool   // of a nowHole: see Fill.ShardClocks
 }
 
 type placedHole struct {
@@ -113,6 +116,9 @@ func (h *hole) append(dst []byte, f *Fill) []byte {
 		enclosed = f.Confine(h.key, h.vnode)
 	case nowHole:
 		enclosed = f.Now
+		if h.onShard && f.ShardClocks {
+			enclosed = "pg_catalog.now()"
+		}
 	case statementTimeHole:
 		enclosed = f.StatementTime
 	case partHole:

@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
@@ -26,7 +27,19 @@ func (tx *Transaction) Execution(
 	return exec.New(tx.env(), exec.Call{
 		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: parsing, Arguments: arguments,
 		Effects: tx.c.batch.router.route.Effects, Home: home, Described: home.DescribeNamed(name),
+ShardClocks: tx.hasOtherStatements(),
 	})
+}
+
+// hasOtherStatements reports whether a statement may follow the present one, or one before it may have written.
+func (tx *Transaction) hasOtherStatements() bool {
+	b := tx.c.batch
+	if tx.explicit || b.Block {
+		return true
+	}
+	wrote := func(s *Session) bool { return s.effects.Has(bind.Writes) }
+	isLast := b.Synced || tx.c.front.EndsBatch()
+	return !isLast || wrote(tx.current) || slices.ContainsFunc(tx.others, wrote)
 }
 
 // ExplainScatter returns the plan of the statement inside an EXPLAIN that is placed with the method Scatter.
