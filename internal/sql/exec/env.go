@@ -114,6 +114,8 @@ type Sessions interface {
 	RenewSchema(old *bind.Schema) bool
 	// Topology returns the present topology.
 	Topology() *topology.Topology
+	// SnapshotTopology returns that of the snapshot which all statements of the transaction share, or nil.
+	SnapshotTopology() *topology.Topology
 	// Join returns the session on a shard, which the transaction takes if it has none.
 	Join(shard string) (Session, error)
 	// Enlist is Join for a statement that has effects on several shards.

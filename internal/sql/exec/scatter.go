@@ -103,6 +103,8 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 			q.unnarrowed, err = true, sqlerr.Conflict(s.home.Shard(), "the keys of a join have changed")
 		case isOutdated(err) && s.saved != nil && x.repeats:
 			return nil, cmp.Or(s.undo(), errRowsChanged)
+		case s.predatesCutOver(err):
+			return nil, sqlerr.Conflict(s.home.Shard(), "rows have moved since the transaction's snapshot")
 		case sqlerr.IsConflict(err):
 			x.shares.failed(s.confinement, x.Now())
 		default:
@@ -249,7 +251,7 @@ func (s *scattered) completeFill() (err error) {
 		s.confinement.check = byFilter
 	}
 	s.fill.Confine = s.confinement.after(len(s.times.Values))
-	return nil
+	return s.refuseHiddenRows()
 }
 
 // fillOf returns the literals and the times for a plan, and the client's parameters with those of the times. The times

@@ -3,10 +3,12 @@ package exec
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
 
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -151,4 +153,33 @@ func (c confinement) after(n int) func(key, vnode string) string {
 		}
 		return check + " and " + filter
 	}
+}
+
+// mayHideRowsStatement tells whether the role may see fewer rows of a table than it may change.
+var mayHideRowsStatement = wire.Own(`select pg_catalog.row_security_active($1::pg_catalog.oid) and exists (
+	select from pg_catalog.pg_policy p
+	where p.polrelid operator(pg_catalog.=) $1 and p.polcmd operator(pg_catalog.=) any ('{r,w,d}'))`)
+
+// refuseHiddenRows refuses a write that would miss rows because byFilter reads their keys.
+func (s *scattered) refuseHiddenRows() error {
+	if s.confinement.check != byFilter || !s.prepared.SkipsSelectPolicies {
+		return nil
+	}
+	if hides, err := s.holdsForTable(mayHideRowsStatement, s.prepared.Target); !hides {
+		return err
+	}
+	return sqlerr.Refuse(sqlerr.NotSupported, "Add a condition on its columns, or repeat the statement after the move.",
+		"while rows move, a write on several shards must read the keys of %s, and its row security might hide rows then",
+		s.prepared.Changed[0])
+}
+
+// predatesCutOver reports whether a shard has refused its share by a snapshot from before the share became its own. No
+// repetition in that snapshot can pass.
+func (s *scattered) predatesCutOver(err error) bool {
+	conflict, ok := errors.AsType[*sqlerr.ConflictError](err)
+	if !ok || conflict.Cause.Code != sqlerr.NotOwner || s.confinement.check != byFilter {
+		return false
+	}
+	before := s.Sessions.SnapshotTopology()
+	return before != nil && MayHaveGiven(conflict.Shard, s.topology, before)
 }

@@ -129,11 +129,16 @@ func (b *binder) bindActions(m *ast.MergeStmt, target *scope) *scope {
 	return both
 }
 
-// checkMayRead precedes a rewrite that has an UPDATE or a DELETE read a key of its target. A server applies the
-// policies for SELECT only to a write that reads a column of it.
+// skipsSelectPolicies reports whether the target has row security, and the write reads no column of it. A server then
+// does not apply the policies for SELECT.
+func (fs *facts) skipsSelectPolicies(d dml) bool {
+	own := list(slices.Concat(conjuncts(*d.where), *d.assignments, d.others, d.returning.GetExprs())...)
+	return fs.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()]
+}
+
+// checkMayRead precedes a rewrite that has an UPDATE or a DELETE read a key of its target.
 func (fs *facts) checkMayRead(d dml) {
-	own := list(slices.Concat(conjuncts(*d.where), *d.assignments, d.returning.GetExprs())...)
-	if fs.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()] {
+	if fs.skipsSelectPolicies(d) {
 		fs.refuse("a write on several shards must read the keys of "+d.table.Relname+
 			", and its row security might hide rows then", "Add a condition on its columns, or pass the values as parameters.")
 	}

@@ -105,6 +105,8 @@ type GenericPlan struct {
 	UserFunctions bool
 	// Writes says that it is an UPDATE, a DELETE or a MERGE.
 	Writes bool
+	// SkipsSelectPolicies says that a Fill.Confine which tests each key would add policies for SELECT to the write.
+	SkipsSelectPolicies bool
 	// Changed are the sharded tables whose rows it may change or lock, as sorted schema.name of their roots.
 	Changed []string
 	// Rekey is nil unless it is an UPDATE that may give a row another shard key.

@@ -35,6 +35,7 @@ func (p *planner) planWrite(w dml) {
 		return
 	}
 	p.plan.Target = table.OID
+	p.plan.SkipsSelectPolicies = p.skipsSelectPolicies(w)
 	if statement.GetMergeStmt() != nil {
 		merger{p, statement.GetMergeStmt(), table}.planMerge(w)
 		return

@@ -27,7 +27,7 @@ func (tx *Transaction) Execution(
 	return exec.New(tx.env(), exec.Call{
 		Statement: st, Placement: p, Dialect: tx.c.dialect.Dialect, Parsing: parsing, Arguments: arguments,
 		Effects: tx.c.batch.router.route.Effects, Home: home, Described: home.DescribeNamed(name),
-ShardClocks: tx.hasOtherStatements(),
+		ShardClocks: tx.hasOtherStatements(),
 	})
 }
 
@@ -101,6 +101,8 @@ func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 }
 
 func (e executor) Topology() *topology.Topology { return e.tx.m.topology() }
+
+func (e executor) SnapshotTopology() *topology.Topology { return e.tx.snapshot.under }
 
 func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include(shard) }
 
@@ -178,7 +180,11 @@ func (e executor) Repeatable() bool { return e.tx.c.batch.Repeatable() }
 
 func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) error {
 	m := e.tx.m
-	pause, again := r.Next(conflict, m.now(), m.cfg.QueryWait)
+	limit := m.cfg.QueryWait
+	if e.SnapshotTopology() != nil { // the shards' answers cannot change, so only the sidecar may have to catch up
+		limit = min(limit, m.cfg.barrierLimits().patience)
+	}
+	pause, again := r.Next(conflict, m.now(), limit)
 	if !again || undo() != nil {
 		return conflict
 	}
