@@ -174,8 +174,8 @@ func (l *parentLocker) yield(blocked copyTry) error {
 	if _, err := l.open(blocked.session, request(sql, a, nil)); err != nil {
 		return err
 	}
-	if err := l.Sessions.Settle(blocked.session); err != nil {
-		return err
-	}
-	return waiting.rollBack(l.Sessions)
+	// Waiters that held the row for a round trip each could keep all tries failing.
+	blocked.session.Post(rollbackStatement, wire.NoArguments)
+	waiting.release()
+	return l.Sessions.Settle(blocked.session)
 }

@@ -25,7 +25,7 @@ var (
 	stageReferencesStatement = wire.Own(origin.StageReferencesSQL)
 	applyReferencesStatement = wire.Own(origin.ApplyReferencesSQL)
 	resendReferenceStatement = wire.Own(origin.ResendReferenceSQL)
-	tryReferencesStatement   = wire.Own("select ringside.try_references()")
+	tryReferencesStatement   = wire.Own("select ringside.try_references(pg_catalog.current_setting('lock_timeout'))")
 	awaitCopiesStatement     = wire.Own("select ringside.await_copies()")
 )
 

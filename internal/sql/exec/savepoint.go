@@ -8,6 +8,7 @@ import (
 )
 
 var (
+	rollbackStatement  = wire.Own("rollback to ringside_scatter")
 	savepointStatement = wire.Own("savepoint ringside_scatter")
 	releaseStatement   = wire.Own("release ringside_scatter")
 )

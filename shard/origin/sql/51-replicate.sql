@@ -231,20 +231,22 @@ language sql volatile security definer set search_path = pg_catalog, pg_temp as 
 	select current_setting('ringside.reference_rows')::bigint
 $$;
 
--- apply_references() makes the staged changes as its caller. It does so in one statement, so that foreign keys are
+-- change_copies(before_cascades) makes the staged changes as its caller, in one statement, so that foreign keys are
 -- checked and cascade only when all copies are final. A cascade then finds sharded rows only. If it has changed a
--- reference table nonetheless, the home shard did not, or did otherwise.
+-- reference table nonetheless, the home shard did not, or did otherwise. before_cascades is an SQL expression that is
+-- evaluated when the rows of the copies are changed.
 --
 -- The planner's settings make it take the staged rows in their order, in which no unique value was there twice.
-create or replace function ringside.apply_references() returns void
+create or replace function ringside.change_copies(before_cascades text) returns void
 language plpgsql volatile
 	set enable_seqscan = off set enable_hashjoin = off set enable_mergejoin = off set jit = off as $$
 declare
 	staged record := ringside.staged_statement();
 	made bigint;
+	ignored pg_catalog.text;
 begin
 	perform ringside.hold_references('apply');
-	execute staged.statement into made;
+	execute pg_catalog.concat(staged.statement, ', ', before_cascades) into made, ignored;
 	if made operator(pg_catalog.<>) staged.changes then
 		perform ringside.refuse_copy(staged.tables, 'lacks a changed row, or the row''s identity column was changed');
 	elsif ringside.forget_references() operator(pg_catalog.<>) made then
@@ -254,25 +256,39 @@ begin
 	end if;
 end $$;
 
--- try_references() is apply_references, but changes nothing and returns false if it meets a lock. Its limit outlasts
--- the usual wait for a writer that has committed on the home shard.
-create or replace function ringside.try_references() returns boolean
-language plpgsql volatile set lock_timeout = '50ms' as $$
+-- apply_references() waits for locks as the client would.
+create or replace function ringside.apply_references() returns void
+language sql volatile as $$
+	select ringside.change_copies('null')
+$$;
+
+-- try_references(client_timeout) changes nothing and returns false if a row of a copy stays locked for a moment.
+-- Cascades wait under the client's lock_timeout, since one server holds the parent meanwhile too.
+create or replace function ringside.try_references(client_timeout pg_catalog.text) returns pg_catalog.bool
+language plpgsql volatile set lock_timeout = '20ms' as $$
+declare
+	began pg_catalog.timestamptz := pg_catalog.clock_timestamp();
+	waited interval;
 begin
-	perform ringside.apply_references();
+	perform ringside.change_copies(pg_catalog.format('pg_catalog.set_config(''lock_timeout'', %L, true)', client_timeout));
 	return true;
 exception when lock_not_available then
+	waited := pg_catalog.clock_timestamp() - began;
+	if waited < '20ms' or waited >= nullif(client_timeout, '0')::interval then -- the limit was not this function's
+		raise;
+	end if;
 	return false;
 end $$;
 
--- await_copies() waits for the locks that the staged changes need. The caller has undone those changes on the home
--- shard, so they may no longer fit. It rolls back here too, and its next attempt gets any error that stands.
+-- await_copies() waits for the rows of the staged changes, and frees them before any cascade runs, so that waiters do
+-- not keep each other's tries failing. The home shard has undone the changes, so they may no longer fit: the caller's
+-- next attempt gets any error that stands.
 create or replace function ringside.await_copies() returns void
 language plpgsql volatile as $$
 begin
-	perform ringside.apply_references();
+	perform ringside.change_copies('ringside.unchanged(false)');
 exception
-	when lock_not_available or transaction_rollback then
+	when lock_not_available or deadlock_detected then
 		raise;
 	when others then
 		null;
@@ -282,4 +298,4 @@ end $$;
 grant execute on function ringside.take_references(bytea[], bytea[]), ringside.stage_references(bytea),
 	ringside.refuse_copy(text, text), ringside.staged_rows(oid, int), ringside.reference_rows(anyelement, oid, int),
 	ringside.staged_statement(), ringside.forget_references(), ringside.apply_references(),
-	ringside.try_references(), ringside.await_copies() to public;
+	ringside.change_copies(text), ringside.try_references(text), ringside.await_copies() to public;
