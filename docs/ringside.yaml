@@ -37,7 +37,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   max_other_clients: 32           # of those, in other databases of the home shard's server; then 53300. 0 refuses all
   max_waiting: 10000              # clients of one event loop that wait for a session of one shard; then 53300
   query_wait: 3s                  # how long one of them waits; then 53300
-  lock_wait: 0s                   # for a lock, in a transaction on several shards; then 40P01. 0s: as query_wait
+  lock_wait: 0s                   # for a commit in doubt, or a deadlock without proof; then 40001. 0s: as query_wait
   idle_transaction: 5m            # a client that idles in a transaction for so long is closed; 0s is unlimited
   max_message: 64MiB              # one message of a client, such as a statement or its parameters
   max_memory: 256MiB              # all large statements together; then 53200, or 54000 for one alone. Default: this,
