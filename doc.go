@@ -15,6 +15,7 @@
 //	8  sidecar/pgwire              the PostgreSQL front end: messages, portals, prepared statements
 //	7  sidecar/pgwire/internal/txn transactions of SQL clients: sessions, settings, routing, checks
 //	6  sidecar/pgwire/internal/commit   commits that invalidate, on one shard or on several
+//	   sidecar/pgwire/internal/listen   LISTEN: sessions that many clients share
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
 //	   sidecar/internal/restorepoint one consistent restore point on all servers
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change

@@ -120,8 +120,8 @@ func (c *Client) acquireForTransaction(shard string, pipelined bool) (*Session, 
 	if err := c.refuseWithoutUnnamed(shard); err != nil {
 		return nil, err
 	}
-	s, err := c.acquireWith(shard, c.settings, pipelined && !c.listening.needs(shard))
-	if err == nil && c.listening.needs(shard) && !c.listening.takeOver(s) {
+	s, err := c.acquireWith(shard, c.settings, pipelined && !c.listening.Needs(shard))
+	if err == nil && c.listening.Needs(shard) && !c.takeOverChannels(s) {
 		return nil, sqlerr.ErrGone
 	}
 	return s, err

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
 )
@@ -64,7 +65,7 @@ type Client struct {
 	dialect   dialect
 	cursors   map[string]string // the shard of each cursor, by name
 	sequences sequences
-	listening listening
+	listening listen.Listener
 	watchdog  watchdog
 	stall     stall
 	yielder   *yielder // of the statement that is running; nil: it does not yield
@@ -86,7 +87,8 @@ type Client struct {
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
 	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.deps.Memory.Account(&c.task, m.later)
-	c.listening.c = c
+	login := listen.Login{ID: l.ID, User: l.User, OneShard: l.Shard != ""}
+	c.listening = m.relays.Listener(login, listeningClient{c}, &c.task)
 	m.clients[c] = struct{}{}
 	return c
 }
@@ -94,8 +96,7 @@ func (m *Manager) NewClient(l Login, front Frontend) *Client {
 // Remove forgets the client.
 func (c *Client) Remove() {
 	delete(c.m.clients, c)
-	delete(c.m.relays.listeners, c) // the next poll follows
-	c.listening.leave()
+	c.listening.Remove()
 	c.watchdog.stop()
 	c.Memory.Close()
 }
@@ -193,7 +194,7 @@ func (c *Client) Leave() {
 		c.tx.rollback()
 		_ = c.tx.end() // no client is left to tell
 	}
-	c.listening.forget()
+	c.listening.Forget()
 	for _, s := range slices.Clone(c.held) {
 		c.discardState(s)
 		c.Release(s)

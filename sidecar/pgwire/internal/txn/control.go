@@ -302,7 +302,7 @@ func (x controller) discardAll() error {
 	if err := x.Conclude(); err != nil {
 		return err
 	}
-	c.listening.forget()
+	c.listening.Forget()
 	for _, s := range slices.Clone(c.held) {
 		if c.discardState(s); c.SessionMode && s.Lost() == nil {
 			s.kept = true

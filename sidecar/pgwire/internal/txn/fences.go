@@ -95,7 +95,7 @@ func Receive(managers []*Manager, encoded []byte) {
 	for _, manager := range managers {
 		if manager.deps.Runner.Submit(func() {
 			manager.Fences.apply(m)
-			manager.relays.follow(func() { done <- struct{}{} }) // the migration may have added code that notifies
+			manager.relays.Follow(func() { done <- struct{}{} }) // the migration may have added code that notifies
 		}) {
 			pending++
 		}

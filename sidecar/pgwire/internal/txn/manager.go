@@ -18,6 +18,7 @@ import (
 	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
@@ -90,7 +91,7 @@ type Manager struct {
 	committer *commit.Committer
 	code      codeVersions
 	apart     apartSequences
-	relays    relays
+	relays    *listen.Relays
 	// unreadable has the users whose sessions are not asked for their last values, with the time until which.
 	unreadable map[string]time.Time
 	clients    map[*Client]struct{}
@@ -107,7 +108,7 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{}, unreadable: map[string]time.Time{},
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
-	m.apart, m.relays = apartSequences{}, relays{m: m, listeners: map[*Client][]string{}, all: map[relayKey]*relay{}}
+	m.apart, m.relays = apartSequences{}, newRelays(m)
 	m.Fences = &Fences{m: m, words: map[string][]string{}, watched: map[string][]string{}}
 	m.LockWaits = &LockWaits{m: m}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{

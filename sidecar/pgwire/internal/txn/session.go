@@ -29,10 +29,10 @@ type Session struct {
 	Connected, Used time.Time
 
 	m      *Manager
-	client *Client // nil while it is in the pool
-	relay  *relay  // has it instead of a client
-	kept   bool    // the client has it between transactions too
-	quiet  bool    // notices and changes of parameters are not the client's business
+	client *Client            // nil while it is in the pool
+	relay  func(wire.Message) // of the relay that has it instead of a client
+	kept   bool               // the client has it between transactions too
+	quiet  bool               // notices and changes of parameters are not the client's business
 
 	settings         *settings // nil: those of its start; unknownSettings: any
 	hasUnnamed       bool      // it may have settings of its client that settings lacks
@@ -175,11 +175,11 @@ func (l *listener) Receive(m wire.Message) {
 	c := l.client
 	switch {
 	case l.relay != nil:
-		l.relay.receive(m)
+		l.relay(m)
 	case c == nil: // a collector has it
 	case m.Kind() == wire.Notification:
 		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
-			c.listening.receive((*Session)(l), m)
+			c.listening.Receive(l.Backend, m)
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():

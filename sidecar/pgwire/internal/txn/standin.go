@@ -31,7 +31,7 @@ type outage struct {
 func (c *Client) defaultShard() string {
 	t, shards, known := c.m.topology(), c.m.deps.Shards, &c.batch.outage
 	home := t.Home()
-	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.needs(home) { // it may have state there
+	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.Needs(home) { // it may have state there
 		return home
 	}
 	if !known.avoided && shards.Down(home) == nil {

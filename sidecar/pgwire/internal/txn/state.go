@@ -63,7 +63,7 @@ func (s *Session) inspect() {
 		otherState, channels := wire.IsTrue(rows[0][1]) || s.hasUnnamed, splitNames(rows[0][3])
 		s.kept, s.temporary = otherState || len(channels) > 0, splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
-			c.listening.learn(s, channels, otherState)
+			c.listening.Learn(s.Backend, channels, otherState)
 		}
 	}
 }

@@ -199,7 +199,7 @@ func (tx *Transaction) giveBack(s *Session) {
 	if tx.mayLeaveState(s) && s.Lost() == nil {
 		s.inspect()
 	}
-	if adopted := tx.c.listening.handOver(s); adopted {
+	if adopted := tx.c.handOverChannels(s); adopted {
 		return
 	}
 	if s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode); !s.kept {

@@ -1,4 +1,4 @@
-package txn
+package listen
 
 import (
 	"crypto/rand"
@@ -16,7 +16,7 @@ import (
 )
 
 // A relay is a session that listens for many clients. On the home shard it stands in for their own sessions between
-// their transactions (listening.go). A trigger notifies on the shard of its row, so while the schema has code that may
+// their transactions (listener.go). A trigger notifies on the shard of its row, so while the schema has code that may
 // notify, each other shard has relays too.
 //
 // A server that restarts disconnects its listeners, by which they know that they may have missed notifications. A relay
@@ -28,50 +28,81 @@ const relayPoll = time.Second
 var errMissedNotifications = sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.",
 	"terminating connection because notifications of a shard may have been missed")
 
-// relays are those of one event loop.
-type relays struct {
-	m         *Manager
-	listeners map[*Client][]string // their channels, in their encodings
+// Pool has the sessions of the event loop.
+type Pool interface {
+	// Acquire calls done later, unless withdraw comes first. receive gets what backend.Listener.Receive does.
+	Acquire(shard, user string, receive func(wire.Message), done func(*backend.Backend, error)) (withdraw func())
+	// HasProcess reports whether one of the sessions has a process id on a shard.
+	HasProcess(shard string, pid uint32) bool
+}
+
+// Deps is what relays need.
+type Deps struct {
+	Runner *task.Runner
+	Pool   Pool
+	// Notifying returns the shards other than the home shard on which code may notify, if that is known at present.
+	Notifying func() (shards []string, known bool)
+	ResetSQL  string // takes a session's settings back; it ends with a semicolon
+	QueryWait time.Duration
+}
+
+// Relays are those of one event loop.
+type Relays struct {
+	deps      Deps
+	listeners map[*Listener][]string // their channels, in their encodings
 	all       map[relayKey]*relay
 	waiting   []func() // for the relays of the other shards to be settled
 	polling   bool
 }
+
+// New returns Relays without listeners.
+func New(deps Deps) *Relays {
+	return &Relays{deps: deps, listeners: map[*Listener][]string{}, all: map[relayKey]*relay{}}
+}
+
+// Listener returns that of a client which has no channel yet.
+func (rs *Relays) Listener(login Login, client Client, t *task.Task) Listener {
+	return Listener{Login: login, relays: rs, client: client, task: t}
+}
+
+func (rs *Relays) later(fn func()) { rs.deps.Runner.Submit(fn) }
 
 // relayKey tells which clients can share a session.
 type relayKey struct{ shard, user, encoding string }
 
 // relay is one session that listens. It implements backend.Client, and is driven by its wake-ups.
 type relay struct {
-	*relays
+	*Relays
 	relayKey
 	task task.Task
 	out  wire.Output // stays empty
 
-	clients  map[string][]*Client // by channel
-	session  *Session
+	clients  map[string][]*Listener // by channel
+	session  *backend.Backend
 	withdraw func()   // ends the wait for a session; nil: it does not wait
 	sent     []string // the channels that the session listens to, once it has answered
 	missed   bool     // it has been without a session
 
 	// These are set only on the home shard, where clients join and leave by themselves.
-	marks    string             // the name of the channel for marks
-	marked   map[string]*Client // by the payload of the mark that they wait for
+	marks    string               // the name of the channel for marks
+	marked   map[string]*Listener // by the payload of the mark that they wait for
 	lastMark int
-	awaiting []*Client // its next answer
+	awaiting []*Listener // its next answer
 }
 
-func (rs *relays) newRelay(key relayKey) *relay {
-	r := &relay{relays: rs, relayKey: key, clients: map[string][]*Client{}}
-	r.task, rs.all[key] = task.New(rs.m.deps.Runner, r), r
+func (rs *Relays) newRelay(key relayKey) *relay {
+	r := &relay{Relays: rs, relayKey: key, clients: map[string][]*Listener{}}
+	r.task = task.New(rs.deps.Runner, r)
+	rs.all[key] = r
 	return r
 }
 
 func (r *relay) onHome() bool { return r.marks != "" }
 
-// hasOtherListener reports whether a relay would serve more than c. For one client it would save no session.
-func (rs *relays) hasOtherListener(c *Client, key relayKey) bool {
+// hasOtherListener reports whether a relay would serve more than l. For one client it would save no session.
+func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	for other := range rs.listeners {
-		if l := &other.listening; other != c && other.User == key.user && l.encoding == key.encoding && l.only {
+		if other != l && other.User == key.user && other.encoding == key.encoding && other.only {
 			return true
 		}
 	}
@@ -79,58 +110,57 @@ func (rs *relays) hasOtherListener(c *Client, key relayKey) bool {
 }
 
 // adopt makes a relay of a client's idle session on the home shard, which listens to channels.
-func (rs *relays) adopt(key relayKey, s *Session, channels []string) *relay {
+func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	r := rs.newRelay(key)
-	r.marks, r.marked, r.sent = "ringside_"+rand.Text(), map[string]*Client{}, channels
-	s.client, s.kept = nil, false
+	r.marks, r.marked, r.sent = "ringside_"+rand.Text(), map[string]*Listener{}, channels
+	given.GiveAway(r.receive)
+	s := given.Conn()
 	s.TakeBack()
 	r.use(s)
-	backend.Query(s.Backend, "listen "+syntax.Quote(r.marks), backend.Discard)
+	backend.Query(s, "listen "+syntax.Quote(r.marks), backend.Discard)
 	return r
 }
 
 // listen records a client's channels. It returns when they are heard on every shard that answers.
-func (rs *relays) listen(c *Client, channels []string) {
-	if slices.Equal(rs.listeners[c], channels) {
+func (rs *Relays) listen(l *Listener, channels []string) {
+	if slices.Equal(rs.listeners[l], channels) {
 		return
 	}
-	if rs.listeners[c] = channels; len(channels) == 0 {
-		delete(rs.listeners, c)
+	rs.listeners[l] = channels
+	if len(channels) == 0 {
+		delete(rs.listeners, l)
 	}
 	settled := false
-	rs.follow(func() {
+	rs.Follow(func() {
 		if settled {
 			return
 		}
 		settled = true
-		rs.m.deps.Runner.Submit(c.task.Wake)
+		rs.deps.Runner.Submit(l.task.Wake)
 	})
 	if len(channels) > 0 && !settled {
-		c.task.WaitAtMost(rs.m.cfg.QueryWait, func() bool { return settled || c.task.Gone })
+		l.task.WaitAtMost(rs.deps.QueryWait, func() bool { return settled || l.task.Gone })
 	}
 }
 
-// follow brings the relays in line with the clients, the topology and the schema. It calls done, unless that is nil,
+// Follow brings the relays in line with the clients, the topology and the schema. It calls done, unless that is nil,
 // when each relay listens or has failed.
-func (rs *relays) follow(done func()) {
-	t := rs.m.topology()
-	if schema := rs.m.Schemas.Current(t); schema != nil || len(rs.listeners) == 0 {
+func (rs *Relays) Follow(done func()) {
+	if shards, known := rs.deps.Notifying(); known || len(rs.listeners) == 0 {
 		for _, r := range rs.all {
 			if !r.onHome() {
 				clear(r.clients)
 			}
 		}
-		for _, shard := range t.Shards {
-			if len(rs.listeners) > 0 && schema.Notifies() && shard.Name != t.Home() {
-				rs.subscribeAll(shard.Name)
-			}
+		for _, shard := range shards {
+			rs.subscribeAll(shard)
 		}
 	}
 	for _, r := range rs.all {
 		switch {
 		case r.onHome():
 		case len(r.clients) > 0 && r.session == nil && r.withdraw == nil:
-			r.withdraw = rs.m.Pools.Acquire(r.shard, r.user, r.acquired)
+			r.withdraw = rs.deps.Pool.Acquire(r.shard, r.user, r.receive, r.acquired)
 		default:
 			r.update()
 		}
@@ -138,48 +168,52 @@ func (rs *relays) follow(done func()) {
 	if done != nil {
 		rs.waiting = append(rs.waiting, done)
 	}
-	if rs.wakeWaiting(); !rs.polling && len(rs.listeners) > 0 && len(t.Shards) > 0 {
+	rs.wakeWaiting()
+	if !rs.polling && len(rs.listeners) > 0 {
 		rs.polling = true
-		rs.m.deps.Runner.AfterFunc(relayPoll, func() {
+		rs.deps.Runner.AfterFunc(relayPoll, func() {
 			rs.polling = false
-			rs.follow(nil)
+			rs.Follow(nil)
 		})
 	}
 }
 
-func (rs *relays) subscribeAll(shard string) {
-	for c, channels := range rs.listeners {
-		key := relayKey{shard, c.User, c.settings.reported["client_encoding"]}
-		if c.Shard != "" { // it has asked for one shard
+func (rs *Relays) subscribeAll(shard string) {
+	for l, channels := range rs.listeners {
+		key := relayKey{shard, l.User, l.client.Encoding()}
+		if l.OneShard {
 			continue
 		}
 		r := rs.all[key]
 		if r == nil {
 			r = rs.newRelay(key)
 		}
-		r.subscribe(c, channels)
+		r.subscribe(l, channels)
 	}
 }
 
-func (r *relay) subscribe(c *Client, channels []string) {
+func (r *relay) subscribe(l *Listener, channels []string) {
 	for _, channel := range channels {
-		r.clients[channel] = append(r.clients[channel], c)
+		r.clients[channel] = append(r.clients[channel], l)
 	}
 }
 
 // unsubscribe copies the lists, since a client may leave while receive goes through one.
-func (r *relay) unsubscribe(c *Client, channels []string) {
+func (r *relay) unsubscribe(l *Listener, channels []string) {
 	for _, channel := range channels {
-		rest := slices.DeleteFunc(slices.Clone(r.clients[channel]), func(other *Client) bool { return other == c })
-		if r.clients[channel] = rest; len(rest) == 0 {
+		rest := slices.DeleteFunc(slices.Clone(r.clients[channel]), func(other *Listener) bool { return other == l })
+		r.clients[channel] = rest
+		if len(rest) == 0 {
 			delete(r.clients, channel)
 		}
 	}
 }
 
-func (rs *relays) wakeWaiting() {
+func (rs *Relays) wakeWaiting() {
 	for _, r := range rs.all {
-		if !r.onHome() && (r.withdraw != nil && !r.missed || r.session != nil && r.session.Busy()) {
+		awaitsFirstSession := r.withdraw != nil && !r.missed
+		awaitsAnswer := r.session != nil && r.session.Busy()
+		if !r.onHome() && (awaitsFirstSession || awaitsAnswer) {
 			return
 		}
 	}
@@ -190,8 +224,9 @@ func (rs *relays) wakeWaiting() {
 	}
 }
 
-func (r *relay) acquired(s *Session, err error) {
-	if r.withdraw = nil; err != nil {
+func (r *relay) acquired(s *backend.Backend, err error) {
+	r.withdraw = nil
+	if err != nil {
 		r.missed = true
 		r.wakeWaiting()
 		return
@@ -202,11 +237,11 @@ func (r *relay) acquired(s *Session, err error) {
 }
 
 // use takes a session, whose last client and whose role may have timeouts that would end it.
-func (r *relay) use(s *Session) {
-	r.session, s.relay = s, r
+func (r *relay) use(s *backend.Backend) {
+	r.session = s
 	s.Lend(r)
 	s.ResumeRead()
-	backend.Query(s.Backend, resetSettingsSQL+"set statement_timeout = 0; set idle_session_timeout = 0; "+
+	backend.Query(s, r.deps.ResetSQL+"set statement_timeout = 0; set idle_session_timeout = 0; "+
 		"set client_encoding to "+syntax.Quote(r.encoding), backend.Discard)
 }
 
@@ -220,8 +255,9 @@ func (r *relay) update() {
 	}
 	wanted := slices.Sorted(maps.Keys(r.clients))
 	sql := commandForEach("listen", without(wanted, r.sent)) + commandForEach("unlisten", without(r.sent, wanted))
-	if r.sent = wanted; sql != "" {
-		backend.Query(r.session.Backend, sql, backend.Discard)
+	r.sent = wanted
+	if sql != "" {
+		backend.Query(r.session, sql, backend.Discard)
 	}
 }
 
@@ -241,31 +277,31 @@ func commandForEach(command string, channels []string) string {
 	return sql.String()
 }
 
-// await reports whether the session has run what it was sent so far. It blocks the task of c.
-func (r *relay) await(c *Client) bool {
+// await reports whether the session has run what it was sent so far. It blocks the task of l.
+func (r *relay) await(l *Listener) bool {
 	s := r.session
 	sent := s.Next()
 	if s.Answering() < sent {
-		c.task.WaitAtMost(markWait, func() bool {
-			r.awaiting = append(r.awaiting, c)
-			return s.Answering() >= sent || c.task.Gone
+		l.task.WaitAtMost(markWait, func() bool {
+			r.awaiting = append(r.awaiting, l)
+			return s.Answering() >= sent || l.task.Gone
 		})
 	}
-	return s.Answering() >= sent && r.session == s && !s.Failed() && !c.task.Gone
+	return s.Answering() >= sent && r.session == s && !s.Failed() && !l.task.Gone
 }
 
-// expectMark returns the payload of a new mark, which the relay will pass to c.
-func (r *relay) expectMark(c *Client) string {
+// expectMark returns the payload of a new mark, which the relay will pass to l.
+func (r *relay) expectMark(l *Listener) string {
 	r.lastMark++
 	mark := strconv.Itoa(r.lastMark)
-	r.marked[mark] = c
+	r.marked[mark] = l
 	return mark
 }
 
 // Wake follows each answer of the session, and its end.
 func (r *relay) Wake() {
-	for _, c := range r.awaiting {
-		r.m.later(c.task.Wake)
+	for _, l := range r.awaiting {
+		r.later(l.task.Wake)
 	}
 	r.awaiting = nil
 	switch s := r.session; {
@@ -273,9 +309,9 @@ func (r *relay) Wake() {
 		return
 	case (s.Failed() || s.Lost() != nil) && r.onHome():
 		r.end()
-		for _, c := range r.members() {
-			if l := &c.listening; l.relayed || l.change != nil {
-				r.m.later(func() { c.front.Disconnect(errMissedNotifications) })
+		for _, l := range r.members() {
+			if l.relayed || l.change != nil {
+				r.later(func() { l.client.Disconnect(errMissedNotifications) })
 			} else { // it hears its own session
 				l.relay, l.joined = nil, nil
 			}
@@ -287,18 +323,21 @@ func (r *relay) Wake() {
 		r.missed = true
 	case r.missed:
 		r.missed = false
-		for _, c := range r.members() {
-			r.m.later(func() { c.front.Disconnect(errMissedNotifications) })
+		for _, l := range r.members() {
+			r.later(func() { l.client.Disconnect(errMissedNotifications) })
 		}
 	}
 	r.wakeWaiting()
 }
 
 // members has a client once for each of its channels.
-func (r *relay) members() []*Client { return slices.Concat(slices.Collect(maps.Values(r.clients))...) }
+func (r *relay) members() []*Listener {
+	return slices.Concat(slices.Collect(maps.Values(r.clients))...)
+}
 
 func (r *relay) end() {
-	if r.close(); r.all[r.relayKey] == r {
+	r.close()
+	if r.all[r.relayKey] == r {
 		delete(r.all, r.relayKey)
 	}
 }
@@ -320,18 +359,18 @@ func (r *relay) receive(m wire.Message) {
 	}
 	switch _, channel, payload := decodeNotification(m); {
 	case !r.onHome():
-		for _, c := range r.clients[string(channel)] {
-			c.front.Notify(nil, m)
+		for _, l := range r.clients[string(channel)] {
+			l.client.Notify(nil, m)
 		}
 	case string(channel) != r.marks:
 		m = r.withoutPooledSender(m)
-		for _, c := range r.clients[string(channel)] {
-			if c.listening.relay == r {
-				c.listening.receive(nil, m)
+		for _, l := range r.clients[string(channel)] {
+			if l.relay == r {
+				l.Receive(nil, m)
 			}
 		}
 	case r.marked[string(payload)] != nil:
-		r.marked[string(payload)].listening.receive(nil, m)
+		r.marked[string(payload)].Receive(nil, m)
 	}
 }
 
@@ -339,10 +378,8 @@ func (r *relay) receive(m wire.Message) {
 // pg_backend_pid(), and would ignore another client's notification as its own.
 func (r *relay) withoutPooledSender(m wire.Message) wire.Message {
 	pid, _, _ := decodeNotification(m)
-	for s := range r.m.sessions {
-		if s.Server.PID == pid && s.Shard() == r.shard {
-			return withPID(m, 0)
-		}
+	if r.deps.Pool.HasProcess(r.shard, pid) {
+		return withPID(m, 0)
 	}
 	return m
 }
