@@ -140,10 +140,13 @@ func floors() map[string]place {
 			"internal/evloop", "internal/panics", "internal/pgpool", "internal/tabletoken", "internal/sql/plan",
 		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/listen": {6, onSessions, partOfTxn},
+		"sidecar/pgwire/internal/sequences": {6, append([]string{
+			"shard", "sidecar/topology", "internal/check", "internal/evloop", "internal/ids", "internal/sql/exec", "internal/sql/plan",
+		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/scripted": {beside, append([]string{"internal/evloop", "internal/pgpool", "internal/rig"}, onSessions...),
 			"the tests of a transaction's parts import it, so it imports none of them"},
 		"sidecar/pgwire/internal/txn": {7, append([]string{
-			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/listen",
+			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
 			"internal/check", "internal/tabletoken", "sidecar/pgwire/internal/deadlock",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",

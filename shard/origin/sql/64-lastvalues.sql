@@ -1,4 +1,4 @@
--- currval and lastval for the clients of the SQL endpoint (txn/lastvalues.go). A server keeps these values in the
+-- currval and lastval for the clients of the SQL endpoint (package sequences). A server keeps these values in the
 -- session, and nothing can put them into another one without setting the sequence. So the sidecar reads them before a
 -- client loses its session, and gives them as arguments to the functions that it puts in place of the built-in ones.
 -- All run with the caller's rights.

@@ -77,7 +77,7 @@ func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (ex
 		p.Check = exec.CheckAll
 	}
 	if err == nil {
-		err = tx.m.apart.require(tx, verdict.Sequences)
+		err = tx.requireApart(verdict.Sequences)
 	}
 	if err != nil {
 		return p, nil, r.invalidOr(st, err)

@@ -13,6 +13,7 @@ import (
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/listen"
+	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
 )
@@ -64,7 +65,7 @@ type Client struct {
 	settings  *settings // in force; nil until Greet
 	dialect   dialect
 	cursors   map[string]string // the shard of each cursor, by name
-	sequences sequences
+	sequences sequences.Client
 	listening listen.Listener
 	watchdog  watchdog
 	stall     stall
@@ -86,7 +87,10 @@ type Client struct {
 // NewClient returns a client that is idle. The caller calls Remove once it has left.
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
-	c.Login.Settings, c.sequences.c, c.watchdog.c, c.Memory = nil, c, c, m.deps.Memory.Account(&c.task, m.later)
+	c.Login.Settings = nil
+	c.watchdog.c = c
+	c.sequences = m.sequences.Client(&c.task)
+	c.Memory = m.deps.Memory.Account(&c.task, m.later)
 	login := listen.Login{ID: l.ID, User: l.User, OneShard: l.Shard != ""}
 	c.listening = m.relays.Listener(login, listeningClient{c}, &c.task)
 	m.clients[c] = struct{}{}
@@ -211,7 +215,7 @@ func (c *Client) Recover(cause error) {
 		c.Release(s)
 	}
 	if c.tx != nil { // it may have committed DDL
-		c.sequences.dropBlocks()
+		c.tx.endDraws()
 		c.m.deps.Altered()
 		c.tx = nil
 		c.watchdog.end()

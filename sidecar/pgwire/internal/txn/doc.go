@@ -27,6 +27,5 @@
 //   - No statement of a client changes ringside's own objects by naming them (ownobjects.go).
 //   - P11: while the home shard is down, another one stands in for it where it gives the same answer (standin.go).
 //   - The client's idle and transaction timeouts are measured for the client, not for each session (timeouts.go).
-//   - lastval and currval give the client's own draws, in whichever session they were made (lastvalues.go).
 //   - DISCARD ALL never reaches a shard, and a session that has lost its slot of the budget is closed.
 package txn

@@ -54,7 +54,7 @@ func (c *Client) Parsing() string { return c.settings.parsing }
 
 func (c *Client) adoptStartupSettings() {
 	c.settings, c.dialect, c.ParametersChanged = c.startup, c.startup.dialect, true
-	c.sequences.discard(nil) // DISCARD ALL forgets currval and lastval too
+	c.sequences.Discard() // DISCARD ALL forgets currval and lastval too
 }
 
 // Parameters returns what a server would have told the client by ParameterStatus. The result may be shared.

@@ -76,7 +76,7 @@ type listeningSession struct{ s *Session }
 
 func (l listeningSession) Conn() *backend.Backend { return l.s.Backend }
 func (l listeningSession) SetQuiet(quiet bool)    { l.s.quiet = quiet }
-func (l listeningSession) ReadLastValues() bool   { return l.s.readValues() }
+func (l listeningSession) ReadLastValues() bool   { return l.s.sequences.ReadValues() }
 
 func (l listeningSession) GiveAway(receive func(wire.Message)) {
 	s, c := l.s, l.s.client

@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/schemas"
+	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/topology"
@@ -90,13 +91,12 @@ type Manager struct {
 	greetings greetings
 	committer *commit.Committer
 	code      codeVersions
-	apart     apartSequences
+	apart     sequences.Apart
 	relays    *listen.Relays
-	// unreadable has the users whose sessions are not asked for their last values, with the time until which.
-	unreadable map[string]time.Time
-	clients    map[*Client]struct{}
-	sessions   map[*Session]struct{}
-	spares     task.Spares[Transaction]
+	sequences *sequences.Shared
+	clients   map[*Client]struct{}
+	sessions  map[*Session]struct{}
+	spares    task.Spares[Transaction]
 }
 
 // NewManager returns a Manager without clients and sessions.
@@ -105,10 +105,12 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
 		Schemas: deps.Schemas, committer: newCommitter(cfg, deps),
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
-		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{}, unreadable: map[string]time.Time{},
+		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
-	m.apart, m.relays = apartSequences{}, newRelays(m)
+	m.apart = sequences.Apart{}
+	m.sequences = sequences.New(deps.Runner, deps.IDs, cfg.QueryWait)
+	m.relays = newRelays(m)
 	m.Fences = &Fences{m: m, words: map[string][]string{}, watched: map[string][]string{}}
 	m.LockWaits = &LockWaits{m: m}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
@@ -138,6 +140,7 @@ func (m *Manager) TopologyChanged() {
 func (m *Manager) attach(shard, user string, server *pgpool.ClientSession) *Session {
 	s := &Session{m: m, User: user, Connected: m.now()}
 	s.Backend = backend.New(m.deps.Runner, m.types, shard, server, (*listener)(s))
+	s.sequences = m.sequences.Session(s.Backend, user, pooledSession{s})
 	m.sessions[s] = struct{}{}
 	return s
 }

@@ -27,7 +27,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		return err
 	}
 	r.noteCodeSettings(s, st)
-	if err := cmp.Or(c.sequences.watch(s, st, p), r.noteEffects()); err != nil {
+	if err := cmp.Or(r.followSequences(s, st, p), r.noteEffects()); err != nil {
 		return err
 	}
 	tx.awaitPreparedFor(s, st, p, &r.route)

@@ -60,7 +60,7 @@ func (s *Session) configure(wanted *settings) error {
 	}
 	sql := resetSettingsSQL
 	if s.foreign {
-		s.readValues()
+		s.sequences.ReadValues()
 		sql += resetRestSQL(s)
 	}
 	s.quiet, s.settings = true, unknownSettings
@@ -83,7 +83,7 @@ func (s *Session) sendReset(wanted *settings) bool {
 	}
 	s.reset.from = s.Next()
 	s.Post(beginStatement, wire.NoArguments)
-	if s.foreign && s.readValues() {
+	if s.foreign && s.sequences.ReadValues() {
 		s.Flush() // or their client would wait for the statement of this one
 	}
 	for _, st := range resetSettings {

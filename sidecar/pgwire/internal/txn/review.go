@@ -102,7 +102,7 @@ func (r *review) judgeCode(tx *Transaction, own *bind.Schema) error {
 		switch {
 		case c.Need == bind.NeedsOneShard:
 			tx.warn(c.Cure(), "statements on several shards will be refused, because %s", c)
-		case c.Need != bind.NeedsSequence || tx.m.apart.require(tx, []bind.Code{c}) != nil:
+		case c.Need != bind.NeedsSequence || tx.requireApart([]bind.Code{c}) != nil:
 			return refuseMigration(c.Cure(), "%s", c)
 		}
 	}

@@ -2,79 +2,141 @@ package txn
 
 import (
 	"cmp"
-	"context"
-	"encoding/binary"
-	"errors"
 
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
-	"ringside/shard"
+	"ringside/sidecar/pgwire/internal/sequences"
 )
 
-// sequences gives a client's new rows the values of the home shard's sequences, and keeps the client's own use of them
-// right. It implements exec.Sequences.
-type sequences struct {
-	c *Client
+// This file gives package sequences its statements and sessions.
 
-	values    lastValues
-	pending   []*sessionValues // that values lacks so far
-	statement *bind.Draws      // of the statement for which ids are drawn
-	batchAt   uint64           // the clock of values when the batch began
-}
-
-var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid)
-from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
-
-// Next returns values of the sequence of a column. If the sidecar's own session cannot draw them, as while the
-// sequence is locked or used up, the client's session does: it waits or fails as it would on a single server.
-func (q *sequences) Next(r ids.Request) (values []int64, err error) {
-	if !q.drawsInSession() {
-		if values, err = q.drawAside(r); err != nil || len(values) == r.Count {
-			return values, err
-		}
+// WithLastValues returns a statement whose calls of currval and lastval give what one server would. b is its Bind, or
+// nil for a Query. Any other statement is returned as it is.
+func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
+	c, text, params := r.c, st.Scanned.Text, &NoParams
+	if !st.Plan.ReadsLastValues() || !plan.RunsAtOnce(text, c.dialect.Backslashes) {
+		return st, nil
 	}
-	return q.drawInSession(r, values)
-}
-
-// NextInSession is Next for a sequence that only the client's role may use.
-func (q *sequences) NextInSession(r ids.Request) ([]int64, error) { return q.drawInSession(r, nil) }
-
-// drawAside takes values from a block, or from a session of the sidecar's own. It returns too few if that is refused.
-func (q *sequences) drawAside(r ids.Request) ([]int64, error) {
-	values := q.c.m.deps.IDs.Begin(r)
-	if len(values) == r.Count {
-		q.noteDrawn(r, values)
-		return values, nil
+	tx, home := c.Transaction(), c.m.topology().Home()
+	named := cmp.Or(string(st.Scanned.Hint.Shard), tx.standingOverride().Shard, home)
+	if named != home || tx.Usable() != nil { // the client means that shard's own sequences
+		return st, nil
 	}
-	var err error
-	q.c.task.Offload(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, q.c.m.cfg.QueryWait)
-		defer cancel()
-		values, err = q.c.m.deps.IDs.Complete(ctx, r, values)
-	})
-	if _, down := errors.AsType[*shard.DownError](err); !down {
-		err = q.c.task.Interrupted()
+	if b != nil {
+		params = &b.Params
+	}
+	p, err := r.Locate(st, params)
+	if err != nil && sqlerr.StateOf(err) != sqlerr.NotSupported {
+		return nil, err
+	}
+	draws := r.draws(st)
+	atHome := err == nil && p.Shard == home && (p.Method == plan.NoMethod || p.Method == plan.Reference)
+	if err := tx.shareSnapshot(st.Plan, p); err != nil {
+		return nil, err
+	}
+	s, err := tx.Attach(home)
+	if err == nil {
+		err = c.sequences.Gather(&s.sequences)
 	}
 	if err != nil {
 		return nil, err
 	}
-	q.noteDrawn(r, values)
-	return values, nil
+	othersFollow := c.batch.Block || (!c.batch.Synced && !c.front.EndsBatch())
+	if (atHome && !draws.None()) || othersFollow {
+		c.batch.Unmark() // a repetition would read what the first attempt has drawn afterwards
+	}
+	if atHome && c.sequences.AllInSession() {
+		return st, nil
+	}
+	c.batch.Rewritten = true
+	filled := &exec.Statement{Plan: st.Plan, Scanned: st.Scanned.Clone()}
+	if atHome {
+		filled.SQL = c.sequences.ReplaceCalls(text, c.dialect.Backslashes)
+	} else {
+		sql, err := c.sequences.EvaluateCalls(&s.sequences, text, c.dialect.Backslashes, draws)
+		if err != nil {
+			return nil, err
+		}
+		var planned exec.Statement
+		if _, err := r.Analyze(sql, &planned); err != nil {
+			return nil, err
+		}
+		filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
+	}
+	filled.Types = st.ParameterTypes()
+	return filled, nil
 }
+
+// draws returns what the last located statement may draw, or nil.
+func (r *Router) draws(st *exec.Statement) *bind.Draws {
+	return sequences.DrawsOf(st, r.route.Draws, r.c.m.Schemas.Current(r.c.m.topology()), &r.c.dialect.Dialect)
+}
+
+// followSequences precedes each statement.
+func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement) error {
+	tx := r.c.tx
+	if !s.sequences.Checked() && st.Plan.MayCallNextval(tx.schema) {
+		if err := tx.drawer().Check(s); err != nil {
+			return err
+		}
+	}
+	return r.c.sequences.Follow(&s.sequences, sequences.Statement{
+		Plan: st.Plan, Method: p.Method, Draws: r.draws(st), OnHome: s.onHome(),
+		Unbound: tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale,
+	})
+}
+
+func (s *Session) onHome() bool { return s.Shard() == s.m.topology().Home() }
 
 // drawsInSession reports whether the transaction may have changed a sequence. Blocks are then out of date, and another
 // session would wait for the transaction's lock.
-func (q *sequences) drawsInSession() bool {
-	return q.c.tx.setsSequence || q.c.tx.effects.Has(bind.Alters)
+func (tx *Transaction) drawsInSession() bool {
+	return tx.c.sequences.SetsSequence() || tx.effects.Has(bind.Alters)
 }
 
-// drawInSession appends the values that are missing, from the transaction's session on the home shard.
-func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error) {
-	q.c.tx.ids.inSession = true
-	home, err := q.c.tx.include(q.c.m.topology().Home())
+// endDraws follows the end of the transaction, before the client learns of it.
+func (tx *Transaction) endDraws() {
+	if tx.drawsInSession() {
+		tx.m.deps.IDs.Drop()
+		tx.m.uniques().DropIDs()
+	}
+	tx.c.sequences.EndTransaction()
+}
+
+// requireApart returns 0A000 unless code may draw from each shard's own copy of the sequences that it needs.
+func (tx *Transaction) requireApart(needs []bind.Code) error {
+	var read sequences.ReadCatalogs
+	if tx.m.deps.ReadCatalogs != nil {
+		read = tx.readCommitted
+	}
+	return tx.m.apart.Require(needs, tx.m.topology(), tx.m.now(), read)
+}
+
+// drawer implements exec.Sequences.
+type drawer struct{ tx *Transaction }
+
+func (tx *Transaction) drawer() drawer { return drawer{tx} }
+
+// Next leaves to the client's session what the sidecar's own cannot draw, as while the sequence is locked or used up.
+// That waits or fails as it would on a single server.
+func (d drawer) Next(r ids.Request) (values []int64, err error) {
+	if !d.tx.drawsInSession() {
+		if values, err = d.tx.c.sequences.DrawAside(r); err != nil || len(values) == r.Count {
+			return values, err
+		}
+	}
+	return d.drawInSession(r, values)
+}
+
+func (d drawer) NextInSession(r ids.Request) ([]int64, error) { return d.drawInSession(r, nil) }
+
+func (d drawer) drawInSession(r ids.Request, values []int64) ([]int64, error) {
+	d.tx.ids.inSession = true
+	home, err := d.tx.include(d.tx.m.topology().Home())
 	switch {
 	case err != nil:
 		return nil, err
@@ -82,76 +144,60 @@ func (q *sequences) drawInSession(r ids.Request, values []int64) ([]int64, error
 		return nil, sqlerr.Refuse(sqlerr.NotSupported, "Give the column values, or let ringside's role use its sequence.",
 			"ids cannot be drawn in the client's session during COPY")
 	}
-	if err := q.Check(home); err != nil {
+	if err := d.Check(home); err != nil {
 		return nil, err
 	}
 	home.effects |= bind.Traces
-	q.keepLatest(home)
-	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
-	values, err = q.c.m.deps.IDs.CompleteBy(r, values, func(n int) ([]int64, error) {
-		rows, err := home.Fetch(nextValuesStatement, wire.Int4(r.Sequence), wire.Int4(uint32(n)))
-		drawn := make([]int64, len(rows))
-		for i, row := range rows {
-			drawn[i] = int64(binary.BigEndian.Uint64(row[0]))
-		}
-		if err == nil && len(drawn) > 0 {
-			q.c.task.Offload(func(ctx context.Context) { err = q.c.m.deps.IDs.MarkDrawn(ctx, r.Sequence, drawn[len(drawn)-1]) })
-		}
-		return drawn, errors.Join(err, q.c.task.Interrupted())
-	})
-	q.noteDrawn(r, values)
-	return values, err
+	return d.tx.c.sequences.DrawIn(&home.sequences, r, values)
 }
 
-// Check precedes nextval in a client's session. On the home shard it waits until the sequences are raised, if
-// the server has a new incarnation. Once is enough, since the next one ends the session.
-func (q *sequences) Check(session exec.Session) (err error) {
-	s, t := session.(*Session), q.c.m.topology()
-	if s.sequencesChecked || len(t.Shards) == 1 || s.Shard() != t.Home() {
+func (d drawer) Check(session exec.Session) error {
+	s := session.(*Session)
+	if len(d.tx.m.topology().Shards) == 1 || !s.onHome() {
 		return nil
 	}
-	q.c.task.Offload(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, q.c.m.cfg.QueryWait)
-		defer cancel()
-		err = q.c.m.deps.IDs.Check(ctx)
-	})
-	s.sequencesChecked = err == nil
-	return cmp.Or(err, q.c.task.Interrupted())
+	return d.tx.c.sequences.Check(&s.sequences)
 }
 
-func (q *sequences) noteDrawn(r ids.Request, values []int64) {
-	if len(values) == r.Count && r.Count > 0 {
-		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence) && !q.drawsLate())
+// Close ends the session. One that is idle first tells its last client's values.
+func (s *Session) Close() {
+	if s.client != nil || s.relay != nil || !s.collectValues(s.Backend.Close) {
+		s.Backend.Close()
 	}
 }
 
-// drawsLate reports whether the commit may yet draw values, which would be later than all that the client has now.
-func (q *sequences) drawsLate() bool { return q.c.tx != nil && q.c.tx.drawsLate }
+// collectValues is sequences.Session.Collect. The values stay in the session, so even their client needs a reset.
+func (s *Session) collectValues(done func()) bool {
+	collects := s.sequences.Collect(done)
+	s.foreign = s.foreign || collects
+	return collects
+}
 
-// watch precedes each statement, and notes what it does to sequences.
-func (q *sequences) watch(s *Session, st *exec.Statement, p exec.Placement) error {
-	if !s.sequencesChecked && st.Plan.MayCallNextval(q.c.tx.schema) {
-		if err := q.Check(s); err != nil {
-			return err
+// pooledSession implements sequences.Pooled.
+type pooledSession struct{ s *Session }
+
+func (p pooledSession) MarkDirty() { p.s.dirty = true }
+
+// CollectIfIdle does nothing if the pool refuses. That is about to give the session to another client or to close it,
+// and either reads the values too.
+func (p pooledSession) CollectIfIdle() {
+	wanted, pools := p.s, p.s.m.Pools
+	if wanted.client != nil {
+		return
+	}
+	if wanted.relay != nil {
+		if wanted.sequences.ReadValues() {
+			wanted.Sync()
+		}
+		return
+	}
+	s, ok := pools.TryAcquire(wanted.Shard(), wanted.User, wanted, nil)
+	release := func() {
+		if s.Lost() == nil {
+			pools.Release(s)
 		}
 	}
-	c := q.c
-	c.tx.setsSequence = c.tx.setsSequence || st.Plan.Calls("setval")
-	return q.follow(s, st, p)
-}
-
-// dropBlocks follows the end of a transaction, before the client learns of it.
-func (q *sequences) dropBlocks() {
-	if q.drawsInSession() {
-		q.c.m.deps.IDs.Drop()
-		q.c.m.uniques().DropIDs()
+	if ok && (s != wanted || !s.collectValues(release)) {
+		release()
 	}
 }
-
-// BeginBatch precedes each batch of the client.
-func (q *sequences) BeginBatch() { q.batchAt = q.values.clock }
-
-// FailBatch follows an error that the client is told of.
-func (q *sequences) FailBatch() { q.values.doubt(q.batchAt) }
-
-func (tx *Transaction) drawer() exec.Sequences { return &tx.c.sequences }

@@ -18,6 +18,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
 )
@@ -34,17 +35,14 @@ type Session struct {
 	kept   bool               // the client has it between transactions too
 	quiet  bool               // notices and changes of parameters are not the client's business
 
-	settings         *settings // nil: those of its start; unknownSettings: any
-	hasUnnamed       bool      // it may have settings of its client that settings lacks
-	owner            uint32    // the client that held it last
-	dirty            bool      // a client may have left something in it
-	foreign          bool      // which the present one must not see
-	temporary        []string  // the names of its temporary relations, as of its last transaction
-	reset            resetRun
-	sequencesChecked bool // see sequences.Check
-
-	values  *sessionValues // nil: it has none that a client may ask for
-	reading resetRun       // the messages of the last readValues
+	settings   *settings // nil: those of its start; unknownSettings: any
+	hasUnnamed bool      // it may have settings of its client that settings lacks
+	owner      uint32    // the client that held it last
+	dirty      bool      // a client may have left something in it
+	foreign    bool      // which the present one must not see
+	temporary  []string  // the names of its temporary relations, as of its last transaction
+	reset      resetRun
+	sequences  sequences.Session
 
 	watched   backend.Position // Next at the last tick of its client's watchdog
 	idleLimit time.Duration    // after which the server may end it in the pool; 0: none
@@ -230,10 +228,12 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 }
 
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
-	(*Session)(l).noteUnreadable(pg.Code)
+	l.sequences.NoteError(pg.Code)
 	switch pg.Code {
 	case sqlerr.WrongState:
-		return (*Session)(l).explainUndefined(pg)
+		if l.client != nil && (*Session)(l).onHome() {
+			return l.client.sequences.ExplainUndefined(&l.sequences, pg)
+		}
 	case sqlerr.ForeignKeyViolation:
 		if c := l.client; c != nil && c.tx != nil {
 			return explainMissingParent(l.m.topology(), c.tx.schema, pg)

@@ -55,8 +55,6 @@ type Transaction struct {
 	modes          plan.Modes      // that the client has named
 	snapshot       commonSnapshot
 	visibility     visibility
-	setsSequence   bool
-	drawsLate      bool // its commit may draw from a sequence, by a cursor WITH HOLD or a deferred trigger
 	ids            drawnIDs
 	survey         survey
 	settings       settingsChange
@@ -230,7 +228,7 @@ func (tx *Transaction) end() (err error) {
 		m.deps.Counts.TransactionTime += m.now().Sub(tx.began)
 	}
 	tx.detach()
-	c.sequences.dropBlocks()
+	tx.endDraws()
 	err = cmp.Or(err, tx.ddl.afterEnd(tx))
 	if len(c.held) == 0 {
 		c.forgetSessionState()

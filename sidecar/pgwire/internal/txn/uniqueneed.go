@@ -68,7 +68,7 @@ func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
 func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	c, ids, scope := n.tx.c, &n.tx.m.uniques().IDs, n.scope
 	i := slices.IndexFunc(n.filled, func(f filling) bool { return f.sequence != 0 && f.column == index.Leads })
-	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.sequences.drawsInSession() || n.tx.ids.inSession {
+	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.tx.drawsInSession() || n.tx.ids.inSession {
 		return d, false
 	}
 	f, column := n.filled[i], unique.Column{Table: index.Table, Name: index.Leads}

@@ -25,14 +25,14 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	if direct == nil {
 		return st, err
 	}
-	r.c.sequences.statement = r.route.Draws
+	r.c.sequences.DrawFor(r.route.Draws)
 	var values []int64
 	var fills []filling
 	for _, d := range direct.Draws {
 		if b != nil && len(b.Params.Values)+len(values)+d.Count > math.MaxInt16 {
 			return st, nil
 		}
-		drawn, err := r.c.sequences.drawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
+		drawn, err := r.c.sequences.DrawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
 		if len(drawn) < d.Count {
 			return st, err // without an error, the client's own session will try
 		}
@@ -72,7 +72,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 func (r *Router) direct(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
 	c, t := r.c, r.c.m.topology()
 	if !st.Plan.Inserts() || len(t.Shards) == 1 || len(st.SQL) >= exec.LongText ||
-		c.Transaction().Usable() != nil || c.sequences.drawsInSession() || st.Named && st.Signature == 0 {
+		c.Transaction().Usable() != nil || c.tx.drawsInSession() || st.Named && st.Signature == 0 {
 		return nil, nil
 	}
 	params := &NoParams

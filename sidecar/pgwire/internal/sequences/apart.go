@@ -1,4 +1,4 @@
-package txn
+package sequences
 
 import (
 	"encoding/json"
@@ -8,6 +8,7 @@ import (
 	"ringside/internal/check"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
+	"ringside/sidecar/topology"
 )
 
 // For so long an answer of the shards stands. A sequence that is apart stays so for many more values than that.
@@ -16,8 +17,8 @@ const (
 	notApartFor = time.Second
 )
 
-// apartSequences knows which sequences an operator has set apart, so that code may draw from each shard's own copy.
-type apartSequences map[string]apartness
+// Apart knows which sequences an operator has set apart, so that code may draw from each shard's own copy.
+type Apart map[string]apartness
 
 type apartness struct {
 	apart  bool
@@ -25,14 +26,17 @@ type apartness struct {
 	until  time.Time
 }
 
-// require returns 0A000 unless the sequence of each of some needs is apart.
-func (known apartSequences) require(tx *Transaction, needs []bind.Code) error {
+// ReadCatalogs has a session of the sidecar's own run a query of one value. With nil, no sequence counts as apart.
+type ReadCatalogs func(shard, sql string) ([]byte, error)
+
+// Require returns 0A000 unless the sequence of each of some needs is apart.
+func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Time, read ReadCatalogs) error {
 	for _, need := range needs {
-		a, shards := known[need.Uses], len(tx.m.topology().Shards)
-		if now := tx.m.now(); now.After(a.until) || a.shards != shards {
+		a, shards := known[need.Uses], len(t.Shards)
+		if now.After(a.until) || a.shards != shards {
 			// Other clients go on by the last answer meanwhile, and so does this one if a shard is down.
 			known[need.Uses] = apartness{a.apart, a.shards, now.Add(notApartFor)}
-			if apart, err := tx.askApart(need.Uses); err == nil {
+			if apart, err := askApart(need.Uses, t, read); err == nil {
 				a = apartness{apart, shards, now.Add(notApartFor)}
 			} else if !a.apart || a.shards != shards {
 				delete(known, need.Uses)
@@ -50,18 +54,17 @@ func (known apartSequences) require(tx *Transaction, needs []bind.Code) error {
 	return nil
 }
 
-func (tx *Transaction) askApart(sequence string) (bool, error) {
-	if tx.m.deps.ReadCatalogs == nil {
+func askApart(sequence string, t *topology.Topology, read ReadCatalogs) (bool, error) {
+	if read == nil {
 		return false, nil
 	}
-	t := tx.m.topology()
 	sql := fmt.Sprintf(`select convert_to(coalesce(
 		ringside.sequence_state(convert_from(decode('%x', 'hex'), 'UTF8')), 'null')::text, 'UTF8')`, sequence)
 	var home check.Sequence
 	var others []check.Sequence
 	for _, shard := range t.Shards {
 		var state check.Sequence
-		value, err := tx.readCommitted(shard.Name, sql)
+		value, err := read(shard.Name, sql)
 		if err == nil {
 			err = json.Unmarshal(value, &state)
 		}

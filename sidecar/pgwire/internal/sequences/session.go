@@ -1,4 +1,4 @@
-package txn
+package sequences
 
 import (
 	"slices"
@@ -26,13 +26,42 @@ const (
 )
 
 var (
-	lastValuesStatement    = wire.Own("select * from ringside.last_values($1)")
-	allLastValuesStatement = wire.Own("select * from ringside.last_values(null)")
+	lastValuesStatement       = wire.Own("select * from ringside.last_values($1)")
+	allLastValuesStatement    = wire.Own("select * from ringside.last_values(null)")
+	discardSequencesStatement = wire.Own("discard sequences")
 )
+
+// Pooled is a session as its pool knows it.
+type Pooled interface {
+	// MarkDirty says that the session must be reset before another client's statement.
+	MarkDirty()
+	// CollectIfIdle has Session.Collect or Session.ReadValues called, unless a client has the session.
+	CollectIfIdle()
+}
+
+// Session is what a pooled session has of sequences. It must not be copied once it is in use.
+type Session struct {
+	*backend.Backend
+	shared *Shared
+	pooled Pooled
+	user   string
+
+	checked bool                                   // see Client.Check
+	values  *sessionValues                         // nil: it has none that a client may ask for
+	reading struct{ from, until backend.Position } // the messages of the last ReadValues
+}
+
+// Session returns that of a new connection to a shard.
+func (sh *Shared) Session(be *backend.Backend, user string, pooled Pooled) Session {
+	return Session{Backend: be, shared: sh, pooled: pooled, user: user}
+}
+
+// Checked reports whether Client.Check has passed for the session.
+func (s *Session) Checked() bool { return s.checked }
 
 // sessionValues stands for what a client has drawn in one session since that was last cleared.
 type sessionValues struct {
-	owner     *sequences // nil: the client has discarded them
+	owner     *Client // nil: the client has discarded them
 	session   *Session
 	at        uint64 // see lastValues
 	sequences []uint32
@@ -70,7 +99,7 @@ func (v *sessionValues) include(d *bind.Draws) {
 }
 
 // wanted reports whether a client may yet ask for the values. v may be nil.
-func (v *sessionValues) wanted() bool { return v != nil && v.owner != nil && !v.owner.c.task.Gone }
+func (v *sessionValues) wanted() bool { return v != nil && v.owner != nil && !v.owner.task.Gone }
 
 // over reports whether the values have arrived, or never will.
 func (v *sessionValues) over() bool {
@@ -89,13 +118,15 @@ func (v *sessionValues) deliver(to *lastValues) {
 	}
 }
 
-// readValues precedes whatever clears the session's values. It reports whether it has sent anything.
-func (s *Session) readValues() bool {
+// ReadValues precedes whatever clears the session's values. It reports whether it has sent anything.
+func (s *Session) ReadValues() bool {
 	v := s.values
-	if s.values = nil; !v.wanted() || s.m.now().Before(s.m.unreadable[s.User]) {
+	s.values = nil
+	if !v.wanted() || s.shared.runner.Now().Before(s.shared.unreadable[s.user]) {
 		return false
 	}
-	if s.reading.from = s.Next(); v.all {
+	s.reading.from = s.Next()
+	if v.all {
 		v.read = ask(s, allLastValuesStatement)
 	} else {
 		oids := make([][]byte, len(v.sequences))
@@ -108,46 +139,39 @@ func (s *Session) readValues() bool {
 	return true
 }
 
-// noteUnreadable takes the SQLSTATE of each error of the session.
-func (s *Session) noteUnreadable(state string) {
+// NoteError takes the SQLSTATE of each error of the session.
+func (s *Session) NoteError(state string) {
 	const undefinedFunction = "42883"
 	if s.Answering() >= s.reading.from && s.Answering() < s.reading.until &&
 		(state == sqlerr.NoPrivilege || state == undefinedFunction) {
-		s.m.unreadable[s.User] = s.m.now().Add(unreadableFor)
+		s.shared.unreadable[s.user] = s.shared.runner.Now().Add(unreadableFor)
 	}
 }
 
-// Close ends the session. One that is idle first tells its last client's values.
-func (s *Session) Close() {
-	if s.client != nil || s.relay != nil || !s.collectValues(s.Backend.Close) {
-		s.Backend.Close()
-	}
-}
-
-// collectValues reads the values of a session that has left the pool and has no client, and calls done afterwards. It
+// Collect reads the values of a session that has left the pool and has no client, and calls done afterwards. It
 // reports false, and does not call done, if there is nothing to read.
-func (s *Session) collectValues(done func()) bool {
-	runner := s.m.deps.Runner
-	if !s.values.wanted() || s.Lost() != nil || !s.Quiet() || !s.isIdle() || runner.Abandoned() {
+func (s *Session) Collect(done func()) bool {
+	runner := s.shared.runner
+	if !s.values.wanted() || s.Lost() != nil || !s.Quiet() || s.Status() != wire.StatusIdle || runner.Abandoned() {
 		return false
 	}
 	c := &collector{session: s, done: done}
 	c.task = task.New(runner, c)
-	if s.Lend(c); !s.readValues() {
+	s.Lend(c)
+	if !s.ReadValues() {
 		s.TakeBack()
 		return false
 	}
-	s.foreign = true
 	s.ResumeRead()
 	s.Sync()
 	c.timer = runner.AfterFunc(collectWait, func() {
-		s.Backend.Close()
+		s.Close()
 		c.Wake()
 	})
 	return true
 }
 
-// collector has a session for the time of collectValues. It implements backend.Client.
+// collector has a session for the time of Collect. It implements backend.Client.
 type collector struct {
 	session *Session
 	task    task.Task
@@ -161,7 +185,7 @@ func (c *collector) Wake() {
 	if s := c.session; !s.Busy() {
 		c.timer.Stop()
 		if !s.TakeBack() {
-			s.Backend.Close()
+			s.Close()
 		}
 		c.done()
 	}
@@ -175,7 +199,7 @@ func (c *collector) StatementVersion() int  { return 0 }
 func (c *collector) RevertStatements(int)   {}
 
 // inSession returns the client's values in its session on the home shard, or nil.
-func (q *sequences) inSession(s *Session) *sessionValues {
+func (q *Client) inSession(s *Session) *sessionValues {
 	if v := s.values; v != nil && v.owner == q {
 		return v
 	}
@@ -184,24 +208,25 @@ func (q *sequences) inSession(s *Session) *sessionValues {
 
 // keepLatest precedes a statement that may draw or read a value in s. It clears the session's values if the client has
 // later ones elsewhere.
-func (q *sequences) keepLatest(s *Session) {
+func (q *Client) keepLatest(s *Session) {
 	if v := q.inSession(s); v != nil && (v.at != q.values.clock || v.cleared.failed(s)) {
-		s.readValues()
+		s.ReadValues()
 		q.open(s).cleared = ask(s, discardSequencesStatement)
 	}
 }
 
 // open returns what stands for the client's next draws in s.
-func (q *sequences) open(s *Session) *sessionValues {
+func (q *Client) open(s *Session) *sessionValues {
 	if q.inSession(s) == nil {
 		q.takeArrived()
-		s.values, s.dirty = &sessionValues{owner: q, session: s, at: q.values.tick(), all: q.drawsLate()}, true
+		s.pooled.MarkDirty()
+		s.values = &sessionValues{owner: q, session: s, at: q.values.tick(), all: q.drawsLate}
 		q.pending = append(q.pending, s.values)
 	}
 	return s.values
 }
 
-func (q *sequences) takeArrived() {
+func (q *Client) takeArrived() {
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
 		over := v.over()
 		if over {
@@ -211,11 +236,11 @@ func (q *sequences) takeArrived() {
 	})
 }
 
-// gather returns when q.values has all that the client's session on the home shard does not.
-func (q *sequences) gather(home *Session) error {
-	m := q.c.m
+// Gather returns when the client has all its values that its session on the home shard lacks.
+func (q *Client) Gather(home *Session) error {
+	now := q.shared.runner.Now
 	q.keepLatest(home)
-	for end := m.now().Add(m.cfg.QueryWait); ; {
+	for end := now().Add(q.shared.queryWait); ; {
 		q.takeArrived()
 		at := slices.IndexFunc(q.pending, func(v *sessionValues) bool { return v != home.values })
 		if at < 0 {
@@ -225,14 +250,15 @@ func (q *sequences) gather(home *Session) error {
 		switch v := q.pending[at]; {
 		case v.session == home:
 			err = home.Await()
-		case m.now().After(end):
+		case now().After(end):
 			v.deliver(&q.values)
-			v.owner, q.pending = nil, slices.Delete(q.pending, at, at+1)
+			v.owner = nil
+			q.pending = slices.Delete(q.pending, at, at+1)
 		default:
-			if v.read.answer == nil && v.session.client == nil {
-				m.collectIdle(v.session)
+			if v.read.answer == nil {
+				v.session.pooled.CollectIfIdle()
 			}
-			err = q.c.task.Sleep(valuesPoll)
+			err = q.task.Sleep(valuesPoll)
 		}
 		if err != nil {
 			return err
@@ -240,33 +266,13 @@ func (q *sequences) gather(home *Session) error {
 	}
 }
 
-// collectIdle reads the values of a session that a relay or the pool has. If the pool refuses, it is about to give the
-// session to another client or to close it, and either reads them too.
-func (m *Manager) collectIdle(wanted *Session) {
-	if wanted.relay != nil {
-		if wanted.readValues() {
-			wanted.Sync()
-		}
-		return
-	}
-	s, ok := m.Pools.TryAcquire(wanted.Shard(), wanted.User, wanted, nil)
-	release := func() {
-		if s.Lost() == nil {
-			m.Pools.Release(s)
-		}
-	}
-	if ok && (s != wanted || !s.collectValues(release)) {
-		release()
-	}
-}
-
 // elsewhere reports whether the client has values that s lacks.
-func (q *sequences) elsewhere(s *Session) bool {
+func (q *Client) elsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 
 // discard forgets the client's values, but for those in except, which is about to discard them itself and may be nil.
-func (q *sequences) discard(except *sessionValues) {
+func (q *Client) discard(except *sessionValues) {
 	q.values = lastValues{clock: q.values.clock}
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
 		if v != except {

@@ -1,4 +1,4 @@
-package txn
+package sequences
 
 import (
 	"encoding/binary"
@@ -10,13 +10,6 @@ import (
 
 	"ringside/internal/sql/bind"
 )
-
-// A client's values for currval and lastval arise in two places: in its session on the home shard, and in the sidecar,
-// which draws the ids of sharded tables. The former stay where they are until the session is about to lose them
-// (sessionvalues.go). A statement that asks for one is given those that the session lacks (withvalues.go).
-//
-// Invariant: when a statement may read a value in the client's session, what the session has there is later than all
-// that the client has elsewhere. So a function, whose calls the sidecar cannot replace, gets the right value or none.
 
 // lastValues are a client's values that no session has. Reports arrive in any order, so each has a time on the client's
 // own clock, and the latest counts. The zero value is that of a new connection.
@@ -108,7 +101,8 @@ func (v *lastValues) take(at uint64, rows [][][]byte) {
 		}
 		switch same := seen[value.number]; {
 		case sequence != 0:
-			if v.put(sequence, value); value.known {
+			v.put(sequence, value)
+			if value.known {
 				seen[value.number] = append(same, sequence)
 			}
 		case len(same) == 1:

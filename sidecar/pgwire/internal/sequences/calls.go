@@ -1,0 +1,123 @@
+package sequences
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+)
+
+// This file gives statements the client's values for currval and lastval.
+
+const cureOfLastValues = "Read the id with INSERT ... RETURNING, and pass it as a parameter."
+
+var errValueInCode = sqlerr.Refuse(sqlerr.NotSupported, cureOfLastValues,
+	"currval and lastval in a function, a default, a cursor or PREPARE do not know the ids that the sidecar has drawn, "+
+		"or that the client has drawn in another pooled session")
+
+// AllInSession follows Gather. It reports whether a statement on the home shard can keep its calls.
+func (q *Client) AllInSession() bool { return q.values.empty() }
+
+// ReplaceCalls follows Gather. It returns the text of a statement that runs in the client's session on the home shard.
+func (q *Client) ReplaceCalls(text []byte, backslashes bool) []byte {
+	calls, expressions := q.callsOf(text, backslashes)
+	return replaceCalls(text, calls, expressions)
+}
+
+// EvaluateCalls is ReplaceCalls for a statement that may run anywhere, and may draw. It takes a round trip.
+func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, draws *bind.Draws) ([]byte, error) {
+	calls, expressions := q.callsOf(text, backslashes)
+	if err := evaluateCalls(home, text, calls, expressions, draws); err != nil {
+		return nil, err
+	}
+	return replaceCalls(text, calls, expressions), nil
+}
+
+// callsOf returns the calls of currval and lastval in a text, and what stands for each on the home shard.
+func (q *Client) callsOf(text []byte, backslashes bool) (calls []plan.SequenceCall, expressions []string) {
+	for _, call := range plan.SequenceCalls(text, backslashes) {
+		if call.Function == "currval" || call.Function == "lastval" {
+			calls = append(calls, call)
+			expressions = append(expressions, q.values.call(call, text))
+		}
+	}
+	return calls, expressions
+}
+
+// call returns the expression that stands for a call on the home shard.
+func (v *lastValues) call(call plan.SequenceCall, text []byte) string {
+	arguments := text[call.Open+1 : call.Close]
+	switch {
+	case call.Function == "currval":
+		return fmt.Sprintf("ringside.currval(%s, %s)", arguments, v.currvalArguments())
+	case v.last.at == 0:
+		return string(text[call.Start : call.Close+1])
+	}
+	return fmt.Sprintf("ringside.lastval(%s%s)", arguments, v.lastvalArguments())
+}
+
+func replaceCalls(text []byte, calls []plan.SequenceCall, expressions []string) (sql []byte) {
+	from := 0
+	for i, call := range calls {
+		sql = append(sql, text[from:call.Start]...)
+		sql = append(sql, expressions[i]...)
+		from = call.Close + 1
+	}
+	return append(sql, text[from:]...)
+}
+
+// evaluateCalls replaces the expressions by their values, so that the statement can run on any shard and by its keys.
+func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expressions []string, draws *bind.Draws) error {
+	var list []string
+	for i, call := range calls {
+		if !call.Constant {
+			return sqlerr.Refuse(sqlerr.NotSupported, "Name the sequence by a literal. "+cureOfLastValues,
+				"the statement uses a sharded table, and computes the argument of %s", call.Function)
+		}
+		sequence := cmp.Or(strings.TrimSpace(string(text[call.Open+1:call.Close])), "0")
+		list = append(list, expressions[i], "("+sequence+"\n)::pg_catalog.regclass")
+	}
+	answer := home.Ask(&wire.Statement{SQL: []byte("select " + strings.Join(list, ", "))})
+	if err := home.Await(); err != nil {
+		return err
+	}
+	for i, call := range calls {
+		number, sequence := answer.Rows[0][2*i], answer.Rows[0][2*i+1]
+		if number == nil {
+			expressions[i] = "null::pg_catalog.int8"
+		} else if (call.Function == "lastval" && !draws.None()) || draws.Has(binary.BigEndian.Uint32(sequence)) {
+			return sqlerr.Refuse(sqlerr.NotSupported, cureOfLastValues,
+				"the statement uses a sharded table, and may itself change the value that it asks %s for", call.Function)
+		} else if n := int64(binary.BigEndian.Uint64(number)); n < 0 {
+			expressions[i] = fmt.Sprintf("(%d)::pg_catalog.int8", n)
+		} else {
+			expressions[i] = fmt.Sprintf("%d::pg_catalog.int8", n)
+		}
+		if call.InResult {
+			expressions[i] = fmt.Sprintf("(select %s as %s)", expressions[i], call.Function)
+		}
+	}
+	return nil
+}
+
+// ExplainUndefined returns the error for a call on the home shard that the sidecar has not replaced, if the session
+// only lacks the value. It returns any other error as it is.
+func (q *Client) ExplainUndefined(home *Session, pg *pgconn.PgError) *pgconn.PgError {
+	if pg.Routine != "lastval" && pg.Routine != "currval_oid" {
+		return pg
+	}
+	q.takeArrived()
+	if !q.elsewhere(home) {
+		return pg
+	}
+	refusal := *errValueInCode
+	refusal.Where = pg.Where
+	return &refusal
+}
