@@ -54,7 +54,8 @@ func TestWaitsAcrossShards(t *testing.T) {
 	c := start(t, plan{
 		shards: 2, sidecars: 2, endpoint: []string{"lock_wait: 1s"}, sharded: map[string]string{"post": "id", "tag": "id"},
 		schema: `create table post (id bigint primary key, n int not null default 0, slug text unique);
-			create table tag (id bigint primary key, name text)`,
+			create table tag (id bigint primary key, name text);
+			create table remark (note bigint references notes deferrable initially deferred)`,
 	})
 	home, other := c.keysOn(0, 1, 2), c.keysOn(1, 1, 2)
 	keys := strings.NewReplacer("{A}", fmt.Sprint(home[0]), "{C}", fmt.Sprint(home[1]),
@@ -67,6 +68,7 @@ func TestWaitsAcrossShards(t *testing.T) {
 		{"the younger of a cycle fails", youngerOfACycleFails},
 		{"a cycle through a unique value", cycleThroughAUniqueValue},
 		{"long waits are no errors", longWaitsAreNoErrors},
+		{"a deferred check waits for lock_wait", deferredCheckIsLimited},
 		{"an error frees the locks", anErrorFreesTheLocks},
 		{"DDL and LOCK yield", tableLocksYield},
 		{"a migration in a real deadlock", migrationInARealDeadlock},
@@ -117,6 +119,13 @@ func longWaitsAreNoErrors(s waitScene) {
 		s.wantAnswer("", answer)
 	}
 	s.one.want("3|3", "select count(*), sum(n) from post")
+}
+
+func deferredCheckIsLimited(s waitScene) {
+	s.one.exec("insert into notes values (1)")
+	s.one.exec("begin; select from notes for update")
+	s.fail(s.two, "40001", "insert into remark values (1);"+changeB)
+	s.one.want("0", "delete from notes; commit; select sum(n) from post")
 }
 
 func anErrorFreesTheLocks(s waitScene) {

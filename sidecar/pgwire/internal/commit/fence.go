@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -42,7 +45,7 @@ func (r *run) fence() error {
 		b.SendRecheck() // the guard knows nothing of a row that was only read or locked
 	}
 	if err := r.settleChecks(); err != nil {
-		return err
+		return r.restateLockTimeout(err)
 	}
 	for _, b := range r.Branches {
 		if err := b.takeFenceRows(); err != nil {
@@ -50,6 +53,19 @@ func (r *run) fence() error {
 		}
 	}
 	return nil
+}
+
+// restateLockTimeout gives a deferred check that has waited for LockWait an error after which applications repeat. The
+// check cannot wait longer, since the other branches keep snapshots and ring changes out meanwhile.
+func (r *run) restateLockTimeout(err error) error {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || pg.Code != sqlerr.LockNotAvailable || pg.Routine != "ProcessInterrupts" { // NOWAIT has another routine
+		return err
+	}
+	restated := sqlerr.Refuse(sqlerr.Serialization, "Repeat the transaction, or raise postgres.lock_wait.",
+		"could not serialize access: a deferred check has waited for a lock on %s for %v", r.result.RefusedBy, r.cfg.LockWait)
+	restated.Where = pg.Where
+	return restated
 }
 
 func (r *run) askReport(b *Branch) {
