@@ -139,6 +139,7 @@ func (p *part) once(ctx context.Context) (shard.MoveStep, error) {
 	if err := p.act(ctx, step, s); err != nil {
 		return step, err
 	}
+	p.summarizeAfter(ctx, step)
 	if step == shard.MoveCatchUp || step == shard.MoveCompare {
 		p.copier.advanced()
 	}

@@ -13,7 +13,8 @@ import (
 
 // To look up the owner of each row's vnode is a third of what a load of many rows costs a shard. So it keeps a summary, one bit for each vnode, which such a load reads once, in
 // the snapshot of its rows. Whoever changes ringside.owner voids it in the same transaction, by a trigger; where it is void, or a bit is not set, the owner is looked up. So no
-// answer depends on when it is made anew: that is done by whoever finds it void while nothing moves.
+// answer depends on when it is made anew: that is done by the mover after its changes,
+// and by whoever finds it void while nothing moves.
 
 // summarySQL follows movesSQL.
 //

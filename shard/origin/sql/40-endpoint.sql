@@ -70,7 +70,8 @@ begin
 	) a limit 1;
 	if found then
 		perform ringside.refuse(away.what, away.state, away.moved_to);
-	elsif complete is not true then
+	elsif complete is not true and not exists (select from ringside.owner_summary s
+		where bit_count(s.plain | (select bit_or(m.vnodes) from ringside.owner_moving m)) = 65536) then
 		if (select count(*) from ringside.owner) < 65536 then
 			perform ringside.refuse('a part of the rows', null, null);
 		end if;
