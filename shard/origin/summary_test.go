@@ -74,6 +74,40 @@ func TestASummaryDoesNotStrikeOutWhatItHasNotSeen(t *testing.T) {
 	f.wantSummary("after it", "<null>")
 }
 
+// Guards P4: the vnodes of a part count by the part's present state, and only while the summary does.
+func TestASharesMovingVnodesGoByTheSummary(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Config{})
+	f.exec(`insert into ringside.part (id, side, state, peer) select n, 'source', 'owned', 's2' from generate_series(1, 2) n;
+update ringside.owner set move_id = 1 + vnode % 2 where vnode in (0, 63, 64, 65535);` + summarizeSQL)
+	const (
+		all, even = "11", "10"
+		lose      = `delete from ringside.owner where vnode = 64;`
+	)
+	session := rig.Connect(t, f.dsn)
+	for _, c := range []struct {
+		change, share string
+		serves        bool
+	}{
+		{`update ringside.part set state = 'frozen'`, all, true},
+		{`update ringside.part set state = 'closed' where id = 2`, all, false},
+		{`update ringside.part set state = 'closed' where id = 2`, even, true},
+		{`update ringside.part set state = 'moved' where id = 1`, even, false},
+		{`update ringside.part set state = 'incoming'`, all, false},
+		{lose, all, false},
+		{lose + summarizeSQL, all, false},
+		{lose + `delete from ringside.owner_changed`, all, true}, // so no vnode was looked up
+	} {
+		_, err := session.Exec(t.Context(), `begin; `+c.change+
+			`; select ringside.serves_share(repeat('`+c.share+`', 32768)::varbit, '{}', '{}', false)`)
+		if (err == nil) != c.serves || (err != nil && code(err) != "RS002") {
+			t.Errorf("%s, share %s: got %v", c.change, c.share, err)
+		}
+		_, err = session.Exec(t.Context(), `rollback`)
+		rig.Must(t, err)
+	}
+}
+
 // Loads of many rows go by the summary, do without it where it is void, and have it made anew.
 func TestLoadsGoByTheSummaryAndRenewIt(t *testing.T) {
 	t.Parallel()

@@ -35,9 +35,10 @@ begin
 		return true;
 	end if;
 
-	-- The summary is void throughout a move. Otherwise few words of the bitmap are left to look up.
-	doubtful := coalesce(vnodes & ~plain, vnodes);
-	if bit_count(doubtful) > (
+	-- Unless the summary is void, few words of the bitmap are left to look up.
+	select coalesce(serves_share.vnodes & ~coalesce(plain | bit_or(m.vnodes), plain), serves_share.vnodes) into doubtful
+	from ringside.owner_moving m join ringside.part p on p.id = m.move_id where p.state in ('owned', 'frozen');
+	if bit_count(doubtful) > 0 and bit_count(doubtful) > (
 		select count(*) from generate_series(0, 65535, 64) w(first) cross join lateral (
 			select from ringside.owner o
 			where o.vnode between w.first and w.first + 63 and get_bit(doubtful, o.vnode) = 1
