@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"ringside/internal/rig"
@@ -54,6 +55,59 @@ func TestLargeStatementsShareOneBudget(t *testing.T) {
 	psql.Stdin = strings.NewReader("select '" + strings.Repeat("x", 40<<20) + "';")
 	if out, err := psql.CombinedOutput(); err == nil || !strings.Contains(string(out), "54000") {
 		t.Errorf("psql, for a message over max_message: %v: %s", err, out)
+	}
+}
+
+func TestRowsCountAgainstTheBudget(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{
+		shards: 2, config: "invalidation: off", endpoint: []string{"max_memory: 32MiB"},
+		schema: "create unique index on users (name); create type pair as (a text, b users)",
+	})
+	app, away := connect(t, c.endpoint()), c.keysOn(1, 1, 1)[0]
+	app.exec("insert into users select i, i from generate_series(1, 100) i")
+	const huge, large = "repeat(repeat('x', 1024), 9 << 10)", "repeat(repeat('x', 1024), 1 << 10)"
+	for _, sql := range []string{
+		"select " + huge + " from users where id + 0 = 1",
+		"select " + huge + " from users where id + 0 < 3 order by id",
+		"select " + large + " from users order by array[name]", // a window of each shard
+		"select " + huge + ", max(name) from users",
+		"copy (select " + huge + " from users where id + 0 = 1) to stdout",
+		"update users set visits = 1 where id + 0 = 1 returning " + huge,
+	} {
+		app.wantError("54000", sql)
+		app.exec("begin; savepoint s")
+		app.wantError("54000", sql)
+		app.exec("rollback to s; commit")
+	}
+	app.want("0", "select sum(visits) from users")
+
+	// The rows of one shard pass through, also while a unique value is being checked. One with OIDs inside cannot.
+	for _, sql := range []string{"select %s from users where id = %d", "update users set name = 'y' where id = %[2]d returning %[1]s"} {
+		if got := len(app.exec(fmt.Sprintf(sql, huge, away))); got != 9<<20 {
+			t.Errorf("%s: got %d bytes", sql, got)
+		}
+	}
+	nested := fmt.Sprintf("select (%s, u)::pair from users u where id = %d", huge, away)
+	err := app.PgConn().ExecParams(t.Context(), nested, nil, nil, nil, []int16{1}).Read().Err
+	if err == nil || !strings.Contains(err.Error(), "whose limit is 32 MiB") {
+		t.Errorf("a binary record: got %v", err)
+	}
+
+	// Together these need three times the budget, and each merge needs a row of both shards at once.
+	var running sync.WaitGroup
+	for range 12 {
+		each := connect(t, c.endpoint())
+		running.Go(func() {
+			rows, err := each.try("select " + large + " from users where id + 0 <= 8 order by id")
+			if got := strings.Count(rows, "x"); err != nil || got != 8<<20 {
+				t.Errorf("one of many merges: got %d bytes and %v", got, err)
+			}
+		})
+	}
+	running.Wait()
+	if reserved := c.First().Metric("ringside_sql_memory_bytes"); reserved != 0 {
+		t.Errorf("%v bytes are reserved although no statement runs", reserved)
 	}
 }
 

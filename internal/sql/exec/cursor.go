@@ -53,6 +53,9 @@ func (c *Cursor) Take(m wire.Message) (full bool) {
 	switch body := m.Body(); m.Kind() {
 	case wire.DataRow, wire.CopyData:
 		if !c.ignored {
+			if len(m) > maxBuffered && len(m) > cap(c.rows)-len(c.rows) { // a larger buffer needs no rows that are read
+				c.rows, c.read = c.rows[c.read:], 0
+			}
 			c.rows = append(c.rows, m...)
 			return c.buffered() > maxBuffered
 		}
@@ -126,6 +129,12 @@ func (c *Cursor) count() int64 {
 	n, _ := strconv.ParseInt(c.tag[strings.LastIndexByte(c.tag, ' ')+1:], 10, 64) // a tag without one counts none
 	return n
 }
+
+// Unread returns the bytes of the rows that the cursor holds.
+func (c *Cursor) Unread() int { return c.buffered() }
+
+// Ignored reports whether the cursor drops its rows.
+func (c *Cursor) Ignored() bool { return c.ignored }
 
 // Ignore drops the rows that are still to come.
 func (c *Cursor) Ignore() { c.ignored = true }

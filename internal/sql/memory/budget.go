@@ -20,8 +20,11 @@ const (
 	Trees                 // of the statement that is being parsed or planned
 	Rows                  // that are gathered, or held for a later Execute
 	Statements            // that the client has prepared
+	answers               // rows on their way from the shards; see Grow
 	uses
 )
+
+func (u Use) isRows() bool { return u == Rows || u == answers }
 
 // Budget is the memory that all accounts share. It is safe for concurrent use; an Account is not.
 type Budget struct {
@@ -30,12 +33,13 @@ type Budget struct {
 
 	mu      sync.Mutex
 	used    int
+	rows    map[*Account]int // the part of used that is for rows
 	waiting map[*Account]struct{}
 }
 
 // NewBudget returns a budget of limit bytes, for which a reservation waits at most for wait.
 func NewBudget(limit int, wait time.Duration) *Budget {
-	return &Budget{limit: limit, wait: wait, waiting: map[*Account]struct{}{}}
+	return &Budget{limit: limit, wait: wait, rows: map[*Account]int{}, waiting: map[*Account]struct{}{}}
 }
 
 // Used returns the bytes that are reserved.
@@ -45,17 +49,50 @@ func (b *Budget) Used() int {
 	return b.used
 }
 
-// take reserves bytes if they fit. Otherwise a is woken at each release, until it takes them or calls giveUp.
-func (b *Budget) take(a *Account, bytes int) bool {
+// take reserves bytes if they fit.
+func (b *Budget) take(a *Account, use Use, bytes int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.used+bytes > b.limit {
-		b.waiting[a] = struct{}{}
 		return false
 	}
-	delete(b.waiting, a)
-	b.used += bytes
+	if use.isRows() && !b.leavesHalf(a, bytes) {
+		return false
+	}
+	b.add(a, use, bytes)
 	return true
+}
+
+// leavesHalf reports whether the account with the most rows could still have half of the budget, if a had more. Rows
+// are reserved as they come, so otherwise many statements would each have a part, and all wait for the rest.
+func (b *Budget) leavesHalf(a *Account, more int) bool {
+	if b.used+more <= b.limit/2 {
+		return true
+	}
+	sum, most := more, b.rows[a]+more
+	for _, bytes := range b.rows {
+		sum, most = sum+bytes, max(most, bytes)
+	}
+	return sum-most <= b.limit/2
+}
+
+// add is called with b.mu held.
+func (b *Budget) add(a *Account, use Use, bytes int) {
+	b.used += bytes
+	if !use.isRows() {
+		return
+	}
+	b.rows[a] += bytes
+	if b.rows[a] == 0 {
+		delete(b.rows, a)
+	}
+}
+
+// watch has a woken at each release, until giveUp.
+func (b *Budget) watch(a *Account) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting[a] = struct{}{}
 }
 
 func (b *Budget) giveUp(a *Account) {
@@ -65,10 +102,11 @@ func (b *Budget) giveUp(a *Account) {
 }
 
 // release takes a negative number for memory that is in use without a reservation.
-func (b *Budget) release(bytes int) {
+func (b *Budget) release(from *Account, use Use, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.used -= bytes; bytes > 0 {
+	b.add(from, use, -bytes)
+	if bytes > 0 {
 		for a := range b.waiting {
 			a.later(a.waiter.Wake)
 		}
@@ -102,25 +140,57 @@ func (a *Account) Reserve(use Use, bytes int) error {
 	if more <= 0 {
 		return nil
 	}
-	if needed := a.total() + more; needed > b.limit {
-		return sqlerr.Refuse(sqlerr.LimitExceeded, "Send less at a time, or raise postgres.max_memory.",
-			"the statement needs about %d MiB in the sidecar, whose limit is %d MiB", needed>>20+1, b.limit>>20)
-	}
-	taken := b.take(a, more)
-	if !taken {
-		defer b.giveUp(a)
-		a.waiter.WaitAtMost(b.wait, func() bool {
-			taken = taken || b.take(a, more)
-			return taken || a.waiter.Interrupted() != nil
-		})
-	}
-	if taken = taken || b.take(a, more); taken {
-		a.has[use] += more
-		return nil
-	}
-	if err := a.waiter.Interrupted(); err != nil {
+	granted, err := a.try(use, more)
+	if granted || err != nil {
 		return err
 	}
+	b.watch(a)
+	defer b.giveUp(a)
+	decided := func() bool {
+		if !granted && err == nil {
+			granted, err = a.try(use, more)
+		}
+		return granted || err != nil
+	}
+	a.waiter.WaitAtMost(b.wait, decided)
+	if !decided() {
+		return b.errExhausted()
+	}
+	return err
+}
+
+// Grow reserves more bytes for rows that are about to arrive, until Shrink. It is for the event loop, and never waits.
+// A caller that gets neither the bytes nor an error asks again later, and says for how long it has been asking.
+func (a *Account) Grow(bytes int, waited time.Duration) (granted bool, err error) {
+	granted, err = a.try(answers, bytes)
+	if !granted && err == nil && waited >= a.budget.wait {
+		err = a.budget.errExhausted()
+	}
+	return granted, err
+}
+
+// Shrink releases bytes that Grow has reserved, unless Close has.
+func (a *Account) Shrink(bytes int) { a.Set(answers, Free+a.has[answers]-bytes) }
+
+// try reserves more bytes if they fit. With an error, no wait would help.
+func (a *Account) try(use Use, more int) (granted bool, err error) {
+	b := a.budget
+	if needed := a.total() + more; needed > b.limit {
+		cure := "Send less at a time, or raise postgres.max_memory."
+		if use == answers {
+			cure = "Read large rows by their shard key, or raise postgres.max_memory."
+		}
+		return false, sqlerr.Refuse(sqlerr.LimitExceeded, cure,
+			"the statement needs about %d MiB in the sidecar, whose limit is %d MiB", needed>>20+1, b.limit>>20)
+	}
+	if !b.take(a, use, more) {
+		return false, a.waiter.Interrupted()
+	}
+	a.has[use] += more
+	return true, nil
+}
+
+func (b *Budget) errExhausted() error {
 	return sqlerr.Refuse(sqlerr.OutOfMemory, "Repeat the statement, or raise postgres.max_memory.",
 		"other statements have used the sidecar's %d MiB for longer than query_wait (%v)", b.limit>>20, b.wait)
 }
@@ -130,7 +200,7 @@ func (a *Account) Reserve(use Use, bytes int) error {
 func (a *Account) Set(use Use, bytes int) {
 	if less := a.has[use] - max(bytes-Free, 0); less != 0 {
 		a.has[use] -= less
-		a.budget.release(less)
+		a.budget.release(a, use, less)
 	}
 }
 

@@ -43,8 +43,12 @@ func (out *Output) Reset(to Writer, sent *uint64) {
 // Write adds a message.
 func (out *Output) Write(m Message) {
 	out.Confirm()
-	if out.withholds && len(out.held)+len(m) > maxWithheld {
+	if !out.WouldWithhold(len(m)) {
 		out.Admit()
+	}
+	if len(m) > maxWithheld && Size(m) == len(m) && (m.Kind() == DataRow || m.Kind() == CopyData) {
+		out.Pass(m) // a copy in held would outlast the row's reservation of memory
+		return
 	}
 	if len(out.held)+len(m) > maxHeld {
 		out.Release()
@@ -159,6 +163,11 @@ func (out *Output) Withhold() {
 
 // Withholds reports whether Withdraw would take back all since Withhold.
 func (out *Output) Withholds() bool { return out.withholds }
+
+// WouldWithhold reports whether a further message of this size would be withheld.
+func (out *Output) WouldWithhold(size int) bool {
+	return out.withholds && len(out.held)+size <= maxWithheld
+}
 
 // Admit makes the withheld messages part of the output.
 func (out *Output) Admit() {

@@ -61,6 +61,8 @@ type Backend struct {
 
 	uncommitted *UncommittedTypes // of its present transaction; may be nil
 
+	memory rowMemory
+
 	prepared preparedSet
 	unnamed  *wire.Statement // nil: none, or not a client's
 	portals  uint64          // numbers those of cursors
@@ -72,6 +74,7 @@ type Backend struct {
 	skipping bool       // one of them has failed, so the server ignores everything until Sync
 	copying  bool       // the server awaits CopyData
 	relaying int        // bytes of a large message that are still to be passed on
+	dropping int        // likewise, of a row that nobody wants
 	rows     [][][]byte // collected for the task
 	tag      string     // of the last Query that was not relayed
 	failure  failure    // the first one that the task has not taken
@@ -123,6 +126,8 @@ func (be *Backend) Lend(c Client) { be.client = c }
 
 // TakeBack ends a loan, and reports whether another client can have the session.
 func (be *Backend) TakeBack() (reusable bool) {
+	be.memory.releaseAll()
+	be.memory.account, be.paused = nil, false
 	be.client, be.failure, be.fault, be.relaying, be.rows = nil, failure{}, Fault{}, 0, nil
 	return be.lost == nil && be.Quiet() && !be.skipping && be.cancels == 0 && be.status == wire.StatusIdle
 }
@@ -172,8 +177,12 @@ func (be *Backend) Full() bool { return be.lost == nil && be.conn.Full() }
 // PauseRead stops the server's messages until ResumeRead.
 func (be *Backend) PauseRead() { be.conn.PauseRead() }
 
-// ResumeRead lets the server's messages arrive again.
-func (be *Backend) ResumeRead() { be.conn.ResumeRead() }
+// ResumeRead lets the server's messages arrive again, unless the sidecar has no room for them.
+func (be *Backend) ResumeRead() {
+	if !be.paused && !be.memory.waits {
+		be.conn.ResumeRead()
+	}
+}
 
 // Failed reports whether TakeError has an error.
 func (be *Backend) Failed() bool { return be.failure.err != nil }

@@ -63,7 +63,10 @@ func (be *Backend) DescribeNamed(name string) *exec.Cursor {
 }
 
 // ForgetPortals follows the end of a transaction. Closing one of its cursors sends nothing from then on.
-func (be *Backend) ForgetPortals() { be.closed = be.portals }
+func (be *Backend) ForgetPortals() {
+	be.closed = be.portals
+	be.memory.releaseAll()
+}
 
 func (p *portal) Execute(rows int) {
 	p.sendExecute(rows)
@@ -80,6 +83,7 @@ func (p *portal) sendExecute(rows int) {
 }
 
 func (p *portal) Close() {
+	p.be.memory.release(p)
 	if p.name != "" && p.number > p.be.closed {
 		p.sendClose()
 		p.be.Sync()
@@ -134,6 +138,6 @@ func (p *portal) take(m wire.Message) {
 func (be *Backend) unpause() {
 	if be.paused {
 		be.paused = false
-		be.conn.ResumeRead()
+		be.ResumeRead()
 	}
 }

@@ -66,16 +66,27 @@ func (r *receiver) consume(in []byte) int {
 		r.relaying -= n
 		return n
 	}
+	if r.dropping > 0 {
+		n := min(r.dropping, len(in))
+		r.dropping -= n
+		return n
+	}
 	if len(in) < wire.HeaderSize {
 		return 0
 	}
 	owes := r.replies.len() > 0
-	switch size, kind := wire.Size(in), in[0]; {
+	isOwedRow := owes && isRow(in[0])
+	switch size := wire.Size(in); {
 	case size < wire.HeaderSize:
 		r.backend().End(errors.New("the server sent a malformed message"))
 		return 0
-	case size >= relayFrom && (kind == wire.DataRow || kind == wire.CopyData) && owes && r.replies.first().unchanged() &&
-		!r.client.Output().Withholds():
+	case isOwedRow && !r.backend().admitRow(size):
+		return 0
+	case isOwedRow && r.replies.first().dropsRows():
+		r.dropping = size
+		return r.consume(in)
+	case isOwedRow && size >= relayFrom && r.replies.first().unchanged() && !r.client.Output().WouldWithhold(size):
+		r.client.Output().Admit()
 		r.relaying = size
 		return r.consume(in)
 	case size > len(in):
@@ -139,6 +150,9 @@ func (r *receiver) receiveAnswer(m wire.Message) {
 		r.tag = string(body.Text())
 	case owed.to == wire.Describe && owed.prepared != nil:
 		owed.prepared.describe(m)
+	}
+	if owed.use == Relay && (kind == wire.CommandComplete || kind == wire.PortalSuspended) {
+		r.memory.release(owed.portal)
 	}
 	if completes(owed.to, kind) {
 		r.replies.pop()

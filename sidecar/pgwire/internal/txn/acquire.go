@@ -92,6 +92,7 @@ func (c *Client) hold(s *Session) {
 	s.foreign = s.foreign || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
 	s.client, s.owner, s.Used = c, c.ID, c.m.now()
 	s.Lend((*borrower)(c))
+	s.ChargeTo(&c.Memory)
 	c.held = append(c.held, s)
 	c.watchdog.arm()
 	c.m.LockWaits.watch(c)
