@@ -141,6 +141,15 @@ const argumentsSQL = `select json_agg(json_build_object('name', a.name, 'type', 
 		with ordinality a (type, name, mode, n)
 	join pg_type t on t.oid = a.type where coalesce(a.mode, 'i') in ('i', 'b', 'v')`
 
+// mayQuerySQL gives Function.MayQuery of the function p. No catalog says what compiled code does. So it trusts a
+// function that is IMMUTABLE, one of the listed extensions, and one of any extension that takes no argument, as the
+// generators of ids do. Languages up to OID 13 are internal and C.
+const mayQuerySQL = `case when p.prolang <= 13 and p.provolatile <> 'i' then not exists (
+	select from pg_depend d join pg_extension e on e.oid = d.refobjid
+	where (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e') and (p.pronargs = 0 or e.extname in (
+		'citext', 'hstore', 'intarray', 'isn', 'ltree', 'pg_trgm', 'pg_uuidv7', 'pgcrypto', 'postgis', 'postgis_raster',
+		'postgis_sfcgal', 'unaccent', 'uuid-ossp', 'vector', 'xml2'))) end`
+
 // aliasesSQL gives Function.Aliases of the function p.
 const aliasesSQL = `select json_agg(distinct alias) from (
 	select c.alias from converter c where c.function = p.oid and c.alias is not null

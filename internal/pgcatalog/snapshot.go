@@ -106,6 +106,9 @@ type Function struct {
 	Arguments []Argument `json:"arguments"` // of an interpreted function
 	Path      string     `json:"path"`      // its own search_path, if it sets one
 
+	// MayQuery says that it is compiled, and not known to leave tables and sequences alone.
+	MayQuery bool `json:"may_query"`
+
 	Language string `json:"language"` // empty if it is built in
 	// Calls names the built-in functions, but for immutable ones, in a parsed body, in the defaults of its arguments,
 	// and in the definition of an aggregate.

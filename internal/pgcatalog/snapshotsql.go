@@ -179,6 +179,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'local', (p.tableoid, p.oid) in (select classoid, objoid from vouched),
 		'language', l.lanname, 'converts', p.oid in (select function from converter),
 		'on_ddl', p.prorettype = 'pg_catalog.event_trigger'::regtype,
+		'may_query', ` + mayQuerySQL + `,
 		'aliases', (` + aliasesSQL + `),
 		'arguments', case when l.lanname in ('sql', 'plpgsql') and n.nspname <> 'ringside' then (` + argumentsSQL + `) end,
 		'path', (select substr(c, 13) from unnest(p.proconfig) c where c ^@ 'search_path='),

@@ -174,6 +174,33 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 		a.refuses("has used the sharded table", `create or replace function many(int, int) returns bool language sql
 			as 'select true'; create function fresh() returns bigint language sql as 'select count(*) from acct'; select fresh()`)
 	})
+	const compiled = `reset role; create extension dblink;
+		create function ask(text, bool = true, bool = true, text = '') returns xml language internal stable as 'query_to_xml';
+		create function draw(regclass) returns bigint language internal as 'nextval_oid'`
+	const dropCompiled = "reset role; drop extension dblink; drop function ask, draw"
+	a.with(t, "compiled functions that use tables", compiled, dropCompiled, func(a *accounts) {
+		for _, sql := range []string{
+			"select ask('select count(*) from acct')",
+			"select ask('select count(*) from acct') from acct where id = {A}",
+			"select ask('select count(*) from blocked') from acct where id = {B}",
+			"select ask('select count(*) from blocked') from acct",
+			"select draw('number') from acct",
+			"select dblink_build_sql_insert('acct', '1', 1, array['{B}'], array['99']) from acct where id = {A}",
+		} {
+			a.refuses("several shards", sql)
+		}
+		a.want("t", "select ask('select count(*) from blocked')::text like '%>2<%'")
+	})
+	const extensions = `create extension pgcrypto; create extension "uuid-ossp"; create extension citext;
+		create extension pg_trgm; create extension hstore; create extension unaccent;
+		alter table acct add token uuid default uuid_generate_v4()`
+	const dropExtensions = `alter table acct drop token;
+		drop extension pgcrypto, "uuid-ossp", citext, pg_trgm, hstore, unaccent`
+	a.with(t, "harmless compiled functions", extensions, dropExtensions, func(a *accounts) {
+		a.exec("update acct set token = default, email = crypt('x', gen_salt('md5')) || gen_random_bytes(1)::text")
+		a.want("20", `select count(*) from acct where email % email and unaccent(email)::citext = upper(email)::citext
+			and hstore('k', email) ? 'k' and token <> uuid_generate_v1() and similarity_op(email, email)`)
+	})
 	numbers := fires("before update on item", `begin new.n := nextval('number'); return new; end`)
 	a.with(t, "a trigger that draws from a sequence", numbers, dropTrigger, func(a *accounts) {
 		a.refuses("the sequence public.number", "update item set peer = 1 where acct = {B}")

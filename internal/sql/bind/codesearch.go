@@ -208,6 +208,15 @@ func (s *codeSearch) trigger(c *pgcatalog.Code) {
 
 func isCompiled(f *pgcatalog.Function) bool { return f.Language == "c" || f.Language == "internal" }
 
+// mayRunQueries reports whether a compiled function may use tables or sequences, as crosstab and dblink_exec do. One
+// behind an operator or a cast is trusted, or every statement with that operator's name would be refused.
+func mayRunQueries(f *pgcatalog.Function) bool {
+	if f.ReturnsSet {
+		return !f.Immutable
+	}
+	return f.MayQuery && len(f.Operators) == 0 && !f.Converts
+}
+
 func otherKeysOf(t *Table) string { return "rows of " + t.Name + " that have another shard key" }
 
 func (s *codeSearch) draw(sequence string) {
@@ -282,7 +291,8 @@ func (s *codeSearch) function(o *object, arguments []keyness) {
 	case f.Language == "":
 		s.builtin(f.Name, nil, nil)
 	case isCompiled(f):
-		if s.uses(f.Uses); f.ReturnsSet && !f.Immutable { // such as crosstab, which runs the query that it is given
+		s.uses(f.Uses)
+		if mayRunQueries(f) {
 			s.did.dynamic = cmp.Or(s.did.dynamic, "any table, by the compiled function "+o.name.String())
 		}
 	default:

@@ -107,6 +107,7 @@ func (f *drawingFunction) read(relations map[string][]uint32, functions map[stri
 	f.catches = f.reads && broadHandler.MatchString(source)
 	f.any = count["execute"] > 0 || !slices.Contains([]string{"", "c", "internal", "sql", "plpgsql"}, f.Language) ||
 		f.draws && draws > len(constantDraw.FindAllString(source, -1))
+	f.any = f.any || (f.MayQuery && mayRunQueries(f.Function))
 	if count["insert"]+count["merge"] > 0 {
 		for _, match := range insertTarget.FindAllStringSubmatch(source, -1) {
 			for word := range wordsOf(match[1]) {
