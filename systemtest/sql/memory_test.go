@@ -72,6 +72,7 @@ func TestRowsCountAgainstTheBudget(t *testing.T) {
 		"select " + huge + " from users where id + 0 < 3 order by id",
 		"select " + large + " from users order by array[name]", // a window of each shard
 		"select " + huge + ", max(name) from users",
+		"select id from users order by array[name, repeat('x', 100000)]",
 		"copy (select " + huge + " from users where id + 0 = 1) to stdout",
 		"update users set visits = 1 where id + 0 = 1 returning " + huge,
 	} {

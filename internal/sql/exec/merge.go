@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/wire"
 )
@@ -156,10 +157,17 @@ func (m *merger) sort(keys *columnArrays) error {
 		return nil
 	}
 	var values [][]byte
+	held := m.holds
 	for i, c := range m.sorted {
 		window := wire.Int4(uint32(i))
 		for row := range c.unread {
 			values = append(m.keysOf(values[:0], row), window)
+			for _, key := range values {
+				held += len(key)
+			}
+			if err := m.Memory.Reserve(memory.Rows, copiesOfRows*held); err != nil {
+				return err
+			}
 			keys.add(values)
 		}
 	}
