@@ -140,6 +140,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		}
 		p.overdue = f.overdue
 		p.panics = f.panics
+		p.copies = newSequenceCopies(f)
 		fresh[name] = p
 	}
 	for name, old := range f.pools {

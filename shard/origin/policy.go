@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -62,19 +63,25 @@ func checkPolicies(
 		"or let the policy read only reference tables and rows of the same shard key", err
 }
 
-// codeCheck has, for each kind of change, why the code that it runs cannot be right on the shard.
-type codeCheck map[pgcatalog.Events]string
+// codeCheck has, for each kind of change, what the code that it runs needs beyond the shard.
+type codeCheck map[pgcatalog.Events]codeNeeds
+
+type codeNeeds struct {
+	refusal string      // why the code cannot be right on the shard
+	draws   []bind.Code // see sequenceCopies
+}
 
 var writeEvents = [...]pgcatalog.Events{pgcatalog.OnInsert, pgcatalog.OnUpdate, pgcatalog.OnDelete}
 
-// refusalOf returns why a write of that kind is refused, or nothing.
-func (c codeCheck) refusalOf(kind keyspace.OpKind) string {
+// needsOf returns those of a write of that kind.
+func (c codeCheck) needsOf(kind keyspace.OpKind) (all codeNeeds) {
 	for _, e := range writeEvents {
-		if eventsOf(kind)&events(e) != 0 && c[e] != "" {
-			return c[e]
+		if eventsOf(kind)&events(e) != 0 {
+			all.refusal = cmp.Or(all.refusal, c[e].refusal)
+			all.draws = append(all.draws, c[e].draws...)
 		}
 	}
-	return ""
+	return all
 }
 
 // codeCheckOf asks the shard once for each description of a table. That is not a part of describe, so that no load
@@ -96,11 +103,16 @@ func (p *pool) codeCheckOf(ctx context.Context, conn *pgx.Conn, t *table) (codeC
 	}
 	check := codeCheck{}
 	for _, e := range writeEvents {
+		var needs codeNeeds
+		if !home {
+			needs.draws = schema.SequencesOfTable(t.oid, e)
+		}
 		for _, code := range schema.CodeOfTable(t.oid, e) {
 			if code.Need == bind.NeedsAllRows || code.Need == bind.NeedsHome && !home {
-				check[e] = code.String() + ", which this shard lacks. " + code.Cure()
+				needs.refusal = code.String() + ", which this shard lacks. " + code.Cure()
 			}
 		}
+		check[e] = needs
 	}
 	t.code.Store(&check)
 	return check, nil

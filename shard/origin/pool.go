@@ -62,6 +62,7 @@ type pool struct {
 	schema                    *schemaCache
 	generated, tokensReported quietCheck
 	uniques                   uniqueState
+	copies                    *sequenceCopies
 
 	batchers  batchers
 	rowQueues rowQueues

@@ -72,7 +72,7 @@ func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, ne
 	}
 	var values []int64
 	var bound *int64
-	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+	err := f.askOfSequences(ctx, name, "usage", func(ctx context.Context, conn *pgx.Conn) error {
 		return blameStandby(name, pgpool.Confirmed(conn, func() error {
 			return f.ifRaised(name, conn, nextValuesSQL, func(sql string) error {
 				if strings.HasSuffix(sql, raisedSQL) {
@@ -110,7 +110,7 @@ left join pg_catalog.pg_class c on c.oid = q.seqrelid and c.relpersistence <> 't
 
 // DescribeSequence needs no right on the sequence, and waits for no lock on it.
 func (f *Fleet) DescribeSequence(ctx context.Context, name string, sequence uint32) (s SequenceInfo, err error) {
-	err = f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+	err = f.askOfSequences(ctx, name, "usage", func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, describeSequenceSQL, sequence).Scan(&s.Server, &s.Name, &s.Increment, &s.End)
 	})
 	return s, err
@@ -144,7 +144,7 @@ func (f *Fleet) ifRaised(name string, conn *pgx.Conn, sql string, queryRow func(
 // ColumnSequences returns the OIDs of the sequences that number the columns of a keyspace's table, by column.
 func (f *Fleet) ColumnSequences(ctx context.Context, name, table string) (map[string]uint32, error) {
 	sequences := map[string]uint32{}
-	err := f.askOfSequences(ctx, name, func(ctx context.Context, conn *pgx.Conn) error {
+	err := f.askOfSequences(ctx, name, "usage", func(ctx context.Context, conn *pgx.Conn) error {
 		var column string
 		var oid uint32
 		rows, _ := conn.Query(ctx, columnSequencesSQL, table) // ForEachRow returns the error
@@ -161,8 +161,8 @@ func (f *Fleet) ColumnSequences(ctx context.Context, name, table string) (map[st
 	return sequences, err
 }
 
-// askOfSequences keeps the errors that concern one sequence from counting against the shard.
-func (f *Fleet) askOfSequences(ctx context.Context, name string, ask work) error {
+// askOfSequences keeps the errors that concern one sequence from counting against the shard. ask needs that right.
+func (f *Fleet) askOfSequences(ctx context.Context, name, right string, ask work) error {
 	p, err := f.pool(name)
 	if err != nil {
 		return err
@@ -173,7 +173,7 @@ func (f *Fleet) askOfSequences(ctx context.Context, name string, ask work) error
 		pg, ok := errors.AsType[*pgconn.PgError](err)
 		switch {
 		case ok && pg.Code == "42501":
-			refusal = fmt.Errorf("shard %s: %s: grant usage on it to %s", name, pg.Message, quote(conn.Config().User))
+			refusal = fmt.Errorf("shard %s: %s: grant %s on it to %s", name, pg.Message, right, quote(conn.Config().User))
 		case ok && (pg.Code[:2] == "22" || pg.Code[:2] == "42" || pg.Code == "XX000"): // used up, or dropped
 			refusal = fmt.Errorf("shard %s: %s", name, pg.Message)
 		default:

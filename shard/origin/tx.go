@@ -144,7 +144,13 @@ func (t *Tx) abort() {
 // start builds the statement if there is none, and sends the transaction. On error the session has been released.
 func (t *Tx) start() error {
 	for {
-		if err := t.build(t.rebuilds > 0); err != nil {
+		switch err := t.build(t.rebuilds > 0); {
+		case errors.Is(err, errUncompared):
+			if err := t.compareSequences(); err != nil {
+				return err
+			}
+			continue
+		case err != nil:
 			if err := t.retrySession(err); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -56,6 +57,7 @@ type write struct {
 	settled   bool           // the last refresh has found the table as it was
 	aliases   []keyspace.Key // the row's keys in other keyspaces
 	included  []keyspace.Key // see Tx.Include
+	draws     []bind.Code    // the code of the last build that draws from sequences
 
 	// Of the transaction that has been sent.
 	pipeline  *pipeline
@@ -102,8 +104,14 @@ func (w *write) build(refresh bool) error {
 		if err != nil {
 			return err
 		}
+		needs := code.needsOf(w.op.Kind)
+		w.draws = needs.draws
+		repeats, err := w.pool.copies.refusalOf(w.draws)
+		if err != nil {
+			return err
+		}
 		s, err := newStatement(t, w.op)
-		if reason := code.refusalOf(w.op.Kind); reason != "" {
+		if reason := cmp.Or(needs.refusal, repeats); reason != "" {
 			err = w.pool.refusal(t, reason)
 		}
 		switch {

@@ -204,12 +204,24 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 	numbers := fires("before update on item", `begin new.n := nextval('number'); return new; end`)
 	a.with(t, "a trigger that draws from a sequence", numbers, dropTrigger, func(a *accounts) {
 		a.refuses("the sequence public.number", "update item set peer = 1 where acct = {B}")
+		set := func(acct string) error {
+			key := a.keys.Replace("item:"+acct+":") + a.exec("select min(id) from item where acct = "+acct)
+			return a.First().Client.Set(a.Context(), key, "1", 0).Err()
+		}
+		rig.Eventually(a, func() error {
+			if err := set("{B}"); err == nil || !strings.Contains(err.Error(), "the sequence public.number") {
+				return fmt.Errorf("a Redis write gives %v", err)
+			}
+			return nil
+		})
+		rig.Must(a, set("{A}"))
 		a.exec("/* ringside: shard=s1 */ alter sequence number increment 16 restart 101")
 		a.exec("/* ringside: shard=s2 */ alter sequence number increment 16 restart 102")
 		rig.Eventually(a, func() error {
 			_, err := a.port.try("update item set peer = 1")
 			return err
 		})
+		rig.Eventually(a, func() error { return set("{B}") })
 		a.want("t", "select count(distinct n) = count(*) from item")
 	})
 	sets := fires("after update on acct", `begin perform set_config('app.last', new.id::text, true); return null; end`)

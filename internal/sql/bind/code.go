@@ -239,6 +239,13 @@ func (s *Schema) CodeOfTable(oid uint32, events pgcatalog.Events) []Code {
 	return w.Needs
 }
 
+// SequencesOfTable returns the needs for sequences that a write of a table has beyond those of its own serial columns.
+func (s *Schema) SequencesOfTable(oid uint32, events pgcatalog.Events) []Code {
+	w := codeWalk{schema: s}
+	w.change(change{s.relationByOID(oid), Change{Events: events}}, true)
+	return slices.DeleteFunc(w.Needs, func(c Code) bool { return c.Need != NeedsSequence })
+}
+
 // indirectName is a text by which a statement may call a function without naming it, such as that of an operator.
 type indirectName []byte
 

@@ -15,7 +15,7 @@ func isCode(f check.Finding) bool { return f.Kind == check.Code || f.Kind == che
 func (in *Inspector) codeFaults(ctx context.Context, t *topology.Topology, found []check.Finding) (faults []Fault) {
 	var drawn []string
 	for _, f := range found {
-		if f.Kind == check.DrawsNumbers && len(in.SQLUsers()) > 0 && !slices.Contains(drawn, f.Object) {
+		if f.Kind == check.DrawsNumbers && !slices.Contains(drawn, f.Object) {
 			drawn = append(drawn, f.Object)
 		}
 	}
