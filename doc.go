@@ -17,6 +17,7 @@
 //	6  sidecar/pgwire/internal/commit   commits that invalidate, on one shard or on several
 //	   sidecar/pgwire/internal/listen   LISTEN: sessions that many clients share
 //	   sidecar/pgwire/internal/sequences ids for new rows; currval and lastval
+//	   sidecar/pgwire/internal/ddl      DDL on all shards: review, fences, audit
 //	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
 //	   sidecar/internal/restorepoint one consistent restore point on all servers
 //	   sidecar/internal/reconcile  health of cache servers, phases of a ring change

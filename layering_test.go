@@ -143,12 +143,15 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/sequences": {6, append([]string{
 			"shard", "sidecar/topology", "internal/check", "internal/evloop", "internal/ids", "internal/sql/exec", "internal/sql/plan",
 		}, onSessions...), partOfTxn},
+		"sidecar/pgwire/internal/ddl": {6, append([]string{
+			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "internal/check", "internal/tabletoken", "internal/sql/exec", "internal/sql/plan",
+		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/scripted": {beside, append([]string{"internal/evloop", "internal/pgpool", "internal/rig"}, onSessions...),
 			"the tests of a transaction's parts import it, so it imports none of them"},
 		"sidecar/pgwire/internal/txn": {7, append([]string{
-			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
+			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/ddl", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
-			"internal/check", "internal/tabletoken", "sidecar/pgwire/internal/deadlock",
+			"sidecar/pgwire/internal/deadlock",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",

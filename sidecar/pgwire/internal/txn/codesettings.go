@@ -9,6 +9,7 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/ddl"
 )
 
 // This file follows the settings that functions, triggers and views change. The schema tells their names, for which
@@ -25,11 +26,11 @@ func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 		sets = sets.With(c.sessionCode)
 	}
 	for _, name := range route.Missing {
-		if !s.HasTemporary(name) && !c.m.code.absent[name] && len(tx.settings.missing) < maxRouted {
+		if !s.HasTemporary(name) && !c.m.code.absent[name] && len(tx.settings.missing) < ddl.MaxRouted {
 			tx.settings.missing = append(tx.settings.missing, name)
 		}
 	}
-	if tx.ddl.possible && !effects.Has(bind.Alters) {
+	if tx.ddl.Possible() && !effects.Has(bind.Alters) {
 		tx.settings.ranNewCode = true
 	}
 	if !sets.Any() {
@@ -101,7 +102,7 @@ func (tx *Transaction) reviewCode(s *Session) {
 		}
 		return
 	}
-	overflowed := len(tx.routed.statements) == maxRouted && schema != tx.schema
+	overflowed := tx.routed.Overflowed() && schema != tx.schema
 	// The names of PREPARE are of an earlier transaction, and a FunctionCall has none.
 	unlisted := overflowed || tx.effects.Has(bind.Executes) || tx.last == functionCall.Plan
 	var sets bind.SettingChanges
@@ -114,7 +115,7 @@ func (tx *Transaction) reviewCode(s *Session) {
 		sets = sets.With(bind.SettingChanges{Names: schema.SettingChangesOnDDL().Names})
 	}
 	if schema != tx.schema || hadMissing {
-		for _, st := range tx.routed.statements {
+		for _, st := range tx.routed.Statements() {
 			was, _ := st.SettingChanges(tx.schema)
 			is, missing := st.SettingChanges(schema)
 			// noteCodeSettings has dealt with what was known.

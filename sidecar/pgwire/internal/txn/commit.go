@@ -11,6 +11,7 @@ import (
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/topology"
 )
 
@@ -41,13 +42,9 @@ func (tx *Transaction) commit(chain bool) error {
 	}
 	tx.committing = true
 	if tx.effects.Has(bind.Alters) {
-		if err := tx.watchMigration(tx.sessions()...); err != nil { // before the transaction holds any view
+		if err := tx.reviewDDL(); err != nil {
 			return err
 		}
-		if err := tx.ddl.beforeCommit(tx); err != nil {
-			return tx.explainRefusal(tx.current, err)
-		}
-		tx.poisonCatalog()
 	}
 	beginNext, err := tx.settleBeforeOthers(chain)
 	if err != nil {
@@ -113,7 +110,7 @@ func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	}
 	for i := range result.Invalidated {
 		on := &result.Invalidated[i]
-		tx.migration.noteFlushed(on.Shard, &on.Report, tx.m.deps.Keyspaces)
+		tx.ddl.NoteFlushed(on.Shard, &on.Report, tx.m.deps.Keyspaces)
 		tx.ack.Include(&on.Report)
 	}
 	if result.TwoPhases {
@@ -199,14 +196,14 @@ func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
 func (c commitChecks) DrawnIDs() error      { return c.tx.ids.check(c.tx) }
 
 func (c commitChecks) WithoutGate(shard string, undo *string) error {
-	if *undo != "" && c.tx.routed.outdated { // a fence spares a session that is in the gate
-		return errFenced(shard)
+	if *undo != "" && c.tx.routed.Outdated() { // a fence spares a session that is in the gate
+		return ddl.FencedOn(shard)
 	}
 	return c.tx.c.batch.watch.checkAfterGate(undo)
 }
 
 func (c commitChecks) BeforeCommit(shard string) error {
-	return c.tx.watchMigration(onShard(c.tx.sessions(), shard))
+	return c.tx.ddl.WatchMigration(c.tx.ddlEnv(), shard)
 }
 
 // commitSession implements commit.Session.

@@ -134,7 +134,7 @@ func (x controller) rollbackTo() error {
 		s.undone = true
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
-	x.ddl.forget()
+	x.ddl.Forget()
 	x.settings.literals.undo()
 	x.settings.resetsAll = false
 	x.c.watchdog.note(nil)

@@ -8,7 +8,8 @@
 //	Transaction  the sessions of one transaction, and the prelude that keeps them alike
 //	Session      a pooled backend with what it has in it, and its part of the present transaction
 //
-// Package commit commits a transaction.
+// The sibling packages commit, ddl, listen and sequences own their state, and know none of these types. The files of
+// the same names here give them their facts and sessions.
 //
 // Everything belongs to the event loop, and is called by the client's task unless noted.
 //

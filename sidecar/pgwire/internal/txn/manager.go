@@ -18,6 +18,7 @@ import (
 	"ringside/sidecar/internal/sqlstats"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sequences"
@@ -78,7 +79,7 @@ type Shards interface {
 type Manager struct {
 	Pools     *sqlpool.Pools[*Session]
 	Schemas   *schemas.Source // any goroutine
-	Fences    *Fences
+	Fences    *ddl.Fences
 	LockWaits *LockWaits
 
 	cfg  Config
@@ -89,6 +90,7 @@ type Manager struct {
 	types     *backend.Types
 	shared    exec.Shared
 	greetings greetings
+	ddl       *ddl.Deps
 	committer *commit.Committer
 	code      codeVersions
 	apart     sequences.Apart
@@ -111,7 +113,8 @@ func NewManager(cfg Config, deps Deps) *Manager {
 	m.apart = sequences.Apart{}
 	m.sequences = sequences.New(deps.Runner, deps.IDs, cfg.QueryWait)
 	m.relays = newRelays(m)
-	m.Fences = &Fences{m: m, words: map[string][]string{}, watched: map[string][]string{}}
+	m.Fences = ddl.NewFences(deps.Runner, deps.Schemas.Expire)
+	m.ddl = newDDLDeps(deps)
 	m.LockWaits = &LockWaits{m: m}
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,

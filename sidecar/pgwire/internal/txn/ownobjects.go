@@ -46,7 +46,7 @@ func (tx *Transaction) refuseOwnObjects(own *plan.OwnObjects, schema *bind.Schem
 
 // mayHaveOwnRelations reports whether a name may stand for a relation that only the client's sessions see.
 func (tx *Transaction) mayHaveOwnRelations() bool {
-	return tx.ddl.ran || tx.effects.Has(bind.SessionState) ||
+	return tx.ddl.Ran() || tx.effects.Has(bind.SessionState) ||
 		slices.ContainsFunc(tx.c.held, func(s *Session) bool { return len(s.temporary) > 0 })
 }
 

@@ -10,6 +10,7 @@ import (
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/ddl"
 )
 
 var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
@@ -18,8 +19,8 @@ var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
 // statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.
 func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
 	c, tx := r.c, r.c.tx
-	p, err := tx.ddl.follow(tx, st, p, &r.route)
-	var audit *audit
+	p, err := tx.ddl.Follow(tx.ddlEnv(), st, p, &r.route)
+	var audit *ddl.Audit
 	if err == nil {
 		p, audit, err = r.judgeCode(s, st, p)
 	}
@@ -75,15 +76,20 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	if err := s.refusePolicies(p.Policies); err != nil {
 		return err
 	}
-	if tx.routed.outdated { // while the statement waited for its session
-		return errFenced(s.Shard())
+	if tx.routed.Outdated() { // while the statement waited for its session
+		return ddl.FencedOn(s.Shard())
 	}
 	if !tx.locksBeforeSnapshot(st.Plan) { // the statements that use the table have checks of their own
 		s.Check(p)
 	}
-	tx.audits.begin(s, st, arguments, audit)
+	tx.audits.Begin(s.Backend, st, arguments, audit)
 	c.m.deps.Counts.Queries++
 	return nil
+}
+
+// BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
+func (s *Session) BeforeExecute(st *exec.Statement) {
+	s.client.tx.audits.BeforeExecute(s.Backend, st)
 }
 
 // SendPostamble sends what must follow a statement in its session.
@@ -91,7 +97,7 @@ func (s *Session) SendPostamble(st *exec.Statement) error {
 	if st.Plan.Effects.Has(bind.Unlocks) {
 		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))
 	}
-	return s.client.tx.audits.end(s, st)
+	return s.client.tx.endAudit(s, st)
 }
 
 // noteEffects adds what the last located statement may do to its transaction.

@@ -1,17 +1,14 @@
 package txn
 
 import (
-	"context"
 	"slices"
 	"time"
 
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
-	"ringside/internal/tabletoken"
-	"ringside/shard/origin"
 )
 
-// This file has what the cache of results must know of a client, and ends the token of the catalogs after DDL.
+// This file has what the cache of results must know of a client.
 
 // Role returns the role that the client has logged in as.
 func (c *Client) Role() string { return c.User }
@@ -64,36 +61,4 @@ func (c *Client) AskHome(question *wire.Statement) ([]byte, error) {
 		return nil, err
 	}
 	return rows[0][0], nil
-}
-
-// poisonCatalog precedes the commit of DDL, so that no result is served or stored until endCatalog. Otherwise:
-//
-//  1. The DDL makes a view read table B, and commits.
-//  2. A reader that has judged the old view gets B's rows, and stores them without B's token.
-//  3. Another client's write of B is acknowledged, and the next reader is given those rows.
-//
-// If the poison fails, the DDL counts as made outside ringside until it is acknowledged.
-func (tx *Transaction) poisonCatalog() {
-	t, poison := tx.m.topology(), tx.m.deps.PoisonEarly
-	if !tx.ddl.possible || tx.ddl.lift != nil || poison == nil || !t.CachesResults() {
-		return
-	}
-	var report origin.Report
-	report.EndToken(tabletoken.Catalog)
-	tx.c.task.Offload(func(ctx context.Context) { _, tx.ddl.lift = poison(ctx, t.Home(), &report) })
-}
-
-// endCatalog follows DDL. From the acknowledgement on, no sidecar serves a result from before it.
-func (tx *Transaction) endCatalog() (err error) {
-	if end := tx.m.deps.EndCatalog; end != nil {
-		var report origin.Report
-		tx.c.task.Offload(func(ctx context.Context) {
-			if tx.ddl.lift != nil {
-				tx.ddl.lift()
-			}
-			err = end(ctx, &report)
-		})
-		tx.ack.Include(&report)
-	}
-	return err
 }

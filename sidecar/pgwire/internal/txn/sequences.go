@@ -111,7 +111,7 @@ func (tx *Transaction) endDraws() {
 func (tx *Transaction) requireApart(needs []bind.Code) error {
 	var read sequences.ReadCatalogs
 	if tx.m.deps.ReadCatalogs != nil {
-		read = tx.readCommitted
+		read = tx.ddlEnv().ReadCommitted
 	}
 	return tx.m.apart.Require(needs, tx.m.topology(), tx.m.now(), read)
 }

@@ -218,7 +218,8 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 	}
 	tx := l.client.tx
 	if tx != nil && tx.committing && string(text) == commit.AlteredNotice {
-		tx.effects, tx.ddl.possible = tx.effects|bind.Alters, true
+		tx.effects |= bind.Alters
+		tx.ddl.NoteAtCommit()
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
 	if l.TakeNotice(state, text, detail, routine) {

@@ -13,6 +13,7 @@ import (
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/topology"
 )
 
@@ -58,10 +59,9 @@ type Transaction struct {
 	ids            drawnIDs
 	survey         survey
 	settings       settingsChange
-	ddl            schemaChange
-	migration      migration // nil unless DDL is about to commit, or has
-	routed         routed
-	audits         audits
+	ddl            ddl.Change
+	routed         ddl.Routed
+	audits         ddl.Audits
 	ack            commit.Acknowledgement
 }
 
@@ -229,7 +229,7 @@ func (tx *Transaction) end() (err error) {
 	}
 	tx.detach()
 	tx.endDraws()
-	err = cmp.Or(err, tx.ddl.afterEnd(tx))
+	err = cmp.Or(err, tx.endDDL())
 	if len(c.held) == 0 {
 		c.forgetSessionState()
 	}
@@ -237,9 +237,7 @@ func (tx *Transaction) end() (err error) {
 	c.watchdog.end()
 	c.front.TransactionEnded()
 	ack := tx.ack
-	clear(tx.routed.statements)
-	clear(tx.routed.unwatched)
-	*tx = Transaction{routed: routed{statements: tx.routed.statements[:0], unwatched: tx.routed.unwatched[:0]}}
+	*tx = Transaction{routed: tx.routed.Recycled()}
 	m.spares.Put(tx)
 	ack.Await(&c.task, m.now)
 	return err

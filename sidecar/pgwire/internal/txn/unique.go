@@ -14,6 +14,7 @@ import (
 	"ringside/internal/unique"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
+	"ringside/sidecar/pgwire/internal/ddl"
 )
 
 // This file runs a statement whose rows may conflict with rows of other shards. Package unique has the protocol.
@@ -71,8 +72,8 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 		return nil, false
 	}
 	// The schema lacks what the transaction's own DDL has made.
-	unknown, standing := tx.ddl.ran || tx.ddl.possible || tx.settings.pathStale, tx.standingOverride()
-	unknown = unknown || tx.routed.watched
+	unknown, standing := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale, tx.standingOverride()
+	unknown = unknown || tx.routed.Watched()
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
 		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
 	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
@@ -90,7 +91,7 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 		return nil, false
 	}
 	need.filled = slices.Clone(need.filled)
-	return &UniqueWatch{uniqueNeed: need, st: st.Plan, maySkip: tx.routed.watched && hasWord(st, "nothing")}, false
+	return &UniqueWatch{uniqueNeed: need, st: st.Plan, maySkip: tx.routed.Watched() && hasWord(st, "nothing")}, false
 }
 
 // ConfirmAlone has the shard confirm that it owns all rows. See unique.Scope.Alone.
@@ -276,7 +277,7 @@ func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected 
 		}
 		return cmp.Or(w.restateWait(yield.Outcome(), false), errYielded(yield))
 	case violation != nil && w.maySkip && w.proposed == nil:
-		return cmp.Or(w.undo(), errFenced(w.scope.Topology.Home()))
+		return cmp.Or(w.undo(), ddl.FencedOn(w.scope.Topology.Home()))
 	case violation != nil && (w.proposed == nil || !w.proposed.Decides(violation)):
 		return w.refuse(violation)
 	case violation == nil && !errors.Is(err, unique.ErrStrays):

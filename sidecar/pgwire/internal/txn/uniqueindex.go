@@ -2,8 +2,6 @@ package txn
 
 import (
 	"cmp"
-	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"strings"
@@ -19,7 +17,7 @@ import (
 // rows; here they are compared with those of the others. No write may come between that and the first probe:
 //
 //   - The table's trigger is committed with the index, and stops any write of the Redis port.
-//   - A fence (fences.go) stops the SQL statements that were routed by a schema without the index.
+//   - A fence (ddl/fences.go) stops the SQL statements that were routed by a schema without the index.
 
 // newIndexes is the work on them after one statement, or before the commit.
 type newIndexes struct {
@@ -48,9 +46,7 @@ func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
 		words = append(words, tx.schema.WordsOfWriters(table)...)
 	}
 	if len(words) > 0 {
-		tx.ddl.fence = cmp.Or(tx.ddl.fence, rand.Text())
-		m := fenceMessage{ID: tx.ddl.fence, Watched: words}
-		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, m) })
+		tx.ddl.WatchWriters(tx.ddlEnv(), words)
 	}
 }
 
@@ -68,7 +64,7 @@ func hasWord(st *exec.Statement, words ...string) bool {
 func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	n := tx.newIndexes()
 	switch {
-	case n == nil || !tx.ddl.namedSharded || !tx.ddl.possible:
+	case n == nil || !tx.ddl.NamedSharded() || !tx.ddl.Possible():
 		return nil
 	case tx.open():
 		_, err := n.compareOwn()
@@ -115,8 +111,7 @@ func (n *newIndexes) compareCommitted() error {
 	indexes, err := n.adopt(false)
 	if indexes = slices.DeleteFunc(indexes, n.known); len(indexes) > 0 {
 		n.fence(indexes)
-		lifted := fenceMessage{ID: tx.ddl.fence}
-		tx.c.task.Offload(func(ctx context.Context) { tx.m.Fences.broadcast(ctx, lifted) })
+		tx.ddl.LiftFence(tx.ddlEnv())
 	}
 	for _, index := range indexes {
 		if err = n.compare(index); err == nil {
@@ -161,7 +156,7 @@ func (n *newIndexes) compare(index unique.Index) error {
 	var moves sqlerr.Retry
 	for {
 		found, err := n.scope.FindDuplicate(&n.caller, index)
-		if found != nil && n.tx.ddl.catches {
+		if found != nil && n.tx.ddl.Catches() {
 			return errUncaught(found.Violation)
 		} else if found != nil {
 			return buildError(found.Violation, n.tx.current.maySee(found.Violation))
@@ -189,6 +184,6 @@ func (n *newIndexes) fence(indexes []unique.Index) {
 		}
 	}
 	if len(words) > 0 && !n.scope.Alone() {
-		tx.setFence(words, true)
+		tx.ddl.SetFence(tx.ddlEnv(), words, true)
 	}
 }

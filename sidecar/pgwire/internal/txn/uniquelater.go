@@ -43,7 +43,7 @@ func (tx *Transaction) checkUniqueAtCommit() error {
 			return err
 		}
 	}
-	if err := tx.checkKept(true); err != nil || !tx.ddl.possible {
+	if err := tx.checkKept(true); err != nil || !tx.ddl.Possible() {
 		return err
 	}
 	return tx.announceIndexes()

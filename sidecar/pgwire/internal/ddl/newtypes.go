@@ -1,4 +1,4 @@
-package txn
+package ddl
 
 import (
 	"context"
@@ -21,17 +21,17 @@ type newTypes struct {
 }
 
 // share precedes a statement of a transaction that has run DDL on all shards, and has made the schema own.
-func (n *newTypes) share(tx *Transaction, own *bind.Schema, p exec.Placement) error {
-	if n.asOf == own || p.Shard == tx.m.topology().Home() && p.Method == plan.NoMethod {
+func (n *newTypes) share(env Env, own *bind.Schema, p exec.Placement) error {
+	if n.asOf == own || p.Shard == env.Topology.Current().Home() && p.Method == plan.NoMethod {
 		return nil
 	}
-	sessions, err := tx.everyShard()
+	sessions, err := env.everyShard()
 	if err != nil {
 		return err
 	}
 	values, err := describeIn(sessions, userTypesStatement)
 	types := make([]*backend.UncommittedTypes, len(sessions))
-	tx.c.task.Offload(func(context.Context) {
+	env.Task.Offload(func(context.Context) {
 		for i := 1; i < len(sessions) && err == nil; i++ {
 			types[i], err = backend.NewUncommittedTypes(values[0][0], values[i][0])
 		}

@@ -1,4 +1,4 @@
-package txn
+package ddl
 
 import (
 	"context"
@@ -6,11 +6,13 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/sql/bind"
+	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
+
+// This file invalidates the cached rows and results that DDL has changed.
 
 // migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
 // from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
@@ -24,33 +26,32 @@ type shardMigration struct {
 	flushed map[string]bool   // the keyspaces, by name, that the commit has flushed already
 }
 
-// watchMigration precedes a statement that commits in the sessions, which must not be sent after an error. It does
+// WatchMigration precedes a statement that commits on the shards, which must not be sent after an error. It does
 // nothing unless the transaction is known to have run DDL, and may be repeated.
-func (tx *Transaction) watchMigration(sessions ...*Session) (err error) {
-	deps := &tx.m.deps
-	if !tx.effects.Has(bind.Alters) || deps.Fingerprints == nil || len(deps.Keyspaces.Keyspaces()) == 0 {
+func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
+	if !env.Alters || env.Fingerprints == nil || len(env.Keyspaces.Keyspaces()) == 0 {
 		return nil
 	}
-	for _, s := range sessions {
-		name := s.Shard()
-		if tx.migration[name] != nil {
+	for _, name := range shards {
+		if c.migration[name] != nil {
 			continue
 		}
 		on := &shardMigration{flushed: map[string]bool{}}
-		if tx.c.task.Offload(func(ctx context.Context) { on.before, err = deps.Fingerprints(ctx, name) }); err != nil {
+		env.Task.Offload(func(ctx context.Context) { on.before, err = env.Fingerprints(ctx, name) })
+		if err != nil {
 			return fmt.Errorf("reading the definitions of the cached tables: %w", err)
 		}
-		if tx.migration == nil {
-			tx.migration = migration{}
+		if c.migration == nil {
+			c.migration = migration{}
 		}
-		tx.migration[name] = on
+		c.migration[name] = on
 	}
 	return nil
 }
 
-// noteFlushed takes a shard's report that the row service has invalidated.
-func (m migration) noteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
-	if on := m[name]; on != nil {
+// NoteFlushed takes a shard's report that the row service has invalidated.
+func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
+	if on := c.migration[name]; on != nil {
 		for _, ks := range keyspaces.Keyspaces() {
 			if _, all := report.Keys(ks, origin.ReporterOf(ks)); all {
 				on.flushed[ks.Name] = true
@@ -85,7 +86,37 @@ func (m migration) flush(ctx context.Context, deps *Deps) error {
 }
 
 // finishMigration runs flush for the transaction that has ended.
-func (tx *Transaction) finishMigration() (err error) {
-	tx.c.task.Offload(func(ctx context.Context) { err = tx.migration.flush(ctx, &tx.m.deps) })
+func (c *Change) finishMigration(env Env) (err error) {
+	env.Task.Offload(func(ctx context.Context) { err = c.migration.flush(ctx, env.Deps) })
 	return err
+}
+
+// PoisonCatalog precedes the commit of DDL, so that no result is served or stored until endCatalog. Otherwise:
+//
+//  1. The DDL makes a view read table B, and commits.
+//  2. A reader that has judged the old view gets B's rows, and stores them without B's token.
+//  3. Another client's write of B is acknowledged, and the next reader is given those rows.
+//
+// If the poison fails, the DDL counts as made outside ringside until it is acknowledged.
+func (c *Change) PoisonCatalog(env Env) {
+	t, poison := env.Topology.Current(), env.Poison
+	if !c.possible || c.lift != nil || poison == nil || !t.CachesResults() {
+		return
+	}
+	var report origin.Report
+	report.EndToken(tabletoken.Catalog)
+	env.Task.Offload(func(ctx context.Context) { c.lift = poison(ctx, t.Home(), &report) })
+}
+
+// endCatalog follows DDL. From the acknowledgement on, no sidecar serves a result from before it.
+func (c *Change) endCatalog(env Env) (report origin.Report, err error) {
+	if end := env.EndCatalog; end != nil {
+		env.Task.Offload(func(ctx context.Context) {
+			if c.lift != nil {
+				c.lift()
+			}
+			err = end(ctx, &report)
+		})
+	}
+	return report, err
 }

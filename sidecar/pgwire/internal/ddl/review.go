@@ -1,4 +1,4 @@
-package txn
+package ddl
 
 import (
 	"cmp"
@@ -37,23 +37,24 @@ type review struct {
 }
 
 // remember reads the home shard's tables as they are committed, unless it has.
-func (r *review) remember(tx *Transaction) (err error) {
+func (r *review) remember(env Env) (err error) {
 	if r.before == nil {
-		r.before, err = tx.committedTables(tx.m.topology().Home())
+		r.before, err = env.committedTables(env.Topology.Current().Home())
 	}
 	return err
 }
 
-// judge returns 0A000 if the transaction's DDL must not commit. own is the schema that it has made.
-func (r *review) judge(tx *Transaction, own *bind.Schema) error {
-	if err := cmp.Or(r.remember(tx), r.judgeCode(tx, own)); err != nil {
+// judge returns 0A000 if the transaction's DDL must not commit. own is the schema that it has made, and hidden says
+// that code has run some of the DDL.
+func (r *review) judge(env Env, own *bind.Schema, hidden bool) error {
+	if err := cmp.Or(r.remember(env), r.judgeCode(env, own)); err != nil {
 		return err
 	}
-	sessions, err := tx.everyShard()
+	sessions, err := env.everyShard()
 	if err != nil {
 		return err
 	}
-	after, err := tx.uncommittedTables(sessions)
+	after, err := env.uncommittedTables(sessions)
 	if err != nil {
 		return err
 	}
@@ -63,20 +64,20 @@ func (r *review) judge(tx *Transaction, own *bind.Schema) error {
 				s.Post(guardTableStatement, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)))
 			}
 		}
-		if after, err = tx.uncommittedTables(sessions); err != nil {
+		if after, err = env.uncommittedTables(sessions); err != nil {
 			return err
 		}
 	}
-	if err := r.report(tx, check.Migrated(r.before, after[0])); err != nil {
+	if err := r.report(env, check.Migrated(r.before, after[0])); err != nil {
 		return err
 	}
 	for _, other := range after[1:] {
-		if err := r.compare(tx, after[0], other); err != nil {
+		if err := r.compare(env, after[0], other); err != nil {
 			return err
 		}
 	}
-	if tx.ddl.hidden {
-		if err := r.compareDefinitions(tx, sessions); err != nil {
+	if hidden {
+		if err := r.compareDefinitions(env, sessions); err != nil {
 			return err
 		}
 	}
@@ -90,55 +91,51 @@ func refuseMigration(cure, format string, args ...any) error {
 }
 
 // judgeCode refuses code that writes which work now would be refused for.
-func (r *review) judgeCode(tx *Transaction, own *bind.Schema) error {
-	added := check.AddedCode(tx.schema.Code(), own.Code())
+func (r *review) judgeCode(env Env, own *bind.Schema) error {
+	added := check.AddedCode(env.Schema.Code(), own.Code())
 	if len(added) > 0 { // the schema may lack code that was just made directly on the shards
-		if err := tx.c.reloadSchema(); err != nil {
+		if err := env.Client.ReloadSchema(); err != nil {
 			return err
 		}
-		added = check.AddedCode(cmp.Or(tx.m.Schemas.Current(tx.m.topology()), tx.schema).Code(), added)
+		added = check.AddedCode(cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema).Code(), added)
 	}
 	for _, c := range added {
 		switch {
 		case c.Need == bind.NeedsOneShard:
-			tx.warn(c.Cure(), "statements on several shards will be refused, because %s", c)
-		case c.Need != bind.NeedsSequence || tx.requireApart([]bind.Code{c}) != nil:
+			env.warn(c.Cure(), fmt.Sprint("statements on several shards will be refused, because ", c))
+		case c.Need != bind.NeedsSequence || env.Client.RequireApart(c) != nil:
 			return refuseMigration(c.Cure(), "%s", c)
 		}
 	}
 	return nil
 }
 
-func (tx *Transaction) warn(hint, format string, args ...any) {
-	tx.c.batch.Out.WriteReport("WARNING", sqlerr.Refuse("01000", hint, format, args...))
-}
-
 // report returns the error for the first finding that refuses a migration. If there is none, it warns of each.
-func (r *review) report(tx *Transaction, found []check.Finding) error {
+func (r *review) report(env Env, found []check.Finding) error {
 	if i := slices.IndexFunc(found, check.Finding.RefusesMigration); i >= 0 {
 		return refuseMigration(found[i].MigrationCure(), "%s", found[i].Message)
 	}
 	for _, f := range found {
-		tx.warn(f.MigrationCure(), "%s", f.Message)
+		env.warn(f.MigrationCure(), f.Message)
 	}
 	return nil
 }
 
 // compare refuses new differences between the tables of the home shard and another.
-func (r *review) compare(tx *Transaction, home, other *check.Placed) error {
+func (r *review) compare(env Env, home, other *check.Placed) error {
 	found := check.Differences(home.Shard, other.Shard, home.Layout)
 	if len(found) == 0 {
 		return nil
 	}
-	was, err := tx.committedTables(other.Name)
+	was, err := env.committedTables(other.Name)
 	if err != nil {
 		return err
 	}
-	return r.report(tx, check.Added(check.Differences(r.before.Shard, was.Shard, r.before.Layout), found))
+	return r.report(env, check.Added(check.Differences(r.before.Shard, was.Shard, r.before.Layout), found))
 }
 
 // compareDefinitions follows DDL inside code, which may have taken another path on each shard.
-func (r *review) compareDefinitions(tx *Transaction, sessions []*Session) error {
+func (r *review) compareDefinitions(env Env, sessions []*backend.Backend) error {
 	values, err := describeIn(sessions, sharedDefinitionsStatement)
 	if err != nil {
 		return err
@@ -147,11 +144,12 @@ func (r *review) compareDefinitions(tx *Transaction, sessions []*Session) error 
 		differing, err := check.DifferingDefinitions(values[0][0], values[i+1][0])
 		if err != nil {
 			return err
-		} else if len(differing) == 0 {
+		}
+		if len(differing) == 0 {
 			continue
 		}
-		home, homeErr := tx.readCommitted(sessions[0].Shard(), sharedDefinitionsSQL)
-		other, otherErr := tx.readCommitted(s.Shard(), sharedDefinitionsSQL)
+		home, homeErr := env.ReadCommitted(sessions[0].Shard(), sharedDefinitionsSQL)
+		other, otherErr := env.ReadCommitted(s.Shard(), sharedDefinitionsSQL)
 		if err := cmp.Or(homeErr, otherErr); err != nil {
 			return err
 		}
@@ -168,13 +166,13 @@ func (r *review) compareDefinitions(tx *Transaction, sessions []*Session) error 
 }
 
 // findStrayRows searches tables whose rows no guard has checked.
-func (r *review) findStrayRows(sessions []*Session, tables []check.Sharded) error {
+func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Sharded) error {
 	for _, table := range tables {
 		for _, s := range sessions {
 			s.TakeRows()
 			s.Run(strayRowStatement, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)), backend.Collect)
 		}
-		if err := settleAll(sessions); err != nil {
+		if err := backend.SettleAll(sessions); err != nil {
 			return err
 		}
 		for _, s := range sessions {
@@ -192,25 +190,10 @@ func (r *review) findStrayRows(sessions []*Session, tables []check.Sharded) erro
 	return nil
 }
 
-// everyShard returns the transaction's session on each shard, that on the home shard first.
-func (tx *Transaction) everyShard() ([]*Session, error) {
-	t := tx.m.topology()
-	home, err := tx.include(t.Home())
-	sessions := []*Session{home}
-	for _, other := range t.Shards {
-		if err == nil && other.Name != t.Home() {
-			var s *Session
-			s, err = tx.include(other.Name)
-			sessions = append(sessions, s)
-		}
-	}
-	return sessions, err
-}
-
-func (tx *Transaction) uncommittedTables(sessions []*Session) ([]*check.Placed, error) {
+func (env Env) uncommittedTables(sessions []*backend.Backend) ([]*check.Placed, error) {
 	values, err := describeIn(sessions, definitionsStatement, shardKeysStatement)
-	all, t := make([]*check.Placed, len(sessions)), tx.m.topology()
-	tx.c.task.Offload(func(context.Context) {
+	all, t := make([]*check.Placed, len(sessions)), env.Topology.Current()
+	env.Task.Offload(func(context.Context) {
 		for i := 0; i < len(all) && err == nil; i++ {
 			var keys map[uint32]string
 			if err = json.Unmarshal(values[i][1], &keys); err == nil {
@@ -224,27 +207,18 @@ func (tx *Transaction) uncommittedTables(sessions []*Session) ([]*check.Placed, 
 
 // committedTables takes the shard keys from the schema. To ask the shard for a key that was renamed would wait for the
 // transaction's own lock.
-func (tx *Transaction) committedTables(shard string) (placed *check.Placed, err error) {
-	definitions, err := tx.readCommitted(shard, pgcatalog.DefinitionsSQL)
+func (env Env) committedTables(shard string) (placed *check.Placed, err error) {
+	definitions, err := env.ReadCommitted(shard, pgcatalog.DefinitionsSQL)
 	if err != nil {
 		return nil, err
 	}
-	t, schema := tx.m.topology(), tx.schema
+	t, schema := env.Topology.Current(), env.Schema
 	keyOf := func(table *pgcatalog.Table) string {
 		r, _ := schema.Lookup(nil, table.Schema, table.Name)
 		return r.GuardedBy
 	}
-	tx.c.task.Offload(func(context.Context) { placed, err = placedTables(t, shard, definitions, keyOf) })
+	env.Task.Offload(func(context.Context) { placed, err = placedTables(t, shard, definitions, keyOf) })
 	return placed, err
-}
-
-// readCommitted has a session of the sidecar's own run a query of the catalogs.
-func (tx *Transaction) readCommitted(shard, sql string) (value []byte, err error) {
-	tx.c.task.Offload(func(ctx context.Context) { value, err = tx.m.deps.ReadCatalogs(ctx, shard, sql) })
-	if err != nil {
-		return nil, fmt.Errorf("reading the catalogs of shard %s: %w", shard, err)
-	}
-	return value, nil
 }
 
 // placedTables joins a shard's tables with the cluster's records, as routing does: a guard makes a table sharded too,
@@ -282,7 +256,7 @@ var describingStatements = struct{ before, after []*wire.Statement }{
 }
 
 // describeIn runs queries of one value each in several sessions, in one round trip. It sends no Sync.
-func describeIn(sessions []*Session, queries ...*wire.Statement) (values [][][]byte, err error) {
+func describeIn(sessions []*backend.Backend, queries ...*wire.Statement) (values [][][]byte, err error) {
 	for _, s := range sessions {
 		s.TakeRows()
 		for _, st := range describingStatements.before {
