@@ -31,6 +31,10 @@ type Audit struct {
 	hidden  bool // DDL would be of code that has not shown any
 	catches bool // see bind.CodeRun
 	repeat  exec.Request
+	// mayMisread says that its code may read one of the tables, and so fail for the lack of other shards' rows.
+	mayMisread bool
+	// showsDDL says that its code may have DDL, which scans tables too.
+	showsDDL bool
 }
 
 // Audits are those of a transaction's statements, which may be bound long before they run.
@@ -39,6 +43,8 @@ type Audits struct {
 	last *Audit // whose mark is the latest thing that any session has run
 	// cursors says that audited code has run on the home shard.
 	cursors bool
+	runs    []auditedRun // that may yet fail
+	failed  auditedRun   // the last one that has
 }
 
 type audited struct {
@@ -57,6 +63,9 @@ func NewAudit(st *exec.Statement, code *bind.CodeRun, method plan.Method, verdic
 	case !a.defines:
 		return nil
 	}
+	watches := verdict.Audit == exec.AuditSharded || verdict.Audit == exec.AuditHome
+	a.mayMisread = watches && (!code.Empty() || st.Plan.Effects.Has(bind.Executes))
+	a.showsDDL = code.Defines
 	a.hidden = !st.Plan.ChangesCatalogs()
 	a.catches = code.Catches || (st.Plan.IsBlock() && bind.CatchesViolations(string(st.SQL)))
 	return &a
@@ -76,6 +85,7 @@ func (as *Audits) MayHaveCursors() bool { return as.cursors }
 
 // Begin precedes the Bind of every statement. a may be nil.
 func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte, a *Audit) {
+	as.endRun()
 	as.last = nil
 	if a == nil {
 		delete(as.of, audited{s, st})
@@ -91,7 +101,7 @@ func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte
 	}
 	as.of[audited{s, st}], as.last = a, a
 	as.cursors = as.cursors || a.tables != nil
-	a.mark(s)
+	as.mark(s, a)
 }
 
 // arguments returns those of a function whose first parameter is sharded.
@@ -107,8 +117,11 @@ func (a *Audit) mark(s *backend.Backend) {
 // BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
 func (as *Audits) BeforeExecute(s *backend.Backend, st *exec.Statement) {
 	a := as.of[audited{s, st}]
+	if a != as.last {
+		as.endRun()
+	}
 	if a != nil && a != as.last {
-		a.mark(s)
+		as.mark(s, a)
 	}
 	as.last = a
 }
@@ -134,6 +147,7 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 		return Finding{}, nil
 	}
 	as.last = nil
+	as.endRun()
 	held := s.HoldCompletion()
 	if a.defines {
 		did, err := a.judgeDefinitions(s)

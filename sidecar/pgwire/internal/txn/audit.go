@@ -82,3 +82,18 @@ func (tx *Transaction) repeatDefinitions(s *Session, found ddl.Finding) error {
 	}
 	return tx.spread(d, s, t)
 }
+
+// auditFailure returns the error that the client is to get for a failed batch: a refusal, if code may have failed for
+// the lack of other shards' rows.
+func (c *Client) auditFailure(err error) error {
+	tx := c.tx
+	if tx == nil || tx.current == nil || c.task.Gone || !tx.audits.Suspects(err) {
+		return err
+	}
+	defer c.task.Restore(c.task.Shield())
+	tx.current.saved = true // so that freeLocks takes the session out of its failed state
+	if !tx.freeLocks() {
+		return err
+	}
+	return tx.audits.JudgeFailed(err)
+}

@@ -230,6 +230,9 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	l.sequences.NoteError(pg.Code)
+	if c := l.client; c != nil && c.tx != nil {
+		c.tx.audits.NoteError(l.Backend, pg)
+	}
 	switch pg.Code {
 	case sqlerr.WrongState:
 		if l.client != nil && (*Session)(l).onHome() {
