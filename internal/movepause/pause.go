@@ -42,7 +42,8 @@ type Pause struct {
 }
 
 // Begin returns when no short transaction uses the vnodes, or after about drainLimit. block is the longest block of
-// writes that may follow. During a pause Begin does nothing.
+// writes that may follow. Without vnodes it concerns only the transactions of Rows.AddAll. During a pause Begin does
+// nothing.
 func (p *Pause) Begin(ctx context.Context, vnodes []uint16, block time.Duration) {
 	ask, _ := ctx.Value(askKey{}).(Ask)
 	if ask == nil || p.ask != nil {

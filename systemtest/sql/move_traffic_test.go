@@ -59,8 +59,10 @@ func TestMovesFailNoneOfTenThousandTransactions(t *testing.T) {
 	s.during("a drain", func() {
 		run("shard", "weight", "s3", "0", "--wait")
 		run("move", "start", "--wait")
-		run("shard", "remove", "s3")
 	})
+	s.firstKind = len(shopKinds) - 1
+	s.during("a removal, under writes of a reference table", func() { run("shard", "remove", "s3") })
+	s.firstKind = 0
 	for round := 0; s.quick < 10_000 && !t.Failed(); round++ {
 		s.during("there and back", func() {
 			run("move", "start", "--vnodes", "0-32767", "--to", c.shards[round%2].Name, "--wait")
@@ -75,6 +77,7 @@ func TestMovesFailNoneOfTenThousandTransactions(t *testing.T) {
 type shop struct {
 	*cluster
 	committed []atomic.Int64 // of each of shopKinds
+	firstKind int            // the clients leave out the kinds before it
 	quick     int            // transactions of under 100 ms
 }
 
@@ -188,7 +191,8 @@ func (s *shop) checkSums() {
 
 // transact runs one transaction, and returns its duration. The key 1 is a busy tenant.
 func (s *shop) transact(app *client) time.Duration {
-	kind, low := rand.N(len(shopKinds)), max(1, rand.Int64N(shopKeys+20)-20)
+	kind := s.firstKind + rand.N(len(shopKinds)-s.firstKind)
+	low := max(1, rand.Int64N(shopKeys+20)-20)
 	tx, began := &shopTx{app: app, simple: rand.N(2) == 0}, time.Now()
 	tx.do(`begin`)
 	shopKinds[kind].run(tx, low, low+1+rand.N(shopKeys-low))

@@ -260,6 +260,8 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 	if err := s.requireNoOpenCommit(ctx, name); err != nil {
 		return admin.Changed{}, err
 	}
+	resume := s.pauseReferenceWrites(ctx, name)
+	defer resume()
 	t, err := s.Caches.commit(ctx, admin.Change{Name: name}, func(t *topology.Topology) (*topology.Topology, error) {
 		for _, ks := range s.keyspaces.Keyspaces() {
 			if name == t.Home() && t.OnHome(ks) && !t.MayHaveCopies(ks) {
@@ -282,6 +284,17 @@ func (s *Shards) remove(ctx context.Context, name string) (admin.Changed, error)
 		}
 	}
 	return gone, nil
+}
+
+// pauseReferenceWrites precedes the removal of a shard. Writers of reference tables use the shard although it owns no
+// rows, and would fail from its removal until the home shard has unlisted it.
+func (s *Shards) pauseReferenceWrites(ctx context.Context, name string) (resume func()) {
+	var pause movepause.Pause
+	t := s.topology.Current()
+	if _, refusal := topology.RemoveShard(t, name); refusal == nil && len(t.References()) > 0 {
+		pause.Begin(movepause.WithSidecars(ctx, s.AskSQL), nil, 0)
+	}
+	return func() { pause.End(ctx, s.topology.Current().Epoch) }
 }
 
 // change commits a change after which the named shard still exists, and returns the shard's state.
