@@ -123,6 +123,7 @@ func TestSidecarsLoopsAndUsersShareThreeShardsWithoutDeadlock(t *testing.T) {
 	h := newHerd(c, 200, rig.Size(2, 10), "app", "other")
 	h.run(t, "readers", readEach)
 	h.run(t, "writers", writeEach)
+	h.run(t, "hot rows", writeOneHotRow)
 	h.run(t, "mixed", mixedWork)
 }
 
@@ -167,15 +168,26 @@ func TestACycleThroughThePoolsHasOneVictim(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{shards: 2, maxConnections: 5, config: "invalidation: off"})
 	a, b := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
-	connect(t, c.endpoint()).exec(fmt.Sprintf("insert into users (id) values (%d), (%d)", a, b))
-
 	var readers []step
 	for range fewSessionsLimit {
 		readers = append(readers, beginWith(c, 0, readUser(b), readUser(a)), beginWith(c, 0, readUser(a), readUser(b)))
 	}
 	wantOneVictim(t, "40P01", readers)
 
-	// Each pool is full of transactions that wait for a row, whose owner waits for the other pool.
+	// These clients now take their sessions in advance. A full pool must not fail one that does not need it.
+	for range fewSessionsLimit {
+		connect(t, dsn(c.First().Postgres, "app", "app/s2")).exec("begin; select from users")
+	}
+	readers[0].exec("begin")
+	readers[0].exec(readUser(a))
+}
+
+// Each pool is full of transactions that wait for a row, whose owner waits for the other pool.
+func TestACycleThroughThePoolsAndRowLocksHasOneVictim(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{shards: 2, maxConnections: 5, config: "invalidation: off"})
+	a, b := c.keysOn(0, 1, 1)[0], c.keysOn(1, 1, 1)[0]
+	connect(t, c.endpoint()).exec(fmt.Sprintf("insert into users (id) values (%d), (%d)", a, b))
 	writers := []step{beginWith(c, 0, visitUser(a), readUser(b)), beginWith(c, 0, visitUser(b), readUser(a))}
 	for range fewSessionsLimit - 1 {
 		writers = append(writers, beginWith(c, 0, readUser(b), visitUser(b)), beginWith(c, 0, readUser(a), visitUser(a)))

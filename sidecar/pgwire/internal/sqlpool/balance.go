@@ -21,6 +21,9 @@ func (p *shardPool[C]) balance() {
 	p.serve()
 	usage, needy := p.measure(now)
 	refusal := p.report(usage)
+	if p.grant.Denied {
+		p.pools.deniedAt = now
+	}
 
 	// A denied pool waits for the slots of the sessions that it has just closed, before it closes or asks for more.
 	settled := p.opening == nil && (!p.grant.Denied || !p.isClosing(now))
@@ -29,6 +32,7 @@ func (p *shardPool[C]) balance() {
 	}
 	p.watchLiveness(now)
 	for _, u := range p.users {
+		u.reclaim(now)
 		p.prune(u, now)
 		if len(u.sessions) > 0 && now.Sub(u.role.checkedAt) >= checkEvery {
 			u.checkLogin()
@@ -41,6 +45,7 @@ func (p *shardPool[C]) balance() {
 		if refusal != nil {
 			u.refuse(now, refusal)
 		}
+		u.dismissStuck(now)
 		u.refuseLate(now)
 		p.pools.detector.watch(u, now)
 	}

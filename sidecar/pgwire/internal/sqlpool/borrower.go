@@ -1,6 +1,7 @@
 package sqlpool
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -26,7 +27,11 @@ type Borrower[C Conn] struct {
 	sessions []*session[C]
 	blocks   bool // another process has been seen to wait for a lock of this loan
 
-	expected int // how many sessions the loan will probably have
+	inAdvance bool          // see TakesInAdvance
+	needsOnly string        // the shard of its first statement, while it takes sessions in advance
+	aside     []*session[C] // those of sessions that the client has not used yet
+
+	usual int // the larger of the spans before this loan; 0 if it is the first of its kind
 	// spans is how many sessions the last two loans of each kind have had, the present one first. One loan would not
 	// do: a transaction may begin with a short one on the home shard.
 	spans [kinds][2]int
@@ -34,6 +39,7 @@ type Borrower[C Conn] struct {
 
 // Begin starts a loan. A session that the client has passed on without Release does not count as the client's any more.
 func (b *Borrower[C]) Begin(p *Pools[C], user string, kind Kind) {
+	b.ReleaseUnused()
 	for len(b.sessions) > 0 {
 		b.sessions[0].endLoan()
 	}
@@ -43,10 +49,7 @@ func (b *Borrower[C]) Begin(p *Pools[C], user string, kind Kind) {
 	b.kind, b.began, b.blocks = kind, p.deps.Loop.Now(), false
 	last := b.spans[kind]
 	b.spans[kind] = [2]int{1, last[0]}
-	b.expected = max(last[0], last[1])
-	if b.expected == 0 {
-		b.expected = b.lender.lastSpan[kind]
-	}
+	b.usual, b.inAdvance, b.needsOnly = max(last[0], last[1]), false, ""
 	b.lender.caution.begin(kind)
 }
 
@@ -55,8 +58,10 @@ func (b *Borrower[C]) Extend(ordered bool) {
 	if b.kind == OneShard {
 		return
 	}
+	b.needsOnly = ""
 	span := &b.spans[b.kind][0]
-	*span = max(*span, len(b.sessions)+1)
+	*span = max(*span, len(b.sessions)-len(b.aside)+1)
+	b.lender.lastSpan[b.kind] = max(b.lender.lastSpan[b.kind], *span)
 	if b.kind == Block || !ordered {
 		b.lender.caution.raise(b.lender.now())
 	}
@@ -66,6 +71,9 @@ func (b *Borrower[C]) Extend(ordered bool) {
 func (b *Borrower[C]) TryAcquire(shard string, prefer C, fits func(C) bool) (c C, ok bool) {
 	p := b.lender.pools
 	u := p.find(shard, b.lender.user)
+	if s := b.takeAside(u); s != nil {
+		return s.conn, true
+	}
 	if u == nil || u.queue.Len() > 0 || !b.lender.admits(b, u) {
 		return c, false
 	}
@@ -81,6 +89,9 @@ func (b *Borrower[C]) TryAcquire(shard string, prefer C, fits func(C) bool) (c C
 func (b *Borrower[C]) Acquire(shard string, done func(C, error)) (cancel func()) {
 	return b.lender.pools.shard(shard).user(b.lender.user).wait(b, done)
 }
+
+// expected is how many sessions the loan will probably use.
+func (b *Borrower[C]) expected() int { return cmp.Or(b.usual, b.lender.lastSpan[b.kind]) }
 
 func (b *Borrower[C]) isHolder() bool { return len(b.sessions) > 0 }
 
@@ -114,7 +125,14 @@ func (s *session[C]) endLoan() {
 		return
 	}
 	s.borrower = nil
-	b.sessions = slices.DeleteFunc(b.sessions, func(held *session[C]) bool { return held == s })
+	same := func(held *session[C]) bool { return held == s }
+	b.sessions, b.aside = slices.DeleteFunc(b.sessions, same), slices.DeleteFunc(b.aside, same)
+}
+
+// Release is Pools.Release for a session that the client has used. It releases the unused ones too.
+func (b *Borrower[C]) Release(c C) {
+	b.ReleaseUnused()
+	b.lender.pools.Release(c)
 	if !b.isHolder() {
 		b.lender.lastSpan[b.kind] = b.spans[b.kind][0]
 		b.lender.caution.end(b.lender.now())

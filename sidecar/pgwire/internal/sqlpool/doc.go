@@ -13,7 +13,8 @@
 //   - It renews the sessions of a user whose role the shard has barred or given other defaults (role.go).
 //
 // A client that has a session may need one on another shard too (borrower.go). The pools keep sessions idle for such
-// clients (lender.go), and fail one client of a cycle that arises nonetheless (deadlock.go).
+// clients (lender.go), or lend them all in advance (advance.go). They fail one client of a cycle that arises
+// nonetheless (deadlock.go).
 //
 // # Invariants
 //

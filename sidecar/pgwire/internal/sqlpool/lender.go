@@ -130,9 +130,10 @@ func (l *lender[C]) next(u *userPool[C]) (first *waiter[C]) {
 	if first != nil || !l.hasRoom(u) {
 		return first
 	}
+	awaited := l.isAwaited(u)
 	for place := u.queue.Front(); place != nil; place = place.Next() {
 		w := place.Value.(*waiter[C])
-		if !w.borrower.isHolder() && !l.addsToBacklog(w.borrower, u) {
+		if b := w.borrower; !b.isHolder() && !(b.inAdvance && awaited) && !l.addsToBacklog(b, u) {
 			return w
 		}
 	}
@@ -144,6 +145,8 @@ func (l *lender[C]) admits(b *Borrower[C], u *userPool[C]) bool {
 	switch {
 	case !l.caution.on:
 		return true
+	case b.inAdvance && !b.blocks && l.isAwaited(u):
+		return false
 	case b.isHolder():
 		return b.blocks || l.isSafe(b, u)
 	}
@@ -190,10 +193,10 @@ func (l *lender[C]) expectedIn(u *userPool[C]) int {
 	for _, other := range l.shards {
 		for _, s := range other.sessions {
 			b := s.borrower
-			if b == nil || b.sessions[0] != s || b.kind != Block || b.holdsIn(u) {
+			if b == nil || b.sessions[0] != s || b.kind != Block || b.inAdvance || b.holdsIn(u) {
 				continue
 			}
-			if more := b.expected - len(b.sessions); more > 0 && l.now().Sub(b.began) < cautionTime {
+			if more := b.expected() - len(b.sessions); more > 0 && l.now().Sub(b.began) < cautionTime {
 				sum += float64(more) / float64(max(len(l.shards)-len(b.sessions), more))
 			}
 		}
@@ -204,7 +207,7 @@ func (l *lender[C]) expectedIn(u *userPool[C]) int {
 // addsToBacklog reports whether the newcomer b would probably take a session of u only to wait for another pool, or to
 // overtake an older newcomer there once more. A pool that stands still holds nobody back, since its shard may be down.
 func (l *lender[C]) addsToBacklog(b *Borrower[C], u *userPool[C]) bool {
-	return b.expected > 1 && slices.ContainsFunc(l.shards, func(other *userPool[C]) bool {
+	return b.expected() > 1 && slices.ContainsFunc(l.shards, func(other *userPool[C]) bool {
 		if other == u || other.queue.Len() == 0 || !l.isRecent(other.servedAt) {
 			return false
 		}
@@ -220,7 +223,24 @@ func (l *lender[C]) needsLastIdle(u *userPool[C]) bool {
 	if !l.caution.on || len(u.idle) != 1 || !slices.ContainsFunc(u.sessions, lent) {
 		return false
 	}
-	mayAsk := func(s *session[C]) bool { return lent(s) && l.isRecent(s.since) && !s.borrower.holdsIn(u) }
-	return len(u.holders) > 0 ||
-		slices.ContainsFunc(l.shards, func(other *userPool[C]) bool { return slices.ContainsFunc(other.sessions, mayAsk) })
+	return len(u.holders) > 0 || l.lacks(u, func(*Borrower[C]) bool { return true })
+}
+
+// isAwaited reports whether the last idle session of u must not be taken in advance, because a block that is under way
+// may need it.
+func (l *lender[C]) isAwaited(u *userPool[C]) bool {
+	return len(u.idle) == 1 &&
+		l.lacks(u, func(b *Borrower[C]) bool { return b.kind == Block && !b.inAdvance && b.expected() > 1 })
+}
+
+// lacks reports whether such a borrower has lately got a session, and has none of u.
+func (l *lender[C]) lacks(u *userPool[C], such func(*Borrower[C]) bool) bool {
+	for _, other := range l.shards {
+		for _, s := range other.sessions {
+			if b := s.borrower; b != nil && l.isRecent(s.since) && !b.holdsIn(u) && such(b) {
+				return true
+			}
+		}
+	}
+	return false
 }

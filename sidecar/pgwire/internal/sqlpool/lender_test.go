@@ -37,7 +37,7 @@ func TestASessionIsReservedOnlyWhileTransactionsMaySpread(t *testing.T) {
 				b := &Borrower[*conn]{}
 				b.Begin(s.pools, user, kind)
 				if c, ok := b.TryAcquire("s1", nil, nil); ok {
-					defer s.pools.Release(c)
+					defer b.Release(c)
 					then(b)
 					n++
 				}

@@ -62,6 +62,7 @@ type Pools[C Conn] struct {
 	sessions map[C]*session[C]
 	lenders  map[string]*lender[C] // by user
 	detector detector[C]
+	deniedAt time.Time // when a pool last wanted more sessions than it got
 
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc

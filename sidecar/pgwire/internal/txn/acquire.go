@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -46,23 +47,73 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 		s.ResumeRead()
 		return s, nil
 	}
-	recent := onShard(c.recent, shard)
-	s, ok := c.tryAcquire(shard, recent, func(s *Session) bool {
-		return s.has(wanted) && !s.foreign && (!s.dirty || s == recent && s.owner == c.ID)
-	})
-	if !ok {
-		var err error
-		if s, err = c.queue(shard); err != nil {
-			return nil, err
-		}
+	c.announce()
+	take := c.take
+	if len(c.held) == 0 {
+		take = c.takeFirst
+	}
+	s, err := take(shard, wanted)
+	if err != nil {
+		c.loans.ReleaseUnused()
+		return nil, err
 	}
 	c.hold(s)
 	return s, nil
 }
 
-// tryAcquire is Borrower.TryAcquire, but closes sessions that idle_session_timeout might end under the next statement.
+// takeFirst is take for a client without sessions. The pools may have it take those of the other shards in advance,
+// and may come to want that during its wait.
+func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
+	t := c.m.topology()
+	if !c.loans.TakesInAdvance(shard, len(t.Shards)) {
+		s, err := c.take(shard, wanted)
+		if err != nil || !c.loans.TakesInAdvance(shard, len(t.Shards)) {
+			return s, err
+		}
+		if shard == t.Home() {
+			c.loans.SetAside(s)
+		} else {
+			c.m.Pools.Release(s)
+		}
+	}
+	// A scattered statement has this order too. If the home shard comes twice, take finds the same session again.
+	for _, name := range slices.Concat([]string{t.Home()}, exec.ShardsWith(t, nil)) {
+		if c.m.deps.Shards.Down(name) != nil {
+			continue
+		}
+		switch s, err := c.take(name, wanted); {
+		case err == nil:
+			c.loans.SetAside(s)
+		case errors.Is(err, sqlpool.ErrStandsStill):
+			c.loans.ReleaseUnused()
+			return c.take(shard, wanted)
+		case name == shard || !sqlerr.IsOutage(err):
+			return nil, err
+		}
+	}
+	return c.take(shard, wanted)
+}
+
+// take waits for a session of the pool.
+func (c *Client) take(shard string, wanted *settings) (*Session, error) {
+	recent := onShard(c.recent, shard)
+	s, ok := c.takeIdle(shard, recent, func(s *Session) bool {
+		return s.has(wanted) && !s.foreign && (!s.dirty || s == recent && s.owner == c.ID)
+	})
+	if ok {
+		return s, nil
+	}
+	return c.queue(shard)
+}
+
+// tryAcquire returns a session if the client need not wait for it.
 func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	c.announce()
+	return c.takeIdle(shard, prefer, fits)
+}
+
+// takeIdle is Borrower.TryAcquire, but closes sessions that idle_session_timeout might end under the next statement.
+func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	for {
 		s, ok := c.loans.TryAcquire(shard, prefer, fits)
 		if !ok || s.idleLimit == 0 || c.m.now().Sub(s.Used) < s.idleLimit/2 {
@@ -140,12 +191,13 @@ func (c *Client) Release(s *Session) {
 	s.client, s.kept, s.temporary = nil, false, nil
 	if failed := s.resetFailed(); !s.TakeBack() || failed {
 		s.Close()
+		c.loans.ReleaseUnused()
 		return
 	}
 	c.recent = append(slices.DeleteFunc(c.recent, func(old *Session) bool { return old.Shard() == s.Shard() }), s)
 	s.Used, s.idleLimit = c.m.now(), c.watchdog.pooledLimit()
 	s.ResumeRead()
-	c.m.Pools.Release(s)
+	c.loans.Release(s)
 }
 
 // Ask has a session describe a statement without running it, and then run a question of the sidecar's own. It returns
