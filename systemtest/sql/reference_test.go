@@ -109,7 +109,7 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 		r.allGive("3", "select sum(n) from kinds")
 		r.exec("begin; delete from kinds; rollback")
 	})
-	run("rows are locked on the home shard only", func(r referenceTest) {
+	run("only FOR UPDATE locks the copies too", func(r referenceTest) {
 		const joined = "select k.id from rentals r join kinds k on k.id = r.kind "
 		r.gives("", "insert into rentals values ($a, null, 1), ($b, null, 1)")
 		r.gives("1", joined+"where r.id = $a for update")
@@ -121,7 +121,13 @@ func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
 			r.exec("begin")
 			r.want(want, r.ids.Replace(joined+rest))
 			r.copies[0].wantError("55P03", lock)
-			r.copies[1].want("1", lock)
+			for _, direct := range r.copies[1:] {
+				if strings.HasSuffix(rest, "for update") {
+					direct.wantError("55P03", lock)
+				} else {
+					direct.want("1", lock)
+				}
+			}
 			r.exec("rollback")
 		}
 	})
