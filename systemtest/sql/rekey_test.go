@@ -14,6 +14,8 @@ import (
 
 const rekeyedTables = `
 create type shade as enum ('light', 'dark');
+create collation caseless (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+create domain loose as text collate caseless;
 create type pair as (a int, b text);
 create table owners (id int primary key, name text);
 create table things (
@@ -192,6 +194,8 @@ func rekeyRefusals(t *testing.T, c *cluster) {
 	refuses("shard key", "merge into stock t using (select 1) s on true when matched then update set item = item + 100")
 	refuses("ON equates", "merge into stock t using (select 1 n) s on t.n = s.n when not matched then insert values (s.n)")
 	refuses("ON equates", "merge into stock t using deliveries s on t.item = s.item when not matched then insert values (s.n)")
+	refuses("nondeterministic collation", "merge into words t using (values ('W1'::loose)) s (word) on t.word = s.word "+
+		"when not matched then insert values (s.word)")
 	for _, source := range []string{`'w1 '::char(3)`, `'W1' collate "und-x-icu"`} {
 		refuses("another type or collation", "merge into words t using (values ("+source+")) s (word) on t.word = s.word "+
 			"when not matched then insert values (s.word)")

@@ -34,6 +34,7 @@ create cast (text as tone) with function other_tone;
 create domain score as int;
 create function rate(int) returns int immutable language sql as 'select 1';
 create function rate(score) returns int immutable language sql as 'select 2';
+create operator @ (rightarg = score, function = rate);
 create view seniors as select id, boss from people where boss is null with check option`
 
 const stagedRows = `
@@ -186,6 +187,11 @@ var refusedStages = [][2]string{
 	{`select t.id from topics t join people p on p.id = t.owner offset 1 for update`, "OFFSET"},
 	{`with a as (delete from events) insert into events values (2, 1) on conflict do nothing`, "is not read"},
 	{`update people p set n = rate(b.n) from people b where b.id = p.boss`, "domain"},
+	{`update people p set n = @ b.n from people b where b.id = p.boss`, "domain"},
+	{`select @ b.n from people p join people b on b.id = p.boss`, "domain"},
+	{`select pg_typeof(b.n) from people p join people b on b.id = p.boss`, "domain"},
+	{`select rate(b.n) from people p join people b on b.id = p.boss`, "domain"},
+	{`with i as (insert into events values (2, 1) on conflict do nothing) delete from events where n = 1`, "is not read"},
 	{`update people p set n = (coalesce((select title from topics where id = p.n), 'a' collate "C") < name)::int`, "COLLATE"},
 	{`select p.id from people p join topics t on t.owner = p.id order by 1 limit 3 for update of p skip locked`, "repeat"},
 	{`update seniors set boss = 1`, "CHECK OPTION"},

@@ -100,5 +100,22 @@ begin
 		constraint = 'ringside_unchanged';
 end $$;
 
+-- exact_collation(used) is true, or refuses a MERGE whose source may equal a shard key that has another text. One shard
+-- would then match the row, and another one insert it. The collation is named for the client's search path.
+create or replace function ringside.exact_collation(used pg_catalog.text) returns pg_catalog.bool
+language plpgsql stable as $$
+begin
+	if used operator(pg_catalog.=) '"default"' then
+		return true;
+	elsif (select c.collisdeterministic from pg_catalog.pg_collation c
+		where c.oid operator(pg_catalog.=) used::pg_catalog.regcollation) then
+		return true;
+	end if;
+	raise feature_not_supported using
+		message = 'a MERGE on several shards cannot insert from a source with a nondeterministic collation',
+		hint = 'Use INSERT ... ON CONFLICT, or give the source the key''s type.';
+end $$;
+
 grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean), ringside.unchanged(boolean),
-	ringside.serves_digest(bytea), ringside.function_stamp(), ringside.same_key(anyelement, boolean) to public;
+	ringside.serves_digest(bytea), ringside.function_stamp(), ringside.same_key(anyelement, boolean),
+	ringside.exact_collation(text) to public;

@@ -161,6 +161,10 @@ func (m merger) splitSource(key *ast.Node) {
 		MatchKind: ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_TARGET, CommandType: ast.CmdType_CMD_NOTHING,
 		Condition: expr("not $1", m.markers.constant(hole{kind: confineHole, key: text})),
 	}
+	if keyType == lookupTypeNames[oidText] { // only a server knows the collation that a domain gives to a value
+		others.Condition = expr(`case when ringside.exact_collation(pg_catalog.pg_collation_for($1::pg_catalog.text))
+			then $2 end`, key, others.Condition)
+	}
 	first := &ast.Node{Node: &ast.Node_MergeWhenClause{MergeWhenClause: others}}
 	m.MergeWhenClauses = slices.Insert(m.MergeWhenClauses, 0, first)
 	m.plan.SplitsSource = true

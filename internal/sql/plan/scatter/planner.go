@@ -123,6 +123,7 @@ func (fs *facts) refuseGatheredLocks(q *ast.SelectStmt) {
 }
 
 func (fs *facts) setFinal(statement *ast.Node) {
+	fs.refuseCallsByDomain(statement)
 	fs.plan.Final = new(fs.print(statement))
 	if used := fs.plan.Final.Parts(); len(used) != len(fs.plan.Parts) || len(slices.Compact(used)) != len(used) {
 		fs.refuse("the statement needs several shards, but cannot be rewritten for them", giveKey)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
-	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
 
@@ -106,28 +105,6 @@ func (s *stager) planStages(statement *ast.Node) {
 			s.addStep(step)
 		}
 	}
-}
-
-// refuseCallsByDomain refuses the functions that could tell a domain from its base type, which is all that the rows of
-// a Part keep of it.
-func (s *stager) refuseCallsByDomain(statement *ast.Node) {
-	takesUsersType := func(f *pgcatalog.Function) bool {
-		return slices.ContainsFunc(f.Arguments, func(a pgcatalog.Argument) bool {
-			return a.Type >= pgcatalog.FirstUserOID && a.Row == 0
-		})
-	}
-	walk(statement, func(n *ast.Node) bool {
-		call := n.GetFuncCall()
-		if call == nil {
-			return true
-		}
-		overloads := s.function(call).Overloads
-		if isBuiltIn(call.Funcname, "pg_typeof") || len(overloads) > 1 && slices.ContainsFunc(overloads, takesUsersType) {
-			s.refuse("a statement in stages cannot call "+lastName(call.Funcname)+", which may depend on the domain of a value",
-				"Read the values first, and pass them as parameters.")
-		}
-		return true
-	})
 }
 
 // newPart returns the index for the rows of a stage.

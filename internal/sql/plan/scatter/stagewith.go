@@ -171,11 +171,11 @@ func (s *stager) mayDiffer(alias string, done footprint) bool {
 func (s *stager) checkWriteAfter(d dml, done footprint) {
 	root := s.rootOf(s.tables[d.alias()].Relation)
 	insert := d.statement.GetInsertStmt()
-	// Two plain INSERTs conflict in either order.
+	// Two plain INSERTs conflict in either order. One that runs too early fails, but with ON CONFLICT it would skip a row.
 	decidesConflicts := func(earlier dml) bool {
 		other := earlier.statement.GetInsertStmt()
-		return s.rootOf(s.tables[earlier.alias()].Relation) == root &&
-			(other == nil || other.OnConflictClause != nil || insert.OnConflictClause != nil)
+		insertsLate := insert != nil && (other == nil || insert.OnConflictClause != nil)
+		return s.rootOf(s.tables[earlier.alias()].Relation) == root && (insertsLate || other.GetOnConflictClause() != nil)
 	}
 	switch action := insert.GetOnConflictClause().GetAction(); {
 	case done.after != "":
@@ -188,8 +188,8 @@ func (s *stager) checkWriteAfter(d dml, done footprint) {
 		(action == ast.OnConflictAction_ONCONFLICT_UPDATE || insert == nil && !d.changesRows()):
 		s.refuse("a statement on several shards cannot run MERGE or ON CONFLICT DO UPDATE on "+d.table.Relname+
 			" after its WITH query has written that table", severalStatements)
-	case insert != nil && slices.ContainsFunc(done.unread, decidesConflicts):
-		s.refuse("a statement on several shards cannot insert into "+d.table.Relname+
+	case slices.ContainsFunc(done.unread, decidesConflicts):
+		s.refuse("a statement on several shards cannot write "+d.table.Relname+
 			" beside a WITH query that writes that table and is not read", severalStatements)
 	}
 }
