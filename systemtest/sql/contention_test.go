@@ -117,6 +117,7 @@ func TestStatementsUnderContention(t *testing.T) {
 	}
 	run("a write of one row goes to all shards at once", plain, writesOneRowAtOnce)
 	run("a role that may not lock rows deletes them", consistent, deletesWithoutRightToLock)
+	run("a write of a home table lets the holder of its row commit", consistent, homeWriteLetsHolderCommit)
 	run("equal inserts do not deadlock", plain, equalInsertsDoNotDeadlock)
 	run("a locked parent gets no child", plain, lockedParentGetsNoChild)
 	run("a lock on a parent meets its children", plain, parentLockMeetsChildren)
@@ -173,6 +174,13 @@ func deletesWithoutRightToLock(c contention) {
 	result := c.blocked(other, 1, "delete from posts where exists (select from prices p where p.n <= posts.n) returning id")
 	c.exec("commit")
 	c.gives("1", result)
+}
+
+func homeWriteLetsHolderCommit(c contention) {
+	c.exec("begin; update prices set n = 0; update posts set n = 0")
+	result := c.blocked(c.connect(), 0, "update prices set n = n * (select count(*) from posts) returning n")
+	c.exec("commit")
+	c.gives("0", result)
 }
 
 func equalInsertsDoNotDeadlock(c contention) {

@@ -207,7 +207,10 @@ func (s *scattered) gather() error {
 		s.fill.Parts[i] = fmt.Sprintf(format, s.partSQL(i), arrays.take(&args))
 	}
 	var final string
-	if s.prepared.Final != nil {
+	opensItself := s.prepared.OpeningFinal != nil && s.barrier != nil
+	if opensItself {
+		final = string(s.prepared.OpeningFinal.Append(nil, &s.fill))
+	} else if s.prepared.Final != nil {
 		final = string(s.prepared.Final.Append(nil, &s.fill))
 	}
 	if s.method == plan.Cursor {
@@ -220,16 +223,20 @@ func (s *scattered) gather() error {
 	if s.runsPartsInFinal(s.home) {
 		r.Bound = s.openBarrier(s.home)
 	}
-	// A write takes its snapshot at Execute, so the barrier stays closed until it has run.
+	// A write takes its snapshot at Execute, so the barrier stays closed until it has run, unless it opens that itself.
 	opensLate := s.prepared.FinalWrites && s.barrier != nil
-	if opensLate {
+	if opensItself {
+		r.Bound = func() { s.barrier.Bound(s.home) }
+	} else if opensLate {
 		r.Bound = nil
 	}
 	c, err := s.open(s.home, r)
 	if err != nil {
 		return err
 	}
-	if opensLate {
+	if opensItself {
+		s.barrier.Open(s.home)
+	} else if opensLate {
 		s.openBarrier(s.home)()
 	}
 	s.home.Submit()

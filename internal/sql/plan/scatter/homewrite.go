@@ -29,6 +29,10 @@ func planHomeWrite(p *planner, d dml) {
 	}
 	*d.where = q.WhereClause
 	p.setFinal(d.statement)
+	if d.changesRows() {
+		*d.where = and(expr("(select ringside.open_barrier())"), *d.where)
+		p.plan.OpeningFinal = new(p.print(d.statement))
+	}
 	p.plan.FinalReads, p.plan.FinalWrites, p.plan.Volatile = true, true, true
 }
 

@@ -66,6 +66,8 @@ type GenericPlan struct {
 	FinalReads bool
 	// FinalWrites says that Final is a write, whose tag is the answer.
 	FinalWrites bool
+	// OpeningFinal is nil, or a Final that writes, and opens the barrier of consistent reads before its first row.
+	OpeningFinal *Template
 	// Lookups run before the Parts, and give Fill.Keys.
 	Lookups []Lookup
 	// Locking says how a Part that locks rows must be fetched.
@@ -172,7 +174,7 @@ func (p *GenericPlan) Size() int {
 	for i := range p.Answers {
 		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
 	}
-	return size + p.Rekey.size() + p.LockRows.size()
+	return size + p.Rekey.size() + p.LockRows.size() + p.OpeningFinal.size()
 }
 
 // String describes the plan in several lines, of which none is indented. Holes are in braces.
