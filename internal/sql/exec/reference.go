@@ -40,8 +40,8 @@ func (x *Execution) writeReference() error {
 	}
 	x.home.Affect(x.statement.Plan.Effects)
 	for held := x.holds; ; x.holds = held {
-		w := &referenceWrite{Execution: x}
-		if x.repeats || len(x.schema.Parents()) > 0 {
+		w := &referenceWrite{Execution: x, hasChildren: len(x.schema.Parents()) > 0}
+		if x.repeats || w.hasChildren {
 			w.saved = save([]Session{x.home})
 		}
 		if err := w.run(); !errors.Is(err, errYielded) {
@@ -59,6 +59,8 @@ var errYielded = errors.New("the write of a reference table has waited for a cop
 // referenceWrite is one attempt to write reference tables. It yields to locks on the copies, as parents.go explains.
 type referenceWrite struct {
 	*Execution
+	hasChildren bool // a sharded table refers to a reference table
+
 	saved    *savepoint     // nil: the attempt cannot be undone
 	withheld []wire.Message // the client's rows, while it can
 	size     int            // of those rows
@@ -209,29 +211,55 @@ func (w *referenceWrite) stage(listed, chunk []byte) ([]Session, error) {
 	return copies, nil
 }
 
-// applyStaged changes the copies in the order of lockorder.go, since their foreign keys lock sharded rows.
+// applyStaged changes the copies. Unless sharded rows refer to them, the home shard's locks have ordered all writers.
 func (w *referenceWrite) applyStaged(copies []Session) error {
-	r := Request{Statement: applyReferencesStatement, Arguments: wire.NoArguments}
-	if w.saved != nil {
-		r.Statement = tryReferencesStatement
+	if w.hasChildren {
+		return w.applyInTurn(copies)
+	}
+	return w.applyAtOnce(copies...)
+}
+
+func (w *referenceWrite) applyAtOnce(copies ...Session) (first error) {
+	for _, session := range copies {
+		session.Post(applyReferencesStatement, wire.NoArguments)
+		session.Submit()
 	}
 	for _, session := range copies {
-		applied, err := w.open(session, r)
-		if err != nil {
+		first = cmp.Or(first, w.settleCopy(session))
+	}
+	return first
+}
+
+// applyInTurn keeps the order of lockorder.go.
+func (w *referenceWrite) applyInTurn(copies []Session) error {
+	for _, session := range copies {
+		if err := w.applyOrYield(session); err != nil {
 			return err
-		}
-		err = w.Sessions.Settle(session)
-		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == sqlerr.WrongState {
-			pg.Message = fmt.Sprintf("shard %s: %s", session.Shard(), pg.Message)
-		}
-		if err != nil {
-			return err
-		}
-		if w.saved != nil && !wire.IsTrue(applied.pop().Values(nil)[0]) {
-			return cmp.Or(w.yield(session), errYielded)
 		}
 	}
 	return nil
+}
+
+func (w *referenceWrite) applyOrYield(session Session) error {
+	if w.saved == nil {
+		return w.applyAtOnce(session)
+	}
+	applied, err := w.open(session, Request{Statement: tryReferencesStatement, Arguments: wire.NoArguments})
+	if err != nil {
+		return err
+	}
+	if err := w.settleCopy(session); err != nil || wire.IsTrue(applied.pop().Values(nil)[0]) {
+		return err
+	}
+	return cmp.Or(w.yield(session), errYielded)
+}
+
+func (w *referenceWrite) settleCopy(session Session) error {
+	err := w.Sessions.Settle(session)
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == sqlerr.WrongState {
+		pg.Message = fmt.Sprintf("shard %s: %s", session.Shard(), pg.Message)
+	}
+	return err
 }
 
 // yield undoes the attempt. Before it does so in the session that is blocked, it waits for the locks there.
