@@ -60,6 +60,7 @@ create function ringside.staying_key(key anyelement, value anycompatible) return
 	end if; return key; end';
 create function ringside.unchanged(same bool) returns bool stable language plpgsql as
 	'begin if not same then raise serialization_failure; end if; return true; end';
+create function ringside.exact_collation(text) returns bool stable language sql as 'select true';
 create function ringside.keeps_key(regclass, text[], text[]) returns bool stable language sql as 'select true'`
 
 const catalogSQL = `select json_build_object('relations', (
