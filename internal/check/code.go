@@ -9,7 +9,7 @@ import (
 // The kinds of findings about triggers, rules, defaults and constraints. Package bind reads that code, as for routing.
 const (
 	Code Kind = "code" // it may need rows that its shard lacks
-	// DrawsNumbers is a Note that Object, a sequence, is drawn from on each shard. That is right only if it is Apart.
+	// DrawsNumbers is a Note that Object, a sequence, is drawn from on each shard. That is right only if it is apart.
 	DrawsNumbers Kind = "draws_numbers"
 )
 

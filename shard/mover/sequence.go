@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"ringside/internal/check"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 
@@ -121,12 +120,12 @@ from %s`, s.Increment, s.Max, s.Name)
 
 // imminent is the number of values within which a clash refuses a move. Two sequences that count in ranges of their own
 // meet some day too; the plan only says when.
-const imminent = check.Imminent
+const imminent = pgcatalog.Imminent
 
-// headroom is check.Headroom. Pure.
+// headroom is pgcatalog.Headroom. Pure.
 func headroom(a, b sequence) (values uint64, meet bool) {
-	return check.Headroom(check.Sequence{Increment: a.Increment, Max: a.Max, Next: a.Next},
-		check.Sequence{Increment: b.Increment, Max: b.Max, Next: b.Next})
+	return pgcatalog.Headroom(pgcatalog.Sequence{Increment: a.Increment, Max: a.Max, Next: a.Next},
+		pgcatalog.Sequence{Increment: b.Increment, Max: b.Max, Next: b.Next})
 }
 
 // judgeSequence decides on the sequences of one column on the source and the destination. taken is a value that the

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/bind"
 )
@@ -97,8 +97,8 @@ func (c *sequenceCopies) compare(ctx context.Context, draws []bind.Code) error {
 func (c *sequenceCopies) ask(ctx context.Context, sequence string) error {
 	const sql = `select coalesce(ringside.sequence_state($1::text), 'null')::text`
 	pools := *c.fleet.current.Load()
-	var home check.Sequence
-	var others []check.Sequence
+	var home pgcatalog.Sequence
+	var others []pgcatalog.Sequence
 	for name, p := range pools {
 		var encoded []byte
 		err := c.fleet.askOfSequences(ctx, name, "select", func(ctx context.Context, conn *pgx.Conn) error {
@@ -107,7 +107,7 @@ func (c *sequenceCopies) ask(ctx context.Context, sequence string) error {
 		if err != nil {
 			return err
 		}
-		var state check.Sequence
+		var state pgcatalog.Sequence
 		if err := json.Unmarshal(encoded, &state); err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (c *sequenceCopies) ask(ctx context.Context, sequence string) error {
 			others = append(others, state)
 		}
 	}
-	c.record(sequence, check.Apart(home, others), len(pools))
+	c.record(sequence, pgcatalog.Apart(home, others), len(pools))
 	return nil
 }
 

@@ -193,7 +193,7 @@ begin
 		hint = 'Add the column without values, set its default afterwards, and give each row its value by its key.';
 end $$;
 
--- sequence_state(name) describes a sequence, named schema.sequence, as a check.Sequence in JSON; null if there is none.
+-- sequence_state(name) describes a sequence, named schema.sequence, as a pgcatalog.Sequence in JSON, or gives null.
 -- A migration that is being judged may hold its lock.
 create or replace function ringside.sequence_state(name text) returns json
 language plpgsql volatile set search_path = pg_catalog, pg_temp set lock_timeout = '1s' as $$

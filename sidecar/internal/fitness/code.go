@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 	"ringside/sidecar/topology"
 )
 
@@ -39,15 +40,15 @@ func (in *Inspector) codeFaults(ctx context.Context, t *topology.Topology, found
 // lenient reports whether the cluster is of a released format, in which such code runs all the same.
 func lenient(t *topology.Topology) bool { return t.Format() < topology.Format3 }
 
-// apart is check.Apart for the shards that have answered. Pure.
+// apart is pgcatalog.Apart for the shards that have answered. Pure.
 func apart(shards []shardFacts, sequence string) bool {
-	var others []check.Sequence
+	var others []pgcatalog.Sequence
 	for _, s := range shards[1:] {
 		if s.err == nil {
 			others = append(others, s.sequences[sequence])
 		}
 	}
-	return shards[0].err != nil || check.Apart(shards[0].sequences[sequence], others)
+	return shards[0].err != nil || pgcatalog.Apart(shards[0].sequences[sequence], others)
 }
 
 // refusedCode returns the code whose writes fail once the rows of t are on several shards.

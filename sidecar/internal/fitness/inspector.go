@@ -39,7 +39,7 @@ type Inspector struct {
 type shardFacts struct {
 	check.Shard
 	server    pgcatalog.Server
-	sequences map[string]check.Sequence
+	sequences map[string]pgcatalog.Sequence
 	err       error // it names the shard
 }
 

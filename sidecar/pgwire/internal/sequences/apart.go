@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/sidecar/topology"
@@ -60,10 +60,10 @@ func askApart(sequence string, t *topology.Topology, read ReadCatalogs) (bool, e
 	}
 	sql := fmt.Sprintf(`select convert_to(coalesce(
 		ringside.sequence_state(convert_from(decode('%x', 'hex'), 'UTF8')), 'null')::text, 'UTF8')`, sequence)
-	var home check.Sequence
-	var others []check.Sequence
+	var home pgcatalog.Sequence
+	var others []pgcatalog.Sequence
 	for _, shard := range t.Shards {
-		var state check.Sequence
+		var state pgcatalog.Sequence
 		value, err := read(shard.Name, sql)
 		if err == nil {
 			err = json.Unmarshal(value, &state)
@@ -77,5 +77,5 @@ func askApart(sequence string, t *topology.Topology, read ReadCatalogs) (bool, e
 			others = append(others, state)
 		}
 	}
-	return check.Apart(home, others), nil
+	return pgcatalog.Apart(home, others), nil
 }

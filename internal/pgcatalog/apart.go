@@ -1,4 +1,4 @@
-package check
+package pgcatalog
 
 // Sequence is one shard's copy of a sequence. The zero value is one that the shard lacks.
 type Sequence struct {
