@@ -1,4 +1,4 @@
--- How the SQL endpoint learns what code has done that the router cannot read (txn/audit.go). The server counts the
+-- How the SQL endpoint learns what code has done that the router cannot read (ddl/audit.go). The server counts the
 -- scans and the changed rows of each table, also for dynamic SQL, and also in a subtransaction that is rolled back.
 -- The counts include the session's last transactions, so they are compared with a mark from before the statement. That
 -- is kept in the local setting ringside.mark.

@@ -1,4 +1,4 @@
--- What the SQL endpoint asks of a migration before it commits (txn/review.go). What runs as ringside's role follows
+-- What the SQL endpoint asks of a migration before it commits (ddl/review.go). What runs as ringside's role follows
 -- 13-guard.sql.
 
 -- shard_keys() gives the shard key of each table that has the guard, by its OID, as JSON in UTF-8.

@@ -130,7 +130,7 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 
 // Fail tells the client of err, and aborts the transaction as a server does.
 func (b *Batch) Fail(err error) {
-	tx, report := b.c.tx, sqlerr.ForClient(err)
+	tx, report := b.c.tx, sqlerr.ForClient(b.c.auditFailure(err))
 	if b.Rewritten && report.Position > 0 {
 		report.Position = 0
 	}
