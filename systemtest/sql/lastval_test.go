@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ringside/internal/rig"
 )
@@ -214,4 +215,77 @@ func TestRefusedPrepareTransactionRollsBack(t *testing.T) {
 	rig.Must(t, differ("after an error", a.query("prepare transaction 'a'"), "Complete(ROLLBACK) Ready(I)"))
 	a.query("begin")
 	rig.Must(t, differ("its siblings", a.query("commit prepared 'a'"), "Error(0A000) Ready(E)"))
+}
+
+// drawingUnseen has the sharded table people, and is given code that does more than it shows.
+var drawingUnseen = shared(plan{
+	shards: 2, schema: numbered, config: "invalidation: off", sharded: map[string]string{"people": "id", "posts": "person"},
+})
+
+const (
+	newPerson   = "insert into people (name) values ('new') returning id"
+	drawInLabel = "insert into labels default values"
+)
+
+func TestLastvalFollowsACompiledFunction(t *testing.T) {
+	c := drawingUnseen(t)
+	for shard := range c.shards {
+		c.admin(shard, "create or replace function public.compiled_draw(regclass) returns bigint language internal as 'nextval_oid'")
+	}
+	a := connect(t, c.endpoint())
+	a.exec("comment on table labels is null") // the sidecar reads the catalogs after any DDL
+	a.exec(drawInLabel)
+	a.exec(newPerson)
+	a.want(a.exec("select compiled_draw('spare')"), "select lastval()")
+}
+
+func TestLastvalFollowsAPortalThatRunsLater(t *testing.T) {
+	c := drawingUnseen(t)
+	for _, portal := range []struct {
+		sql                string
+		suspended, refused bool
+	}{
+		{sql: "select nextval('spare')"},
+		{sql: "select nextval('spare') from generate_series(1, 2)", suspended: true},
+		{sql: "select nextval('spare') from people", suspended: true, refused: true},
+		{sql: "/* ringside: shard=s2 */ select nextval('spare') from generate_series(1, 2)", suspended: true, refused: true},
+	} {
+		w, oneRow := dial(t, c.endpoint()), &pgproto3.Execute{Portal: "p", MaxRows: 1}
+		w.query("begin")
+		w.ask(&pgproto3.Parse{Query: portal.sql}, &pgproto3.Bind{DestinationPortal: "p"}, &pgproto3.Sync{})
+		if portal.suspended {
+			w.ask(oneRow, &pgproto3.Sync{})
+		}
+		w.query(newPerson)
+		want, _, _ := strings.Cut(w.ask(oneRow, &pgproto3.Sync{}), " ")
+		if !strings.HasPrefix(want, "Row") {
+			t.Errorf("%s: got %s", portal.sql, want)
+		}
+		if portal.refused {
+			want = "Error(0A000)"
+		}
+		if got := w.query("select lastval()"); !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %s", portal.sql, got, want)
+		}
+		w.query("commit")
+	}
+}
+
+func TestLastvalIsRefusedAfterATriggerThatTheSchemaLacks(t *testing.T) {
+	c := drawingUnseen(t)
+	a := connect(t, c.endpoint())
+	a.exec(`create or replace function draw_spare() returns trigger language plpgsql as
+		$$begin perform nextval('spare'); return null; end$$`)
+	const trigger = "create trigger unseen after insert on public.posts for each row execute function public.draw_spare()"
+	post := fmt.Sprintf("insert into posts (person) values (%d) returning id", c.keysOn(0, 1, 1)[0])
+	a.exec(drawInLabel)
+	a.want(a.exec(post), "select lastval()")
+	c.admin(0, trigger)
+	defer a.exec("drop trigger if exists unseen on posts")
+	a.exec(post)
+	// The trigger's value is right too, if the sidecar's poll has come between.
+	if got := a.outcome("select lastval()"); got != "error 0A000" {
+		a.want(got, "select last_value from spare")
+	}
+	a.want(a.exec(newPerson), "select lastval()")
 }

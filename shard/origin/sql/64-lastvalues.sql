@@ -59,6 +59,21 @@ exception when object_not_in_prerequisite_state then
 	return ringside.currval(sequence, array[sequence], array[number], true); -- setval may have changed it
 end $$;
 
+-- unless_new_trigger(number, tables, known) returns null instead of number if one of the tables has a trigger that the
+-- sidecar did not know. For each table, known has the OIDs of its triggers' functions, with spaces between them.
+create or replace function ringside.unless_new_trigger(number bigint, tables oid[], known text[])
+returns bigint language plpgsql stable strict set search_path = pg_catalog, pg_temp as $$
+begin
+	for i in 1 .. cardinality(tables) loop
+		if exists (select from pg_trigger t where t.tgrelid = tables[i] and not t.tgisinternal
+			and t.tgenabled in ('O', 'A') and t.tgname !~ '^ringside_'
+			and t.tgfoid <> all (string_to_array(known[i], ' ')::oid[])) then
+			return null;
+		end if;
+	end loop;
+	return number;
+end $$;
+
 -- Default privileges may withhold these rights.
 grant execute on function ringside.last_values(oid[]), ringside.currval(regclass, oid[], bigint[], boolean),
-	ringside.lastval(oid, bigint) to public;
+	ringside.lastval(oid, bigint), ringside.unless_new_trigger(bigint, oid[], text[]) to public;

@@ -24,7 +24,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// fixture is a transaction on the shards s1, which is the home shard, s2 and s3. It implements Client, Schemas and Rows.
+// fixture is a transaction on the shards s1 (home), s2 and s3. It implements Client, Schemas and Rows.
 type fixture struct {
 	*scripted.Loop
 	t        *testing.T

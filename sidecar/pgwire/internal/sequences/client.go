@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
 	"ringside/sidecar/pgwire/internal/task"
 )
 
@@ -48,9 +49,11 @@ type Client struct {
 // transaction is what the client's present transaction has done.
 type transaction struct {
 	setsSequence bool
-	// drawsLate says that its commit may draw, by a cursor WITH HOLD or a deferred trigger. Those values would be later
-	// than all that the client has now.
-	drawsLate bool
+	// drawsLate says that it may yet draw unannounced, by a cursor WITH HOLD, a deferred trigger or a portal on several
+	// shards. Those values would be later than all that the client has now.
+	drawsLate      bool
+	running        *exec.Statement // of the last Follow or Resume
+	drawingPortals []*Session      // that have been given a portal or a cursor which may draw
 }
 
 // Client returns that of a new connection.

@@ -1,5 +1,5 @@
-// Package sequences gives a SQL client's new rows the values of the home shard's sequences (ids.go), and has its currval
-// and lastval give what one server would.
+// Package sequences gives a SQL client's new rows the values of the home shard's sequences (ids.go), and has its
+// currval and lastval give what one server would.
 //
 // A client's values for currval and lastval arise in two places: in its session on the home shard, and in the sidecar,
 // which draws the ids of sharded tables. The former stay where they are until the session is about to lose them

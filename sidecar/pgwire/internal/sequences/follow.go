@@ -13,12 +13,15 @@ import (
 
 // Statement is one that is about to be sent.
 type Statement struct {
-	Plan   *plan.Statement
+	*exec.Statement
 	Method plan.Method
 	Draws  *bind.Draws // by DrawsOf
 	OnHome bool        // its session is on the home shard
 	// Unbound says that the schema may not tell what its names stand for, after DDL or a change of the search path.
 	Unbound bool
+	Portal  bool         // it is bound to one that other statements may interrupt
+	Written []string     // as in plan.Reach
+	Schema  *bind.Schema // at least as old as that of its route; may be nil
 }
 
 // DrawsOf adds a statement's own calls to the draws that its route has found. found, schema and the result may be nil.
@@ -50,11 +53,21 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	if st.OnHome && (st.Plan.DrawsUnseen() || (st.Unbound && mayDraw)) {
 		draws = &bind.Draws{Any: true}
 	}
-	q.statement = draws
+	if effects.Has(bind.UsesCursor) && !st.OnHome {
+		q.resumeIn(s, false)
+	}
+	q.DrawFor(draws)
+	q.running = st.Statement
 	q.setsSequence = q.setsSequence || st.Plan.Calls("setval")
 	if !draws.None() {
 		held := effects.Has(bind.DeclaresCursor) && effects.Has(bind.SessionState)
-		q.drawsLate = q.drawsLate || held || (draws.Defers && draws.ByCode)
+		// Resume is not told when a portal on several shards goes on.
+		scattered := st.Portal && st.Method == plan.Scatter
+		suspends := st.Portal || effects.Has(bind.DeclaresCursor)
+		if suspends && !slices.Contains(q.drawingPortals, s) {
+			q.drawingPortals = append(q.drawingPortals, s)
+		}
+		q.drawsLate = q.drawsLate || held || scattered || (draws.Defers && draws.ByCode)
 	}
 	switch {
 	case st.Plan.DiscardsSequences() && st.OnHome:
@@ -70,7 +83,32 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	default:
 		q.followOnHome(s, st, draws)
 	}
+	seesAllDraws := st.OnHome && st.Method == plan.NoMethod && q.inSession(s) != nil && !q.isOutdated(s)
+	if !seesAllDraws && st.Schema != nil {
+		q.values.beginWrites(st.Schema, st.Written)
+	}
 	return nil
+}
+
+// Resume precedes each Execute of a portal in s, whose statement is nil for a cursor. If other statements have run
+// since Follow, the portal's draws are later than theirs.
+func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
+	interrupted := st == nil || st != q.running
+	q.running = st
+	if interrupted {
+		q.resumeIn(s, onHome)
+	}
+}
+
+func (q *Client) resumeIn(s *Session, onHome bool) {
+	switch unknown := (&bind.Draws{Any: true}); {
+	case !slices.Contains(q.drawingPortals, s):
+	case onHome:
+		q.keepLatest(s)
+		q.open(s).include(unknown)
+	default:
+		q.values.loseDraws(unknown)
+	}
 }
 
 // isOutdated reports whether the client has values in s, and later ones elsewhere.

@@ -16,7 +16,10 @@ var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid
 from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
 
 // DrawFor says what else the statement may draw for which DrawAside is about to be called, if Follow has not.
-func (q *Client) DrawFor(statement *bind.Draws) { q.statement = statement }
+func (q *Client) DrawFor(statement *bind.Draws) {
+	q.values.endWrites()
+	q.statement = statement
+}
 
 // DrawAside takes values from a block, or from a session of the sidecar's own. It returns too few if that is refused.
 func (q *Client) DrawAside(r ids.Request) ([]int64, error) {

@@ -22,6 +22,8 @@ type lastValues struct {
 	// lostAt is when the client has last drawn unknown values from unknown sequences, and setAt when it may have called
 	// setval. 0: never.
 	lostAt, setAt uint64
+	// written has the tables whose triggers may have drawn after last, and writing those of the present statement.
+	written, writing []writtenTable
 }
 
 type lastValue struct {
@@ -137,5 +139,5 @@ func (v *lastValues) lastvalArguments() string {
 	} else if v.lastOf == 0 && v.setAt > value.at {
 		value.known = false
 	}
-	return fmt.Sprintf("'%d', %s", v.lastOf, v.literal(value))
+	return fmt.Sprintf("'%d', %s", v.lastOf, v.unlessNewTrigger(v.literal(value)))
 }

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/ids"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -100,7 +101,7 @@ func (f *fixture) check(err error) {
 }
 
 func query(draws *bind.Draws) Statement {
-	return Statement{Plan: &plan.Statement{Kind: plan.Query}, Draws: draws, OnHome: true}
+	return Statement{Statement: &exec.Statement{Plan: &plan.Statement{Kind: plan.Query}}, Draws: draws, OnHome: true}
 }
 
 func (f *fixture) drawLabel(s *session) {

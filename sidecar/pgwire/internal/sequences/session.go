@@ -239,6 +239,7 @@ func (q *Client) takeArrived() {
 // Gather returns when the client has all its values that its session on the home shard lacks.
 func (q *Client) Gather(home *Session) error {
 	now := q.shared.runner.Now
+	q.values.endWrites()
 	q.keepLatest(home)
 	for end := now().Add(q.shared.queryWait); ; {
 		q.takeArrived()

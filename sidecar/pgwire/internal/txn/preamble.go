@@ -28,7 +28,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		return err
 	}
 	r.noteCodeSettings(s, st)
-	if err := cmp.Or(r.followSequences(s, st, p), r.noteEffects()); err != nil {
+	if err := cmp.Or(r.followSequences(s, st, p, !last), r.noteEffects()); err != nil {
 		return err
 	}
 	tx.awaitPreparedFor(s, st, p, &r.route)
@@ -89,6 +89,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 
 // BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
 func (s *Session) BeforeExecute(st *exec.Statement) {
+	s.client.sequences.Resume(&s.sequences, st, s.onHome())
 	s.client.tx.audits.BeforeExecute(s.Backend, st)
 }
 

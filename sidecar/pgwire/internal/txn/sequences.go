@@ -76,8 +76,8 @@ func (r *Router) draws(st *exec.Statement) *bind.Draws {
 	return sequences.DrawsOf(st, r.route.Draws, r.c.m.Schemas.Current(r.c.m.topology()), &r.c.dialect.Dialect)
 }
 
-// followSequences precedes each statement.
-func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement) error {
+// followSequences precedes each statement. portal is as in sequences.Statement.
+func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement, portal bool) error {
 	tx := r.c.tx
 	if !s.sequences.Checked() && st.Plan.MayCallNextval(tx.schema) {
 		if err := tx.drawer().Check(s); err != nil {
@@ -85,8 +85,9 @@ func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placemen
 		}
 	}
 	return r.c.sequences.Follow(&s.sequences, sequences.Statement{
-		Plan: st.Plan, Method: p.Method, Draws: r.draws(st), OnHome: s.onHome(),
+		Statement: st, Method: p.Method, Draws: r.draws(st), OnHome: s.onHome(),
 		Unbound: tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale,
+		Portal:  portal, Written: r.route.Written, Schema: tx.schema,
 	})
 }
 

@@ -1,0 +1,65 @@
+package sequences
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ringside/internal/sql/bind"
+)
+
+// This file keeps lastval from being stale after a trigger that is newer than the sidecar's schema:
+//
+//  1. A migration adds a trigger that draws from a sequence.
+//  2. The sidecar draws the id of an INSERT, and takes it for the statement's only draw. The trigger draws too.
+//  3. The client asks for lastval.
+//
+// In step 3 the home shard compares the triggers of the written tables with those that the sidecar knew in step 2.
+
+// writtenTable is a table as a statement that has written it was routed.
+type writtenTable struct {
+	oid      uint32
+	triggers []uint32 // by their functions
+	at       uint64   // the clock of lastValues after the statement
+}
+
+// beginWrites takes the tables of a statement, for which the sidecar may yet draw ids.
+func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
+	for _, name := range tables {
+		if oid, triggers := schema.TriggerFunctions(name); oid != 0 {
+			v.writing = append(v.writing, writtenTable{oid: oid, triggers: triggers})
+		}
+	}
+}
+
+// endWrites precedes the next statement, and its draws.
+func (v *lastValues) endWrites() {
+	for _, table := range v.writing {
+		if v.clock == 0 {
+			break // the client has no value that could be stale
+		}
+		v.written = slices.DeleteFunc(v.written, func(old writtenTable) bool {
+			return old.at < v.last.at || (old.oid == table.oid && slices.Equal(old.triggers, table.triggers))
+		})
+		table.at = v.clock
+		v.written = append(v.written, table)
+	}
+	v.writing = v.writing[:0]
+}
+
+// unlessNewTrigger returns an expression that is number, or null if a trigger may have drawn a later one.
+func (v *lastValues) unlessNewTrigger(number string) string {
+	var tables, known []string
+	for _, table := range v.written {
+		if table.at >= v.last.at {
+			tables = append(tables, fmt.Sprint(table.oid))
+			known = append(known, strconv.Quote(strings.Trim(fmt.Sprint(table.triggers), "[]")))
+		}
+	}
+	if len(tables) == 0 {
+		return number
+	}
+	return fmt.Sprintf("ringside.unless_new_trigger(%s, '{%s}', '{%s}')",
+		number, strings.Join(tables, ","), strings.Join(known, ","))
+}
