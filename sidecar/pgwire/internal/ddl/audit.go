@@ -64,8 +64,8 @@ func NewAudit(st *exec.Statement, code *bind.CodeRun, method plan.Method, verdic
 		return nil
 	}
 	watches := verdict.Audit == exec.AuditSharded || verdict.Audit == exec.AuditHome
-	a.mayMisread = watches && (!code.Empty() || st.Plan.Effects.Has(bind.Executes))
-	a.showsDDL = code.Defines
+	a.mayMisread = watches && (!code.Empty() || st.Plan.IsBlock() || st.Plan.Effects.Has(bind.Executes))
+	a.showsDDL = code.Defines || (st.Plan.IsBlock() && bind.MayDefine(string(st.SQL)))
 	a.hidden = !st.Plan.ChangesCatalogs()
 	a.catches = code.Catches || (st.Plan.IsBlock() && bind.CatchesViolations(string(st.SQL)))
 	return &a
