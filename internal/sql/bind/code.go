@@ -85,13 +85,16 @@ type CodeRun struct {
 	Catches bool
 	// LocksCopy names a reference table whose rows the statement locks. Each shard's copy has its own locks.
 	LocksCopy string
+	// LocksParent names one of Schema.Parents that the code locks FOR UPDATE, which would not stop children elsewhere.
+	LocksParent string
 	// Signals says that a function which the statement calls by name may signal a server process.
 	Signals bool
 }
 
 // Empty reports whether the code gives no reason to look at the statement again.
 func (r *CodeRun) Empty() bool {
-	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0 && r.LocksCopy == ""
+	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0 &&
+		r.LocksCopy == "" && r.LocksParent == ""
 }
 
 // Change is a statement's write of one relation.
@@ -121,6 +124,7 @@ type conduct struct {
 	catches, signals        bool // see CodeRun
 	effects                 Effects
 	changes                 []change
+	keyLocked               []*pgcatalog.Relation // reference tables and their views, see Names.KeyLocked
 }
 
 // change is a Change whose relation is resolved.
@@ -298,6 +302,9 @@ func (w *codeWalk) add(did *conduct, needs []Code) {
 	}
 	w.Dynamic, w.Defines, w.Effects = w.Dynamic || did.dynamic != "", w.Defines || did.defines, w.Effects|did.effects
 	w.Catches = w.Catches || did.catches
+	for _, row := range did.keyLocked {
+		w.LocksParent = cmp.Or(w.LocksParent, w.schema.ParentIn(row))
+	}
 	for _, c := range did.changes {
 		w.change(c, false)
 	}

@@ -69,8 +69,8 @@ func (s *codeSearch) markFunction(o *object) {
 }
 
 func (c *conduct) trivial() bool {
-	return c.sharded+c.home+c.dynamic+c.once == "" && len(c.sequences)+len(c.changes) == 0 && !c.defines &&
-		!c.signals && c.effects == 0
+	return c.sharded+c.home+c.dynamic+c.once == "" && len(c.sequences)+len(c.changes)+len(c.keyLocked) == 0 &&
+		!c.defines && !c.signals && c.effects == 0
 }
 
 func (s *codeSearch) markRelation(o *object) {

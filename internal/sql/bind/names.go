@@ -35,6 +35,7 @@ type Names struct {
 	Relations []Name // every mention of a relation
 	Written   []Name // the targets of its writes, the outermost first
 	Locked    []Name // those whose rows it locks by FOR UPDATE or its kin
+	KeyLocked []Name // those that it locks against the checks of foreign keys, which no weaker lock than FOR UPDATE does
 	Functions []Name // distinct
 	Body      string // code that is not parsed, and so is searched for names
 	Changes   []Change
@@ -55,7 +56,11 @@ func (st *Names) NoteChange(node syntax.Message) {
 	switch n := node.(type) {
 	case *ast.SelectStmt:
 		for _, clause := range n.LockingClause {
+			first := len(st.Locked)
 			st.noteLocked(n.FromClause, clause.GetLockingClause().LockedRels)
+			if clause.GetLockingClause().Strength == ast.LockClauseStrength_LCS_FORUPDATE {
+				st.KeyLocked = append(st.KeyLocked, st.Locked[first:]...)
+			}
 		}
 	case *ast.UpdateStmt:
 		update(n.Relation, n.TargetList)

@@ -76,6 +76,10 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 			"Name the sharded tables in FOR UPDATE OF, and lock the reference table in a statement of its own.",
 			"the statement would lock rows of the reference table %s in one shard's copy only", code.LocksCopy)
 	}
+	if code.LocksParent != "" && !at.Hinted {
+		return v, sqlerr.Refuse(sqlerr.NotSupported, "Lock the rows by a plain SELECT, or use FOR NO KEY UPDATE.",
+			"the statement runs code that would lock rows of the reference table %s in one shard's copy only", code.LocksParent)
+	}
 	return v, refuseUnaudited(r, at)
 }
 

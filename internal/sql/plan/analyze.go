@@ -123,7 +123,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
 		a.BlocksWriters = n.LockStmt.Mode >= shareLock
 		if n.LockStmt.Mode >= exclusiveLock {
-			a.keyLocked = a.names.Relations
+			a.names.KeyLocked = a.names.Relations
 		}
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeNotifications, tree.GetUnlistenStmt() != nil

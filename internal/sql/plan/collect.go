@@ -32,8 +32,6 @@ func (a *analyzer) collect(tree syntax.Message, o *bind.Outliner) {
 			a.usesOIDs = a.usesOIDs || strings.HasPrefix(bind.QualifiedName(n.Names).Name, "reg")
 		case *ast.ParamRef:
 			a.Parameters = max(a.Parameters, int(n.Number))
-		case *ast.SelectStmt:
-			a.noteKeyLocks(n)
 		case *ast.InsertStmt:
 			a.write(n.Relation)
 		case *ast.UpdateStmt:

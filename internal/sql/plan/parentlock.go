@@ -3,8 +3,6 @@ package plan
 import (
 	"cmp"
 
-	"github.com/sqlc-dev/oliphant/ast"
-
 	"ringside/internal/sql/bind"
 )
 
@@ -14,19 +12,8 @@ type ParentLock struct {
 	Method Method // that takes it
 }
 
-// noteKeyLocks notes the relations that a query locks FOR UPDATE. No weaker lock conflicts with that of a foreign key.
-func (a *analyzer) noteKeyLocks(q *ast.SelectStmt) {
-	for _, clause := range q.LockingClause {
-		if clause.GetLockingClause().Strength == ast.LockClauseStrength_LCS_FORUPDATE {
-			var names bind.Names
-			names.NoteChange(&ast.SelectStmt{FromClause: q.FromClause, LockingClause: []*ast.Node{clause}})
-			a.keyLocked = append(a.keyLocked, names.Locked...)
-		}
-	}
-}
-
 func (p *planner) parentLockOf(s *Statement) (lock ParentLock) {
-	for _, name := range s.keyLocked {
+	for _, name := range s.names.KeyLocked {
 		if r, known := p.schema.Lookup(p.path, name.Schema, name.Name); known && !s.explains {
 			lock.Table = cmp.Or(lock.Table, p.schema.ParentIn(r.Relation))
 		}

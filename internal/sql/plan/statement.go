@@ -75,7 +75,6 @@ type Statement struct {
 	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing
 	method       Method         // that fits its syntax
 	rowCalls     []bind.Name    // in the only row of an INSERT's VALUES, which they may turn into several
-	keyLocked    []bind.Name    // whose rows it locks against the checks of foreign keys
 	created      bind.Name      // the relation that DDL creates, which is among relations too
 	outline      *bind.Outline  // nil if no key can confine the statement
 	unconfined   bind.Verdict   // why none can, with %s for the table
