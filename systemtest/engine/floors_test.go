@@ -57,7 +57,11 @@ var (
 		{"one tenant's orders joined with a home table", 2, []string{
 			"select * from orders o join notes n on n.id = o.id where o.tenant = 4",
 		}},
-		{"the save of an ORM", 2, []string{"update orders set n = n + 1 where id = 3"}},
+		{"the save of an ORM", 2, []string{
+			"quiet: insert into events (id, tenant) values (-1, 7)", "update events set kind = 'view' where id = -1",
+			"quiet: delete from events where tenant = 7",
+		}},
+		{"an update that may lock rows on three shards", 4, []string{"update orders set n = n + 1 where id = 3"}},
 		{"TPC-B on two shards", 9, tpcB("4", "3")},
 	}
 	floorsOnOneShard = []floor{

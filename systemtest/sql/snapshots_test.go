@@ -431,7 +431,9 @@ func TestSnapshotsOfALedger(t *testing.T) {
 		c.want("5", "commit; begin isolation level serializable; select 1; "+read)
 		c.exec(fmt.Sprintf("update accounts set bank = 0 where id = %d; commit", id)) // it has used one shard
 		writer.exec("begin isolation level repeatable read; " + read + "; set transaction read only; " + read)
-		writer.wantError("0A000", "select sum(cash) from accounts")
+		c.exec("update vault set cash = 1")
+		writer.want("0", "select cash from vault")
+		c.exec("update vault set cash = 0")
 	})
 	run("LOCK takes no snapshot", func(l *ledger) {
 		id := l.keysOn(1, 1, 1)[0]
@@ -451,11 +453,7 @@ func TestSnapshotsOfALedger(t *testing.T) {
 			connect(l, l.direct(way.shard, "postgres")).await("1", "select count(*) from pg_locks where not granted")
 			writer.exec("commit")
 			rig.Must(l, differ("the read behind LOCK "+way.table, <-answer, "7<nil>"))
-			if way.on == l.consistent {
-				c.wantError("0A000", "select sum(cash) from accounts")
-				c.exec("rollback; begin isolation level repeatable read")
-				c.wantError("0A000", "lock accounts")
-			}
+			c.want("7", "select sum(cash) from (select cash from accounts union all select cash from vault) both_tables")
 			c.exec("rollback; update " + way.table + " set cash = 0 " + way.where)
 		}
 	})
