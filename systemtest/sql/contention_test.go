@@ -31,9 +31,10 @@ grant select, delete on posts, prices to other`
 // posts 1 and 2.
 type contention struct {
 	*cluster
-	port *client
-	addr string // of the SQL port
-	keys *strings.Replacer
+	port  *client
+	addr  string // of the SQL port
+	keys  *strings.Replacer
+	scale int // of the repetitions
 }
 
 func (c contention) connect() *client { return connect(c, dsn(c.addr, "app", "app")) }
@@ -105,7 +106,7 @@ func TestStatementsUnderContention(t *testing.T) {
 	keys := strings.NewReplacer("$a", fmt.Sprint(all.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(all.keysOn(1, 1, 1)[0]))
 	run := func(name, addr string, test func(contention)) {
 		t.Run(name, func(t *testing.T) {
-			c := contention{cluster: all.handle(t), addr: addr, keys: keys}
+			c := contention{cluster: all.handle(t), addr: addr, keys: keys, scale: rig.Size(1, 10)}
 			c.port = c.connect()
 			c.exec(`delete from posts; delete from purses; delete from kinds; insert into kinds values (1), (2);
 				insert into posts (id, author, n) values (1, $a, 1000), (2, $b, 1000)`)
@@ -153,7 +154,7 @@ func locksShardByShard(c contention) {
 }
 
 func equalWritesDoNotDeadlock(c contention) {
-	times := rig.Size(5, 50)
+	times := 5 * c.scale
 	c.repeat(times, "update posts set n = n + 1 where id in (1, 2)")
 	c.port.want(fmt.Sprint(1000+4*times), "select distinct n from posts")
 }
@@ -195,7 +196,7 @@ func equalInsertsDoNotDeadlock(c contention) {
 }
 
 func repeatsStagedWrite(c contention) {
-	times := rig.Size(3, 30)
+	times := 3 * c.scale
 	for _, sql := range []string{
 		"update posts set n = n - 1 where author = $b and exists (select from prices p where p.n <= posts.n)",
 		"update posts set n = n - 1 where exists (select from prices p where p.n <= posts.n)",
@@ -280,7 +281,7 @@ func cascadeKeepsParent(c contention) {
 
 func parentsAndChildrenTakeTurns(c contention) {
 	const child = "insert into posts values (random() * 1e18, "
-	times := rig.Size(3, 30)
+	times := 3 * c.scale
 	c.repeat(times,
 		"begin", child+"$b, 1)", child+"$a, 1)", "commit",
 		"begin", "select from kinds where id = 1 for update", "update kinds set n = n + 1 where id = 1", "commit",
