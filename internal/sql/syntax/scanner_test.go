@@ -161,7 +161,7 @@ func TestHints(t *testing.T) {
 	} {
 		got := scanOne(t, text).Hint
 		if !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Shard, want.Shard) || (got.Key == nil) != (want.Key == nil) {
-			t.Errorf("%s: %q, want %q", text, got, want)
+			t.Errorf("%s: %+v, want %+v", text, got, want)
 		}
 	}
 	all, err := scanAll(new(Scanner), "/* ringside: key=1 */ a; b; /* ringside: key=3 */ c")
