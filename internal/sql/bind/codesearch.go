@@ -349,6 +349,7 @@ func (s *codeSearch) body(o *object, in *frame) {
 	}
 	in.path = append(in.path, f.Schema, "public")
 	s.findKeys(in, r)
+	s.keyLocks(r.keyLocksBesideQueries(f.Source), in)
 	for i, tree := range r.trees {
 		if tree == nil {
 			s.words(r.Statements[i])

@@ -44,11 +44,7 @@ func (s *codeSearch) statement(tree *ast.Node, text string, in *frame) {
 			}
 		}
 	}
-	for _, name := range names.KeyLocked {
-		if o := s.resolve(name, in); o != nil && s.schema.referenceIn(o.relation.row, map[uint32]bool{}) != "" {
-			s.did.keyLocked = append(s.did.keyLocked, o.relation.row)
-		}
-	}
+	s.keyLocks(names.KeyLocked, in)
 	s.mentions(tree, mentions, in)
 	for _, called := range s.operators {
 		f := called.function.overloads[0]

@@ -43,7 +43,6 @@ type analyzer struct {
 const (
 	cursorWithHold = 0x20 // in DeclareCursorStmt.Options
 	shareLock      = 5    // LockStmt.Mode
-	exclusiveLock  = 7
 )
 
 func (a *analyzer) statement(tree *ast.Node) {
@@ -122,9 +121,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.collect(tree, nil)
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
 		a.BlocksWriters = n.LockStmt.Mode >= shareLock
-		if n.LockStmt.Mode >= exclusiveLock {
-			a.names.KeyLocked = a.names.Relations
-		}
+		a.names.KeyLocked = bind.KeyLocksOf(n.LockStmt)
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeNotifications, tree.GetUnlistenStmt() != nil
 	case *ast.Node_NotifyStmt:
