@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,7 +26,7 @@ const lockQueuesSQL = `with locks as materialized (select * from pg_locks), queu
 	group by 1, 2 having min(w.waitstart) < clock_timestamp() - interval '2 seconds'
 )
 select convert_to(coalesce(json_agg(json_build_object('table', n.nspname || '.' || c.relname, 'rows', rows,
-	'waiters', waiters, 'seconds', extract(epoch from clock_timestamp() - since)::int,
+	'waiters', waiters, 'seconds', extract(epoch from clock_timestamp() - since)::int, 'since', since,
 	'holder', (pg_blocking_pids(first))[1]) order by since), '[]')::text, 'UTF8')
 from queues join pg_class c on c.oid = relation join pg_namespace n on n.oid = c.relnamespace
 where n.nspname <> 'ringside'`
@@ -35,6 +36,14 @@ type lockQueue struct {
 	Table                    string
 	Rows                     bool
 	Waiters, Seconds, Holder int
+	Since                    time.Time // by the shard's clock
+}
+
+// follows reports whether another shard has an older queue for the same table.
+func (q lockQueue) follows(others []lockQueue) bool {
+	return slices.ContainsFunc(others, func(o lockQueue) bool {
+		return o.Table == q.Table && !o.Rows && o.Since.Before(q.Since)
+	})
 }
 
 // inspectLocks reports the tables that clients queue behind.
@@ -57,9 +66,15 @@ func (o *Overseer) inspectLocks() (f findings) {
 		for _, q := range queues[i] {
 			if q.Rows {
 				f.warn(q.problem(shard.Name, "rows of "+q.Table))
-			} else {
-				f.add(q.problem(shard.Name, "table "+q.Table))
+				continue
 			}
+			problem := q.problem(shard.Name, "table "+q.Table)
+			// A migration locks shard by shard, so the older queue has the cause.
+			if other := slices.IndexFunc(queues, q.follows); other >= 0 {
+				problem.Detail += ", which may itself wait on " + shards[other].Name
+				problem.Cure = fmt.Sprintf("clear the older queue on %s first", shards[other].Name)
+			}
+			f.add(problem)
 		}
 	}
 	return f
