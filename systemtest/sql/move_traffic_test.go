@@ -43,7 +43,25 @@ func TestAMoveFailsNoShortTransaction(t *testing.T) {
 	t.Run("a holder of locks", func(t *testing.T) { moveBesideLocks(c.handle(t)) })
 }
 
-func TestMovesFailNoneOfTenThousandTransactions(t *testing.T) {
+// The machine's speed decides how many transactions one move sees, so the test adds shards to new clusters until the
+// moves have seen enough.
+func TestAddingShardsFailsNoneOfTenThousandTransactions(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	for quick := 0; quick < 10_000 && !t.Failed(); {
+		before := quick
+		t.Run(fmt.Sprint("after ", quick), func(t *testing.T) {
+			s := openShop(start(t, shopPlan(1)))
+			s.during("1 to 2 shards", func() { s.addShard(1) })
+			quick += s.quick
+		})
+		if quick == before {
+			t.Fatal("no transaction took under 100 ms")
+		}
+	}
+}
+
+func TestNoKindOfMoveFailsAShortTransaction(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
 	c := start(t, shopPlan(2))
@@ -63,9 +81,9 @@ func TestMovesFailNoneOfTenThousandTransactions(t *testing.T) {
 	s.firstKind = len(shopKinds) - 1
 	s.during("a removal, under writes of a reference table", func() { run("shard", "remove", "s3") })
 	s.firstKind = 0
-	for round := 0; s.quick < 10_000 && !t.Failed(); round++ {
+	for round := range 2 {
 		s.during("there and back", func() {
-			run("move", "start", "--vnodes", "0-32767", "--to", c.shards[round%2].Name, "--wait")
+			run("move", "start", "--vnodes", "0-32767", "--to", c.shards[round].Name, "--wait")
 		})
 	}
 	run("move", "verify")
