@@ -71,6 +71,8 @@ func TestWaitsAcrossShards(t *testing.T) {
 		{"a deferred check waits for lock_wait", deferredCheckIsLimited},
 		{"an error frees the locks", anErrorFreesTheLocks},
 		{"DDL and LOCK yield", tableLocksYield},
+		{"a rewrite has all its locks first", rewriteLocksFirst},
+		{"status names the head of a chain", statusNamesTheHeadOfAChain},
 		{"a migration in a real deadlock", migrationInARealDeadlock},
 		{"writers behind a new unique index", writersBehindANewUniqueIndex},
 		{"one snapshot", writersHaveOneSnapshot},
@@ -153,6 +155,36 @@ func tableLocksYield(s waitScene) {
 		s.wantAnswer("", migration)
 	}
 	s.one.want("0|0", "select count(*), count(note) from post")
+}
+
+// A rewrite that is undone and repeated can break logical decoding: see ddl/locks.go.
+func rewriteLocksFirst(s waitScene) {
+	const newRelations = `select count(*) from pg_locks join pg_stat_activity using (pid)
+		where datname = current_database() and usename = 'app' and relation not in (select oid from pg_class)`
+	for _, sql := range []string{
+		"alter table post add chance float8 default random()",
+		"alter table post alter chance type numeric, add unique (id, n)",
+		"alter table tag add n int default random(), add foreign key (id, n) references post (id, n)",
+		"alter table tag alter n type bigint",
+	} {
+		s.run(s.one, "begin;"+changeB)
+		migration := s.block(s.two, sql)
+		rig.Must(s, differ("rewrites on the home shard before "+sql, s.admin(0, newRelations), "0"))
+		s.run(s.one, changeA+"commit")
+		s.wantAnswer("", migration)
+	}
+	s.one.exec("alter table tag drop n; alter table post drop constraint post_id_n_key")
+}
+
+// The client on s1 waits for the migration, which waits on s2.
+func statusNamesTheHeadOfAChain(s waitScene) {
+	s.run(s.one, "begin;"+readB)
+	migration := s.block(s.two, "begin; lock post; commit")
+	reader := s.block(connect(s, s.endpoint()), "select from post where id = {C}")
+	s.awaitStatusWith("table public.post on shard s1", "which may itself wait on s2", "table public.post on shard s2")
+	s.one.exec("commit")
+	s.wantAnswer("", migration)
+	s.wantAnswer("", reader)
 }
 
 func migrationInARealDeadlock(s waitScene) {

@@ -18,6 +18,7 @@ type Alteration struct {
 	View     bool      // it defines a view, which only the home shard needs
 	// DropsVnodeIndex says that it drops only the indexes of a move, which the shards that take no part in it lack.
 	DropsVnodeIndex bool
+	Locks           TableLocks
 
 	functions   []bind.Name // that it calls for existing rows
 	foreignKeys []foreignKey
@@ -43,6 +44,7 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 	syntax.Walk(alter, func(node syntax.Message) bool {
 		switch n := node.(type) {
 		case *ast.AlterTableCmd:
+			al.Locks.note(n, !alter.Relation.GetInh())
 			if n.Subtype == ast.AlterTableType_AT_AttachPartition {
 				al.Attaches = bind.RelationName(n.Def.GetPartitionCmd().GetName())
 			}
@@ -59,6 +61,7 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 					k.columns = []string{column}
 				}
 				al.foreignKeys = append(al.foreignKeys, k)
+				al.Locks.Referred = append(al.Locks.Referred, k.to)
 			}
 		}
 		return true

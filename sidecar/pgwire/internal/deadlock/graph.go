@@ -42,7 +42,19 @@ type Edge struct {
 }
 
 // TableLock is a lock as LOCK TABLE names it.
-type TableLock struct{ Table, Mode string }
+type TableLock struct {
+	Table, Mode string
+	Children    bool // with the table's partitions and heirs
+}
+
+// SQL returns the statement that takes the lock.
+func (l TableLock) SQL() string {
+	only := "only "
+	if l.Children {
+		only = ""
+	}
+	return "lock table " + only + l.Table + " in " + l.Mode + " mode"
+}
 
 // Wait is an Edge as one reading has found it.
 type Wait struct {

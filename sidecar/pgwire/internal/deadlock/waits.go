@@ -58,7 +58,7 @@ func parseWaits(shard string, encoded []byte, assumed bool) ([]Wait, error) {
 		waits[i].Assumed = assumed
 		waits[i].Age = time.Duration(row.Seconds * float64(time.Second))
 		if mode := lockModes[row.Mode]; mode != "" && row.Table != "" {
-			waits[i].Lock = TableLock{row.Table, mode}
+			waits[i].Lock = TableLock{Table: row.Table, Mode: mode}
 		}
 	}
 	return waits, nil

@@ -76,7 +76,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		return err
 	}
 	if p.Every && tx.open() {
-		err = tx.runYielding(t, run)
+		err = tx.runYielding(d, t, run)
 	} else {
 		err = run()
 	}
@@ -94,7 +94,11 @@ func (tx *Transaction) define(st *exec.Statement) error {
 }
 
 // runYielding takes all sessions before any lock, since the clients that wait for the lock may use up a pool.
-func (tx *Transaction) runYielding(t *topology.Topology, run func() error) error {
+func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run func() error) error {
+	locks, err := d.TableLocks()
+	if err != nil {
+		return err
+	}
 	if err := tx.carrySettings(); err != nil {
 		return err
 	}
@@ -103,7 +107,7 @@ func (tx *Transaction) runYielding(t *topology.Topology, run func() error) error
 			return sqlerr.FailedOn(shard.Name, nil, err)
 		}
 	}
-	return tx.c.runYielding(tx.sessions(), run)
+	return tx.c.runYielding(tx.sessions(), locks, run)
 }
 
 // spread runs a statement on the other shards, after the home shard.

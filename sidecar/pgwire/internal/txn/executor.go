@@ -129,7 +129,7 @@ func (e executor) Yielding(on []exec.Session, run func() error) error {
 	for i, s := range on {
 		sessions[i] = s.(*Session)
 	}
-	return e.tx.c.runYielding(sessions, run)
+	return e.tx.c.runYielding(sessions, nil, run)
 }
 
 func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }

@@ -30,7 +30,8 @@ var errLateSnapshot = sqlerr.Refuse(sqlerr.NotSupported,
 	"Keep it to one shard, or begin it with its modes and then a query.",
 	"a transaction cannot have one snapshot of several shards if it imports one, or if a shard has taken its own")
 
-var errOneShard = sqlerr.Refuse(sqlerr.NotSupported, "Remove the comment from its BEGIN.",
+var errOneShard = sqlerr.Refuse(sqlerr.NotSupported,
+	"Remove the comment from its BEGIN. Home tables, sequences, and reference tables by themselves need the home shard.",
 	"the transaction has begun with /* ringside: one shard */, and needs a second one")
 
 // needsFormat3 refuses consistent reads while sidecars may be running that pass no barrier.

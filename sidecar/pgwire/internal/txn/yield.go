@@ -2,7 +2,6 @@ package txn
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -42,14 +41,15 @@ type yielder struct {
 	c        *Client
 	sessions []*Session
 	yielded  []deadlock.Edge      // the waits for the statement that it was undone for
-	locks    []deadlock.TableLock // that it has waited for
+	locks    []deadlock.TableLock // that it is known to need, or has waited for
 	asked    bool                 // to yield, in the present attempt
 	pause    movepause.Pause
 }
 
-// runYielding calls run, which sends a statement to the sessions and settles them, until no cycle interrupts it.
-func (c *Client) runYielding(sessions []*Session, run func() error) error {
-	y := &yielder{c: c, sessions: sessions}
+// runYielding calls run, which sends a statement to the sessions and settles them, until no cycle interrupts it. Each
+// attempt first takes the locks in all sessions.
+func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
+	y := &yielder{c: c, sessions: sessions, locks: locks}
 	defer y.endPause()
 	replayed := make([]int, len(sessions))
 	for i, s := range sessions {
@@ -91,17 +91,25 @@ func (y *yielder) attempt(run func() error) error {
 	for _, lock := range y.locks {
 		for _, s := range y.sessions {
 			if err := lockAhead(s, lock); err != nil {
-				return err
+				return y.located(s, err)
 			}
 		}
 	}
 	return run()
 }
 
-// lockAhead takes a lock during the pause, which a slow statement would outlast before it reaches the next shard. It
+// located names the shard of an error, as the statement itself would.
+func (y *yielder) located(s *Session, err error) error {
+	if s.Shard() == y.c.m.topology().Home() {
+		return err
+	}
+	return sqlerr.FailedOn(s.Shard(), nil, err)
+}
+
+// lockAhead takes a lock before the statement, which may outlast the pause on its way to the next shard. It
 // leaves the lock to the statement if the role may not take it, or the session does not know the name.
 func lockAhead(s *Session, lock deadlock.TableLock) error {
-	err := s.Exec(fmt.Sprintf("savepoint ringside_lock; lock table only %s in %s mode", lock.Table, lock.Mode))
+	err := s.Exec("savepoint ringside_lock; " + lock.SQL())
 	state := sqlerr.StateOf(err)
 	if state != "" && slices.Contains([]string{"22", "3F", "42"}, state[:2]) {
 		return s.Exec("rollback to ringside_lock")
