@@ -66,7 +66,8 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	net_references() note_reference_row(oid,text) reference_columns(regclass) reference_contents() reference_kind(oid)
 	reference_rows(anyelement,oid,int) refuse_copy(text,text) resend_reference(bytea) row_text(record)
 	stage_references(bytea) staged_rows(oid,int) staged_statement() take_references(bytea[],bytea[])
-	unmute_reference(regclass) write_references()`)
+	unmute_reference(regclass) write_references() await_copies() change_copies(text) try_references(text)
+	exact_collation(text)`)
 
 // IsOwnFunction reports whether one of OwnFunctions has this name.
 func IsOwnFunction(name string) bool {
