@@ -290,7 +290,7 @@ func (x *Execution) emit(row wire.Message) error {
 		}
 		return x.holdRows(len(row))
 	}
-	x.Client.Output().Write(row)
+	x.Client.Output().WriteRow(row)
 	x.sent++
 	return x.Client.AwaitRoom()
 }
@@ -321,7 +321,7 @@ func (x *Execution) Holds() int {
 func (x *Execution) emitHeld() {
 	for len(x.held) > 0 && !x.full() {
 		size := wire.Size(x.held)
-		x.Client.Output().Write(x.held[:size])
+		x.Client.Output().WriteRow(x.held[:size])
 		x.held = x.held[size:]
 		x.sent++
 	}

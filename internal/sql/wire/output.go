@@ -46,15 +46,23 @@ func (out *Output) Write(m Message) {
 	if !out.WouldWithhold(len(m)) {
 		out.Admit()
 	}
-	if len(m) > maxWithheld && Size(m) == len(m) && (m.Kind() == DataRow || m.Kind() == CopyData) {
-		out.Pass(m) // a copy in held would outlast the row's reservation of memory
-		return
-	}
 	if len(out.held)+len(m) > maxHeld {
 		out.Release()
 	}
 	out.held = append(out.held, m...)
 	out.watch(m)
+}
+
+// WriteRow is Write for a DataRow or a CopyData. It passes a large one on, since a copy would outlast the row's
+// reservation of memory. In Write that would make every caller's buffer escape to the heap.
+func (out *Output) WriteRow(row Message) {
+	if len(row) <= maxWithheld {
+		out.Write(row)
+		return
+	}
+	out.Confirm()
+	out.Admit()
+	out.Pass(row)
 }
 
 func (out *Output) watch(m Message) {
