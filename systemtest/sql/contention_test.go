@@ -21,7 +21,7 @@ create table secrets (author int primary key, n int not null default 0);
 create view all_kinds as select * from kinds;
 create function "kinds for update"() returns int language sql as 'select id from kinds for update';
 create function "kinds for no key update"() returns int language sql as 'select id from kinds for no key update';
-create function lock_kinds() returns void language plpgsql as $$begin execute 'lock table kinds'; end$$;
+create function lock_kinds() returns void language plpgsql as $$ begin execute 'lock table kinds'; end $$;
 alter table secrets enable row level security;
 create policy reading on secrets for select using (author % 2 = 0);
 create policy writing on secrets for update using (true);
@@ -233,7 +233,7 @@ func lockedParentGetsNoChild(c contention) {
 	for _, sql := range []string{
 		"declare k cursor for select from kinds for update", "select from all_kinds for update",
 		"do 'begin perform from kinds for update; end'", `select "kinds for update"()`,
-		"do $$begin execute format('select from kinds where id = %L for update', 1); end$$",
+		"do $$ begin execute format('select from kinds where id = %L for update', 1); end $$",
 	} {
 		c.port.wantError("0A000", "begin; "+sql)
 		c.exec("rollback; begin; " + strings.Replace(sql, "for update", "for no key update", 1) + "; rollback")
