@@ -54,6 +54,11 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 		return err
 	default:
 		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
+		// Planning a scatter takes a session, which would pass for an earlier statement of a pipeline.
+		ofResult, err := w.results.explain(st, b)
+		if err != nil {
+			return err
+		}
 		reason, scatter, err := explainMethod(w.c.Transaction(), st, route, p)
 		if st.Plan.Verbose {
 			lines = append(planLines(route, p), scatter...)
@@ -61,8 +66,8 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 		if err == nil {
 			reason, err = w.explainCached(st, params, reason)
 		}
-		if err == nil && !strings.HasPrefix(reason, fromRow) {
-			reason, err = w.results.explain(st, b, reason)
+		if !strings.HasPrefix(reason, fromRow) {
+			reason += ofResult
 		}
 		if row[2] = []byte(reason); err != nil {
 			return err

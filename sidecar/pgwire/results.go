@@ -117,14 +117,14 @@ func (r *resultRead) shrink(large bool) {
 	}
 }
 
-// explain adds to the reason of EXPLAIN (ROUTE) whether the statement's result would be cached.
-func (r *resultRead) explain(st *exec.Statement, b *wire.Binding, reason string) (string, error) {
+// explain returns the end of the reason of EXPLAIN (ROUTE): whether the statement's result would be cached.
+func (r *resultRead) explain(st *exec.Statement, b *wire.Binding) (string, error) {
 	if !r.applies(st) {
-		return reason, nil
+		return "", nil
 	}
 	why, err := r.read.Explain(r.w.c.Client, results.Request{Statement: st, Binding: b})
 	if why != "" {
-		return reason + "; its result is not cached: " + why, err
+		return "; its result is not cached: " + why, err
 	}
-	return reason + "; its result is cached", err
+	return "; its result is cached", err
 }

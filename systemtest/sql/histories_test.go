@@ -2,6 +2,7 @@ package sql
 
 import (
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -121,6 +122,10 @@ func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []history
 		reader := newResultReader(t, sidecar, "app")
 		for _, table := range historyResults {
 			reader.hit("", "select n from "+table+" where grp = 0")
+			route := connect(t, dsn(sidecar.Postgres, "app", "app")).exec("explain (route) select n from " + table)
+			if !strings.HasSuffix(route, "its result is cached") {
+				t.Errorf("the route of a cached result of %s: %s", table, route)
+			}
 		}
 		results -= resultHits(sidecar)
 	}
