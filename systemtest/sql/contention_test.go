@@ -201,11 +201,13 @@ func repeatsStagedWrite(c contention) {
 	for _, sql := range []string{
 		"update posts set n = n - 1 where author = $b and exists (select from prices p where p.n <= posts.n)",
 		"update posts set n = n - 1 where exists (select from prices p where p.n <= posts.n)",
+		`with u as (update posts set n = n - 1 where exists (select from prices p where p.n <= posts.n) returning n)
+			select count(*) from u`,
 		"update kinds set n = n + 1 where id = 1 and exists (select from posts p where p.n > kinds.n)",
 	} {
 		c.repeat(times, "begin; select from prices", sql, "commit")
 	}
-	c.port.want(fmt.Sprintf("%d\n%d", 1000-4*times, 1000-8*times), "select n from posts order by id")
+	c.port.want(fmt.Sprintf("%d\n%d", 1000-8*times, 1000-12*times), "select n from posts order by id")
 	connect(c, c.direct(1, "app")).want(fmt.Sprint(4*times), "select sum(n) from kinds")
 }
 
