@@ -138,6 +138,7 @@ func locksShardByShard(c contention) {
 		"update posts set n = n + 1 where id in (1, 2)",
 		"update posts set n = n + 1 where author in ($b, $a) returning id",
 		"update posts set n = n + (select count(*) from prices)",
+		"update posts set n = n + 1 where exists (select from prices p where p.n <= posts.n)",
 		"delete from posts",
 		"merge into posts using (values (1), (2)) v (id) on v.id = posts.id when matched then update set n = 0",
 		"select id from posts for update",

@@ -119,14 +119,20 @@ func (p *planner) identify(q *ast.SelectStmt) (ids []rowID, obstacle string) {
 	return p.identifyItems(q.FromClause, false)
 }
 
-// isRandom reports whether a tree may choose other rows if it is evaluated again. A later reading of the clock is one
-// that a slower server would have made too.
+// isRandom reports whether a tree may choose other rows if it is evaluated again.
 func (p *planner) isRandom(root syntax.Message) (found bool) {
 	walk(root, func(n *ast.Node) bool {
-		found = found || p.callTraits(n)&volatile != 0 && p.builtInName(n.GetFuncCall()) != "clock_timestamp"
+		found = found || p.callTraits(n)&volatile != 0 && !p.mayBeRepeated(n.GetFuncCall())
 		return !found
 	})
 	return found
+}
+
+// mayBeRepeated excepts two calls from the volatile ones. A later reading of the clock is one that a slower server
+// would have made too. A staged write's ringside.unchanged is stable, but has a volatile overload.
+func (p *planner) mayBeRepeated(call *ast.FuncCall) bool {
+	ofStage := bind.QualifiedName(call.Funcname) == bind.Name{Schema: "ringside", Name: "unchanged"}
+	return ofStage || p.builtInName(call) == "clock_timestamp"
 }
 
 func (p *planner) identifyItems(items []*ast.Node, nullable bool) (all []rowID, obstacle string) {
