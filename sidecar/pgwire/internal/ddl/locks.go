@@ -4,7 +4,6 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
-	"ringside/sidecar/pgwire/internal/deadlock"
 )
 
 // ALTER TABLE takes its locks on all shards before it runs on any, so that a cycle undoes only a LOCK. A rewrite then
@@ -31,8 +30,14 @@ var lockedTablesStatement = wire.Own(`
 	from (table named union table joined) t join pg_catalog.pg_class c on c.oid = t.oid and c.relkind in ('r', 'p')
 	order by position <> 1, position, c.oid`)
 
+// TableLock is a lock as LOCK TABLE names it.
+type TableLock struct {
+	Table, Mode string
+	Children    bool // with the table's partitions and heirs
+}
+
 // TableLocks returns the locks that the statement is certain to take, in its own order.
-func (d *Definition) TableLocks() ([]deadlock.TableLock, error) {
+func (d *Definition) TableLocks() ([]TableLock, error) {
 	alteration := &d.Statement.Plan.Alteration
 	known := &alteration.Locks
 	if !d.Required || known.Empty() {
@@ -47,10 +52,10 @@ func (d *Definition) TableLocks() ([]deadlock.TableLock, error) {
 	if err != nil {
 		return nil, err
 	}
-	locks := make([]deadlock.TableLock, len(rows))
+	locks := make([]TableLock, len(rows))
 	for i, row := range rows {
 		altered, joined := wire.IsTrue(row[1]), wire.IsTrue(row[2])
-		locks[i] = deadlock.TableLock{Table: string(row[0]), Mode: "share row exclusive"}
+		locks[i] = TableLock{Table: string(row[0]), Mode: "share row exclusive"}
 		locks[i].Children = altered && known.Children
 		if joined || (altered && known.Exclusive) {
 			locks[i].Mode = "access exclusive"

@@ -14,6 +14,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/ddl"
+	"ringside/sidecar/pgwire/internal/deadlock"
 	"ringside/sidecar/topology"
 )
 
@@ -95,7 +96,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 
 // runYielding takes all sessions before any lock, since the clients that wait for the lock may use up a pool.
 func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run func() error) error {
-	locks, err := d.TableLocks()
+	known, err := d.TableLocks()
 	if err != nil {
 		return err
 	}
@@ -106,6 +107,10 @@ func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run 
 		if _, err := tx.include(shard.Name); err != nil {
 			return sqlerr.FailedOn(shard.Name, nil, err)
 		}
+	}
+	locks := make([]deadlock.TableLock, len(known))
+	for i, lock := range known {
+		locks[i] = deadlock.TableLock(lock)
 	}
 	return tx.c.runYielding(tx.sessions(), locks, run)
 }
