@@ -175,7 +175,7 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 	c.wantError("40001", byKey[1])
 	c.wantError("40001", "rollback; "+byKey[1])
 	writer := connect(t, dsn(plain.Postgres, "app", "app"))
-	writer.exec(fmt.Sprintf("insert into accounts values (%d), (%d)", ids[1], ids[2]))
+	writer.exec(fmt.Sprintf("insert into accounts values (%d), (%d), (%d)", ids[0], ids[1], ids[2]))
 
 	b.order(b.survivor, nil)
 	all.Wait()

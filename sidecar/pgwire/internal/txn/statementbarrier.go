@@ -1,6 +1,8 @@
 package txn
 
 import (
+	"slices"
+
 	"ringside/internal/evloop"
 	"ringside/internal/sql/exec"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -20,14 +22,19 @@ func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	if err := needsFormat3(tx.m.topology()); err != nil {
 		return nil, err
 	}
-	// The home shard's Bind may wait for a migration, whose commit needs the barrier. Once it has its locks, no
-	// migration holds those tables on another shard, unless it is committing.
-	if err := tx.current.Settle(); err != nil {
-		return nil, err
-	}
 	sessions := make([]*Session, len(on))
 	for i, s := range on {
 		sessions[i] = s.(*Session)
+	}
+	// No shard may close its barrier while another is busy with what was sent before. That may wait for a prepared
+	// branch, or, as the home shard's Bind, for a migration whose commit needs the barrier. Once the Bind has its locks,
+	// no migration holds those tables on another shard, unless it is committing.
+	busy := sessions
+	if !slices.Contains(sessions, tx.current) {
+		busy = append([]*Session{tx.current}, sessions...)
+	}
+	if err := settleAll(busy); err != nil {
+		return nil, err
 	}
 	b := &statementBarrier{readBarrier: newReadBarrier(tx.c, sessions), bound: map[*Session]backend.Position{}}
 	if _, err := b.close(); err != nil {
