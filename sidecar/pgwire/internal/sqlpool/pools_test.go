@@ -237,7 +237,10 @@ func testLateSidecar(t *testing.T, db *database) {
 	if first.isGone() || second.isGone() {
 		t.Error("a session was taken from its client")
 	}
+	// The first slot may go to the pool that has none: two sidecars leave this budget one slot for clients.
 	s.release(first)
+	rig.Await(t, "the released session gives its slot up", first.isGone)
+	s.release(second)
 	_, err := waiting.wait()
 	rig.Must(t, err)
 }
