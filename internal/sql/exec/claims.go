@@ -22,6 +22,8 @@ type Claims struct {
 	Since *topology.Topology // when the transaction got its session
 	// placedBy is the oldest topology that may have placed the keys of Many; nil: Since.
 	placedBy *topology.Topology
+	// lockedBy is the oldest topology on whose owners the transaction holds a lock that every owner needs; nil: none.
+	lockedBy *topology.Topology
 }
 
 // Reset empties the claims for a transaction that gets its session under a topology.
@@ -51,6 +53,17 @@ func (c *Claims) Add(keys []bind.Key) {
 	}
 }
 
+// AddLock claims that no shard has rows but those that have some under t, since only those get a lock.
+func (c *Claims) AddLock(t *topology.Topology) { c.lockedBy = cmp.Or(c.lockedBy, t) }
+
+func (c *Claims) lacksLock(t *topology.Topology) bool {
+	if c.lockedBy == nil || c.lockedBy == t {
+		return false
+	}
+	locked := ShardsWith(c.lockedBy, nil)
+	return slices.ContainsFunc(ShardsWith(t, nil), func(owner string) bool { return !slices.Contains(locked, owner) })
+}
+
 // Any reports whether there is a claim.
 func (c *Claims) Any() bool { return len(c.Keys) > 0 || c.Many || c.All }
 
@@ -59,6 +72,8 @@ func (c *Claims) Lost(t *topology.Topology, shard string) bool {
 	switch {
 	case t == c.Since:
 		return false
+	case c.lacksLock(t):
+		return true
 	case c.All:
 		return !t.HomeOwnsAll()
 	case c.Many && t != c.placedBy && MayHaveGiven(shard, cmp.Or(c.placedBy, c.Since), t):

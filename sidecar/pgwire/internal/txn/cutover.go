@@ -58,7 +58,7 @@ func (r *Router) heedsPauses(st *exec.Statement) bool {
 // addRows adds the sharded rows that a statement may use.
 func (r *Router) addRows(rows *movepause.Rows, p exec.Placement) {
 	switch {
-	case p.Method != plan.NoMethod:
+	case p.Method != plan.NoMethod, r.route.ParentLock.Table != "":
 		rows.AddAll()
 	case p.Check == exec.CheckKeys && r.route.Effects.Has(bind.Writes) && r.c.m.topology().HomeOwnsAll():
 		rows.AddAll() // ConfirmAlone may follow

@@ -32,6 +32,9 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		return err
 	}
 	tx.awaitPreparedFor(s, st, p, &r.route)
+	if r.route.ParentLock.Table != "" || (p.Method == plan.Lock && st.Plan.BlocksWriters) {
+		s.claims.AddLock(cmp.Or(tx.confirmed, s.claims.Since))
+	}
 	effects := r.route.Effects
 	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
 	spreads := p.Method != plan.NoMethod
