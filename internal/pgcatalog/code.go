@@ -141,6 +141,10 @@ const argumentsSQL = `select json_agg(json_build_object('name', a.name, 'type', 
 		with ordinality a (type, name, mode, n)
 	join pg_type t on t.oid = a.type where coalesce(a.mode, 'i') in ('i', 'b', 'v')`
 
+// takesDomainSQL says that the function p is not built in, and has an argument of a domain.
+const takesDomainSQL = `p.oid >= 16384
+	and exists (select from pg_type t where t.oid = any (p.proargtypes) and t.typtype = 'd')`
+
 // mayQuerySQL gives Function.MayQuery of the function p. No catalog says what compiled code does. So it trusts a
 // function that is IMMUTABLE, one of the listed extensions, and one of any extension that takes no argument, as the
 // generators of ids do. Languages up to OID 13 are internal and C.

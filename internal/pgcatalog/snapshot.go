@@ -103,7 +103,7 @@ type Function struct {
 	// built-in type, or ".name" if it takes a row. An implicit cast has the empty text.
 	Aliases []string `json:"aliases"`
 
-	Arguments []Argument `json:"arguments"` // of an interpreted function
+	Arguments []Argument `json:"arguments"` // of an interpreted function, or of one that takes a domain
 	Path      string     `json:"path"`      // its own search_path, if it sets one
 
 	// MayQuery says that it is compiled, and not known to leave tables and sequences alone.

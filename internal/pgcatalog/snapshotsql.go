@@ -181,7 +181,8 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'on_ddl', p.prorettype = 'pg_catalog.event_trigger'::regtype,
 		'may_query', ` + mayQuerySQL + `,
 		'aliases', (` + aliasesSQL + `),
-		'arguments', case when l.lanname in ('sql', 'plpgsql') and n.nspname <> 'ringside' then (` + argumentsSQL + `) end,
+		'arguments', case when (l.lanname in ('sql', 'plpgsql') or ` + takesDomainSQL + `) and n.nspname <> 'ringside'
+			then (` + argumentsSQL + `) end,
 		'path', (select substr(c, 13) from unnest(p.proconfig) c where c ^@ 'search_path='),
 		'calls', case when p.prokind = 'a' or concat(p.prosqlbody, p.proargdefaults) collate "C" ~ '(funcid|fnoid) '
 			then (` + builtInCallsSQL + `) end,

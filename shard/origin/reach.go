@@ -59,20 +59,21 @@ var reachSQL = `with recursive tree (name, id) as (
 select pg_catalog.json_build_object(
 	'triggered', (select pg_catalog.bit_or(g.tgtype) from pg_catalog.pg_trigger g
 		where g.tgrelid = any (own.ids) and ` + writingTriggerSQL + `),
-	'volatile', called.volatile is true, 'runsCode', called.volatile is not null
+	'volatile', called.volatile is true, 'runsCode', called.functions > 0
 		or exists (select from pg_catalog.pg_attribute a where a.attrelid = any (own.ids) and a.atttypid >= 16384)
 		or exists (select from pg_catalog.pg_trigger g
 			where g.tgrelid = any (own.ids) and g.tgname <> '` + tabletoken.Trigger + `' and ` + writingTriggerSQL + `),
 	'trees', (select pg_catalog.json_object_agg(x.name, x.ids) from (
 		select name, pg_catalog.array_agg(id::bigint order by id) from tree where id is not null group by name
 	) x(name, ids)))
-from own, lateral (select pg_catalog.bool_or(f.provolatile = 'v') from (
+from own, lateral (select pg_catalog.bool_or(f.provolatile = 'v' and f.probin is null), pg_catalog.count(*) from (
 		select tableoid, oid from pg_catalog.pg_attrdef where adrelid = any (own.ids)
 		union all select tableoid, oid from pg_catalog.pg_constraint where conrelid = any (own.ids)
 		union all select tableoid, oid from pg_catalog.pg_policy where polrelid = any (own.ids)) o(class, id)
 	join pg_catalog.pg_depend d on (d.classid, d.objid) = (o.class, o.id)
 	join pg_catalog.pg_proc f on (f.tableoid, f.oid) = (d.refclassid, d.refobjid)
-	where f.probin is null and f.pronamespace::regnamespace::text <> 'ringside') called (volatile)`
+	where (f.probin is null or f.provolatile <> 'i') and f.pronamespace::regnamespace::text <> 'ringside'
+) called (volatile, functions)`
 
 // watchList has the relations whose changes a cascading write looks for. Its slices have one element for each relation
 // of each keyspace.

@@ -191,6 +191,22 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 		}
 		a.want("t", "select ask('select count(*) from blocked')::text like '%>2<%'")
 	})
+	const unread = `reset role; create extension dblink; create domain score as int;
+		alter table item alter peer set default length(dblink_build_sql_insert('acct', '1', 1, array['1'], array['99']));
+		create function rate(int) returns int immutable language internal as 'int4up';
+		create function rate(score) returns int immutable language internal as 'int4um'; alter table acct add points score`
+	const dropUnread = "reset role; drop extension dblink cascade; drop domain score cascade; drop function rate"
+	a.with(t, "compiled functions in a default and for a domain", unread, dropUnread, func(a *accounts) {
+		a.refuses("domain", "select rate(b.points) from acct a join acct b on b.id = a.bal")
+		key := a.keys.Replace("item:{B}:") + a.exec("select min(id) from item where acct = {B}")
+		rig.Eventually(a, func() error {
+			err := a.First().Client.Set(a.Context(), key, "1", 0).Err()
+			if err == nil || !strings.Contains(err.Error(), "the compiled function") {
+				return fmt.Errorf("a Redis write gives %v", err)
+			}
+			return nil
+		})
+	})
 	const extensions = `create extension pgcrypto; create extension "uuid-ossp"; create extension citext;
 		create extension pg_trgm; create extension hstore; create extension unaccent;
 		alter table acct add token uuid default uuid_generate_v4()`
