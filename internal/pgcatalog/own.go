@@ -42,7 +42,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()
 	sequence_state(text) shared_tables() table_use(oid[])
 	currval(regclass,oid[],bigint[],boolean) last_values(oid[]) lastval(oid,bigint)
-	unless_new_trigger(bigint,oid[],text[])
+	unless_new_trigger(bigint,oid[],text[]) currval(regclass,oid[],bigint[],boolean,int[],oid[],text[])
 	has_stray_row(bytea,bytea) owns_key(text) shard_keys() shared_definitions() unguard(regclass)
 	as_owners(regclass) await_committers(text) batch_sql(regclass,jsonb) column_sequence(regclass,name)
 	conflicts_sql(regclass,text,text,text) describe_index(regclass,regclass) end_trial(bigint)

@@ -289,3 +289,24 @@ func TestLastvalIsRefusedAfterATriggerThatTheSchemaLacks(t *testing.T) {
 	}
 	a.want(a.exec(newPerson), "select lastval()")
 }
+
+func TestCurrvalIsRefusedAfterATriggerThatTheSchemaLacks(t *testing.T) {
+	c := drawingUnseen(t)
+	a := connect(t, c.endpoint())
+	a.exec(`create or replace function draw_person() returns trigger language plpgsql as
+		$$begin perform nextval('people_id_seq'); return null; end$$`)
+	const read = "select currval('people_id_seq')"
+	post := fmt.Sprintf("insert into posts (person) values (%d)", c.keysOn(0, 1, 1)[0])
+	id := a.exec(newPerson)
+	a.exec(post)
+	a.want(id, read)
+	c.admin(0, "create trigger unseen after insert on public.posts for each row execute function public.draw_person()")
+	defer a.exec("drop trigger if exists unseen on posts")
+	a.exec(post)
+	a.exec(drawInLabel)
+	// The trigger's value is right too, if the sidecar's poll has come between.
+	if got := a.outcome(read); got != "error 0A000" {
+		a.want(got, "select last_value from people_id_seq")
+	}
+	a.want(a.exec(newPerson), read)
+}

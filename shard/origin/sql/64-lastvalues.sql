@@ -74,6 +74,22 @@ begin
 	return number;
 end $$;
 
+-- This currval first applies unless_new_trigger. For each sequence, earlier counts the first tables, which were written
+-- before its number was drawn.
+create or replace function ringside.currval(sequence regclass, sequences oid[], numbers bigint[], complete boolean,
+	earlier int[], tables oid[], known text[])
+returns bigint language plpgsql volatile strict set search_path = pg_catalog, pg_temp as $$
+declare
+	place int := array_position(sequences, sequence::oid);
+	later int := earlier[place] + 1;
+begin
+	if place is not null then
+		numbers[place] := ringside.unless_new_trigger(numbers[place], tables[later:], known[later:]);
+	end if;
+	return ringside.currval(sequence, sequences, numbers, complete);
+end $$;
+
 -- Default privileges may withhold these rights.
 grant execute on function ringside.last_values(oid[]), ringside.currval(regclass, oid[], bigint[], boolean),
-	ringside.lastval(oid, bigint), ringside.unless_new_trigger(bigint, oid[], text[]) to public;
+	ringside.lastval(oid, bigint), ringside.unless_new_trigger(bigint, oid[], text[]),
+	ringside.currval(regclass, oid[], bigint[], boolean, int[], oid[], text[]) to public;

@@ -22,7 +22,7 @@ type lastValues struct {
 	// lostAt is when the client has last drawn unknown values from unknown sequences, and setAt when it may have called
 	// setval. 0: never.
 	lostAt, setAt uint64
-	// written has the tables whose triggers may have drawn after last, and writing those of the present statement.
+	// written has the tables whose triggers may have drawn, oldest first, and writing those of the present statement.
 	written, writing []writtenTable
 }
 
@@ -124,11 +124,16 @@ func (v *lastValues) literal(value lastValue) string {
 
 // currvalArguments returns those of ringside.currval that follow the sequence.
 func (v *lastValues) currvalArguments() string {
-	var sequences, numbers []string
+	var sequences, numbers, earlier []string
 	for _, sequence := range slices.Sorted(maps.Keys(v.of)) {
 		sequences, numbers = append(sequences, fmt.Sprint(sequence)), append(numbers, v.literal(v.of[sequence]))
+		earlier = append(earlier, strconv.Itoa(v.writtenBefore(v.of[sequence])))
 	}
-	return fmt.Sprintf("'{%s}', '{%s}', %t", strings.Join(sequences, ","), strings.Join(numbers, ","), v.lostAt == 0)
+	values := fmt.Sprintf("'{%s}', '{%s}', %t", strings.Join(sequences, ","), strings.Join(numbers, ","), v.lostAt == 0)
+	if len(v.written) == 0 {
+		return values
+	}
+	return fmt.Sprintf("%s, '{%s}', %s", values, strings.Join(earlier, ","), triggerArguments(v.written))
 }
 
 // lastvalArguments returns those of ringside.lastval. setval of the last sequence changes lastval too.

@@ -1,6 +1,7 @@
 package sequences
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -9,7 +10,7 @@ import (
 	"ringside/internal/sql/bind"
 )
 
-// This file keeps lastval from being stale after a trigger that is newer than the sidecar's schema:
+// This file keeps currval and lastval from being stale after a trigger that is newer than the sidecar's schema:
 //
 //  1. A migration adds a trigger that draws from a sequence.
 //  2. The sidecar draws the id of an INSERT, and takes it for the statement's only draw. The trigger draws too.
@@ -40,7 +41,7 @@ func (v *lastValues) endWrites() {
 			break // the client has no value that could be stale
 		}
 		v.written = slices.DeleteFunc(v.written, func(old writtenTable) bool {
-			return old.at < v.last.at || (old.oid == table.oid && slices.Equal(old.triggers, table.triggers))
+			return old.oid == table.oid && slices.Equal(old.triggers, table.triggers)
 		})
 		table.at = v.clock
 		v.written = append(v.written, table)
@@ -48,18 +49,27 @@ func (v *lastValues) endWrites() {
 	v.writing = v.writing[:0]
 }
 
+// writtenBefore counts the first tables of written, whose triggers have run before a value was drawn.
+func (v *lastValues) writtenBefore(value lastValue) int {
+	n, _ := slices.BinarySearchFunc(v.written, value.at, func(t writtenTable, at uint64) int { return cmp.Compare(t.at, at) })
+	return n
+}
+
+// triggerArguments returns the arguments tables and known of ringside.unless_new_trigger.
+func triggerArguments(written []writtenTable) string {
+	var tables, known []string
+	for _, table := range written {
+		tables = append(tables, fmt.Sprint(table.oid))
+		known = append(known, strconv.Quote(strings.Trim(fmt.Sprint(table.triggers), "[]")))
+	}
+	return fmt.Sprintf("'{%s}', '{%s}'", strings.Join(tables, ","), strings.Join(known, ","))
+}
+
 // unlessNewTrigger returns an expression that is number, or null if a trigger may have drawn a later one.
 func (v *lastValues) unlessNewTrigger(number string) string {
-	var tables, known []string
-	for _, table := range v.written {
-		if table.at >= v.last.at {
-			tables = append(tables, fmt.Sprint(table.oid))
-			known = append(known, strconv.Quote(strings.Trim(fmt.Sprint(table.triggers), "[]")))
-		}
-	}
-	if len(tables) == 0 {
+	later := v.written[v.writtenBefore(v.last):]
+	if len(later) == 0 {
 		return number
 	}
-	return fmt.Sprintf("ringside.unless_new_trigger(%s, '{%s}', '{%s}')",
-		number, strings.Join(tables, ","), strings.Join(known, ","))
+	return fmt.Sprintf("ringside.unless_new_trigger(%s, %s)", number, triggerArguments(later))
 }
