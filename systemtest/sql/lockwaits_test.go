@@ -72,6 +72,7 @@ func TestWaitsAcrossShards(t *testing.T) {
 		{"an error frees the locks", anErrorFreesTheLocks},
 		{"DDL and LOCK yield", tableLocksYield},
 		{"a rewrite has all its locks first", rewriteLocksFirst},
+		{"a rewrite without its locks is not repeated", rewriteWithoutItsLocksIsNotRepeated},
 		{"status names the head of a chain", statusNamesTheHeadOfAChain},
 		{"a migration in a real deadlock", migrationInARealDeadlock},
 		{"writers behind a new unique index", writersBehindANewUniqueIndex},
@@ -166,6 +167,9 @@ func rewriteLocksFirst(s waitScene) {
 		"alter table post alter chance type numeric, add unique (id, n)",
 		"alter table tag add n int default random(), add foreign key (id, n) references post (id, n)",
 		"alter table tag alter n type bigint",
+		"alter table tag drop constraint tag_id_n_fkey, add luck float8 default random()",
+		"alter table tag add foreign key (id, n) references post (id, n)",
+		"alter table tag drop n, alter luck type numeric",
 	} {
 		s.run(s.one, "begin;"+changeB)
 		migration := s.block(s.two, sql)
@@ -173,7 +177,19 @@ func rewriteLocksFirst(s waitScene) {
 		s.run(s.one, changeA+"commit")
 		s.wantAnswer("", migration)
 	}
-	s.one.exec("alter table tag drop n; alter table post drop constraint post_id_n_key")
+	s.one.exec("alter table tag drop luck; alter table post drop constraint post_id_n_key")
+}
+
+func rewriteWithoutItsLocksIsNotRepeated(s waitScene) {
+	for shard := range s.shards {
+		s.admin(shard, "alter table tag owner to other; grant references, select on post to other")
+		defer s.admin(shard, "alter table tag owner to app; revoke all on post from other")
+	}
+	owner := connect(s, dsn(s.First().Postgres, "other", "app"))
+	s.run(s.one, "begin;"+changeB)
+	migration := s.block(owner, "alter table tag add luck float8 default random(), add foreign key (id) references post")
+	s.run(s.one, changeA+"commit")
+	s.wantAnswer("55P03", migration)
 }
 
 // The client on s1 waits for the migration, which waits on s2.

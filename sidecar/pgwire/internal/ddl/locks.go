@@ -14,7 +14,8 @@ import (
 //  3. The decoder dates that row by step 1, sees it too early, and fails with "unexpected duplicate for tablespace".
 
 // lockedTablesStatement resolves the names in $1, of which the first is the altered table. It adds, at position 0, the
-// tables that foreign keys join to that table's columns $2. It leaves out views, whose tables LOCK would lock too.
+// tables that foreign keys join to that table's columns $2 or constraints $3. It leaves out views, whose tables LOCK
+// would lock too.
 var lockedTablesStatement = wire.Own(`
 	with named as (
 		select pg_catalog.to_regclass(pg_catalog.convert_from(name, 'UTF8'))::pg_catalog.oid as oid, position
@@ -25,6 +26,10 @@ var lockedTablesStatement = wire.Own(`
 		join pg_catalog.pg_constraint k on k.contype = 'f'
 			and (k.conrelid = t.oid and a.attnum = any(k.conkey) or k.confrelid = t.oid and a.attnum = any(k.confkey))
 		where t.position = 1 and pg_catalog.convert_to(a.attname::pg_catalog.text, 'UTF8') = any($2::pg_catalog.bytea[])
+		union select case when k.conrelid = t.oid then k.confrelid else k.conrelid end, 0
+		from named t join pg_catalog.pg_constraint d on d.conrelid = t.oid
+		join pg_catalog.pg_constraint k on k.contype = 'f' and (k.oid = d.oid or d.contype <> 'f' and k.conindid = d.conindid)
+		where t.position = 1 and pg_catalog.convert_to(d.conname::pg_catalog.text, 'UTF8') = any($3::pg_catalog.bytea[])
 	)
 	select pg_catalog.format('%s.%I', c.relnamespace::pg_catalog.regnamespace, c.relname), position = 1, position = 0
 	from (table named union table joined) t join pg_catalog.pg_class c on c.oid = t.oid and c.relkind in ('r', 'p')
@@ -48,7 +53,7 @@ func (d *Definition) TableLocks() ([]TableLock, error) {
 		names = append(names, quoted(table))
 	}
 	rows, err := d.home.Fetch(lockedTablesStatement,
-		wire.Array(wire.OIDBytea, names), wire.Array(wire.OIDBytea, known.Retyped))
+		wire.Array(wire.OIDBytea, names), wire.Array(wire.OIDBytea, known.Columns), wire.Array(wire.OIDBytea, known.Dropped))
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ const (
 	releaseYieldSQL   = "release ringside_yield"
 )
 
-// errYield reaches the client only if the repetitions have gone on for query_wait.
+// errYield reaches the client if the repetitions have gone on for query_wait, or if the attempt was final.
 var errYield = sqlerr.Refuse(sqlerr.LockNotAvailable, "Repeat it when fewer long transactions use the table.",
 	"could not lock the table on all shards: other transactions keep using it on several")
 
@@ -44,12 +44,14 @@ type yielder struct {
 	locks    []deadlock.TableLock // that it is known to need, or has waited for
 	asked    bool                 // to yield, in the present attempt
 	pause    movepause.Pause
+	planned  int  // how many of the first locks must precede the statement, which may rewrite a table (ddl/locks.go)
+	final    bool // the statement has begun without one of those, and so is not repeated
 }
 
 // runYielding calls run, which sends a statement to the sessions and settles them, until no cycle interrupts it. Each
 // attempt first takes the locks in all sessions.
 func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
-	y := &yielder{c: c, sessions: sessions, locks: locks}
+	y := &yielder{c: c, sessions: sessions, locks: locks, planned: len(locks)}
 	defer y.endPause()
 	replayed := make([]int, len(sessions))
 	for i, s := range sessions {
@@ -67,7 +69,7 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 		if end.IsZero() {
 			end = c.m.now().Add(max(c.m.cfg.QueryWait, 2*lastDrain))
 		}
-		if !y.asked || sqlerr.StateOf(err) != errYield.Code || c.m.now().After(end) {
+		if !y.asked || y.final || sqlerr.StateOf(err) != errYield.Code || c.m.now().After(end) {
 			return err
 		}
 		for i, s := range sessions {
@@ -88,13 +90,17 @@ func (y *yielder) attempt(run func() error) error {
 	if err := y.c.task.Interrupted(); err != nil {
 		return err
 	}
-	for _, lock := range y.locks {
+	lacksLock := false
+	for i, lock := range y.locks {
 		for _, s := range y.sessions {
-			if err := lockAhead(s, lock); err != nil {
+			denied, err := lockAhead(s, lock)
+			if err != nil {
 				return y.located(s, err)
 			}
+			lacksLock = lacksLock || (denied && i < y.planned)
 		}
 	}
+	y.final = lacksLock
 	return run()
 }
 
@@ -108,13 +114,14 @@ func (y *yielder) located(s *Session, err error) error {
 
 // lockAhead takes a lock before the statement, which may outlast the pause on its way to the next shard. It
 // leaves the lock to the statement if the role may not take it, or the session does not know the name.
-func lockAhead(s *Session, lock deadlock.TableLock) error {
-	err := s.Exec("savepoint ringside_lock; " + lock.SQL())
+func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
+	const insufficientPrivilege = "42501"
+	err = s.Exec("savepoint ringside_lock; " + lock.SQL())
 	state := sqlerr.StateOf(err)
 	if state != "" && slices.Contains([]string{"22", "3F", "42"}, state[:2]) {
-		return s.Exec("rollback to ringside_lock")
+		return state == insufficientPrivilege, s.Exec("rollback to ringside_lock")
 	}
-	return err
+	return false, err
 }
 
 // takes reports whether undoing the statement may break a cycle. A wait that has outlasted that is for a lock of an
