@@ -40,7 +40,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	await_prepared(int) close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
 	catalog_changes(boolean) definition_stamps() grown(jsonb,jsonb) judge_definitions(oid[]) judge_sequences()
 	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()
-	sequence_state(text) shared_tables() table_use(oid[])
+	sequence_state(text) shared_tables() table_use(oid[]) judge_locks(boolean,boolean) mark_locks() shared_locks()
 	currval(regclass,oid[],bigint[],boolean) last_values(oid[]) lastval(oid,bigint)
 	unless_new_trigger(bigint,oid[],text[]) currval(regclass,oid[],bigint[],boolean,int[],oid[],text[])
 	has_stray_row(bytea,bytea) owns_key(text) shard_keys() shared_definitions() unguard(regclass)

@@ -22,6 +22,8 @@ create view all_kinds as select * from kinds;
 create function "kinds for update"() returns int language sql as 'select id from kinds for update';
 create function "kinds for no key update"() returns int language sql as 'select id from kinds for no key update';
 create function lock_kinds() returns void language plpgsql as $$ begin execute 'lock table kinds'; end $$;
+create function lock_posts() returns void language plpgsql as $$ begin lock posts in share mode; end $$;
+create function run(sql text) returns void language plpgsql as $$ begin execute sql; end $$;
 alter table secrets enable row level security;
 create policy reading on secrets for select using (author % 2 = 0);
 create policy writing on secrets for update using (true);
@@ -122,6 +124,7 @@ func TestStatementsUnderContention(t *testing.T) {
 	run("a write of one row goes to all shards at once", plain, writesOneRowAtOnce)
 	run("a role that may not lock rows deletes them", consistent, deletesWithoutRightToLock)
 	run("a write of a home table lets the holder of its row commit", consistent, homeWriteLetsHolderCommit)
+	run("code does not lock on one shard only", plain, refusesLocksOfCode)
 	run("equal inserts do not deadlock", plain, equalInsertsDoNotDeadlock)
 	run("a locked parent gets no child", plain, lockedParentGetsNoChild)
 	run("a lock on a parent meets its children", plain, parentLockMeetsChildren)
@@ -249,6 +252,34 @@ func lockedParentGetsNoChild(c contention) {
 	if _, err := result(); sqlState(err) != "23503" {
 		c.Errorf("the child of a deleted parent: got %v, want 23503", err)
 	}
+}
+
+func refusesLocksOfCode(c contention) {
+	const assembled = "do $$ begin execute 'select from ' || quote_ident('%s') || ' for update'; end $$"
+	for sql, want := range map[string]string{
+		"select lock_posts()":                          "0A000",
+		"do 'begin lock posts in exclusive mode; end'": "0A000",
+		"select run('lock table ' || 'posts')":         "0A000",
+		"select run('select from kinds for update')":   "0A000",
+		fmt.Sprintf(assembled, "kinds"):                "0A000",
+
+		"select from kinds for share; " + fmt.Sprintf(assembled, "kinds"):  "0A000",
+		"select from kinds for share; " + fmt.Sprintf(assembled, "prices"): "",
+
+		"lock posts; select run('lock posts')":       "",
+		"select run('lock prices')":                  "",
+		"select run('lock kinds in share mode')":     "",
+		"select run('select from kinds for share')":  "",
+		"/* ringside: key=$b */ select lock_posts()": "",
+	} {
+		c.exec("begin")
+		if _, err := c.port.try(c.keys.Replace(sql)); sqlState(err) != want {
+			c.Errorf("%s: got %v, want %q", sql, err, want)
+		}
+		c.exec("rollback")
+	}
+	c.port.wantError("0A000", "select run($1)", "lock posts")
+	c.port.wantError("0A000", "select run($1)", "select from kinds for update")
 }
 
 func parentLockMeetsChildren(c contention) {

@@ -87,6 +87,7 @@ type CodeRun struct {
 	LocksCopy string
 	// LocksParent names one of Schema.Parents that the code locks FOR UPDATE, which would not stop children elsewhere.
 	LocksParent string
+	MayLock     HiddenLocks
 	// Signals says that a function which the statement calls by name may signal a server process.
 	Signals bool
 }
@@ -94,7 +95,7 @@ type CodeRun struct {
 // Empty reports whether the code gives no reason to look at the statement again.
 func (r *CodeRun) Empty() bool {
 	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0 &&
-		r.LocksCopy == "" && r.LocksParent == ""
+		r.LocksCopy == "" && r.LocksParent == "" && r.MayLock == 0
 }
 
 // Change is a statement's write of one relation.
@@ -123,6 +124,7 @@ type conduct struct {
 	byKey                   bool // it may use sharded rows that have the key of its own row
 	catches, signals        bool // see CodeRun
 	effects                 Effects
+	mayLock                 HiddenLocks
 	changes                 []change
 	keyLocked               []*pgcatalog.Relation // reference tables and their views, see Names.KeyLocked
 }
@@ -187,6 +189,7 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 		return CodeRun{}
 	}
 	w := codeWalk{schema: s}
+	w.MayLock = st.MayLock
 	for _, c := range st.Changes {
 		w.change(change{s.relation(path, c.Relation.Schema, c.Relation.Name), c}, true)
 	}
@@ -302,6 +305,7 @@ func (w *codeWalk) add(did *conduct, needs []Code) {
 	}
 	w.Dynamic, w.Defines, w.Effects = w.Dynamic || did.dynamic != "", w.Defines || did.defines, w.Effects|did.effects
 	w.Catches = w.Catches || did.catches
+	w.MayLock |= did.mayLock
 	for _, row := range did.keyLocked {
 		w.LocksParent = cmp.Or(w.LocksParent, w.schema.ParentIn(row))
 	}

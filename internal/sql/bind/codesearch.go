@@ -70,7 +70,7 @@ func (s *codeSearch) markFunction(o *object) {
 
 func (c *conduct) trivial() bool {
 	return c.sharded+c.home+c.dynamic+c.once == "" && len(c.sequences)+len(c.changes)+len(c.keyLocked) == 0 &&
-		!c.defines && !c.signals && c.effects == 0
+		!c.defines && !c.signals && c.effects == 0 && c.mayLock == 0
 }
 
 func (s *codeSearch) markRelation(o *object) {
@@ -349,13 +349,16 @@ func (s *codeSearch) body(o *object, in *frame) {
 	}
 	in.path = append(in.path, f.Schema, "public")
 	s.findKeys(in, r)
-	s.keyLocks(r.keyLocksBesideQueries(f.Source), in)
+	s.keyLocks(r.keyLocksOfTables(f.Source), in)
 	for i, tree := range r.trees {
 		if tree == nil {
 			s.words(r.Statements[i])
 		} else {
 			s.statement(tree, r.Statements[i], in)
 		}
+	}
+	if s.own == nil { // the code of a sharded table keeps to its shard, so a lock there covers all that it uses
+		s.did.mayLock |= r.hiddenLocks(f.Source, s.did.dynamic != "")
 	}
 }
 

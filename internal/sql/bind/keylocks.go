@@ -2,6 +2,7 @@ package bind
 
 import (
 	"regexp"
+	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
 
@@ -20,50 +21,65 @@ func KeyLocksOf(lock *ast.LockStmt) (names []Name) {
 	return names
 }
 
-var (
-	lockWords = regexp.MustCompile(`(?i)\bfor\s+update\b|\block\s`)
-	// formatValues are the placeholders of format() that may stand for a value.
-	formatValues = regexp.MustCompile(`%(\d+\$)?[sL]`)
+// HiddenLocks are the kinds of lock that code may take on tables which only the server can name.
+type HiddenLocks uint8
+
+// The kinds.
+const (
+	HiddenTableLock HiddenLocks = 1 << iota // by LOCK
+	HiddenRowLock                           // by FOR UPDATE
 )
 
-// keyLocksBesideQueries returns Names.KeyLocked for the routine's LOCK statements, and for the dynamic SQL that its
-// source spells out. It leaves out code with DDL, which runs on every shard.
-func (r *routine) keyLocksBesideQueries(source string) (locked []Name) {
-	if !lockWords.MatchString(source) || MayDefine(source) {
-		return nil
+// In the arguments of a Bind, the last byte of a length may look like a letter before the first word.
+var (
+	tableLockWords = regexp.MustCompile(`(?i)lock\s`)
+	rowLockWords   = regexp.MustCompile(`(?is)select\b.*\bfor\s+update`)
+)
+
+// LocksIn returns the locks of which a text has the words.
+func LocksIn(text []byte) (locks HiddenLocks) {
+	if tableLockWords.Match(text) {
+		locks |= HiddenTableLock
 	}
+	if rowLockWords.Match(text) {
+		locks |= HiddenRowLock
+	}
+	return locks
+}
+
+// LocksInStrings is LocksIn for the string literals of a source, from which code may put statements together.
+func LocksInStrings(source []byte) HiddenLocks {
+	var all []byte
+	lexer := syntax.NewLexer(source, false)
+	for t := lexer.Next(); t.Kind != syntax.EndToken; t = lexer.Next() {
+		if t.Kind == syntax.LiteralToken {
+			all = append(all, t.Text()...)
+		}
+	}
+	return LocksIn(all)
+}
+
+// hiddenLocks returns those of the routine's LOCK statements, and of its strings if any code may run them.
+func (r *routine) hiddenLocks(source string, runsStrings bool) (locks HiddenLocks) {
+	if runsStrings {
+		locks = LocksInStrings([]byte(source))
+	}
+	if slices.ContainsFunc(r.trees, func(tree *ast.Node) bool { return tree.GetLockStmt() != nil }) {
+		locks |= HiddenTableLock
+	}
+	return locks
+}
+
+// keyLocksOfTables returns Names.KeyLocked for the routine's LOCK statements. It leaves out code with DDL, which runs
+// on every shard.
+func (r *routine) keyLocksOfTables(source string) (locked []Name) {
 	for _, tree := range r.trees {
 		locked = append(locked, KeyLocksOf(tree.GetLockStmt())...)
 	}
-	if !r.Dynamic {
-		return locked
-	}
-	for _, tree := range lockingStrings(source) {
-		names := Names{KeyLocked: KeyLocksOf(tree.GetLockStmt())}
-		if runsQuery(tree) {
-			names.note(tree)
-		}
-		locked = append(locked, names.KeyLocked...)
+	if len(locked) > 0 && MayDefine(source) {
+		return nil
 	}
 	return locked
-}
-
-// lockingStrings parses the strings of a source that are whole statements, and have lockWords.
-func lockingStrings(source string) (trees []*ast.Node) {
-	lexer := syntax.NewLexer([]byte(source), false)
-	for t := lexer.Next(); t.Kind != syntax.EndToken; t = lexer.Next() {
-		if t.Kind != syntax.LiteralToken || !lockWords.Match(t.Text()) {
-			continue
-		}
-		// The parser takes off any kind of quotes.
-		for _, column := range parseBounded("select " + string(t.Text())).GetSelectStmt().GetTargetList() {
-			text := column.GetResTarget().GetVal().GetAConst().GetSval().GetSval()
-			if tree := parseBounded(formatValues.ReplaceAllString(text, "null")); tree != nil {
-				trees = append(trees, tree)
-			}
-		}
-	}
-	return trees
 }
 
 // keyLocks takes those of Names.KeyLocked.

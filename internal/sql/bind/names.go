@@ -39,6 +39,7 @@ type Names struct {
 	Functions []Name // distinct
 	Body      string // code that is not parsed, and so is searched for names
 	Changes   []Change
+	MayLock   HiddenLocks // of a DO block
 }
 
 // NoteChange takes each node of a statement, and notes those that write or lock.

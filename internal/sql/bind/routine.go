@@ -53,7 +53,8 @@ func runsQuery(tree *ast.Node) bool {
 // leaves DDL out, which may be repeated on each shard, and dynamic SQL, which only the server can tell of.
 func (st *Names) NoteBlock(body string) (unread string) {
 	r := readRoutine(body)
-	st.KeyLocked = append(st.KeyLocked, r.keyLocksBesideQueries(body)...)
+	st.KeyLocked = append(st.KeyLocked, r.keyLocksOfTables(body)...)
+	st.MayLock |= r.hiddenLocks(body, true)
 	for i, tree := range r.trees {
 		if tree == nil {
 			unread += r.Statements[i] + "\n"

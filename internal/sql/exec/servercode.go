@@ -38,6 +38,8 @@ type CodeVerdict struct {
 	Audit Audit
 	// Sequences are needs that are met if the shards' copies of the sequences give different values.
 	Sequences []bind.Code
+	// Locks must turn out not to be of tables that need them on every shard.
+	Locks bind.HiddenLocks
 }
 
 // JudgeCode decides for a statement while other shards than the home shard have rows. The error is 0A000.
@@ -79,6 +81,9 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 	if code.LocksParent != "" && !at.Hinted {
 		return v, sqlerr.Refuse(sqlerr.NotSupported, "Lock the rows by a plain SELECT, or use FOR NO KEY UPDATE.",
 			"the statement runs code that would lock rows of the reference table %s in one shard's copy only", code.LocksParent)
+	}
+	if alone && !at.Hinted {
+		v.Locks = code.MayLock
 	}
 	return v, refuseUnaudited(r, at)
 }

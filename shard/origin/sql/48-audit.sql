@@ -167,6 +167,42 @@ begin
 		'{ShareUpdateExclusiveLock,ShareLock,ShareRowExclusiveLock,ExclusiveLock,AccessExclusiveLock}');
 end $$;
 
+-- shared_locks() lists the locks of this transaction that would have to hold on every shard: those that stop writes of a
+-- sharded table, or new children of a reference table. The server lists no row locks, so each scan of a parent with a
+-- lock for such counts as a new one.
+create or replace function ringside.shared_locks() returns table (tbl regclass, of_rows boolean, version text)
+language sql volatile set search_path = pg_catalog, pg_temp as $$
+	select l.relation::regclass, l.mode = 'RowShareLock',
+		concat(l.relation, l.mode, case l.mode when 'RowShareLock' then ringside.table_use(array[l.relation]) end)
+	from pg_locks l join pg_trigger t on t.tgrelid = l.relation
+	where l.pid = pg_backend_pid() and l.locktype = 'relation' and case t.tgname
+		when 'ringside_guard' then l.mode in ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+		when 'ringside_reference' then l.mode in ('RowShareLock', 'ExclusiveLock', 'AccessExclusiveLock')
+			and exists (select from pg_constraint k join pg_trigger g on g.tgrelid = k.conrelid
+				where k.confrelid = l.relation and g.tgname = 'ringside_guard') end
+$$;
+
+-- mark_locks() precedes a statement that judge_locks follows.
+create or replace function ringside.mark_locks() returns void
+language sql volatile set search_path = pg_catalog, pg_temp as $$
+	select set_config('ringside.locks', array(select l.version from ringside.shared_locks() l)::text, true)
+$$;
+
+-- judge_locks(on_tables, on_rows) raises 0A000 if the statement has taken one of shared_locks, of those kinds.
+create or replace function ringside.judge_locks(on_tables boolean, on_rows boolean) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	held text[] := coalesce(nullif(current_setting('ringside.locks', true), ''), '{}');
+	locked regclass := (select l.tbl from ringside.shared_locks() l
+		where case when l.of_rows then on_rows else on_tables end and l.version <> all (held) limit 1);
+begin
+	if locked is not null then
+		raise feature_not_supported using
+			message = format('the statement needs several shards: its code has locked %s on one shard only', locked),
+			hint = 'Take the lock by a plain LOCK or SELECT instead, or use FOR NO KEY UPDATE.';
+	end if;
+end $$;
+
 -- resume_definition() is begin_definition() after the DDL of a marked statement.
 create or replace function ringside.resume_definition() returns bytea
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
@@ -215,4 +251,5 @@ end $$;
 grant execute on function ringside.table_use(oid[]), ringside.row_changes(), ringside.grown(jsonb, jsonb),
 	ringside.catalog_changes(boolean), ringside.shared_tables(), ringside.definition_stamps(),
 	ringside.mark(oid[], boolean), ringside.refuse_use(regclass, boolean), ringside.judge_use(oid[], boolean),
-	ringside.judge_definitions(oid[]), ringside.resume_definition(), ringside.judge_sequences() to public;
+	ringside.judge_definitions(oid[]), ringside.resume_definition(), ringside.judge_sequences(),
+	ringside.shared_locks(), ringside.mark_locks(), ringside.judge_locks(boolean, boolean) to public;

@@ -35,6 +35,7 @@ type Audit struct {
 	mayMisread bool
 	// showsDDL says that its code may have DDL, which scans tables too.
 	showsDDL bool
+	locks    *lockAudit // nil if it needs none
 }
 
 // Audits are those of a transaction's statements, which may be bound long before they run.
@@ -60,12 +61,13 @@ func NewAudit(st *exec.Statement, code *bind.CodeRun, method plan.Method, verdic
 		a.tables = shardedTables(schema)
 	case verdict.Audit == exec.AuditHome:
 		a.tables = nil
-	case !a.defines:
+	case !a.defines && verdict.Locks == 0:
 		return nil
 	}
 	watches := verdict.Audit == exec.AuditSharded || verdict.Audit == exec.AuditHome
 	a.mayMisread = watches && (!code.Empty() || st.Plan.IsBlock() || st.Plan.Effects.Has(bind.Executes))
 	a.showsDDL = code.Defines || (st.Plan.IsBlock() && bind.MayDefine(string(st.SQL)))
+	a.locks = newLockAudit(verdict.Locks, a.showsDDL)
 	a.hidden = !st.Plan.ChangesCatalogs()
 	a.catches = code.Catches || (st.Plan.IsBlock() && bind.CatchesViolations(string(st.SQL)))
 	return &a
@@ -112,6 +114,7 @@ func (a *Audit) arguments(more ...[]byte) []byte {
 
 func (a *Audit) mark(s *backend.Backend) {
 	s.Post(markStatement, a.arguments(wire.Bool(a.defines)))
+	a.locks.mark(s)
 }
 
 // BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
@@ -149,6 +152,7 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	as.last = nil
 	as.endRun()
 	held := s.HoldCompletion()
+	a.locks.judge(s)
 	if a.defines {
 		did, err := a.judgeDefinitions(s)
 		return Finding{Held: held, deeds: did, audit: a, session: s, plan: st.Plan}, err

@@ -14,7 +14,9 @@ import (
 
 // judgeCode follows Choose. It may add to the route's effects, and returns the placement with the check that the
 // verdict relies on. The audit is nil if the statement needs none.
-func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (exec.Placement, *ddl.Audit, error) {
+func (r *Router) judgeCode(
+	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
+) (exec.Placement, *ddl.Audit, error) {
 	tx, route, t := r.c.tx, &r.route, r.c.m.topology()
 	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
 	namesShard := own.Shard != "" || (own.Key == nil && standing.Shard != "")
@@ -28,6 +30,9 @@ func (r *Router) judgeCode(s *Session, st *exec.Statement, p exec.Placement) (ex
 	route.Code.Dynamic = route.Code.Dynamic || fetches
 	if route.Code.Dynamic && !route.Sharded && p.Method == plan.NoMethod { // the DDL may be in an argument
 		route.Code.Defines = route.Code.Defines || bind.MayDefine(string(st.SQL))
+	}
+	if route.Code.Dynamic && len(route.Written) == 0 && !st.Plan.IsBlock() { // a lock may be in an argument too
+		route.Code.MayLock |= bind.LocksInStrings(st.SQL) | bind.LocksIn(arguments)
 	}
 	route.Effects |= route.Code.Effects
 	at := exec.CodeSite{

@@ -22,7 +22,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 	p, err := tx.ddl.Follow(tx.ddlEnv(), st, p, &r.route)
 	var audit *ddl.Audit
 	if err == nil {
-		p, audit, err = r.judgeCode(s, st, p)
+		p, audit, err = r.judgeCode(s, st, p, arguments)
 	}
 	if err != nil {
 		return err
