@@ -167,9 +167,9 @@ begin
 		'{ShareUpdateExclusiveLock,ShareLock,ShareRowExclusiveLock,ExclusiveLock,AccessExclusiveLock}');
 end $$;
 
--- shared_locks() lists the locks of this transaction that would have to hold on every shard: those that stop writes of a
--- sharded table, or new children of a reference table. The server lists no row locks, so each scan of a parent with a
--- lock for such counts as a new one.
+-- shared_locks() lists the locks of this transaction that would have to hold on every shard: those that stop writes of
+-- a sharded table, or new children of a reference table. The server lists no row locks, so under RowShareLock each scan
+-- of a parent counts as a new lock.
 create or replace function ringside.shared_locks() returns table (tbl regclass, of_rows boolean, version text)
 language sql volatile set search_path = pg_catalog, pg_temp as $$
 	select l.relation::regclass, l.mode = 'RowShareLock',
