@@ -50,7 +50,7 @@ func (w *waiter[C]) stuckFor(now time.Time) time.Duration {
 func (d *detector[C]) watch(u *userPool[C], now time.Time) {
 	p := d.pools
 	limit := standstill(p.cfg.QueryWait)
-	if d.reading || len(u.holders) == 0 || min(u.holders[0].stuckFor(now), now.Sub(d.readAt)) < limit/4 {
+	if d.reading || len(u.holders) == 0 || now.Sub(d.readAt) < limit/4 || !d.worthReading(u.holders[0], now) {
 		return
 	}
 	sources := map[string]*pgpool.Clients{}
@@ -69,6 +69,19 @@ func (d *detector[C]) watch(u *userPool[C], now time.Time) {
 			d.resolve(newWaitGraph(p, locks, now), d.readAt)
 		})
 	})
+}
+
+// worthReading reports whether the shards' waits could end that of w. While sidecars take turns, each reading opens a
+// session, and so competes with w for the connect permit.
+func (d *detector[C]) worthReading(w *waiter[C], now time.Time) bool {
+	u, limit := w.user, standstill(d.pools.cfg.QueryWait)
+	switch {
+	case u.pool.opening == u && !u.pool.grant.Denied: // the budget has room, for all that is known
+		return false
+	case len(u.sessions) == 0: // a cycle would lead through another sidecar
+		return w.stuckFor(now) >= 2*limit
+	}
+	return w.stuckFor(now) >= limit/4
 }
 
 func readLockWaits(ctx context.Context, sources map[string]*pgpool.Clients) map[string][]pgpool.LockWait {
