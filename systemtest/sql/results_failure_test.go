@@ -214,6 +214,7 @@ func TestNearResults(t *testing.T) {
 // 200 clients on four sidecars ask for one cold, slow query.
 func TestAColdQueryRunsOnce(t *testing.T) {
 	t.Parallel()
+	rig.Alone(t) // a sidecar bypasses the cache once a cache server or a poll of the shard is half a second late
 	p := resultsPlan(4, 1)
 	p.settings = map[string]string{"shared_preload_libraries": "pg_stat_statements"}
 	c := resultsCluster(t, p)
