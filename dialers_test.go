@@ -18,17 +18,17 @@ var ownDialer = regexp.MustCompile(`^(net\.(Dial|Lookup|Resolve|DefaultResolver)
 // TestThereIsOneDialer keeps every connection to Redis, Sentinel and PostgreSQL in internal/dial.
 func TestThereIsOneDialer(t *testing.T) {
 	allowed := map[string]string{
-		"cache/client.go redis.NewClient":                     "Servers.options sets the dialer",
-		"internal/sentinel/group.go redis.NewSentinelClient":  "it sets the dialer",
-		"internal/pgpool/setup.go pgxpool.ParseConfig":        "it sets the dialer",
-		"internal/doctor/gatherdatabase.go pgx.ParseConfig":   "it only reads the DSN",
-		"internal/deployment/addresses.go pgconn.ParseConfig": "it only reads the DSN",
-		"internal/deployment/evidence.go pgconn.ParseConfig":  "it only reads the DSN",
-		"internal/propose/database.go pgconn.ParseConfig":     "it only reads the DSN",
-		"internal/propose/sqlapp.go pgconn.ParseConfig":       "it only reads the DSN",
-		"internal/doctor/gathermachine.go net.Dialer":         "it looks for a sidecar at a Unix socket",
-		"internal/evloop/socketpath.go unix.Connect":          "it looks for a sidecar at a Unix socket",
-		"membership/transport.go net.Dialer":                  "gossip's streams are short, and go to numeric addresses",
+		"cache/client.go redis.NewClient":                                "Servers.options sets the dialer",
+		"internal/sentinel/group.go redis.NewSentinelClient":             "it sets the dialer",
+		"internal/pgpool/setup.go pgxpool.ParseConfig":                   "it sets the dialer",
+		"cmd/ringside/internal/doctor/gatherdatabase.go pgx.ParseConfig": "it only reads the DSN",
+		"internal/deployment/addresses.go pgconn.ParseConfig":            "it only reads the DSN",
+		"internal/deployment/evidence.go pgconn.ParseConfig":             "it only reads the DSN",
+		"cmd/ringside/internal/propose/database.go pgconn.ParseConfig":   "it only reads the DSN",
+		"cmd/ringside/internal/propose/sqlapp.go pgconn.ParseConfig":     "it only reads the DSN",
+		"cmd/ringside/internal/doctor/gathermachine.go net.Dialer":       "it looks for a sidecar at a Unix socket",
+		"internal/evloop/socketpath.go unix.Connect":                     "it looks for a sidecar at a Unix socket",
+		"membership/transport.go net.Dialer":                             "gossip's streams are short, and go to numeric addresses",
 	}
 	used := map[string]bool{}
 	for _, name := range productFiles(t) {

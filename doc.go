@@ -24,8 +24,8 @@
 //	   sidecar/internal/tables     the records of tables; sharding and detaching them
 //	   sidecar/internal/databases  the servers of whole databases
 //	   sidecar/internal/balancer   moves that even out the load of the shards
-//	   internal/doctor             what would go wrong with a configuration's servers, and the cures
-//	   internal/top                the terminal view
+//	   cmd/ringside/internal/doctor             what would go wrong with a configuration's servers, and the cures
+//	   cmd/ringside/internal/top                the terminal view
 //	   sidecar/pgwire/internal/backend  one session on a shard, and the replies that it owes
 //	   sidecar/pgwire/internal/results  SELECTs answered from cached results
 //	4  sidecar/proxy               the Redis front end: one command table, one route(key)
@@ -33,12 +33,12 @@
 //	   sidecar/internal/feed       where topologies come from
 //	   sidecar/internal/fitness    the rules of check, applied to the cluster and to its changes
 //	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
-//	   internal/fork               a copy of the databases made a cluster of its own
-//	   internal/propose            a configuration for the servers that a user has
-//	   internal/uninstall          ringside taken out of databases and cache servers
-//	   internal/schemacopy         the home shard's definitions, given to a new shard
-//	   internal/adminclient        the client of the admin API
-//	3  internal/rowroute           where a row's copy is, and whether it may be served
+//	   cmd/ringside/internal/fork               a copy of the databases made a cluster of its own
+//	   cmd/ringside/internal/propose            a configuration for the servers that a user has
+//	   cmd/ringside/internal/uninstall          ringside taken out of databases and cache servers
+//	   cmd/ringside/internal/schemacopy         the home shard's definitions, given to a new shard
+//	   cmd/ringside/internal/adminclient        the client of the admin API
+//	3  sidecar/internal/rowroute           where a row's copy is, and whether it may be served
 //	   sidecar/internal/peers      the other sidecars
 //	   internal/deployment         a configuration's servers, reached as a sidecar reaches them
 //	   sidecar/handover            plain keys moved from a former owner to the new one
@@ -48,7 +48,7 @@
 //	   sidecar/pgwire/internal/deadlock  cycles of lock waits across shards
 //	   internal/ids                ids that are unique in the cluster, drawn in blocks
 //	   internal/unique             unique and exclusion constraints across shards
-//	   internal/failover           raises sequences and records timelines after a shard's recovery
+//	   sidecar/internal/failover           raises sequences and records timelines after a shard's recovery
 //	   shard/mover                 online moves of rows between shards
 //	2  sidecar/topology            the immutable topology and the one pointer that publishes it
 //	   sidecar/config              the configuration file
@@ -66,23 +66,23 @@
 //	   internal/sql/memory         the SQL port's budget of memory
 //	   internal/sql/wire           the messages of PostgreSQL's protocol
 //	   sidecar/pgwire/internal/task     coroutines on the event loop
-//	   internal/keycopy            one key copied by value between two Redis servers
-//	   internal/standby            whether all standbys of a server have its WAL
+//	   sidecar/internal/keycopy            one key copied by value between two Redis servers
+//	   shard/internal/standby            whether all standbys of a server have its WAL
 //	   internal/check              the rules that a shard's tables and server must meet
 //	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
 //	   internal/pgcatalog/fetch    the statements of pgcatalog, run on a connection
-//	   internal/ownership          what the shards serve, compared with the shard map
+//	   shard/internal/ownership          what the shards serve, compared with the shard map
 //	   internal/sql/bind           what the names and values of a statement stand for
 //	   internal/sql/sqlerr         the errors of the SQL port
 //	   sidecar/internal/sqlstats   snapshots, statement shapes and metrics of the SQL endpoint
 //	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
-//	   internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
+//	   sidecar/internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
 //	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
 //	   internal/sql/cacheable      whether a SELECT's result may be cached, and which tables it reads
 //	   internal/resultcache        lookups, entries and the budget of cached results
 //	   internal/tabletoken         the version tokens on which cached results depend
 //	   internal/durability         what a Redis server keeps beyond its process: snapshots, replicas
-//	   internal/vnodetable         packed tables by vnode
+//	   sidecar/internal/vnodetable         packed tables by vnode
 //	0  ring                        hash, vnodes, placement of cache servers, plan for shards
 //	   resp                        the Redis protocol and its command table, without sockets
 //	   shard                       epochs, phases, the errors by which a shard refuses
@@ -96,13 +96,13 @@
 //	   internal/dial               connections to servers: names, lost packets, vanished peers
 //	   internal/redisinfo          the replies of INFO and CLIENT LIST
 //	   internal/nearcache          settings, store and lease of the near cache
-//	   internal/heat               what is used most, from samples, in bounded memory
+//	   sidecar/internal/heat               what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard, and pgcatalog uses
 // shard. The packages of floor 0, but for wait and dial, are pure: no socket, no clock, no file.
 //
 // Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
-// internal/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through
+// internal/local/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through
 // internal/rig.
 //
 // layering_test.go has the same as a table, with the reason for each rule, and fails on an import that breaks it.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

@@ -17,10 +17,10 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.yaml.in/yaml/v3"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
-	"ringside/internal/realredis"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

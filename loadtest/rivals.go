@@ -7,8 +7,8 @@ import (
 	"os"
 	"time"
 
-	"ringside/internal/realredis"
-	"ringside/internal/twemproxy"
+	"ringside/internal/local/realredis"
+	"ringside/internal/local/twemproxy"
 )
 
 // Rival is a target that was started for a comparison. Stop ends it.

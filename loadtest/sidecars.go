@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/wait"
 )
 

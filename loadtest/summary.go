@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/loadtest/gauge"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

@@ -3,7 +3,7 @@ package sidecar
 import (
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/local/realredis"
 	"ringside/internal/nearcache"
-	"ringside/internal/realredis"
 	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ringside/internal/refpage"
+	"ringside/internal/rig/refpage"
 )
 
 // metricSections groups the metrics by the start of their names. The first match counts.

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"ringside/cache"
-	"ringside/internal/failover"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -17,6 +16,7 @@ import (
 	"ringside/sidecar/internal/balancer"
 	"ringside/sidecar/internal/bootstrap"
 	"ringside/sidecar/internal/databases"
+	"ringside/sidecar/internal/failover"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/internal/peers"

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 )
 
 // These benchmarks run the scenarios of the tests, with the default view_ttl, and fail when a time or a rate is over

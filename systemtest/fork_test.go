@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

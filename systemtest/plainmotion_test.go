@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )

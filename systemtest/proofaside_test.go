@@ -16,8 +16,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"ringside/internal/childproc"
-	"ringside/internal/localcluster"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 	"ringside/systemtest/history"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

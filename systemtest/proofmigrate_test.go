@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 )
 
 // Migrations in a proof. Each keeps the values that the checker knows, and may be repeated, since a shard can die

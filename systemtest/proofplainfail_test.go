@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/systemtest/history"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realredis"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

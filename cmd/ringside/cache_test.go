@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"testing"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realredis"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 )

@@ -6,8 +6,8 @@ import (
 	"log/slog"
 
 	"ringside/cache"
+	"ringside/cmd/ringside/internal/fork"
 	"ringside/internal/deployment"
-	"ringside/internal/fork"
 	"ringside/sidecar/config"
 )
 

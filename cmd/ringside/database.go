@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/childproc"
-	"ringside/internal/localcluster"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/nearcache"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"

@@ -4,8 +4,8 @@
 // Flags, files and the environment are read here and nowhere else. A subcommand is one field of the struct cli in main.go and one file
 // of its own, with a Run method that gets what it needs as arguments; so a test runs the program by calling run.
 //
-// A subcommand checks its flags and prints. The calls to a sidecar are in internal/adminclient, and the live view is in
-// internal/top.
+// A subcommand checks its flags and prints. The calls to a sidecar are in cmd/ringside/internal/adminclient, and the live view is in
+// cmd/ringside/internal/top.
 //
 // Exit codes: 0 done, 1 failed, 2 called wrongly. They are decided in main.go alone.
 package main

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/doctor"
+	"ringside/cmd/ringside/internal/doctor"
 	"ringside/sidecar/config"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/redis/go-redis/v9"
 
-	"ringside/internal/doctor"
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/cmd/ringside/internal/doctor"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 )
 

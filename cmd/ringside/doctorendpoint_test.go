@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/doctor"
-	"ringside/internal/realpg"
+	"ringside/cmd/ringside/internal/doctor"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/doctor"
-	"ringside/internal/realpg"
+	"ringside/cmd/ringside/internal/doctor"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"ringside/cache"
+	"ringside/cmd/ringside/internal/propose"
 	"ringside/internal/display"
-	"ringside/internal/propose"
 )
 
 // sidecarFlags describe a sidecar without a file. init and serve share them.

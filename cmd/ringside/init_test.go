@@ -16,10 +16,10 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realpg"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/twemproxy"
 	"ringside/internal/rig"
-	"ringside/internal/twemproxy"
 	"ringside/sidecar/config"
 )
 

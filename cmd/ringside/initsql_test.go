@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/sidecar/config"
 )

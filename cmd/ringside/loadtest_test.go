@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 	"ringside/loadtest"
 )

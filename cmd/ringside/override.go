@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/shard"
 	"ringside/sidecar/admin"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"ringside/internal/adminclient"
-	"ringside/internal/doctor"
-	"ringside/internal/refpage"
+	"ringside/cmd/ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/doctor"
+	"ringside/internal/rig/refpage"
 	"ringside/loadtest"
 	"ringside/sidecar/admin"
 )

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"ringside/cache"
-	"ringside/internal/propose"
+	"ringside/cmd/ringside/internal/propose"
 	"ringside/sidecar"
 	"ringside/sidecar/config"
 )

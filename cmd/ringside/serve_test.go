@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 )

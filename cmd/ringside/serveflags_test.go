@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

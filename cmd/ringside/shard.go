@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 )

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/schemacopy"
 	"ringside/internal/display"
-	"ringside/internal/schemacopy"
 	"ringside/internal/wait"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"

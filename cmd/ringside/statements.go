@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/cmd/ringside/internal/top"
 	"ringside/internal/display"
-	"ringside/internal/top"
 	"ringside/sidecar/admin"
 )
 

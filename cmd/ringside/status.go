@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"

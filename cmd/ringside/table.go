@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"ringside/internal/adminclient"
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/internal/rehearsal"
 	"ringside/sidecar/admin"

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"ringside/cmd/ringside/internal/doctor"
 	"ringside/internal/display"
-	"ringside/internal/doctor"
 )
 
 // examineTimeout is the default of doctor's --timeout.

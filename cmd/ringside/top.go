@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"ringside/internal/top"
+	"ringside/cmd/ringside/internal/top"
 )
 
 type topCmd struct {

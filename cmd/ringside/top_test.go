@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Each flag of top reaches the view, which internal/top tests.
+// Each flag of top reaches the view, which cmd/ringside/internal/top tests.
 func TestTopFlags(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /members", func(w http.ResponseWriter, _ *http.Request) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"ringside/cache"
+	"ringside/cmd/ringside/internal/uninstall"
 	"ringside/internal/deployment"
-	"ringside/internal/uninstall"
 	"ringside/sidecar/config"
 )
 

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/check"
+	"ringside/internal/local/realpg"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
-	"ringside/internal/realpg"
 	"ringside/internal/rig"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/sidecar/config"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 	"ringside/shard"
 )

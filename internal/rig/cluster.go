@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"testing"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realpg"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realpg"
 )
 
 // A Cluster is one test's handle of a group of sidecars. A sidecar that logs a panic or a data race fails the test, and

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 )
 
 // A ServeFunc runs a sidecar until ctx ends. With it the sidecar is part of the test binary, and so under its race

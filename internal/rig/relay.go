@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"testing"
 
-	"ringside/internal/relay"
+	"ringside/internal/local/relay"
 )
 
 // These are described in package relay.

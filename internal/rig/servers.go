@@ -6,8 +6,8 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realredis"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realredis"
 )
 
 // Postgres returns one of the run's servers. It belongs to the test's permit, so no other test uses it meanwhile: the

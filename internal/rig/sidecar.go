@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 )
 
 // A Sidecar is one sidecar, or the place of one, with the clients that a test needs for it. Any goroutine may call the

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 	"ringside/resp"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 )

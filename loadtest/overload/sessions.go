@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
 )

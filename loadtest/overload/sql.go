@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 )

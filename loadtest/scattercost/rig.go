@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/loadtest/internal/bench"
 )
 

@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/loadtest/internal/bench"
 )
 

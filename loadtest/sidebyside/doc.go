@@ -5,7 +5,7 @@
 // both. A figure is the median of the rounds' ratios, printed with the lowest and the highest one. Processor time is that of the proxy
 // process alone.
 //
-// twemproxy runs at its best settings, which the report prints: see internal/twemproxy, and rival.go for its buffers.
+// twemproxy runs at its best settings, which the report prints: see internal/local/twemproxy, and rival.go for its buffers.
 //
 // The measures of the near cache (near*.go, --only near) have a load generator of their own, which checks every reply:
 // see checker.go. They keep twemproxy as a peer under --before.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 )

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"ringside/internal/childproc"
-	"ringside/internal/twemproxy"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/twemproxy"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 )

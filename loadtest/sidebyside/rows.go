@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 	"ringside/resp"

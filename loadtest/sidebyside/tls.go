@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realredis"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realredis"
 	"ringside/loadtest/gauge"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realpg"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realpg"
 	"ringside/loadtest/internal/bench"
 )
 

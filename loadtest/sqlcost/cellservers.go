@@ -9,9 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/loadtest/internal/bench"
 )
 

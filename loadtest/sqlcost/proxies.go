@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/loadtest/internal/bench"
 )
 

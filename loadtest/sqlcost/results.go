@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/tabletoken"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/loadtest/internal/bench"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
 )

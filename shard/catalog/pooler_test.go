@@ -7,8 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 )
 

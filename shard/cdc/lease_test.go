@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 	"ringside/shard/keyspace"
 )

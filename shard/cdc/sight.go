@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/pgpool"
-	"ringside/internal/pollsql"
+	"ringside/shard/internal/pollsql"
 )
 
 // sight is what the shard says about how it is followed.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"ringside/internal/movepause"
-	"ringside/internal/standby"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 	"ringside/shard"
+	"ringside/shard/internal/standby"
 	"ringside/shard/origin"
 )
 

@@ -9,9 +9,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
-	"ringside/internal/standby"
 	"ringside/internal/wait"
 	"ringside/shard"
+	"ringside/shard/internal/standby"
 )
 
 // A step on one server must not rest on what another can lose in a failover (I13):

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ringside/internal/standby"
 	"ringside/shard"
 	"ringside/shard/catalog"
+	"ringside/shard/internal/standby"
 )
 
 // job is what the steps of one part share: its order, its two sessions, and its time limits. It holds nothing that the

@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ringside/internal/standby"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
+	"ringside/shard/internal/standby"
 )
 
 // Mover is a sidecar's part in moving vnodes. Create it with New, then call Run once; everything else may be called at any time, by any goroutine.

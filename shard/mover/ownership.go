@@ -6,7 +6,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/ownership"
+	"ringside/shard/internal/ownership"
 	"ringside/shard/origin"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/ownership"
 	"ringside/shard"
 	"ringside/shard/catalog"
+	"ringside/shard/internal/ownership"
 )
 
 // Repair gives each vnode and shard key exactly one owner, which the map names, and returns what it has done. It ends

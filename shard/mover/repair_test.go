@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/catalog"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/ownership"
 	"ringside/shard"
 	"ringside/shard/catalog"
+	"ringside/shard/internal/ownership"
 )
 
 // partRepair ends a part that no driver can end. Afterwards its vnodes, or its key, are like any others that may have

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

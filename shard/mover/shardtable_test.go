@@ -10,7 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"

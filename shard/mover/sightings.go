@@ -6,8 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/standby"
 	"ringside/shard"
+	"ringside/shard/internal/standby"
 )
 
 // sightings passes the standbys without a slot on from one driver of a part to the next, in the destination's

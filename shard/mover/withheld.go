@@ -11,7 +11,7 @@ import (
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
-	"ringside/internal/standby"
+	"ringside/shard/internal/standby"
 )
 
 // requireFunctions refuses a move that would get stuck on a function which the server withholds.

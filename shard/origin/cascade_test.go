@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/shard/keyspace"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"

@@ -5,8 +5,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/ownership"
 	"ringside/internal/pgpool"
+	"ringside/shard/internal/ownership"
 )
 
 // Ownership asks a shard which vnodes and shard keys it serves, at low priority.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"

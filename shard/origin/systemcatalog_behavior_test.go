@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"testing"
 
+	"ringside/internal/local/realpg"
 	"ringside/internal/pgcatalog"
-	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
 )

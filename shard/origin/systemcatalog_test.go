@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"ringside/internal/local/realpg"
 	"ringside/internal/pgcatalog"
-	"ringside/internal/realpg"
 	"ringside/internal/rig"
 )
 

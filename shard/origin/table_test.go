@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"

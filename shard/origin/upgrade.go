@@ -10,9 +10,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/pollsql"
 	"ringside/internal/wait"
 	"ringside/shard"
+	"ringside/shard/internal/pollsql"
 )
 
 const (

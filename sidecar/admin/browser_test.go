@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realbrowser"
+	"ringside/internal/local/realbrowser"
 	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/refpage"
+	"ringside/internal/rig/refpage"
 	"ringside/sidecar/topology"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/realbrowser"
+	"ringside/internal/local/realbrowser"
 	"ringside/internal/rig"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 )
 
 const oneUser = "users: [{ name: app, password: hunter2 }]"

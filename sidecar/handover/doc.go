@@ -149,7 +149,7 @@
 //
 // # Imports
 //
-// It imports ring, sidecar/topology, cache (connections, names, errors), internal/keycopy, internal/redisinfo,
+// It imports ring, sidecar/topology, cache (connections, names, errors), sidecar/internal/keycopy, internal/redisinfo,
 // internal/durability, internal/failpoint, internal/wait and go-redis.
 // It knows no client, no row and no shard.
 package handover

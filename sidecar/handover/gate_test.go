@@ -60,7 +60,7 @@ func TestWhatAWarrantAllows(t *testing.T) {
 func TestOnlyTheGateFlushes(t *testing.T) {
 	around := regexp.MustCompile(`\.deletions\b|["']FLUSH(DB|ALL)?["']|\.Flush(DB|All)`)
 	var files []string
-	for _, dir := range []string{".", "..", "../../cache", "../../internal/keycopy"} {
+	for _, dir := range []string{".", "..", "../../cache", "../../sidecar/internal/keycopy"} {
 		some, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(some) == 0 {
 			t.Fatalf("%s: %d files, %v", dir, len(some), err)

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
-	"ringside/internal/keycopy"
 	"ringside/internal/wait"
+	"ringside/sidecar/internal/keycopy"
 	"ringside/sidecar/topology"
 )
 

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"ringside/internal/rowroute"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -12,6 +11,7 @@ import (
 	"ringside/internal/sql/wire"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/pgwire/internal/txn"
 )
 

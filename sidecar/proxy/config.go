@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // Config holds what can be set. Zero fields of DefaultConfig's result are for the caller to fill in.

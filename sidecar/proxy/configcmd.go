@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/fleetinfo"
 	"ringside/resp"
+	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
 

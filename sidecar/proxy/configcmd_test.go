@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"ringside/cache"
-	"ringside/internal/fleetinfo"
+	"ringside/sidecar/internal/fleetinfo"
 )
 
 func settingsOf(w *wire, patterns string) fleetinfo.Fields {

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // CacheDownError says that a cache server could not be asked, or did not answer. Whether it ran the command is not known when Sent.

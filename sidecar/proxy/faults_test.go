@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realredis"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )

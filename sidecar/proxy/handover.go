@@ -6,8 +6,8 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/nearcache"
-	"ringside/internal/vnodetable"
 	"ringside/ring"
+	"ringside/sidecar/internal/vnodetable"
 	"ringside/sidecar/topology"
 )
 

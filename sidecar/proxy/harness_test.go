@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/keyspace"

@@ -3,8 +3,8 @@ package proxy
 import (
 	"time"
 
-	"ringside/internal/heat"
 	"ringside/resp"
+	"ringside/sidecar/internal/heat"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"ringside/internal/fleetinfo"
 	"ringside/resp"
+	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/fleetinfo"
 	"ringside/internal/rig"
 	"ringside/resp"
+	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"

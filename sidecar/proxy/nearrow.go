@@ -6,9 +6,9 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/nearcache"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // A row's near copy is that of its entry, kept under the row's key. The freshness rule is asked when it is fetched. It

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/vnodetable"
 	"ringside/resp"
 	"ringside/ring"
+	"ringside/sidecar/internal/vnodetable"
 )
 
 // newWorkerForTest returns a worker without a loop: enough for decisions that send nothing.

@@ -3,7 +3,7 @@ package proxy
 import (
 	"slices"
 
-	"ringside/internal/fleetinfo"
+	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
 

@@ -1,9 +1,9 @@
 package proxy
 
 import (
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // kind is what a request waits for.

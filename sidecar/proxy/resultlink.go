@@ -11,9 +11,9 @@ import (
 	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/resultcache"
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/ring"
+	"ringside/sidecar/internal/rowroute"
 )
 
 const (

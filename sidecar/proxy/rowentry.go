@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"

@@ -17,8 +17,8 @@ import (
 	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/panics"
-	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"errors"
 
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // groups sorts the keys of one command by the server that owns them. It is reused from command to command.

@@ -2,8 +2,8 @@ package proxy
 
 import (
 	"ringside/cache"
-	"ringside/internal/fleetinfo"
 	"ringside/resp"
+	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
 

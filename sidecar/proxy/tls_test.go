@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/resp"
 	"ringside/sidecar/topology"

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
-	"ringside/internal/vnodetable"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/vnodetable"
 	"ringside/sidecar/topology"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // broadcast is what a tracker keeps for its clients in BCAST mode. They need no table: each server's second link

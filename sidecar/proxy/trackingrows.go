@@ -5,9 +5,9 @@ import (
 	"maps"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/resp"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // A client may keep a row only while an entry with that very value exists and is armed. Whatever ends the entry then

@@ -3,8 +3,8 @@ package proxy
 import (
 	"slices"
 
-	"ringside/internal/rowroute"
-	"ringside/internal/vnodetable"
+	"ringside/sidecar/internal/rowroute"
+	"ringside/sidecar/internal/vnodetable"
 	"ringside/sidecar/topology"
 )
 

@@ -6,12 +6,12 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
 	"ringside/internal/panics"
-	"ringside/internal/rowroute"
-	"ringside/internal/vnodetable"
 	"ringside/resp"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
+	"ringside/sidecar/internal/vnodetable"
 	"ringside/sidecar/topology"
 )
 

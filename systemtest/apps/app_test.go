@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

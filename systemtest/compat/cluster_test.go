@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"ringside/internal/childproc"
-	"ringside/internal/localcluster"
-	"ringside/internal/realpg"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

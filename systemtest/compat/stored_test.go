@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

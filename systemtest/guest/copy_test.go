@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 )
 

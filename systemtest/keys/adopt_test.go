@@ -10,8 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/local/twemproxy"
 	"ringside/internal/rig"
-	"ringside/internal/twemproxy"
 )
 
 // A fleet is three servers that twemproxy has filled, and a spare one.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
-	"ringside/internal/realredis"
+	"ringside/internal/local/realpg"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

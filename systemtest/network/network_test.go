@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

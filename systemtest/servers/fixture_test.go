@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 	"ringside/internal/rig"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

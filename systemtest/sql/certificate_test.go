@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realredis"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

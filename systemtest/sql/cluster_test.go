@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realredis"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
 

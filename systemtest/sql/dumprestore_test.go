@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realpg"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/sidecar/config"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

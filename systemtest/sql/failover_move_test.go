@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/localcluster"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/doctor"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -86,7 +85,13 @@ func TestARehearsalPredictsWhatTwoShardsDo(t *testing.T) {
 		t.Errorf("the record has a value:\n%s", forms)
 	}
 
-	var report doctor.Report
+	var report struct {
+		Proposal struct {
+			Sharded   []struct{ Name, By string }
+			Reference []string
+			Rehearsal *admin.Rehearsal
+		}
+	}
 	said := rig.Command{}.Run(t, first.Binary, "doctor", "-c", first.ConfigFile, "--json")
 	rig.Must(t, json.Unmarshal([]byte(said.Stdout), &report))
 	proposal := report.Proposal

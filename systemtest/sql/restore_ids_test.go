@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

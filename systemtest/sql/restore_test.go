@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 )
 

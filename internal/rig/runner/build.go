@@ -18,7 +18,7 @@ const module = "ringside"
 func detectorFlags() []string {
 	flags := []string{"-race"}
 	for _, pattern := range []string{
-		"ringside/ring", "ringside/internal/vnodetable", "ringside/internal/rowroute", "ringside/sidecar/topology",
+		"ringside/ring", "ringside/sidecar/internal/vnodetable", "ringside/sidecar/internal/rowroute", "ringside/sidecar/topology",
 		"compress/flate", "encoding/json", "encoding/base64", "github.com/sqlc-dev/oliphant/...",
 	} {
 		flags = append(flags, "-gcflags="+pattern+"=-race=false -dwarf=false -d=ssa/intrinsics/off")

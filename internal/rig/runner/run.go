@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"ringside/internal/realpg"
+	"ringside/internal/local/realpg"
 	"ringside/internal/rig/internal/slots"
 )
 

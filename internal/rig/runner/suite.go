@@ -24,7 +24,7 @@ func unraced(dir string) bool {
 	}
 	return slices.Contains([]string{
 		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
-		"internal/childproc", "internal/localcluster", "internal/uninstall", "internal/schemacopy", "internal/sql/syntax",
+		"internal/local/childproc", "internal/local/localcluster", "cmd/ringside/internal/uninstall", "cmd/ringside/internal/schemacopy", "internal/sql/syntax",
 		"internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying",
 		"internal/sql/plan/insert",
 		"internal/rig/runner",

@@ -12,8 +12,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/localcluster"
-	"ringside/internal/realredis"
+	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realredis"
 	"ringside/loadtest/gauge"
 )
 

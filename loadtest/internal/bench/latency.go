@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ringside/internal/relay"
+	"ringside/internal/local/relay"
 )
 
 // chunksInFlight is how many writes of a sender a Latency holds back before the sender has to wait.

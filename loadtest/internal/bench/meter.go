@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/childproc"
+	"ringside/internal/local/childproc"
 )
 
 // Around takes a reading before and after work.

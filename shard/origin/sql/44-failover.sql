@@ -1,4 +1,4 @@
--- What tells sidecars that a shard may have lost WAL (internal/failover).
+-- What tells sidecars that a shard may have lost WAL (sidecar/internal/failover).
 
 -- The incarnation (31-restore.sql) in which the home shard's sequences were last known to be beyond every id in the
 -- cluster; at most one row. The table is unlogged, so PostgreSQL empties it in every recovery, and a dump gives it

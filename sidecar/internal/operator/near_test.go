@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/heat"
 	"ringside/internal/nearcache"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )

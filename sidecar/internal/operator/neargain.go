@@ -6,11 +6,11 @@ import (
 	"time"
 	"unicode"
 
-	"ringside/internal/heat"
 	"ringside/internal/nearcache"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/proxy"
 	"ringside/sidecar/topology"
 )

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"ringside/internal/nearcache"
-	"ringside/internal/rowroute"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -3,8 +3,8 @@ package reconcile
 import (
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

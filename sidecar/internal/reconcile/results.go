@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"ringside/internal/rig/bubble"
-	"ringside/internal/rowroute"
 	"ringside/internal/tabletoken"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -10,12 +10,12 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/internal/rowroute"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

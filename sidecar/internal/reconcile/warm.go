@@ -7,11 +7,11 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/internal/rowroute"
 	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

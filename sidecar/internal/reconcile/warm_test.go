@@ -10,9 +10,9 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/internal/rows"
 	"ringside/sidecar/internal/testrig"
 	"ringside/sidecar/topology"

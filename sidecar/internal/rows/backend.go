@@ -4,12 +4,12 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/internal/testrig"
 )
 

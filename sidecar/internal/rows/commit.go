@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

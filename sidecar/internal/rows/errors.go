@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // isStale reports whether a later topology or view may give another result.

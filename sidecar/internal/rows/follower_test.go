@@ -8,10 +8,10 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/internal/testrig"
 	"ringside/sidecar/topology"
 )

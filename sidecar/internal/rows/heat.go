@@ -4,9 +4,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"ringside/internal/heat"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/internal/shardload"
 	"ringside/sidecar/topology"
 )

@@ -9,9 +9,9 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

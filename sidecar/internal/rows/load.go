@@ -5,10 +5,10 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/panics"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

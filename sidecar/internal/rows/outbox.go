@@ -13,13 +13,13 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/internal/rowroute"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

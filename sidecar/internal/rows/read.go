@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/internal/rowroute"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // Read reads the rows of keys. As results arrive it calls got, on the caller's goroutine, with their indexes; each

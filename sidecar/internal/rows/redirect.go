@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/shard"
+	"ringside/sidecar/internal/rowroute"
 )
 
 const (

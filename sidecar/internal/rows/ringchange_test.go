@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/internal/testrig"
 	"ringside/sidecar/topology"
 )

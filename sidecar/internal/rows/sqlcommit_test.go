@@ -11,10 +11,10 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

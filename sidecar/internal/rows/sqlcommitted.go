@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

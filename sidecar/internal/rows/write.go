@@ -5,10 +5,10 @@ import (
 	"context"
 	"time"
 
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

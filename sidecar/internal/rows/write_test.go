@@ -8,9 +8,9 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/rig"
-	"ringside/internal/rowroute"
 	"ringside/shard"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"ringside/internal/heat"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/topology"
 )
 

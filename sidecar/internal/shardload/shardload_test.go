@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/heat"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/topology"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/local/realpg"
 	"ringside/internal/pgcatalog"
-	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"

@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"ringside/internal/childproc"
-	"ringside/internal/realpgbouncer"
+	"ringside/internal/local/childproc"
+	"ringside/internal/local/realpgbouncer"
 	"ringside/sidecar/internal/sqlstats"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/evloop"
+	"ringside/internal/local/realpg"
 	"ringside/internal/pgpool"
-	"ringside/internal/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
 	"ringside/shard/origin"

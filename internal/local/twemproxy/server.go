@@ -1,0 +1,110 @@
+package twemproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"ringside/internal/local/childproc"
+)
+
+// Server is one nutcracker process.
+type Server struct {
+	*childproc.Process
+	Addr string // host:port
+	// Settings lists what affects the proxy's speed, for reports.
+	Settings string
+}
+
+// ErrNotInstalled says that there is no such program here.
+var ErrNotInstalled = errors.New("twemproxy is not installed (Debian: apt-get install nutcracker; Homebrew: twemproxy)")
+
+// find looks where Debian has it too, which is not in everybody's PATH.
+func find() (string, error) {
+	for _, name := range []string{"nutcracker", "/usr/sbin/nutcracker"} {
+		if path, err := exec.LookPath(name); err == nil {
+			return path, nil
+		}
+	}
+	return "", ErrNotInstalled
+}
+
+const (
+	startLimit = 20 * time.Second
+	askLimit   = 2 * time.Second
+)
+
+// Start starts a proxy and returns when it answers. The caller must stop it.
+func Start(ctx context.Context, o Options) (*Server, error) {
+	program, err := find()
+	if err != nil {
+		return nil, err
+	}
+	var ports [2]int
+	for i := range ports {
+		if ports[i], err = childproc.FreePort(); err != nil {
+			return nil, err
+		}
+	}
+	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
+	name := filepath.Join(o.Dir, fmt.Sprintf("nutcracker%d", ports[0]))
+	if err := os.WriteFile(name+".yml", []byte(o.config(addr)), 0o600); err != nil {
+		return nil, err
+	}
+	proc, err := childproc.Start(childproc.Options{Path: program, Args: append(o.tuning(),
+		"-c", name+".yml", "-a", "127.0.0.1", "-s", strconv.Itoa(ports[1]), "-o", "/dev/stderr", "-p", name+".pid",
+	)})
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{Process: proc, Addr: addr, Settings: o.settings()}
+	if err := s.await(ctx); err != nil {
+		return nil, errors.Join(err, proc.Kill())
+	}
+	return s, nil
+}
+
+func (s *Server) await(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startLimit)
+	defer cancel()
+	for {
+		err := ask(s.Addr)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-s.Done():
+			return fmt.Errorf("twemproxy has ended: %w", errors.Join(s.Err(), errors.New(s.Output())))
+		case <-ctx.Done():
+			return fmt.Errorf("twemproxy does not answer: %w; %s", err, s.Output())
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+}
+
+// ask wants any reply that is no error.
+func ask(addr string) error {
+	c, err := net.DialTimeout("tcp", addr, askLimit)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := c.SetDeadline(time.Now().Add(askLimit)); err != nil {
+		return err
+	}
+	if _, err := c.Write([]byte("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n")); err != nil {
+		return err
+	}
+	var reply [64]byte
+	n, err := c.Read(reply[:])
+	if err == nil && reply[0] != '$' {
+		err = fmt.Errorf("it answers %q", reply[:n])
+	}
+	return err
+}
