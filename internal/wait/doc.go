@@ -1,4 +1,5 @@
-// Package wait pauses between attempts, and measures how long a peer has kept this process waiting.
+// Package wait pauses between attempts, lets sidecars take turns, and measures how long a peer has kept this process
+// waiting.
 //
 // Invariant: time in which this process did not run, because it was stopped, throttled or starved, is never counted
 // against a peer. The package imports nothing of this module.
