@@ -95,6 +95,7 @@ func jsonOutputOf(t *testing.T, command string) string {
 		return fmt.Sprintf("as [`GET %s`](http.md#get-%s)", route, strings.ReplaceAll(route, "/", ""))
 	}
 	waited := "; with `--wait`, " + as("/moves")
+	changed := "as [cache add](#cache-add)"
 	outputs := map[string]string{ // by command, or else by its first word
 		"demo":          refpage.Fields[demoReady](),
 		"doctor":        refpage.Fields[doctor.Report](),
@@ -105,17 +106,19 @@ func jsonOutputOf(t *testing.T, command string) string {
 		"ring":          as("/ring"),
 		"lookup":        as("/ring/lookup"),
 		"verify":        as("/verify"),
-		"cache":         refpage.Fields[admin.Changed](),
+		"cache":         changed,
+		"cache add":     refpage.Fields[admin.Changed](),
 		"cache adopt":   refpage.Fields[admin.Adoption](),
-		"database":      refpage.Fields[admin.Changed](),
+		"database":      changed,
 		"database list": as("/databases"),
 		"near":          as("/near"),
-		"flush":         refpage.Fields[admin.Changed](),
-		"shard":         refpage.Fields[admin.Changed](),
+		"flush":         changed,
+		"shard":         changed,
 		"shard attach":  refpage.Fields[admin.Attached](),
 		"table cache":   refpage.Fields[admin.CacheChange](),
-		"table uncache": refpage.Fields[admin.CacheChange](),
-		"table":         refpage.Fields[admin.TableChange](),
+		"table uncache": "as [table cache](#table-cache)",
+		"table":         "as [table shard](#table-shard)",
+		"table shard":   refpage.Fields[admin.TableChange](),
 		"table list":    as("/tables"),
 		"move plan":     as("/moves/plan"),
 		"move start":    refpage.Fields[admin.MoveStarted]() + waited,
@@ -123,7 +126,7 @@ func jsonOutputOf(t *testing.T, command string) string {
 		"move cancel":   refpage.Fields[admin.MoveCancelled]() + waited,
 		"move verify":   as("/moves/verify"),
 		"balancer":      as("/balancer"),
-		"override":      refpage.Fields[admin.MoveStarted]() + waited + "; with `--dry-run`, " + as("/moves/plan"),
+		"override":      "as [move start](#move-start); with `--dry-run`, " + as("/moves/plan"),
 		"restore-point": refpage.Fields[admin.RestorePoint](),
 		"cluster":       "as [status](#status)",
 		"loadtest":      refpage.Fields[loadtest.Report](),
