@@ -122,7 +122,7 @@ return all`
 	return keys
 }
 
-// caches reports whether Redis holds a copy of a row with this text.
+// caches reports whether Redis holds a row or a result with this text.
 func (s *ownServers) caches(t *testing.T, text string) bool {
 	t.Helper()
 	for _, key := range s.redis.Keys(t.Context(), "*").Val() {

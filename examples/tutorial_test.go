@@ -3,6 +3,7 @@ package examples
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,17 +28,27 @@ func TestTheTutorialRunsAsPrinted(t *testing.T) {
 	t.Run("without a superuser", func(t *testing.T) {
 		rig.Soak(t)
 		t.Parallel()
-		said(t, section[1], "you can still do steps 2, 3 and 6")
-		newTutorialUser(t).leavesNoTrace(t, section[0], section[2], section[3], section[6])
+		said(t, section[1], "you can still do steps 2, 3 and 6", "`invalidation: off`")
+		u := newTutorialUser(t)
+		initOnly, _, _ := strings.Cut(section[1], "`doctor --script`")
+		u.follow(t, section[0]+initOnly, u.enter)
+		u.addToFile(t, "invalidation: off\n")
+		u.leavesNoTrace(t, section[2], section[3], section[6])
+	})
+	t.Run("with the rows of the Redis guide", func(t *testing.T) {
+		t.Parallel()
+		_, rest, _ := strings.Cut(read(t, "../docs/guides/redis.md"), "\n### Serve an existing database\n")
+		recipe, _, _ := strings.Cut(rest, "\n## ")
+		newTutorialUser(t).leavesNoTrace(t, section[0], recipe, section[6])
 	})
 }
 
 // tutorialUser has the program, and servers with data.
 type tutorialUser struct {
 	user
-	own        *ownServers
-	sidecar    job
-	cachedARow bool
+	own       *ownServers
+	sidecar   job
+	hasCached bool // Redis has held a row or a result of the user's database
 }
 
 func newTutorialUser(t *testing.T) *tutorialUser {
@@ -57,15 +68,15 @@ func newTutorialUser(t *testing.T) *tutorialUser {
 	return u
 }
 
-// leavesNoTrace follows sections that cache a row and end with the servers as they were.
+// leavesNoTrace follows sections that cache a row or a result, and end with the servers as they were.
 func (u *tutorialUser) leavesNoTrace(t *testing.T, sections ...string) {
 	t.Helper()
 	dump, keys := u.own.dump(t), u.own.keys(t)
 	for _, section := range sections {
 		u.follow(t, section, u.enter)
 	}
-	if !u.cachedARow {
-		t.Error("the tutorial has not cached a row of the user's database")
+	if !u.hasCached {
+		t.Error("the tutorial has cached nothing of the user's database")
 	}
 	if got := u.own.dump(t); got != dump {
 		t.Errorf("pg_dump was\n%s\nand is\n%s", dump, got)
@@ -91,9 +102,15 @@ func (u *tutorialUser) enter(t *testing.T, line string) string {
 	case program == "export":
 		u.term.export(t, line)
 	case strings.HasPrefix(line, "ringside init "):
+		if strings.Contains(line, " --sql ") {
+			line += u.localize(" --sql-listen 127.0.0.1:6432")
+		}
 		u.term.run(t, line+u.localize(" --listen 127.0.0.1:6380 --admin 127.0.0.1:6381 --gossip 127.0.0.1:7946"))
-		file := filepath.Join(u.term.dir, "ringside.yaml")
-		write(t, file, read(t, file)+rig.Patient().YAML(), 0o600)
+		u.addToFile(t, rig.Patient().YAML())
+	case strings.HasSuffix(line, `"explain (route) $TOTAL"`):
+		return awaitOutput(t, "its result is cached", func() string { return u.runClient(t, line) })
+	case strings.HasPrefix(line, "ringside statements "):
+		return u.awaitHit(t, line)
 	case strings.HasPrefix(line, "ringside serve -c ") && strings.HasSuffix(line, inBackground):
 		u.sidecar = u.term.start(t, strings.TrimSuffix(line, inBackground))
 		u.sidecar.printed(t, sidecarIsReady)
@@ -103,12 +120,40 @@ func (u *tutorialUser) enter(t *testing.T, line string) string {
 		}
 	case strings.HasPrefix(line, "ringside uninstall "):
 		return u.term.run(t, "echo yes | "+line)
-	case slices.Contains([]string{"ringside", "cat", "grep", "sed"}, program):
+	case program == "ringside", program == "grep":
 		return u.term.run(t, line)
 	default:
 		printed := u.runClient(t, line)
-		u.cachedARow = u.cachedARow || u.own.caches(t, "MARY")
+		u.hasCached = u.hasCached || u.own.caches(t, "MARY")
 		return printed
 	}
 	return ""
+}
+
+func (u *tutorialUser) addToFile(t *testing.T, lines string) {
+	t.Helper()
+	file := filepath.Join(u.term.dir, "ringside.yaml")
+	write(t, file, read(t, file)+lines, 0o600)
+}
+
+// awaitHit runs the join "a few times", as the page says, and returns the first list of statements that shows a hit.
+// The number is open, since a sidecar bypasses the cache whenever its poll of the shard is late.
+func (u *tutorialUser) awaitHit(t *testing.T, listStatements string) string {
+	t.Helper()
+	const cacheRoute = `  (shard, )?cache[, ]`
+	return awaitOutput(t, cacheRoute, func() string {
+		u.enter(t, `psql $SHOP -Atc "$TOTAL"`)
+		return u.term.run(t, listStatements)
+	})
+}
+
+// awaitOutput returns the first output of poll that matches the pattern.
+func awaitOutput(t *testing.T, pattern string, poll func() string) (printed string) {
+	t.Helper()
+	re := regexp.MustCompile(pattern)
+	rig.Await(t, pattern, func() bool {
+		printed = poll()
+		return re.MatchString(printed)
+	})
+	return printed
 }
