@@ -44,7 +44,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
                                   # or 4 times max_message if that is more
   max_statements: 10000           # prepared statements of one client
   consistent_reads: false         # true: no read sees half of a transaction, for two more round trips in a statement on
-                                  # several shards. It needs cluster format 3; before that such statements get 0A000
+                                  # several shards
   result_ttl: 10m                 # life of a cached result; it bounds staleness only where direct writes are not followed
   result_rate: 512KiB             # of the results that this sidecar stores in a second
 
