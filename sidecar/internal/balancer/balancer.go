@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/shard/mover"
@@ -29,8 +30,6 @@ const (
 	// lease is how long a holder that has died is waited for. planLease covers the mover's look at the shards too.
 	lease     = 3 * Round
 	planLease = lease + 30*time.Second
-	// candidates is how many sidecars ask the catalog for the lease, so that a large fleet does not.
-	candidates = 3
 )
 
 // Mover plans and starts moves.
@@ -86,7 +85,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 	defer meter.Wait()
 	meter.Go(func() { b.deps.Meter.Run(ctx, b.deps.Round/intervalsPerRound) })
 	for woken := false; ; {
-		if b.term != 0 || woken || b.deps.Rank() < candidates {
+		if b.term != 0 || woken || b.deps.Rank() < wait.Pollers {
 			if err := b.round(ctx); err != nil && ctx.Err() == nil && b.term != 0 {
 				b.policy.watch = watch{}
 				b.log.Warn("a round of the balancer failed", "error", err)

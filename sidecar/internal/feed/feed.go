@@ -21,9 +21,6 @@ const (
 	// CommitTries is how often a caller of Commit should start over after a conflict.
 	CommitTries = 5
 
-	// pollers is how many sidecars poll the catalog, the first by name. The others hear of each change from gossip,
-	// shards and cache servers, and so need no session there.
-	pollers = 3
 	// pollInterval is how often a poller reads the catalog without news, in case a hint was lost.
 	pollInterval = 5 * time.Second
 	// retryInterval replaces it while the catalog fails, so that its return is soon known.
@@ -72,8 +69,9 @@ func New(deps Deps) *Feed {
 	return &Feed{Inbox: deps.Inbox, deps: deps, rare: RareInterval/2 + rand.N(RareInterval)}
 }
 
-// Polls reports whether this sidecar is one of the few that poll the catalog.
-func (f *Feed) Polls() bool { return f.rank() < pollers }
+// Polls reports whether this sidecar is one of the few that poll the catalog. The others hear of each change from
+// gossip, shards and cache servers, and so need no session there.
+func (f *Feed) Polls() bool { return f.rank() < wait.Pollers }
 
 func (f *Feed) rank() int {
 	if f.deps.Catalog == nil {
@@ -112,8 +110,8 @@ func (f *Feed) step(ctx context.Context) time.Duration {
 		next = suspectInterval
 	}
 	if suspected || f.behind() || time.Since(f.polled) >= f.interval(rank) {
-		if rank >= pollers {
-			_ = wait.Sleep(ctx, time.Duration(rank%staggerSteps)*staggerStep)
+		if rank >= wait.Pollers {
+			wait.Turns{Step: staggerStep}.Wait(ctx, rank%staggerSteps)
 		}
 		f.polled = time.Now()
 		f.Refresh(ctx)
@@ -131,9 +129,9 @@ func (f *Feed) step(ctx context.Context) time.Duration {
 // interval returns the longest time between two reads of the catalog.
 func (f *Feed) interval(rank int) time.Duration {
 	switch failing := f.deps.Catalog != nil && f.deps.Catalog.Failure() != nil; {
-	case rank < pollers && failing:
+	case rank < wait.Pollers && failing:
 		return retryInterval
-	case rank < pollers || failing:
+	case rank < wait.Pollers || failing:
 		return pollInterval
 	}
 	return f.rare

@@ -4,11 +4,9 @@ import (
 	"slices"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/membership"
 )
-
-// reapers is how many sidecars look for frozen ones. More than one must, since any of them can freeze too.
-const reapers = 3
 
 // mayHaveSQL reports whether a sidecar has the SQL port, or is of a build that does not tell.
 func mayHaveSQL(m membership.Member) bool { return m.Meta.SQL || m.Meta.Revision == 0 }
@@ -43,6 +41,6 @@ func fleetOf(all []membership.Member) (f pgpool.Fleet) {
 			f.SQL++
 		}
 	}
-	f.Reaper = othersHaveSQL && sqlRank(all) < reapers
+	f.Reaper = othersHaveSQL && sqlRank(all) < wait.Pollers // several, since any of them can freeze too
 	return f
 }

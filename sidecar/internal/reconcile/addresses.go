@@ -101,7 +101,7 @@ func (r *AddressReconciler) rememberReplicas(ctx context.Context, server string)
 	for wait.Sleep(ctx, wait.Period(duePoll)) == nil {
 		prober := r.Ring.Prober
 		s := prober.statusOf(server)
-		if !s.Usable || !s.replicated || r.rank() >= lookouts {
+		if !s.Usable || !s.replicated || r.rank() >= wait.Pollers {
 			continue
 		}
 		cfg, err := prober.Servers.Config(server)
@@ -130,7 +130,7 @@ type addressWorker struct {
 	server string
 	news   Trigger
 
-	watch     *sentinel.Watch         // nil unless the server has Sentinels and this sidecar is a lookout
+	watch     *sentinel.Watch         // nil unless the server has Sentinels and this sidecar is a poller
 	confirmed topology.SentinelRecord // the last one of a verdict; older cluster formats record none
 	offer     fileOffer
 	lookedAt  time.Time
@@ -178,8 +178,8 @@ func (w *addressWorker) pass(ctx context.Context, p *pending) {
 	if !watched {
 		w.setDeposed(c.Name, 0)
 	}
-	lookout := watched && (w.rank() < lookouts || s.deposedGen > 0) // only this sidecar can take its word back
-	w.keepWatch(ctx, group, lookout)
+	poller := watched && (w.rank() < wait.Pollers || s.deposedGen > 0) // only this sidecar can take its word back
+	w.keepWatch(ctx, group, poller)
 	propose, unused := w.offer.update(w.FileAddr(w.server), t, c, s, p.now)
 	if unused {
 		w.Ring.Log.Warn("the file's address of a cache server is not taken, since the server works at the cluster's",
@@ -251,7 +251,7 @@ func (w *addressWorker) followSentinels(
 			_, _ = r.bootstrap(ctx, t) // the admission loop reports why a server is not used
 		}
 	case len(v.proposals) > 0 && w.propose(ctx, p, t, c, v.proposals, rank):
-	case v.record.Master != "" && myTurn(rank, p.dueFor("record", nil), admitStagger) && r.Agreement.stable(ctx, p.now):
+	case v.record.Master != "" && admitTurns.Reached(rank, p.dueFor("record", nil)) && r.Agreement.stable(ctx, p.now):
 		record := func() (*topology.Topology, error) { return topology.SetAddr(t, c.Name, c.Addr, v.record) }
 		r.commit(ctx, p, t, "sentinel", []string{c.Name}, record)
 	}
@@ -265,7 +265,7 @@ func (w *addressWorker) followSentinels(
 func (w *addressWorker) propose(
 	ctx context.Context, p *pending, t *topology.Topology, c *topology.Cache, proposals []proposal, rank int,
 ) bool {
-	if !myTurn(rank, p.dueFor("address", nil), commitStagger) {
+	if !commitTurns.Reached(rank, p.dueFor("address", nil)) {
 		w.pause = turnPoll
 		return false
 	}

@@ -43,7 +43,7 @@ func (r *CacheReconciler) reconcileAdmission(ctx context.Context, p *pending, st
 	// A sidecar that has rejected a process votes against it, and so has no rank. It retries on its own schedule.
 	due := func(kind, name string) bool {
 		return statuses[name].retry ||
-			statuses[name].Rejection == "" && myTurn(tally.rank(r.Name, name), p.dueFor(kind, []string{name}), admitStagger)
+			statuses[name].Rejection == "" && admitTurns.Reached(tally.rank(r.Name, name), p.dueFor(kind, []string{name}))
 	}
 	names := slices.DeleteFunc(oneNameEach(needNewGeneration(t, &tally, statuses), statuses), func(name string) bool {
 		return p.now.Sub(state.adopted[name]) < readmitInterval || !due("adopt", name)

@@ -28,16 +28,19 @@ const (
 	idleResyncInterval = time.Second
 	// retryAfter is the extra pause after a pass in which something failed.
 	retryAfter = time.Second
-	// commitStagger is how long a sidecar has to commit a change before the next in rank tries. admitStagger is the
-	// same for changes that need servers to be prepared first.
-	commitStagger = 300 * time.Millisecond
-	admitStagger  = time.Second
 	// warnInterval limits how often a persistent condition is logged.
 	warnInterval = time.Minute
 )
 
+// commitTurns gives a sidecar time to commit a change before the next in rank tries. admitTurns is for changes that
+// need servers to be prepared first.
+var (
+	commitTurns = wait.Turns{Step: 300 * time.Millisecond}
+	admitTurns  = wait.Turns{Step: time.Second}
+)
+
 // CacheReconciler moves cache servers through their states, by committing what the functions in votes.go decide. Every
-// sidecar runs one, and any of them can do all the work. Their names decide which acts first (myTurn); if two act at
+// sidecar runs one, and any of them can do all the work. Their names decide which acts first; if two act at
 // once, only one change takes effect.
 //
 // It runs two loops, so that a server that is slow to admit does not keep a dead one in the ring:
@@ -167,7 +170,7 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 	}
 	r.Feed.NoteUpgrade(upgradeSeen(t, statuses, len(tally.live) == 1 && r.Feed.Catalog() == nil))
 	names, rank := tally.votedDown(r.Name, append(failing(t, &tally), deadHolders(t, &tally, statuses)...))
-	if len(names) > 0 && myTurn(rank, p.dueFor("down", names), commitStagger) && r.takeDown(ctx, p, t, &tally, names) {
+	if len(names) > 0 && commitTurns.Reached(rank, p.dueFor("down", names)) && r.takeDown(ctx, p, t, &tally, names) {
 		return
 	}
 	if !r.Agreement.stable(ctx, p.now) || r.overtake(ctx, t, &tally, p) {
@@ -175,13 +178,13 @@ func (r *CacheReconciler) reconcileRing(ctx context.Context, p *pending) {
 	}
 	back := returning(t, &tally, statuses)
 	rejoin := func() (*topology.Topology, error) { return topology.Rejoin(t, back) }
-	if len(back) > 0 && myTurn(tally.rank(r.Name, back...), p.dueFor("return", back), commitStagger) &&
+	if len(back) > 0 && commitTurns.Reached(tally.rank(r.Name, back...), p.dueFor("return", back)) &&
 		r.commit(ctx, p, t, "return", back, rejoin) {
 		return
 	}
 	reasons := newlyKept(t, statuses)
 	noteKept := func() (*topology.Topology, error) { return topology.NoteKept(t, reasons) }
-	if len(reasons) > 0 && myTurn(tally.rank(r.Name), p.dueFor("keep", nil), commitStagger) &&
+	if len(reasons) > 0 && commitTurns.Reached(tally.rank(r.Name), p.dueFor("keep", nil)) &&
 		r.commit(ctx, p, t, "keep", slices.Sorted(maps.Keys(reasons)), noteKept) {
 		return
 	}

@@ -32,7 +32,7 @@ func (r *CacheReconciler) finish(ctx context.Context, t *topology.Topology, tall
 	if t.Ending() {
 		due = len(outcomes) == len(t.Handovers)
 	}
-	if !due || !myTurn(tally.rank(r.Name), p.dueFor("finish", nil), commitStagger) {
+	if !due || !commitTurns.Reached(tally.rank(r.Name), p.dueFor("finish", nil)) {
 		return
 	}
 	r.commit(ctx, p, t, "finish", nil, func() (*topology.Topology, error) { return topology.Conclude(t, outcomes, rows) })

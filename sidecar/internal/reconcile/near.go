@@ -21,12 +21,12 @@ import (
 const (
 	nearRetry = 200 * time.Millisecond // after an attempt that has failed
 	nearIdle  = time.Second            // between looks at the configuration, which a reload may change
-	// nearStagger is how long a sidecar leaves a change to each sidecar of lower rank.
-	nearStagger = 250 * time.Millisecond
-	nearMaxRank = 8
 	// nearPatience is how long a change may take before Stalled reports its obstacle.
 	nearPatience = 5 * time.Second
 )
+
+// settleTurns orders the sidecars for the second step of a change.
+var settleTurns = wait.Turns{Step: 250 * time.Millisecond, Limit: 2 * time.Second}
 
 // NearReconciler records the near cache's settings of the configuration file, and takes the second step of each change
 // (topology.Near). Every sidecar runs one, and any one is enough. Set the exported fields before use.
@@ -118,7 +118,7 @@ func (r *NearReconciler) keepSettled(ctx context.Context, kind nearcache.Kind) {
 
 // settle makes one attempt to complete the changes of a kind up to the epoch since.
 func (r *NearReconciler) settle(ctx context.Context, kind nearcache.Kind, since uint64) error {
-	_ = wait.Sleep(ctx, nearStagger*time.Duration(min(r.Rank(), nearMaxRank)))
+	settleTurns.Wait(ctx, r.Rank())
 	t := r.Topology.Current()
 	if t.NearUnsettled(kind) != since {
 		return nil

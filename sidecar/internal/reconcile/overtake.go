@@ -23,7 +23,7 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 		return false
 	}
 	waited := p.dueFor("overtake", nil) - r.Timing.LostAfter
-	if waited < 0 || !myTurn(tally.rank(r.Name), waited, commitStagger) || p.now.Sub(r.lastCensus) < r.Timing.LostAfter {
+	if !commitTurns.Reached(tally.rank(r.Name), waited) || p.now.Sub(r.lastCensus) < r.Timing.LostAfter {
 		return false
 	}
 	r.lastCensus = p.now

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/internal/sentinel"
+	"ringside/internal/wait"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -163,14 +164,11 @@ func (o *fileOffer) update(
 	return propose, unused
 }
 
-// lookouts is how many sidecars, the first by name, watch for a failover: they subscribe to the Sentinels, or dial
-// the server anew every second.
-const lookouts = 3
-
-// lookInterval is the time between two looks for a failover by the sidecar of this rank. One sidecar's look is enough,
-// so the others only stand in for lookouts that have died unnoticed. 1,000 sidecars make 10 looks a second together.
+// lookInterval is the time between two looks for a failover by the sidecar of this rank. The pollers subscribe to the
+// Sentinels, or dial the server anew every second. One sidecar's look is enough, so the others only stand in for
+// pollers that have died unnoticed. 1,000 sidecars make 10 looks a second together.
 func lookInterval(rank int) time.Duration {
-	return time.Second * time.Duration(max(1, rank+2-lookouts))
+	return wait.Turns{First: time.Second, Step: time.Second}.Delay(max(0, rank+1-wait.Pollers))
 }
 
 // SentinelReport is what a sidecar has found to be wrong with the Sentinels of a server for some seconds.

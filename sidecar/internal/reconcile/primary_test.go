@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/sentinel"
+	"ringside/internal/wait"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -158,8 +159,8 @@ func TestAFleetLooksForFailoversAtABoundedRate(t *testing.T) {
 	for rank := range 1000 {
 		perSecond += 1 / lookInterval(rank).Seconds()
 	}
-	if lookInterval(lookouts-1) != time.Second || perSecond > 10 {
-		t.Errorf("the last lookout looks every %v, and 1,000 sidecars %.1f times a second", lookInterval(lookouts-1), perSecond)
+	if lookInterval(wait.Pollers-1) != time.Second || perSecond > 10 {
+		t.Errorf("the last lookout looks every %v, and 1,000 sidecars %.1f times a second", lookInterval(wait.Pollers-1), perSecond)
 	}
 }
 

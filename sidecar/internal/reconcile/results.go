@@ -35,7 +35,7 @@ func (r *ResultsReconciler) Run(ctx context.Context) error {
 		case slices.ContainsFunc(results.Tables, func(c topology.CachedTable) bool { return !c.Settled() }):
 			err = r.settle(ctx, results.Since)
 		case idle <= 0:
-			r.stagger(ctx)
+			settleTurns.Wait(ctx, r.Rank())
 			err = r.commit(ctx, results.Since, func(t *topology.Topology) (*topology.Topology, error) {
 				return topology.ResumeTables(t, time.Now())
 			})
@@ -61,13 +61,9 @@ func untilResume(results topology.Results, now time.Time) time.Duration {
 	return idle
 }
 
-func (r *ResultsReconciler) stagger(ctx context.Context) {
-	_ = wait.Sleep(ctx, nearStagger*time.Duration(min(r.Rank(), nearMaxRank)))
-}
-
 // settle makes one attempt to complete the changes up to the epoch since.
 func (r *ResultsReconciler) settle(ctx context.Context, since uint64) error {
-	r.stagger(ctx)
+	settleTurns.Wait(ctx, r.Rank())
 	if err := requireViews(r.Topology.Current(), r.Confirmation, since); err != nil {
 		return err
 	}

@@ -108,9 +108,3 @@ func (v *Tally) withoutMajority(servers []string, sidecars int) []string {
 	}
 	return names
 }
-
-// myTurn reports whether the sidecar of this rank should make a change that has been due for the given time. Rank 0
-// acts at once, and each further rank one stagger later, in case those before it cannot.
-func myTurn(rank int, dueFor, stagger time.Duration) bool {
-	return rank >= 0 && dueFor >= time.Duration(rank)*stagger
-}

@@ -78,7 +78,7 @@ func TestRank(t *testing.T) {
 		{2, time.Second, false}, {2, 2 * time.Second, true},
 		{-1, time.Hour, false},
 	} {
-		if got := myTurn(test.rank, test.pending, time.Second); got != test.want {
+		if got := admitTurns.Reached(test.rank, test.pending); got != test.want {
 			t.Errorf("rank %d after %v: %v", test.rank, test.pending, got)
 		}
 	}

@@ -24,17 +24,16 @@ import (
 )
 
 const (
-	outboxPoll = 25 * time.Millisecond // between checks of the last confirmations while rows are withheld
-	outboxIdle = time.Second           // between checks while none are
-	// outboxStagger is how long a sidecar leaves a row to each sidecar of lower rank, so that they do not all delete
-	// the same copies at once.
-	outboxStagger  = 100 * time.Millisecond
-	outboxMaxRank  = 20 // sidecars of higher rank wait no longer
+	outboxPoll     = 25 * time.Millisecond // between checks of the last confirmations while rows are withheld
+	outboxIdle     = time.Second           // between checks while none are
 	outboxBatch    = 256
 	outboxRetry    = 100 * time.Millisecond // after a failure; doubles with each further one
 	outboxMaxRetry = 2 * time.Second
 	outboxTimeout  = 3 * time.Second // of one batch
 )
+
+// outboxTurns keeps the sidecars from all deleting the same copies at once.
+var outboxTurns = wait.Turns{Step: 100 * time.Millisecond, Limit: 2 * time.Second}
 
 // Outbox lets writes succeed while a cached copy of the row cannot be poisoned or deleted (consistency: bounded).
 //
@@ -251,7 +250,7 @@ func (o *Outbox) end(name string, b batchResult) {
 
 // minAge is how old a pending invalidation must be before this sidecar carries it out.
 func (o *Outbox) minAge() time.Duration {
-	return outboxStagger * time.Duration(min(o.rank(), outboxMaxRank))
+	return outboxTurns.Delay(o.rank())
 }
 
 // batchResult counts the pending invalidations that a batch found, and those that it completed.
@@ -267,7 +266,7 @@ func pauseAfter(b batchResult, failures int, minAge time.Duration) time.Duration
 	case b.err != nil:
 		return wait.BackoffAfter(failures+1, outboxRetry, outboxMaxRetry)
 	case b.found == 0:
-		return minAge + outboxStagger
+		return minAge + outboxTurns.Step
 	}
 	return 0
 }

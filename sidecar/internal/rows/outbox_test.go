@@ -54,7 +54,7 @@ func TestPauseAfterABatch(t *testing.T) {
 		want     time.Duration
 	}{
 		{"there may be more", batchResult{found: 3, gone: 3}, 0, time.Second, 0},
-		{"nothing whose turn it is", batchResult{}, 0, 300 * time.Millisecond, 300*time.Millisecond + outboxStagger},
+		{"nothing whose turn it is", batchResult{}, 0, 300 * time.Millisecond, 300*time.Millisecond + outboxTurns.Step},
 		{"the first failure", batchResult{found: 3, gone: 2, err: failed}, 0, 0, outboxRetry},
 		{"the third", batchResult{found: 3, err: failed}, 2, 0, 4 * outboxRetry},
 		{"failing for ever", batchResult{found: 3, err: failed}, 1000, 0, outboxMaxRetry},

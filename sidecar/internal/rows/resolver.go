@@ -16,10 +16,10 @@ import (
 	"ringside/shard/origin"
 )
 
+// resolverTurns orders the sidecars for an overdue commit.
+var resolverTurns = wait.Turns{Step: 250 * time.Millisecond, Limit: 2 * time.Second}
+
 const (
-	// resolverStagger is how long a sidecar leaves an overdue commit to each sidecar of lower rank.
-	resolverStagger = 250 * time.Millisecond
-	resolverMaxRank = 8 // sidecars of higher rank wait no longer
 	// forgetDelay is how long completed decisions are gathered, so that one statement deletes many.
 	forgetDelay = 200 * time.Millisecond
 	// mostForgotten bounds those of one shard. The rest become overdue, and are deleted then.
@@ -181,7 +181,7 @@ func (r *Resolver) Run(ctx context.Context) error {
 
 // resolveShard makes one attempt. The next poll of the shard leads to another if anything is left.
 func (r *Resolver) resolveShard(ctx context.Context, name string) {
-	delay := resolverStagger * time.Duration(min(r.deps.Rank(), resolverMaxRank))
+	delay := resolverTurns.Delay(r.deps.Rank())
 	left := r.finishOrphans(ctx, name, delay)
 	if err := r.completeDecisions(ctx, name, delay); err != nil && left == nil {
 		left = &Unresolved{Shard: name, Err: err}

@@ -47,7 +47,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 			feed.Await(ctx, changed, registerPause)
 			continue
 		}
-		_ = wait.Sleep(ctx, time.Duration(r.Rank())*retryPause)
+		wait.Turns{Step: retryPause}.Wait(ctx, r.Rank())
 		if table := r.Topology.Current().ChangingTable(); table != nil && !r.drive(ctx, *table) {
 			_ = wait.Sleep(ctx, retryPause)
 		}

@@ -15,9 +15,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// keepPause is the time between two looks at the copies of reference tables, for the first of the sidecars. Each later
-// one waits that much longer, up to longestSupplyPause.
-const keepPause = 5 * time.Second
+// The time until the next look at the copies of reference tables: as a rule, after a failure, and after a new topology.
+var (
+	copyPollTurns   = wait.Turns{First: 5 * time.Second, Step: 5 * time.Second, Limit: 30 * time.Second}
+	copyRetryTurns  = wait.Turns{First: retryPause, Step: retryPause}
+	copyChangeTurns = wait.Turns{First: 100 * time.Millisecond, Step: 100 * time.Millisecond, Limit: 30 * time.Second}
+)
 
 // Reference records that tables are to become reference tables, or to have their copies repaired. Otherwise it is like
 // Shard.
@@ -135,13 +138,13 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 }
 
 // keepers is how many sidecars keep looking at the shards. A look at the copies opens sessions beside their budgets.
-const keepers = 3
+const keepers = wait.Pollers
 
 // KeepCopies gives the shards what they lack of the reference tables, until ctx ends.
 func (r *Reconciler) KeepCopies(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
-		changed, rank := r.Feed.Inbox.Changed(), time.Duration(r.Rank())
-		pause := min((1+rank)*keepPause, longestSupplyPause)
+		changed, rank := r.Feed.Inbox.Changed(), r.Rank()
+		pause := copyPollTurns.Delay(rank)
 		var err error
 		if rank < keepers {
 			err = r.Mover.KeepCopies(ctx)
@@ -150,12 +153,12 @@ func (r *Reconciler) KeepCopies(ctx context.Context) error {
 		if err == nil {
 			failures = 0
 		} else if failures++; failures < warnAfter {
-			pause = min(pause, (1+rank)*retryPause) // a shard that has just been added is set up within moments
+			pause = copyRetryTurns.Delay(rank) // a shard that has just been added is set up within moments
 		} else if failures == warnAfter {
 			r.Log.Warn("a shard lacks its copies of reference tables, or cannot be asked", "error", err)
 		}
 		if feed.Await(ctx, changed, pause) {
-			_ = wait.Sleep(ctx, min((1+rank)*supplyStagger, longestSupplyPause))
+			copyChangeTurns.Wait(ctx, rank)
 		}
 	}
 	return nil
