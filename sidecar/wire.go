@@ -220,7 +220,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
 	usage := &tabletoken.Usage{}
 	rowsCfg.Usage = usage
-	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Commit: s.feed.Commit, Log: log}
+	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Update: s.feed.Update, Log: log}
 	s.outbox.Flusher = rowsCfg.Flusher
 	s.resolver = rows.NewResolver(backend, rows.ResolverDeps{Flusher: rowsCfg.Flusher, Rank: s.peers.Rank, Log: log}, reg)
 	rowsCfg.Resolver = s.resolver
@@ -297,7 +297,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The admin API.
 	s.caches = &operator.Caches{
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
-		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
+		Adopter: operator.NewAdopter(s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
 		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current, Ring: s.ring,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{

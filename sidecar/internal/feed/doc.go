@@ -9,5 +9,8 @@
 // Neither depends on another component, so the wiring builds them first. Feed acts on the news. Any goroutine may
 // publish through it; one mutex keeps the publications in order.
 //
+// Feed.Update has the one loop that repeats a change after a conflict. updates_test.go, in the module's root, lists the
+// code that may commit or publish a topology without it.
+//
 // Promises P3 and P4 do not depend on the feed being quick. They rest on package rowroute and on the shards' fence.
 package feed

@@ -2,7 +2,6 @@ package feed
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"ringside/internal/wait"
-	"ringside/shard/catalog"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/topology"
 )
@@ -18,8 +16,6 @@ import (
 const (
 	// Timeout bounds one request to the catalog, a shard or a cache server.
 	Timeout = 2 * time.Second
-	// CommitTries is how often a caller of Commit should start over after a conflict.
-	CommitTries = 5
 
 	// pollInterval is how often a poller reads the catalog without news, in case a hint was lost.
 	pollInterval = 5 * time.Second
@@ -216,44 +212,3 @@ func (f *Feed) identity() *Identity { return f.Inbox.deps.Identity }
 // NoteUpgrade tells the peers that this sidecar belongs to c, if c has a later format. A sidecar that missed an upgrade
 // learns of it from the cache servers' markers, because upgraded peers do not gossip with it until then.
 func (f *Feed) NoteUpgrade(c Cluster) { f.identity().raise(c, f.deps.Peers.SetCluster) }
-
-var errUndecided = &topology.Refusal{
-	Reason: "this sidecar does not know its cluster yet: it can use no cache server, and no peer has told it",
-}
-
-// Commit replaces the cluster's topology from by next. If the topology is no longer from, it returns
-// catalog.ErrConflict, and the caller has to decide again. Without a catalog the change spreads by gossip, and one of
-// two concurrent changes is lost: the caller has to check that its change has stayed.
-func (f *Feed) Commit(ctx context.Context, from, next *topology.Topology) error {
-	return f.CommitAs(ctx, 0, from, next)
-}
-
-// CommitAs is Commit for the driver of moves. It returns catalog.ErrDeposed if the driver's token is outdated.
-func (f *Feed) CommitAs(ctx context.Context, driver uint64, from, next *topology.Topology) error {
-	if from.Undecided() {
-		return errUndecided
-	}
-	if f.deps.Catalog != nil {
-		if f.deps.History.beyond(from) { // a restored catalog would accept a second topology for the shard's epoch
-			f.Refresh(ctx)
-			return catalog.ErrConflict
-		}
-		if err := f.deps.Catalog.swap(ctx, driver, from, next); err != nil {
-			if errors.Is(err, catalog.ErrConflict) {
-				f.Refresh(ctx)
-			}
-			return err
-		}
-		f.Publish(next)
-		return nil
-	}
-	if err := f.deps.CheckFork(ctx, from, next); err != nil {
-		return err
-	}
-	f.publishing.Lock()
-	defer f.publishing.Unlock()
-	if f.topology.Current() != from || !f.publishLocked(next) {
-		return catalog.ErrConflict
-	}
-	return nil
-}

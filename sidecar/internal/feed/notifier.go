@@ -47,18 +47,10 @@ func Await(ctx context.Context, changed <-chan struct{}, limit time.Duration) bo
 
 // AwaitOther waits at most limit until the current topology is no longer t.
 func (n *Notifier) AwaitOther(ctx context.Context, t *topology.Topology, limit time.Duration) {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
+	deadline := time.Now().Add(limit)
 	for {
 		changed := n.Changed()
-		if n.topology.Current() != t {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		case <-timer.C:
+		if n.topology.Current() != t || !Await(ctx, changed, time.Until(deadline)) {
 			return
 		}
 	}

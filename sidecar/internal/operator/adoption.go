@@ -2,13 +2,11 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
 
-	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
@@ -19,7 +17,6 @@ import (
 // stays Unadopted, and the operator has to repeat the command.
 type Adopter struct {
 	adopt    func(ctx context.Context, flush bool, report func(handover.Adoption)) (handover.Adoption, error)
-	topology *topology.Holder
 	feed     *feed.Feed
 	log      *slog.Logger
 	requests chan bool // the flush flag of a request; buffered for the one that begin admits
@@ -29,8 +26,8 @@ type Adopter struct {
 }
 
 // NewAdopter returns an idle Adopter.
-func NewAdopter(held *topology.Holder, f *feed.Feed, carrier *handover.Carrier, log *slog.Logger) *Adopter {
-	return &Adopter{adopt: carrier.Adopt, topology: held, feed: f, log: log, requests: make(chan bool, 1)}
+func NewAdopter(f *feed.Feed, carrier *handover.Carrier, log *slog.Logger) *Adopter {
+	return &Adopter{adopt: carrier.Adopt, feed: f, log: log, requests: make(chan bool, 1)}
 }
 
 // running reports whether an adoption is under way here.
@@ -101,15 +98,8 @@ func (a *Adopter) Run(ctx context.Context) error {
 
 // end commits the end of the adoption, with the stray keys that are left on each server.
 func (a *Adopter) end(ctx context.Context, left map[string]topology.Strays) error {
-	for range feed.CommitTries {
-		t := a.topology.Current()
-		next, err := topology.EndAdoption(t, left)
-		if err == nil && next != t {
-			err = a.feed.Commit(ctx, t, next)
-		}
-		if !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return catalog.ErrConflict
+	_, err := a.feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.EndAdoption(t, left)
+	})
+	return err
 }

@@ -161,7 +161,7 @@ func (c *CachedTables) uncache(ctx context.Context, want admin.CacheRequest) (ou
 }
 
 func (c *CachedTables) commit(
-	ctx context.Context, t *topology.Topology, out admin.CacheChange, dryRun bool, next change,
+	ctx context.Context, t *topology.Topology, out admin.CacheChange, dryRun bool, next feed.Change,
 ) (_ admin.CacheChange, err error) {
 	if !dryRun {
 		if t, err = c.Shards.Caches.commit(ctx, admin.Change{}, next); err != nil {

@@ -181,7 +181,7 @@ func validate(want admin.Change) error {
 
 // plan returns the change of a valid request for the cache servers. offers decide where the whole databases of a server
 // go that is drained or removed. The error is an *admin.BadChangeError.
-func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (change, error) {
+func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (feed.Change, error) {
 	mode := topology.Mode(want.PlainKeys)
 	switch want.Verb {
 	case admin.AdoptKeys:
@@ -242,7 +242,7 @@ func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (chan
 
 // upgrade returns the change to the newest format. It takes each server's mode from the configuration, and its process
 // from the last probe.
-func (c *Caches) upgrade() change {
+func (c *Caches) upgrade() feed.Change {
 	id := topology.NewID()
 	return func(t *topology.Topology) (*topology.Topology, error) {
 		modes, processes := map[string]topology.Mode{}, map[string]topology.Process{}

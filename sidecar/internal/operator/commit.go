@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
@@ -20,69 +19,37 @@ const agreementTimeout = 8 * time.Second
 var ErrNotSpread = errors.New("the change is made here, but not all sidecars have it yet, " +
 	"and one that changes the ring too may displace it: look at the ring before you try again")
 
-// change returns the successor of t, t itself if there is nothing to do, or a refusal.
-type change func(t *topology.Topology) (*topology.Topology, error)
-
 // commit is commitUntil for a change that applied can recognize.
-func (c *Caches) commit(ctx context.Context, want admin.Change, next change) (*topology.Topology, error) {
+func (c *Caches) commit(ctx context.Context, want admin.Change, next feed.Change) (*topology.Topology, error) {
 	return c.commitUntil(ctx, next, func(t *topology.Topology) bool { return applied(t, want) })
 }
 
-// commitUntil applies next to the current topology and commits the result, starting over after a conflict. Without a
-// catalog it also waits for the change to spread, and starts over unless it has stayed in the agreed topology.
+// commitUntil updates the topology. Without a catalog it also waits for the change to spread, and starts over unless it
+// has stayed in the agreed topology.
 func (c *Caches) commitUntil(
-	ctx context.Context, next change, stayed func(*topology.Topology) bool,
+	ctx context.Context, next feed.Change, stayed func(*topology.Topology) bool,
 ) (*topology.Topology, error) {
 	for range feed.CommitTries {
-		t := c.Topology.Current()
-		to, err := next(t)
-		if err != nil {
-			return nil, err
-		}
-		if to != t {
-			err = c.Feed.Commit(ctx, t, to)
-		}
-		_, refused := errors.AsType[*topology.Refusal](err)
-		switch {
-		case errors.Is(err, catalog.ErrConflict):
-			continue
-		case refused:
-			return nil, err
-		case err != nil:
+		to, err := c.Feed.Update(ctx, next)
+		if _, unknown := errors.AsType[feed.CommitError](err); unknown {
 			return nil, fmt.Errorf(
 				"the catalog did not take the change, or did not say so (look at the ring before you try again): %w", err)
 		}
-		if c.Feed.Catalog() != nil {
-			return to, nil
+		if err != nil || c.Feed.Catalog() != nil {
+			return to, err
 		}
-		agreed := c.awaitAgreement(ctx)
+		spreading, cancel := context.WithTimeout(ctx, agreementTimeout)
+		_, err = feed.AwaitAgreed(spreading, c.Topology, c.Unanimous)
+		cancel()
 		if to = c.Topology.Current(); !stayed(to) {
 			continue // displaced
 		}
-		if !agreed {
+		if err != nil {
 			return nil, ErrNotSpread
 		}
 		return to, nil
 	}
-	return nil, errors.New("the ring is being changed by others again and again: try again")
-}
-
-// awaitAgreement waits at most agreementTimeout until all reachable sidecars have the same topology, and reports
-// whether they do. Without a catalog, only that shows whether another topology of the same epoch has displaced a
-// change, because every later change builds on the agreed one.
-func (c *Caches) awaitAgreement(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, agreementTimeout)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !c.Unanimous() {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
-		}
-	}
-	return true
+	return nil, feed.ErrContended
 }
 
 // applied reports whether t contains the requested change.

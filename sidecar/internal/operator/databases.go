@@ -12,6 +12,7 @@ import (
 	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/databases"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -90,7 +91,7 @@ func (c *Caches) changeDatabase(ctx context.Context, want admin.Change) (admin.C
 
 // databaseChange returns the change that a request for a database asks for. It leaves the first placement of a database
 // to the Placer, which looks for the server that has its keys.
-func databaseChange(want admin.Change) change {
+func databaseChange(want admin.Change) feed.Change {
 	if want.Verb == admin.SpreadDatabase {
 		return (*topology.Topology).SpreadDatabase0
 	}

@@ -49,7 +49,7 @@ func (s *Shards) flushKeyspaces(ctx context.Context, names ...string) (admin.Cha
 	})
 }
 
-func (s *Shards) commitFlush(ctx context.Context, state string, flush change) (admin.Changed, error) {
+func (s *Shards) commitFlush(ctx context.Context, state string, flush feed.Change) (admin.Changed, error) {
 	t, err := s.Caches.commit(ctx, admin.Change{}, flush)
 	if err != nil {
 		return admin.Changed{}, err

@@ -16,6 +16,7 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/databases"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
@@ -39,7 +40,7 @@ type preflight struct {
 
 // check runs the checks for a request's verb.
 func (c *Caches) check(
-	ctx context.Context, want admin.Change, next change, survey databases.Survey,
+	ctx context.Context, want admin.Change, next feed.Change, survey databases.Survey,
 ) (preflight, error) {
 	t := c.Topology.Current()
 	if err := awayWithDatabases(survey, t, want.Name); err != nil {

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -170,26 +169,15 @@ func (s *Shards) currentRing() mover.Ring {
 // publish implements mover.Deps.Publish: it commits the topology in which part p has its new owner.
 func (s *Shards) publish(ctx context.Context, driver uint64, p catalog.NewPart) error {
 	s.feed.Refresh(ctx)
-	for range 2 * feed.CommitTries {
-		t := s.topology.Current()
-		var next *topology.Topology
-		var err error
+	return s.feed.UpdateAs(ctx, driver, func(t *topology.Topology) (*topology.Topology, error) {
 		switch {
 		case p.Key == "":
-			next, err = topology.GiveVnodes(t, p.Vnodes, p.To)
+			return topology.GiveVnodes(t, p.Vnodes, p.To)
 		case p.Clear:
-			next, err = topology.ClearOverride(t, p.Key)
-		default:
-			next, err = topology.SetOverride(t, p.Key, p.To)
+			return topology.ClearOverride(t, p.Key)
 		}
-		if err != nil || next == t {
-			return err
-		}
-		if err = s.feed.CommitAs(ctx, driver, t, next); !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return errors.New("the ring is being changed by others again and again")
+		return topology.SetOverride(t, p.Key, p.To)
+	})
 }
 
 // Handlers returns the functions behind the admin API's routes for shards and moves.
@@ -298,7 +286,7 @@ func (s *Shards) pauseReferenceWrites(ctx context.Context, name string) (resume 
 }
 
 // change commits a change after which the named shard still exists, and returns the shard's state.
-func (s *Shards) change(ctx context.Context, name string, next change) (admin.Changed, error) {
+func (s *Shards) change(ctx context.Context, name string, next feed.Change) (admin.Changed, error) {
 	if err := s.requireShards(); err != nil {
 		return admin.Changed{}, err
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"ringside/cache"
-	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -30,7 +29,7 @@ type EventsFeed interface {
 	Catalog() *feed.Catalog
 	Changed() <-chan struct{}
 	Refresh(ctx context.Context)
-	Commit(ctx context.Context, from, next *topology.Topology) error
+	Update(ctx context.Context, change feed.Change) (*topology.Topology, error)
 }
 
 // EventsKeeper gives all cache servers the value of notify-keyspace-events that the topology records: a server forgets
@@ -168,18 +167,16 @@ func (k *EventsKeeper) record(ctx context.Context, value string) error {
 	defer cancel()
 	k.Feed.Refresh(ctx)
 	for ctx.Err() == nil {
-		t := k.Topology.Current()
-		if t.Format() == topology.Format1 {
-			return nil
-		}
-		next, err := topology.WithKeyspaceEvents(t, value)
-		if err == nil && next != t {
-			err = k.Feed.Commit(ctx, t, next)
-		}
-		if errors.Is(err, catalog.ErrConflict) {
+		t, err := k.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+			if t.Format() == topology.Format1 {
+				return t, nil
+			}
+			return topology.WithKeyspaceEvents(t, value)
+		})
+		if errors.Is(err, feed.ErrContended) {
 			continue
 		}
-		if err != nil || k.Feed.Catalog() != nil {
+		if err != nil || k.Feed.Catalog() != nil || t.Format() == topology.Format1 {
 			return err
 		}
 		agreed, err := feed.AwaitAgreed(ctx, k.Topology, k.Unanimous)

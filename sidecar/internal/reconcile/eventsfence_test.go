@@ -29,6 +29,10 @@ func (f *sharedFeed) Refresh(context.Context) {
 	f.afterRefresh()
 }
 
+func (f *sharedFeed) Update(ctx context.Context, change feed.Change) (*topology.Topology, error) {
+	return feed.UpdateWith(ctx, f.own, f.Commit, change)
+}
+
 func (f *sharedFeed) Commit(_ context.Context, _, next *topology.Topology) error {
 	f.catalog.Publish(next)
 	f.own.Publish(next)

@@ -12,7 +12,6 @@ import (
 	"ringside/internal/nearcache"
 	"ringside/internal/wait"
 	"ringside/shard"
-	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
@@ -80,14 +79,12 @@ func (r *NearReconciler) Run(ctx context.Context) error {
 // recordConfigured turns on what the file wants near, unless the cluster has a record of it.
 func (r *NearReconciler) recordConfigured(ctx context.Context) error {
 	for _, s := range r.Configured() {
-		t := r.Topology.Current()
-		if _, known := t.NearOf(s.Keys); known {
-			continue
-		}
-		next, err := topology.SetNear(t, s)
-		if err == nil {
-			err = r.Feed.Commit(ctx, t, next)
-		}
+		_, err := r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+			if _, known := t.NearOf(s.Keys); known {
+				return t, nil
+			}
+			return topology.SetNear(t, s)
+		})
 		if err != nil {
 			return err
 		}
@@ -130,17 +127,10 @@ func (r *NearReconciler) settle(ctx context.Context, kind nearcache.Kind, since 
 	if wait.Sleep(ctx, hold) != nil {
 		return ctx.Err()
 	}
-	for range feed.CommitTries {
-		t = r.Topology.Current()
-		next, err := topology.SettleNear(t, kind, since)
-		if err == nil && next != t {
-			err = r.Feed.Commit(ctx, t, next)
-		}
-		if !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return catalog.ErrConflict
+	_, err = r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+		return topology.SettleNear(t, kind, since)
+	})
+	return err
 }
 
 // excludeEarlier sees to it that no read or write can begin by a topology from before since. It returns how long those

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// pending tracks how long each change has been due, across the passes of one loop. See myTurn.
+// pending tracks how long each change has been due, across the passes of one loop. See wait.Turns.
 type pending struct {
 	now   time.Time            // the start of this pass
 	since map[string]time.Time // when each change became due

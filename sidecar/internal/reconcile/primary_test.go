@@ -160,7 +160,7 @@ func TestAFleetLooksForFailoversAtABoundedRate(t *testing.T) {
 		perSecond += 1 / lookInterval(rank).Seconds()
 	}
 	if lookInterval(wait.Pollers-1) != time.Second || perSecond > 10 {
-		t.Errorf("the last lookout looks every %v, and 1,000 sidecars %.1f times a second", lookInterval(wait.Pollers-1), perSecond)
+		t.Errorf("the last poller looks every %v, and 1,000 sidecars %.1f times a second", lookInterval(wait.Pollers-1), perSecond)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"ringside/internal/wait"
-	"ringside/shard/catalog"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
@@ -95,28 +94,28 @@ func (r *RestoreReconciler) pass(ctx context.Context) {
 
 // commit flushes the named shard, if any, and repairs a catalog that has gone back. It returns the resulting epoch.
 func (r *RestoreReconciler) commit(ctx context.Context, name string) (uint64, error) {
-	for range feed.CommitTries {
-		s, err := r.observe(ctx, name)
-		if err != nil {
-			return 0, err
-		}
-		if name == "" && !s.catalogWentBack() { // another sidecar has repaired it
-			return s.own.Epoch, nil
-		}
-		next, err := s.successor(time.Now())
-		if err != nil {
-			return 0, err
-		}
-		switch err := r.Feed.Replace(ctx, s.catalog, next); {
-		case err == nil:
+	var s survivors
+	replace := func(ctx context.Context, _, next *topology.Topology) error {
+		err := r.Feed.Replace(ctx, s.catalog, next)
+		if err == nil {
 			r.Log.Warn("cached rows are flushed, because a database was restarted, promoted or restored",
 				"shard", name, "catalog_went_back", s.catalogWentBack(), "epoch", next.Epoch)
-			return next.Epoch, nil
-		case !errors.Is(err, catalog.ErrConflict):
-			return 0, err
 		}
+		return err
 	}
-	return 0, catalog.ErrConflict
+	next, err := feed.UpdateWith(ctx, r.Topology, replace, func(t *topology.Topology) (_ *topology.Topology, err error) {
+		if s, err = r.observe(ctx, name); err != nil {
+			return nil, err
+		}
+		if name == "" && !s.catalogWentBack() { // another sidecar has repaired it
+			return t, nil
+		}
+		return s.successor(time.Now())
+	})
+	if err != nil {
+		return 0, err
+	}
+	return next.Epoch, nil
 }
 
 // observe collects the topologies that have survived.

@@ -2,14 +2,12 @@ package reconcile
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"time"
 
 	"ringside/internal/wait"
 	"ringside/shard"
-	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
@@ -74,21 +72,12 @@ func (r *ResultsReconciler) settle(ctx context.Context, since uint64) error {
 }
 
 // commit does nothing if the records have changed after the epoch since: that change needs a wait of its own.
-func (r *ResultsReconciler) commit(
-	ctx context.Context, since uint64, change func(*topology.Topology) (*topology.Topology, error),
-) error {
-	for range feed.CommitTries {
-		t := r.Topology.Current()
+func (r *ResultsReconciler) commit(ctx context.Context, since uint64, change feed.Change) error {
+	_, err := r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
 		if t.Results().Since != since {
-			return nil
+			return t, nil
 		}
-		next, err := change(t)
-		if err == nil && next != t {
-			err = r.Feed.Commit(ctx, t, next)
-		}
-		if !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return catalog.ErrConflict
+		return change(t)
+	})
+	return err
 }

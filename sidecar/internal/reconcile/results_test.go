@@ -23,6 +23,10 @@ type heldFeed struct {
 
 func (f heldFeed) Changed() <-chan struct{} { return f.Inbox.Changed() }
 
+func (f heldFeed) Update(ctx context.Context, change feed.Change) (*topology.Topology, error) {
+	return feed.UpdateWith(ctx, f.held, f.Commit, change)
+}
+
 func (f heldFeed) Commit(_ context.Context, _, next *topology.Topology) error {
 	f.held.Publish(next)
 	f.Notify()

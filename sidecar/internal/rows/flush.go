@@ -2,13 +2,11 @@ package rows
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"strings"
 
 	"ringside/shard"
-	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -16,34 +14,27 @@ import (
 // Flusher commits flushes to the cluster's topology. Safe for concurrent use.
 type Flusher struct {
 	Backend *Backend
-	// Commit makes next the cluster's topology, if that still is t (feed.Feed.Commit).
-	Commit func(ctx context.Context, t, next *topology.Topology) error
-	Log    *slog.Logger
+	Update  func(context.Context, feed.Change) (*topology.Topology, error) // feed.Feed.Update
+	Log     *slog.Logger
 }
 
 // flush commits a flush of what is cached of the keyspaces' rows on the named shard; no keyspaces stand for all.
 // The shard reconcilers of any live sidecar then carry it out. It commits nothing if a flush under way covers this one.
 func (f *Flusher) flush(ctx context.Context, name string, keyspaces []string, why string) error {
-	for range feed.CommitTries {
-		view, _, err := f.Backend.History.View(ctx, name)
-		if err != nil {
-			return err
-		}
-		t := f.Backend.current()
-		next, err := planFlush(t, name, keyspaces, view)
-		if err != nil || next == t {
-			return err
-		}
-		switch err = f.Commit(ctx, t, next); {
-		case err == nil:
-			f.Log.Warn("what is cached of a shard's rows is flushed",
-				"shard", name, "keyspace", strings.Join(keyspaces, ","), "reason", why, "epoch", next.Epoch)
-			return nil
-		case !errors.Is(err, catalog.ErrConflict):
-			return err
-		}
+	view, _, err := f.Backend.History.View(ctx, name)
+	if err != nil {
+		return err
 	}
-	return errors.New("the ring is being changed by others again and again")
+	var from *topology.Topology
+	next, err := f.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+		from = t
+		return planFlush(t, name, keyspaces, view)
+	})
+	if err == nil && next != from {
+		f.Log.Warn("what is cached of a shard's rows is flushed",
+			"shard", name, "keyspace", strings.Join(keyspaces, ","), "reason", why, "epoch", next.Epoch)
+	}
+	return err
 }
 
 // planFlush returns the topology that flushes keyspaces for a shard that has view, or t if none is needed.

@@ -48,7 +48,7 @@ func NewFollower(
 	if cfg.Off {
 		reg = nil // its metrics are of following the log
 	}
-	flusher := &Flusher{Backend: b, Commit: topologies.Commit, Log: log}
+	flusher := &Flusher{Backend: b, Update: topologies.Update, Log: log}
 	deps := cdc.Deps{Invalidate: f.invalidate, FlushKeyspaces: flusher.flush, Owns: cfg.OwnsShard}
 	f.followers = cdc.New(streams, deps, reg, log)
 	return f, nil

@@ -14,6 +14,7 @@ import (
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
@@ -35,8 +36,11 @@ func newSQLCluster(
 ) (c *rowCluster, client *sqlClient, reader *rowSide, keys []keyspace.Key) {
 	c = newRowCluster(t, 2)
 	writer, reader := c.newSide(reconciles), c.newSide(false)
+	commit := func(_ context.Context, _, next *topology.Topology) error { c.Change(next, nil); return nil }
 	writer.cfg.Flusher = &Flusher{Backend: writer.Backend, Log: slog.New(slog.DiscardHandler),
-		Commit: func(_ context.Context, _, next *topology.Topology) error { c.Change(next, nil); return nil }}
+		Update: func(ctx context.Context, change feed.Change) (*topology.Topology, error) {
+			return feed.UpdateWith(ctx, writer.Rule.Topologies, commit, change)
+		}}
 	c.Fill(200)
 	for id := 1; id <= 200; id++ {
 		if k := c.Key(id); c.Now.RowShard(&k) == 0 {
@@ -230,8 +234,8 @@ func TestASQLCommitWithoutKeysFlushes(t *testing.T) {
 	client.write("alter table users disable trigger user; update users set version = 2", true)
 	c.wantCached(reader, keys, 2)
 
-	client.side.cfg.Flusher.Commit = func(context.Context, *topology.Topology, *topology.Topology) error {
-		return &shard.StaleViewError{Shard: "s1"}
+	client.side.cfg.Flusher.Update = func(context.Context, feed.Change) (*topology.Topology, error) {
+		return nil, &shard.StaleViewError{Shard: "s1"}
 	}
 	client.must("begin; truncate users")
 	if err := client.commit(false); !errors.Is(err, shard.ErrOutcomeUnknown) || isStale(err) {

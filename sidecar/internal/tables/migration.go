@@ -13,8 +13,8 @@ import (
 	"ringside/internal/pgcatalog"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
-	"ringside/shard/catalog"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -42,28 +42,30 @@ func (f *Follower) Follow(ctx context.Context, vacated map[string]uint32) error 
 	ctx, cancel := context.WithTimeout(ctx, followLimit)
 	defer cancel()
 	for {
-		t := f.Topology.Current() // before the shards are asked, so that a change of a table in between is a conflict
-		shards, err := f.readShards(ctx, t)
-		if err != nil {
+		var from *topology.Topology
+		var records []topology.Table
+		next, err := f.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+			from = t
+			shards, err := f.readShards(ctx, t) // after t, so that a change of a table in between is a conflict
+			if err != nil {
+				return nil, err
+			}
+			records, err = f.plan(ctx, t, shards, slices.Sorted(maps.Keys(vacated)))
+			if err != nil {
+				return nil, err
+			}
+			if len(records) > 0 {
+				return topology.SetTables(t, records...)
+			}
+			return followCached(t, shards[0], vacated)
+		})
+		if errors.Is(err, feed.ErrContended) {
+			continue
+		}
+		if err != nil || next == from {
 			return err
 		}
-		records, err := f.plan(ctx, t, shards, slices.Sorted(maps.Keys(vacated)))
-		if err != nil {
-			return err
-		}
-		var next *topology.Topology
-		if len(records) > 0 {
-			next, err = topology.SetTables(t, records...)
-		} else {
-			next, err = followCached(t, shards[0], vacated)
-		}
-		if err != nil || next == t {
-			return err
-		}
-		if err = f.Feed.Commit(ctx, t, next); err == nil {
-			err = f.await(ctx, records)
-		}
-		if err != nil && !errors.Is(err, catalog.ErrConflict) {
+		if err := f.await(ctx, records); err != nil {
 			return err
 		}
 	}

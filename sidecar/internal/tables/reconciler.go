@@ -10,7 +10,6 @@ import (
 
 	"ringside/internal/wait"
 	"ringside/shard"
-	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/internal/feed"
@@ -170,16 +169,13 @@ func sameStep(t *topology.Topology, group []topology.Table) bool {
 
 // advance replaces the records from by next, unless an operator has cancelled the change meanwhile.
 func (r *Reconciler) advance(ctx context.Context, from, next []topology.Table) error {
-	for range feed.CommitTries {
-		t := r.Topology.Current()
+	_, err := r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
 		if !sameStep(t, from) {
-			return errSuperseded
+			return nil, errSuperseded
 		}
-		if err := r.commit(ctx, t, next...); !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return errBusy
+		return topology.SetTables(t, next...)
+	})
+	return err
 }
 
 // step does the work of the tables' step, and returns the records that follow.

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
@@ -110,27 +109,22 @@ func (r *Registry) checkUnrecorded(ctx context.Context, t *topology.Topology, ks
 
 // register commits the records that keyspaces call for. See situation.served.
 func (r *Registry) register(ctx context.Context, keyspaces []*keyspace.Keyspace, served bool) error {
-	for range feed.CommitTries {
-		t := r.Topology.Current()
+	_, err := r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
 		if t.RecordsTables() != nil || len(t.Shards) == 0 || len(pending(t, keyspaces)) == 0 {
-			return nil
+			return t, nil
 		}
 		moving, err := r.Moving(ctx)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		records, err := r.declareAll(ctx, t, keyspaces, situation{moving: moving, served: served})
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if err := r.commit(ctx, t, records...); !errors.Is(err, catalog.ErrConflict) {
-			return err
-		}
-	}
-	return errBusy
+		return topology.SetTables(t, records...)
+	})
+	return err
 }
-
-var errBusy = errors.New("the ring is being changed by others again and again")
 
 // pending returns the keyspaces that differ from the records of their tables. It leaves out those of a table that
 // another keyspace agrees with: two keyspaces must not take turns in changing one record.
@@ -169,15 +163,6 @@ func (r *Registry) declareAll(
 		records = append(records, declare(ks, s))
 	}
 	return records, nil
-}
-
-// commit replaces t by a topology with these records. The error is catalog.ErrConflict if t was replaced first.
-func (r *Registry) commit(ctx context.Context, t *topology.Topology, records ...topology.Table) error {
-	next, err := topology.SetTables(t, records...)
-	if err != nil || next == t {
-		return err
-	}
-	return r.Feed.Commit(ctx, t, next)
 }
 
 // Latest publishes the catalog's topology. Unlike Feed.Refresh it fails if the catalog cannot be read.

@@ -9,11 +9,9 @@ import (
 	"strings"
 
 	"ringside/internal/display"
-	"ringside/shard/catalog"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/shard/origin"
-	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -165,34 +163,32 @@ func (r *Reconciler) request(
 	ctx context.Context, o order, plan func(*topology.Topology, []Survey) (Plan, error),
 ) (Plan, error) {
 	r.Feed.Refresh(ctx)
-	for range feed.CommitTries {
-		t := r.Topology.Current()
+	var p Plan
+	_, err := r.Feed.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
 		if err := t.RecordsTables(); err != nil {
-			return Plan{}, err
+			return nil, err
 		}
 		if moving, err := r.Moving(ctx); err != nil {
-			return Plan{}, err
+			return nil, err
 		} else if moving {
-			return Plan{}, refuse("a move is under way: wait until it has ended, or cancel it")
+			return nil, refuse("a move is under way: wait until it has ended, or cancel it")
 		}
 		surveys, err := r.surveyOrder(ctx, t, o)
 		if err != nil {
-			return Plan{}, err
+			return nil, err
 		}
-		p, err := plan(t, surveys)
-		if err == nil && !o.dryRun {
-			err = r.commit(ctx, t, p.Tables...)
-		}
+		p, err = plan(t, surveys)
 		p.Rows = map[string]int64{}
 		for _, s := range surveys {
 			p.Rows[s.Name] = s.Estimate
 		}
-		if !errors.Is(err, catalog.ErrConflict) {
-			p.Epoch = r.Topology.Current().Epoch
-			return p, err
+		if err != nil || o.dryRun {
+			return t, err
 		}
-	}
-	return Plan{}, errBusy
+		return topology.SetTables(t, p.Tables...)
+	})
+	p.Epoch = r.Topology.Current().Epoch
+	return p, err
 }
 
 // surveyOrder surveys each table of an order once, however often it is named, and needs the answers of all shards.
