@@ -20,6 +20,7 @@ import (
 	"ringside/internal/sentinel"
 	"ringside/internal/tabletoken"
 	"ringside/internal/unique"
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -92,7 +93,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// Shared state, which depends on no server.
 	identity := &feed.Identity{}
 	health := reconcile.NewHealth(reconcile.DownAfter(cfg.Limits))
-	trigger, gossip := reconcile.NewTrigger(), reconcile.NewTrigger()
+	trigger, gossip := wait.NewTrigger(), wait.NewTrigger()
 	hasCatalog, hasSeeds, scope := cfg.Catalog.DSN != "", peers.HasSeeds(cfg), feed.Scope(cfg)
 	inbox := feed.NewInbox(feed.InboxDeps{
 		Topology: held, Identity: identity, HasCatalog: hasCatalog, HasSeeds: hasSeeds, Confirmed: health.Confirms, Log: log,
@@ -181,7 +182,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Servers: s.servers, Keyspaces: cfg.Set(), AllHave: s.peers.AllHave, Catalog: s.catalog, Log: log,
 	}
 	s.restores = &reconcile.RestoreReconciler{
-		Trigger: reconcile.NewTrigger(), Topology: held, Feed: s.feed, History: history, Fleet: s.fleet, Health: health,
+		Trigger: wait.NewTrigger(), Topology: held, Feed: s.feed, History: history, Fleet: s.fleet, Health: health,
 		MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
 	}
 	s.fleet.WatchIncarnations(s.restores.Trigger.Wake)

@@ -61,7 +61,7 @@ type Balancer struct {
 	deps     Deps
 	log      *slog.Logger
 	metrics  *metrics
-	wakeup   chan struct{}
+	wakeup   wait.Trigger
 	warnings atomic.Pointer[[]admin.Problem]
 
 	// Only Run uses these.
@@ -72,7 +72,7 @@ type Balancer struct {
 // New does no I/O.
 func New(deps Deps, reg prometheus.Registerer) *Balancer {
 	return &Balancer{
-		deps: deps, log: deps.Log.With("component", "balancer"), metrics: newMetrics(reg), wakeup: make(chan struct{}, 1),
+		deps: deps, log: deps.Log.With("component", "balancer"), metrics: newMetrics(reg), wakeup: wait.NewTrigger(),
 	}
 }
 

@@ -51,10 +51,7 @@ func (b *Balancer) Switch(ctx context.Context, on bool) (admin.BalancerStatus, e
 	}
 	status, err := b.Status(ctx)
 	if status.Sidecar == "" { // an extra round of a sidecar that acts already would count requests twice
-		select {
-		case b.wakeup <- struct{}{}:
-		default:
-		}
+		b.wakeup.Wake()
 	}
 	return status, err
 }

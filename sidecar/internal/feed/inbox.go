@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/membership"
 	"ringside/shard"
 	"ringside/sidecar/topology"
@@ -25,7 +26,7 @@ type InboxDeps struct {
 type Inbox struct {
 	Notifier
 	deps   InboxDeps
-	wakeup chan struct{}
+	wakeup wait.Trigger
 
 	mu       sync.Mutex         // guards the following
 	received *topology.Topology // the latest one from a peer, in a cluster without a catalog
@@ -37,16 +38,13 @@ type Inbox struct {
 func NewInbox(deps InboxDeps) *Inbox {
 	return &Inbox{
 		Notifier: Notifier{topology: deps.Topology, changed: make(chan struct{})},
-		deps:     deps, wakeup: make(chan struct{}, 1),
+		deps:     deps, wakeup: wait.NewTrigger(),
 	}
 }
 
 // Wake makes the feed look at its news now.
 func (in *Inbox) Wake() {
-	select {
-	case in.wakeup <- struct{}{}:
-	default: // a wake-up is pending
-	}
+	in.wakeup.Wake()
 }
 
 // Wakeups delivers the calls of Wake, coalesced, to the one goroutine that acts on the news.

@@ -46,7 +46,7 @@ type AddressReconciler struct {
 	Rank func() int
 	// Deposed is kept up to date, also whenever Gossip says that the other sidecars or their votes have changed.
 	Deposed *Depositions
-	Gossip  Trigger
+	Gossip  wait.Trigger
 
 	mu       sync.Mutex // guards the following
 	lastRank int
@@ -63,7 +63,7 @@ func (r *AddressReconciler) Run(ctx context.Context) error {
 			if workers[c.Name] == nil {
 				workerCtx, stop := context.WithCancel(ctx)
 				workers[c.Name] = stop
-				w := &addressWorker{AddressReconciler: r, server: c.Name, news: NewTrigger()}
+				w := &addressWorker{AddressReconciler: r, server: c.Name, news: wait.NewTrigger()}
 				running.Go(func() { w.run(workerCtx) })
 				running.Go(func() { r.rememberReplicas(workerCtx, c.Name) })
 			}
@@ -128,7 +128,7 @@ func (r *AddressReconciler) setDeposed(server string, gen uint64) {
 type addressWorker struct {
 	*AddressReconciler
 	server string
-	news   Trigger
+	news   wait.Trigger
 
 	watch     *sentinel.Watch         // nil unless the server has Sentinels and this sidecar is a poller
 	confirmed topology.SentinelRecord // the last one of a verdict; older cluster formats record none

@@ -60,7 +60,7 @@ type CacheDeps struct {
 	Name      string // of this sidecar
 	Scope     string // see feed.Scope
 	Timing    Timing
-	Trigger   Trigger
+	Trigger   wait.Trigger
 	Topology  *topology.Holder
 	Feed      *feed.Feed
 	Prober    *Prober
@@ -101,7 +101,7 @@ func (r *CacheReconciler) Passes() uint64 { return min(r.passes[0].Load(), r.pas
 // Run runs both loops until ctx ends.
 func (r *CacheReconciler) Run(ctx context.Context) error {
 	var group errgroup.Group
-	admission := NewTrigger()
+	admission := wait.NewTrigger()
 	group.Go(func() error {
 		r.loop(ctx, r.Trigger, func(ctx context.Context, p *pending) {
 			admission.Wake()

@@ -22,7 +22,7 @@ const restoreResync = 250 * time.Millisecond
 // RestoreReconciler commits the topology that follows a possible restore: when a shard's database has a new
 // incarnation, and when the catalog has gone back. All sidecars run one. Set the fields before Run.
 type RestoreReconciler struct {
-	Trigger  Trigger
+	Trigger  wait.Trigger
 	Topology *topology.Holder
 	Feed     *feed.Feed
 	History  *feed.History

@@ -52,7 +52,7 @@ type Outbox struct {
 	log     *slog.Logger
 	met     *outboxMetrics
 
-	wakeup chan struct{} // capacity 1; signals that a shard withholds rows
+	wakeup wait.Trigger // signals that a shard withholds rows
 
 	mu     sync.Mutex // guards the following
 	states map[string]*outboxState
@@ -62,7 +62,7 @@ type Outbox struct {
 func NewOutbox(b *Backend, rank func() int, reg prometheus.Registerer, log *slog.Logger) *Outbox {
 	o := &Outbox{
 		backend: b, rank: rank, log: log, met: newOutboxMetrics(reg),
-		wakeup: make(chan struct{}, 1), states: map[string]*outboxState{},
+		wakeup: wait.NewTrigger(), states: map[string]*outboxState{},
 	}
 	b.Fleet.OnWithheld(o.onWithheld)
 	return o
@@ -166,10 +166,7 @@ func (o *Outbox) await(name string, vnode uint16, since time.Time) {
 
 // onWithheld wakes Run. Any goroutine may call it, and it does not block.
 func (o *Outbox) onWithheld(string) {
-	select {
-	case o.wakeup <- struct{}{}:
-	default:
-	}
+	o.wakeup.Wake()
 }
 
 // Run carries out the pending invalidations of all shards until ctx ends.

@@ -40,7 +40,7 @@ type Resolver struct {
 	backend *Backend
 	deps    ResolverDeps
 	metrics *resolverMetrics
-	wakeup  chan struct{} // capacity 1; signals that a shard has work
+	wakeup  wait.Trigger // signals that a shard has work
 
 	mu     sync.Mutex // guards the following
 	shards map[string]*resolverState
@@ -85,7 +85,7 @@ func NewResolver(b *Backend, deps ResolverDeps, reg prometheus.Registerer) *Reso
 		}
 		return counters
 	}
-	r := &Resolver{backend: b, deps: deps, wakeup: make(chan struct{}, 1), shards: map[string]*resolverState{}}
+	r := &Resolver{backend: b, deps: deps, wakeup: wait.NewTrigger(), shards: map[string]*resolverState{}}
 	r.metrics = &resolverMetrics{
 		commits: byOutcome("ringside_twophase_commits_total",
 			"Two-phase commits coordinated here, by what the client was told: committed, aborted or unknown.",
@@ -128,10 +128,7 @@ func (r *Resolver) update(name string, change func(*resolverState) (wake bool)) 
 		r.shards[name] = &resolverState{}
 	}
 	if change(r.shards[name]) {
-		select {
-		case r.wakeup <- struct{}{}:
-		default:
-		}
+		r.wakeup.Wake()
 	}
 }
 
