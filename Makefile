@@ -14,6 +14,7 @@ FORMATS     ?= tar.gz deb
 OUTPUT      := bin/ringside
 PACKAGES    ?=
 TESTFLAGS   ?=
+RESUME      ?=
 TIMEOUT     ?= 60m
 # How long make proof goes on: at least 2,000,000 checked reads and 100,000 writes are wanted.
 PROOF       ?= 10m
@@ -29,7 +30,7 @@ SQLCOST     ?=
 SCATTER     ?=
 ARGS        ?=
 
-.PHONY: build install uninstall dist demo test-setup test test-fast soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build install uninstall dist demo test-setup test test-fast test-faults soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
@@ -45,14 +46,15 @@ dist: ## archives, Debian packages and their checksums in dist/; PLATFORMS=linux
 
 demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' and so on
 	@scripts/setup
-	@$(MAKE) --no-print-directory build PROFILE=off
+	@GOGC=400 $(MAKE) --no-print-directory build PROFILE=off
 	@exec bin/ringside demo $(ARGS)
 
 # With -trimpath, clones and the releases that systemtest/compat builds share the build cache. The compiler is faster if
-# it writes nothing for debuggers, and it and the tests are faster if they collect less often.
-CHECKS := test-fast test soak drivers docs vet vet-linux staticcheck
+# it writes nothing for debuggers, and it and the tests are faster if they collect less often. The demo
+# has the same flags, so that the tests reuse its SQL parser, the longest part of a build.
+CHECKS := demo test-fast test test-faults soak drivers docs vet vet-linux staticcheck
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath -gcflags=all=-dwarf=false
-$(CHECKS): export GOGC ?= 400
+$(filter-out demo,$(CHECKS)): export GOGC ?= 400
 RUNNER = $(GO) run ./internal/rig/runner
 
 test-fast: ## the tests that need no server, in a minute; PACKAGES=./ring/... and TESTFLAGS='-run X -v' choose
@@ -61,13 +63,18 @@ test-fast: ## the tests that need no server, in a minute; PACKAGES=./ring/... an
 test-setup:
 	@scripts/setup race pooler
 
-test: test-setup ## what CI runs: real servers, the race detector, a short form of each fault
-	@$(RUNNER) test $(PACKAGES) $(TESTFLAGS)
+# `make test test-faults` runs each test once: test then leaves out what test-faults runs under the race detector.
+test: ## what a change needs: one build, the package tests, both ports on real servers, the README
+	@scripts/setup pooler
+	@$(RUNNER) $(if $(filter test-faults,$(MAKECMDGOALS)),-before-faults) test $(PACKAGES) $(TESTFLAGS)
 
-soak: ## the rest: all kill points, large tables, other languages' libraries, the browser, packages, network faults
+test-faults: test-setup ## the race detector, a short form of each fault, the other system tests, the last release
+	@$(RUNNER) faults $(PACKAGES) $(TESTFLAGS)
+
+soak: ## the rest, with a new seed: all kill points, large tables, other languages, network faults; RESUME=1 resumes
 	@scripts/setup race pooler clients queues sql drivers bench metrics page network dist deploy
 	@$(GO) -C examples/lint test -count=1 ./...
-	@$(RUNNER) soak $(PACKAGES) $(TESTFLAGS)
+	@$(RUNNER) -revision='$(REVISION)' $(if $(RESUME),-resume) soak $(PACKAGES) $(TESTFLAGS)
 
 drivers: ## the part of make soak that runs psycopg, asyncpg, JDBC and ActiveRecord through the SQL port
 	@scripts/setup drivers

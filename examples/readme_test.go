@@ -16,7 +16,6 @@ import (
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
 // demo prints. Ports are replaced, and the load test is shortened.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	rig.Permit(t)
 	readme, u := read(t, "../README.md"), newReadmeUser(t)

@@ -1,7 +1,7 @@
 // Package rig is what all tests with real servers or real sidecars stand on. Only tests import it.
 //
 //	Main, Shared                   the life of a test binary, and what its tests share
-//	Slow, Soak, Size               a test's tier
+//	Slow, Soak, SoakIf, Size, Seed a test's tier, and what depends on it
 //	Permit, Busy                   the limit on running clusters
 //	Postgres, OwnPostgres, Redis   servers; Template makes a database with a schema
 //	Program, Command               the binary under test, built once for the run, and other programs

@@ -39,7 +39,7 @@ func Main(m *testing.M) {
 		err = Poll(Limit/4, func() error { return goleak.Find() })
 	}
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "FAIL around the tests:", err)
+		fmt.Fprintln(os.Stderr, slots.FailedAround, err)
 		code = 1
 	}
 	os.Exit(code)

@@ -85,7 +85,18 @@ func (p *permits) acquire(t testing.TB) int {
 		Must(t, err)
 		t.Cleanup(release)
 	}
+	if name == "" {
+		logTime(t)
+	}
 	return slot
+}
+
+// logTime tells the runner how long a test goes on from now.
+func logTime(t testing.TB) {
+	if _, isTest := t.(*testing.T); isTest { // a benchmark always prints its log
+		began := time.Now()
+		t.Cleanup(func() { t.Logf("%s%v", slots.HeldPrefix, time.Since(began).Round(time.Millisecond)) })
+	}
 }
 
 // hold records a test's slot until the test ends.
@@ -114,6 +125,7 @@ func (p *permits) acquireAll(t testing.TB) {
 		release, err := p.dir.TryAcquireMany(slots.Count() - 1)
 		if release != nil {
 			p.hold(t, binary.slot, func() { release(); <-binary.lent })
+			logTime(t)
 			return
 		}
 		<-binary.lent

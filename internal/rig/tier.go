@@ -1,8 +1,10 @@
 package rig
 
 import (
+	"cmp"
 	"fmt"
 	"os"
+	"strconv"
 	"testing"
 
 	"ringside/internal/rig/internal/slots"
@@ -13,14 +15,14 @@ import (
 func Slow(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skipf("`make test` runs it")
+		t.Skipf("`make test` or `make test-faults` runs it")
 	}
 }
 
 // Soak leaves a test, or a subtest, to `make soak`.
 //
-// The runner finds the tests of that tier by their calls of Soak and Size, so these must stand in the Test function
-// itself. The runner refuses any other call.
+// The runner finds the tests of that tier by their calls of Soak, SoakIf and Size, so these must stand in the Test
+// function itself. The runner refuses any other call.
 func Soak(t testing.TB) {
 	t.Helper()
 	if !soaking() {
@@ -28,7 +30,29 @@ func Soak(t testing.TB) {
 	}
 }
 
-// Size puts a test into both tiers: it returns short in `make test`, and full in `make soak`.
+// SoakIf leaves a subtest to `make soak` if long is true, and otherwise keeps it out of that tier. It suits a case that
+// would be the same in both, and on which no other case depends.
+func SoakIf(t testing.TB, long bool) {
+	t.Helper()
+	if long {
+		Soak(t)
+	} else if soaking() {
+		t.Skipf("it runs without %s", slots.SoakVar)
+	}
+}
+
+// Seed returns and logs the seed of a generator: RINGSIDE_SEED, or else the one that `make soak` has drawn, or else 1.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("RINGSIDE_SEED"), os.Getenv(slots.SoakVar), "1"), 10, 64)
+	if err != nil {
+		t.Fatalf("RINGSIDE_SEED and %s must be numbers: %v", slots.SoakVar, err)
+	}
+	t.Logf("the seed is %d", seed)
+	return seed
+}
+
+// Size gives a test two forms: it returns full in `make soak`, and short in the other tiers.
 func Size[T any](short, full T) T {
 	if soaking() {
 		return full

@@ -11,7 +11,10 @@ import (
 	"slices"
 )
 
-const module = "ringside"
+const (
+	module    = "ringside"
+	outputDir = "bin/test"
+)
 
 // detectorFlags leave out the packages that compute and encode the tables of a topology, which never change, and the
 // SQL parser. Their loops would be most of the detector's work. Without intrinsics it still sees their atomics.
@@ -35,7 +38,7 @@ func (s suite) binary() string {
 	case s.dir == ".": // its binary has the same name as that of cmd/ringside
 		kind = "root"
 	}
-	return filepath.Join("bin/test", kind, path.Base(path.Join(module, s.dir))+".test")
+	return filepath.Join(outputDir, kind, path.Base(path.Join(module, s.dir))+".test")
 }
 
 // build compiles the test binaries, with one go command for each kind.
@@ -46,7 +49,7 @@ func build(ctx context.Context, suites []suite) error {
 		byFolder[folder] = append(byFolder[folder], s)
 	}
 	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
-		args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-o", folder + "/"}
+		args := []string{"test", "-c", "-vet=off", "-ldflags=-s", "-o", folder + "/"}
 		if byFolder[folder][0].race {
 			args = append(args, detectorFlags()...)
 		}

@@ -1,10 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -12,26 +17,27 @@ import (
 )
 
 type result struct {
-	suite   suite
-	output  string
-	err     error
-	elapsed time.Duration // with the waits for permits
-	cpu     time.Duration // of the binary and its children; the run's shared servers count only in the total
+	suite    suite
+	output   string
+	verdicts []verdict
+	err      error
+	elapsed  time.Duration // with the waits for permits
+	cpu      time.Duration // of the binary and its children, without the run's shared servers
 }
 
 func (r result) print(w io.Writer, verbose bool) {
-	verdict := "ok  "
+	status := "ok  "
 	if r.err != nil {
-		verdict = "FAIL"
+		status = "FAIL"
 	}
 	if r.err != nil || verbose {
 		fmt.Fprint(w, r.output)
 	}
-	fmt.Fprintf(w, "%s %-46s %6.1f s %6.1f CPU-s\n", verdict, r.suite, r.elapsed.Seconds(), r.cpu.Seconds())
+	fmt.Fprintf(w, "%s %-46s %6.1f s %6.1f CPU-s\n", status, r.suite, r.elapsed.Seconds(), r.cpu.Seconds())
 }
 
-// failure matches the line that names a failure, and the two lines after it.
-var failure = regexp.MustCompile(`(?m)^( *--- FAIL: |panic: |fatal error: |WARNING: DATA RACE|FAIL ).*(\n.*){0,2}`)
+// failure matches the line that names a failure, and the three lines after it.
+var failure = regexp.MustCompile(`(?m)^( *--- FAIL: |panic: |fatal error: |WARNING: DATA RACE|FAIL ).*(\n.*){0,3}`)
 
 // notRun matches the line of a test that this machine cannot run.
 var notRun = regexp.MustCompile(`(?m)^` + slots.NotRunPrefix + `.*`)
@@ -53,14 +59,36 @@ func summarize(w io.Writer, results []result, elapsed time.Duration) error {
 			fmt.Fprintf(w, "%.800s\n", lines)
 		}
 	}
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage); err != nil {
-		return err
-	}
-	fmt.Fprintf(w, "\n%.0f s, %d CPU-s\n", elapsed.Seconds(), usage.Utime.Sec+usage.Stime.Sec)
+	fmt.Fprintf(w, "\n%.0f s, %.0f CPU-s\n", elapsed.Seconds(), childrenCPU().Seconds())
 	fmt.Fprintf(w, "packages: %d passed, %d failed\n", len(results)-failed, failed)
 	if failed > 0 {
 		return errors.New("tests have failed")
 	}
 	return nil
+}
+
+// childrenCPU is the processor time of the child processes that have ended, and of theirs.
+func childrenCPU() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_CHILDREN, &usage) // only a wrong argument fails
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// reportTimes writes each test's time to a file, the slowest first, and prints the first ten.
+func reportTimes(w io.Writer, path string, results []result) error {
+	var all []verdict
+	for _, r := range results {
+		for _, v := range r.verdicts {
+			v.test = r.suite.String() + " " + v.test
+			all = append(all, v)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b verdict) int { return cmp.Compare(b.elapsed, a.elapsed) })
+	var lines []string
+	for _, v := range all {
+		lines = append(lines, fmt.Sprintf("%7.2f s %s %s\n", v.elapsed.Seconds(), v.status, v.test))
+	}
+	slowest := lines[:min(10, len(lines))]
+	fmt.Fprintf(w, "\nthe slowest of the %d tests in %s:\n%s", len(lines), path, strings.Join(slowest, ""))
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(strings.Join(lines, "")), 0o644))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,8 +25,9 @@ const detectorOptions = "GORACE=atexit_sleep_ms=0 clear_shadow_mmap_threshold=16
 
 // A run owns a directory with the slots, their servers and the programs under test.
 type run struct {
-	tier  tier
-	flags []string // for each test binary
+	tier    tier
+	flags   []string // for each test binary
+	journal *journal
 
 	dir     slots.Dir
 	servers []*realpg.Server
@@ -64,9 +66,10 @@ func (r *run) all(ctx context.Context, suites []suite) (results []result, err er
 				if ctx.Err() != nil {
 					return
 				}
+				r.journal.suiteEnded(res)
 				mu.Lock()
 				results = append(results, res)
-				res.print(os.Stdout, slices.Contains(r.flags, "-test.v"))
+				res.print(os.Stdout, r.verbose())
 				mu.Unlock()
 			}
 		})
@@ -80,11 +83,8 @@ func (r *run) open(ctx context.Context, suites []suite) error {
 	if r.dir = slots.Dir(dir); err != nil || r.tier == fast {
 		return err
 	}
-	if slices.ContainsFunc(suites, func(s suite) bool { return strings.HasPrefix(s.dir, "systemtest") }) {
-		if _, err := r.dir.Build(slots.Program, "cmd/ringside"); err != nil {
-			return err
-		}
-		if _, err := r.dir.Build(slots.FailingProgram, "cmd/ringside", "-tags=failpoint"); err != nil {
+	if slices.ContainsFunc(suites, func(s suite) bool { return drivesProgram(s.dir) }) {
+		if err := r.buildPrograms(); err != nil {
 			return err
 		}
 	}
@@ -101,9 +101,23 @@ func (r *run) open(ctx context.Context, suites []suite) error {
 	return nil
 }
 
+func (r *run) buildPrograms() error {
+	_, err := r.dir.Build(slots.Program, "cmd/ringside")
+	if err == nil && r.tier != standard {
+		_, err = r.dir.Build(slots.FailingProgram, "cmd/ringside", "-tags=failpoint")
+	}
+	return err
+}
+
+func (r *run) verbose() bool { return slices.Contains(r.flags, "-test.v") }
+
 func (r *run) close() (err error) {
+	before := childrenCPU()
 	for _, server := range r.servers {
 		err = errors.Join(err, server.Stop())
+	}
+	if len(r.servers) > 0 {
+		fmt.Printf("     %-55s %6.1f CPU-s\n", "the shared PostgreSQL servers", (childrenCPU() - before).Seconds())
 	}
 	return errors.Join(err, os.RemoveAll(string(r.dir)))
 }
@@ -117,7 +131,7 @@ func (r *run) one(ctx context.Context, s suite, slot int) result {
 	cmd.Dir = s.dir
 	soaking := ""
 	if r.tier == soak {
-		soaking = "1"
+		soaking = r.journal.Seed
 	}
 	cmd.Env = append(cmd.Environ(),
 		slots.DirVar+"="+string(r.dir), slots.SlotVar+"="+strconv.Itoa(slot), slots.SoakVar+"="+soaking,
@@ -126,9 +140,20 @@ func (r *run) one(ctx context.Context, s suite, slot int) result {
 	// one session, all tests together would get as much as one busy backend.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.WaitDelay = 5 * time.Second // the children of a binary that has crashed may hold its output
+	res := result{suite: s}
+	failures := newTranscript(func(v verdict) {
+		res.verdicts = append(res.verdicts, v)
+		r.journal.testEnded(s, v)
+	})
+	var stdout, stderr strings.Builder
+	cmd.Stdout, cmd.Stderr = io.MultiWriter(&stdout, failures), &stderr
 	began := time.Now()
-	out, err := cmd.CombinedOutput()
-	res := result{suite: s, output: string(out), err: err, elapsed: time.Since(began)}
+	res.err = cmd.Run()
+	res.elapsed = time.Since(began)
+	res.output = failures.String() + stderr.String()
+	if r.verbose() {
+		res.output = stdout.String() + stderr.String()
+	}
 	if state := cmd.ProcessState; state != nil {
 		res.cpu = state.UserTime() + state.SystemTime()
 	}
@@ -142,9 +167,9 @@ func (r *run) args(s suite) []string {
 		names = append(names, x.name)
 	}
 	// A package's time includes its waits for the permits of the whole run.
-	timeout := map[tier]string{fast: "5m", standard: "45m", soak: "4h"}[r.tier]
+	timeout := map[tier]string{fast: "5m", standard: "45m", faults: "90m", soak: "4h"}[r.tier]
 	return append([]string{
-		"-test.paniconexit0", "-test.timeout=" + timeout, fmt.Sprint("-test.short=", r.tier == fast),
+		"-test.v", "-test.paniconexit0", "-test.timeout=" + timeout, fmt.Sprint("-test.short=", r.tier == fast),
 		"-test.run=^(" + strings.Join(names, "|") + ")$",
 	}, r.flags...)
 }

@@ -17,24 +17,24 @@ func unraced(dir string) bool {
 	if dir == "systemtest/engine" {
 		return false
 	}
-	for _, prefix := range []string{"systemtest", "cmd/", "examples", "ring", "loadtest/", "internal/real"} {
+	for _, prefix := range []string{"systemtest", "examples", "ring", "loadtest/", "internal/local/real"} {
 		if strings.HasPrefix(dir, prefix) && dir != "loadtest/page" {
 			return true
 		}
 	}
 	return slices.Contains([]string{
 		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
-		"internal/local/childproc", "internal/local/localcluster", "cmd/ringside/internal/uninstall", "cmd/ringside/internal/schemacopy", "internal/sql/syntax",
-		"internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying",
-		"internal/sql/plan/insert",
-		"internal/rig/runner",
+		"cmd/ringside", "cmd/ringside/internal/uninstall", "cmd/ringside/internal/schemacopy",
+		"internal/local/childproc", "internal/local/localcluster", "internal/rig/runner",
+		"internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter",
+		"internal/sql/plan/copying", "internal/sql/plan/insert",
 	}, dir)
 }
 
 // needsProcesses reports whether the fast tier can leave a package out without building it.
 func needsProcesses(dir string) bool {
 	return strings.HasPrefix(dir, "systemtest") && dir != "systemtest/history" || dir == "examples" ||
-		strings.HasPrefix(dir, "internal/real") // the rig stands on these, so their tests cannot ask it for the tier
+		strings.HasPrefix(dir, "internal/local/real") // the rig stands on these, so their tests cannot ask it for the tier
 }
 
 // A suite is one test binary, and the tests to run in it.
@@ -60,7 +60,7 @@ func (s suite) size() int {
 }
 
 // findSuites returns the suites of a tier. The largest come first, so that no long one starts last.
-func findSuites(t tier, patterns []string) ([]suite, error) {
+func findSuites(t tier, patterns []string, beforeFaults bool) ([]suite, error) {
 	plain, err := listTests(patterns)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func findSuites(t tier, patterns []string) ([]suite, error) {
 	}
 	var suites []suite
 	for dir := range plain {
-		suites = append(suites, divide(t, dir, plain[dir], raced[dir])...)
+		suites = append(suites, divide(t, dir, plain[dir], raced[dir], beforeFaults)...)
 	}
 	slices.SortFunc(suites, func(a, b suite) int {
 		return cmp.Or(cmp.Compare(b.size(), a.size()), cmp.Compare(a.String(), b.String()))
@@ -81,7 +81,7 @@ func findSuites(t tier, patterns []string) ([]suite, error) {
 
 // divide returns a package's suites, given its tests without and with the build tag race. Tests that a build constraint
 // keeps from the detector get a binary of their own.
-func divide(t tier, dir string, plain, raced []test) (suites []suite) {
+func divide(t tier, dir string, plain, raced []test, beforeFaults bool) (suites []suite) {
 	if t == fast && needsProcesses(dir) {
 		return nil
 	}
@@ -89,18 +89,32 @@ func divide(t tier, dir string, plain, raced []test) (suites []suite) {
 	if t == fast || unraced(dir) || t == soak && dir == "membership" {
 		raced = nil
 	}
-	plain = slices.DeleteFunc(slices.Clone(plain), func(x test) bool { return slices.Contains(raced, x) })
-	for _, s := range []suite{{dir, true, slices.Clone(raced)}, {dir, false, plain}} {
-		if s.tests = slices.DeleteFunc(s.tests, func(x test) bool { return !x.runsIn(t) }); len(s.tests) > 0 {
+	if t != standard || beforeFaults {
+		plain = without(plain, func(x test) bool { return slices.Contains(raced, x) })
+	}
+	switch t {
+	case standard:
+		raced = nil
+		plain = without(plain, func(x test) bool { return !x.basic })
+	case faults:
+		plain = without(plain, func(x test) bool { return x.basic })
+	}
+	for _, s := range []suite{{dir, true, raced}, {dir, false, plain}} {
+		s.tests = without(s.tests, func(x test) bool { return !x.hasFormFor(t) })
+		if len(s.tests) > 0 {
 			suites = append(suites, s)
 		}
 	}
 	return suites
 }
 
+func without(tests []test, unwanted func(test) bool) []test {
+	return slices.DeleteFunc(slices.Clone(tests), unwanted)
+}
+
 // listTests returns the tests of the packages that go list finds with these arguments, by directory.
 func listTests(args []string) (map[string][]test, error) {
-	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,TestGoFiles,XTestGoFiles"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-find", "-json=ImportPath,TestGoFiles,XTestGoFiles"}, args...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

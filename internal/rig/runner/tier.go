@@ -6,6 +6,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"path/filepath"
 	"regexp"
 	"slices"
 )
@@ -15,17 +16,31 @@ type tier string
 const (
 	fast     tier = "fast"
 	standard tier = "test"
+	faults   tier = "faults"
 	soak     tier = "soak"
-	both     tier = "test+soak" // of a test with a short form; as a tier to run, every test
+)
+
+// forms says which forms a test has. The soak tier runs the full form, and the other tiers the short one.
+type forms string
+
+const (
+	shortOnly forms = "short"
+	fullOnly  forms = "full"
+	bothForms forms = "both"
 )
 
 type test struct {
-	name string
-	tier tier // never fast: a test leaves that tier while it runs, when it asks for a server
+	name  string
+	forms forms
+	basic bool // see isBasic
 }
 
-func (x test) runsIn(t tier) bool {
-	return t == both || x.tier == both || (x.tier == soak) == (t == soak)
+// hasFormFor is true of the fast tier even for a test with servers, which leaves that tier when it asks for one.
+func (x test) hasFormFor(t tier) bool {
+	if t == soak {
+		return x.forms != shortOnly
+	}
+	return x.forms != fullOnly
 }
 
 var testName = regexp.MustCompile(`^(Test|Fuzz|Example)([^a-z]|$)`)
@@ -41,7 +56,7 @@ func parseTests(name string, source []byte) (tests []test, err error) {
 		f, ok := decl.(*ast.FuncDecl)
 		switch {
 		case ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name):
-			tests = append(tests, test{f.Name.Name, tierOf(f)})
+			tests = append(tests, test{f.Name.Name, formsOf(f), isBasic(filepath.Dir(name), filepath.Base(name))})
 		case mentionsSoak(decl):
 			return nil, fmt.Errorf("%s: `make soak` would miss this rig.Soak or rig.Size: move it into the Test function",
 				files.Position(decl.Pos()))
@@ -50,16 +65,16 @@ func parseTests(name string, source []byte) (tests []test, err error) {
 	return tests, nil
 }
 
-func tierOf(f *ast.FuncDecl) tier {
+func formsOf(f *ast.FuncDecl) forms {
 	// A test that does something before rig.Soak(t) has that part in both tiers.
 	first := slices.IndexFunc(f.Body.List, func(s ast.Stmt) bool { return !isCall(s, "t.Parallel()") })
 	switch {
 	case first >= 0 && isCall(f.Body.List[first], "rig.Soak(t)"):
-		return soak
+		return fullOnly
 	case mentionsSoak(f):
-		return both
+		return bothForms
 	}
-	return standard
+	return shortOnly
 }
 
 func isCall(s ast.Stmt, call string) bool {
@@ -69,7 +84,7 @@ func isCall(s ast.Stmt, call string) bool {
 
 func mentionsSoak(root ast.Node) bool {
 	for node := range ast.Preorder(root) {
-		if s, ok := node.(*ast.SelectorExpr); ok && (s.Sel.Name == "Soak" || s.Sel.Name == "Size") {
+		if s, ok := node.(*ast.SelectorExpr); ok && slices.Contains([]string{"Soak", "SoakIf", "Size"}, s.Sel.Name) {
 			if types.ExprString(s.X) == "rig" {
 				return true
 			}

@@ -14,11 +14,18 @@ import (
 const (
 	DirVar  = "RINGSIDE_RUN"      // the directory of the run
 	SlotVar = "RINGSIDE_RUN_SLOT" // the number of the slot that the runner holds for the binary
-	SoakVar = "RINGSIDE_SOAK"     // not empty: the soak tier runs; a developer may set it for go test
+	SoakVar = "RINGSIDE_SOAK"     // not empty: the soak tier runs, with this seed; a developer may set it for go test
 )
 
 // NotRunPrefix begins the line by which a test tells the runner that this machine cannot run it.
 const NotRunPrefix = "NOT RUN "
+
+// HeldPrefix begins the log line that has how long a test has held its permit. The time that go test reports includes
+// the wait for the permit.
+const HeldPrefix = "held a permit for "
+
+// FailedAround begins the line that reports a failure outside all tests, such as a leak.
+const FailedAround = "FAIL around the tests:"
 
 // Count is the limit on running clusters. A cluster mostly waits for timers, so a processor carries several. The upper
 // bound keeps a run within the ports that childproc.FreePort hands out.
