@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 )
 
@@ -31,10 +32,7 @@ type handed struct {
 // carry takes over the entries of flights that have their lease, lands those flights, and returns the others: they have to be loaded.
 func (c *Cache) carry(ctx context.Context, flights []*flight) (rest []*flight) {
 	c.begin(flights)
-	items := make([]*Item, len(flights))
-	for i, f := range flights {
-		items[i] = f.item()
-	}
+	items := each.Map(flights, (*flight).item)
 	given := c.hand(ctx, items)
 	var ends []end
 	var landings []landing
@@ -79,10 +77,7 @@ func (c *Cache) hand(ctx context.Context, items []*Item) []handed {
 	for len(open) > 0 {
 		steps := make([]*step, len(open))
 		for i, h := range open {
-			names := make([]string, len(h.of))
-			for n, of := range h.of {
-				names[n] = items[of].Carry.Ref.Name
-			}
+			names := each.Map(h.of, func(of int) string { return items[of].Carry.Ref.Name })
 			h.step = &step{srv: h.srv, script: c.scripts.hand, name: closedMarker(h.shard), more: names, args: []any{h.epoch, putBytes}}
 			steps[i] = h.step
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 )
 
@@ -84,12 +85,7 @@ func (s *Servers) Onlookers(ctx context.Context, server string) ([]Onlooker, err
 	if err != nil {
 		return nil, &ServerError{Server: server, Err: err}
 	}
-	var out []Onlooker
-	for _, o := range all {
-		if o.Uses || o.Cluster == "" || o.Cluster == srv.cfg.Cluster {
-			out = append(out, o)
-		}
-	}
+	out := each.Filter(all, func(o Onlooker) bool { return o.Uses || o.Cluster == "" || o.Cluster == srv.cfg.Cluster })
 	return out, nil
 }
 

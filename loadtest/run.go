@@ -13,6 +13,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 )
 
@@ -254,11 +255,7 @@ func newFleet(ctx context.Context, r *run, target Target) (*fleet, error) {
 }
 
 func (f *fleet) recorders() []*recorder {
-	var list []*recorder
-	for _, w := range f.workers {
-		list = append(list, w.rec)
-	}
-	return list
+	return each.Map(f.workers, func(w *worker) *recorder { return w.rec })
 }
 
 func (f *fleet) load(ctx context.Context) {

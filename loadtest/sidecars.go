@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/local/childproc"
 	"ringside/internal/wait"
 )
@@ -132,15 +132,11 @@ func (s Sidecars) Answer(ctx context.Context) error {
 func (m *meter) sample(ctx context.Context) Counts {
 	found := make([]Counts, len(m.urls))
 	ok := make([]bool, len(m.urls))
-	var asking sync.WaitGroup
-	for i, url := range m.urls {
-		asking.Go(func() {
-			var err error
-			found[i], err = m.ask(ctx, url)
-			ok[i] = err == nil
-		})
-	}
-	asking.Wait()
+	each.Parallel(m.urls, func(i int, url string) {
+		var err error
+		found[i], err = m.ask(ctx, url)
+		ok[i] = err == nil
+	})
 	for i, now := range found {
 		if !ok[i] {
 			continue

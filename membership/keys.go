@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/memberlist"
+
+	"ringside/internal/each"
 )
 
 // Encryption is how a sidecar uses its keys. Sidecars in neighbouring modes hear each other, and so does one in
@@ -51,11 +53,7 @@ func newKeyring(keys [][]byte) *memberlist.Keyring {
 }
 
 func cloneKeys(keys [][]byte) [][]byte {
-	out := make([][]byte, len(keys))
-	for i, key := range keys {
-		out[i] = slices.Clone(key)
-	}
-	return out
+	return each.Map(keys, slices.Clone)
 }
 
 // SetKeys replaces the keys: the first encrypts, all decrypt. The package comment says in which order the keys of a running cluster are

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 )
 
@@ -140,12 +141,7 @@ const maxSeeds = 5
 // pickSeeds chooses at random whom an attempt dials, at most limit. Members that are alive are skipped (nothing is to be healed there)
 // unless all is set.
 func pickSeeds(candidates []netip.AddrPort, self netip.AddrPort, alive map[netip.AddrPort]bool, all bool, limit int, rnd *rand.Rand) []netip.AddrPort {
-	var out []netip.AddrPort
-	for _, c := range candidates {
-		if c != self && (all || !alive[c]) {
-			out = append(out, c)
-		}
-	}
+	out := each.Filter(candidates, func(c netip.AddrPort) bool { return c != self && (all || !alive[c]) })
 	slices.SortFunc(out, netip.AddrPort.Compare)
 	out = slices.Compact(out)
 	rnd.Shuffle(len(out), func(i, j int) { out[i], out[j] = out[j], out[i] })

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"ringside/internal/dial"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 )
 
@@ -98,19 +99,15 @@ func (g *Gossip) attempt(ctx context.Context, ml *memberlist.Memberlist, state j
 // dial exchanges everything with each of the addresses, in parallel, and returns how many answered.
 func (g *Gossip) dial(ml *memberlist.Memberlist, chosen []netip.AddrPort) int {
 	var reached atomic.Int32
-	var wg sync.WaitGroup
-	for _, addr := range chosen {
-		wg.Go(func() {
-			g.met.rejoins.Inc()
-			if _, err := ml.Join([]string{addr.String()}); err != nil {
-				g.met.rejoinsFailed.Inc()
-				g.log.Debug("cannot join", "addr", addr.String(), "err", err)
-				return
-			}
-			reached.Add(1)
-		})
-	}
-	wg.Wait()
+	each.Parallel(chosen, func(_ int, addr netip.AddrPort) {
+		g.met.rejoins.Inc()
+		if _, err := ml.Join([]string{addr.String()}); err != nil {
+			g.met.rejoinsFailed.Inc()
+			g.log.Debug("cannot join", "addr", addr.String(), "err", err)
+			return
+		}
+		reached.Add(1)
+	})
 	return int(reached.Load())
 }
 

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -67,12 +67,7 @@ func (c connectionCheck) run(ctx context.Context) error {
 			checks = append(checks, func() error { return c.cache(ctx, server) })
 		}
 	}
-	errs := make([]error, len(checks))
-	var wg sync.WaitGroup
-	for i, check := range checks {
-		wg.Go(func() { errs[i] = check() })
-	}
-	wg.Wait()
+	errs := each.ParallelMap(checks, func(check func() error) error { return check() })
 	return config.Join(errs...)
 }
 

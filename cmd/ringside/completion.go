@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/alecthomas/kong"
+
+	"ringside/internal/each"
 )
 
 type completionCmd struct {
@@ -84,10 +86,7 @@ func (c choice) either() string {
 }
 
 func words(choices []choice) string {
-	var all []string
-	for _, c := range choices {
-		all = append(all, c.word)
-	}
+	all := each.Map(choices, func(c choice) string { return c.word })
 	return strings.Join(all, " ")
 }
 
@@ -96,10 +95,7 @@ func quoted(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\
 
 // caseOfPaths prints how bash and zsh find out which command is being written: the longest path that the words so far begin with, flags left out.
 func caseOfPaths(levels []level) string {
-	var paths []string
-	for _, l := range levels[1:] {
-		paths = append(paths, quoted(l.path))
-	}
+	paths := each.Map(levels[1:], func(l level) string { return quoted(l.path) })
 	return strings.Join(paths, "|")
 }
 
@@ -214,10 +210,7 @@ if [[ ${funcstack[1]} == _ringside ]]; then _ringside "$@"; else compdef _ringsi
 
 func writeFish(w io.Writer, levels []level) error {
 	var b strings.Builder
-	var paths []string
-	for _, l := range levels[1:] {
-		paths = append(paths, quoted(l.path))
-	}
+	paths := each.Map(levels[1:], func(l level) string { return quoted(l.path) })
 	fmt.Fprintf(&b, `# fish completion of ringside: ringside completion fish >~/.config/fish/completions/ringside.fish
 function __ringside_at
 	set -l at ''

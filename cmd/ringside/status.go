@@ -8,6 +8,7 @@ import (
 
 	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -70,11 +71,7 @@ func (c *statusCmd) Run(ctx context.Context, env *environment) error {
 }
 
 func linesOf(problems []admin.Problem) []string {
-	lines := make([]string, len(problems))
-	for i, p := range problems {
-		lines[i] = p.String()
-	}
-	return lines
+	return each.Map(problems, admin.Problem.String)
 }
 
 func (s *clusterStatus) text() string {

@@ -12,6 +12,7 @@ import (
 	"ringside/cache"
 	"ringside/cmd/ringside/internal/uninstall"
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 )
 
@@ -70,10 +71,7 @@ func printUninstallPlan(w io.Writer, plan *uninstall.Plan) {
 		}
 	}
 	for _, place := range plan.Places {
-		var lines []string
-		for _, step := range place.Steps {
-			lines = append(lines, step.What)
-		}
+		lines := each.Map(place.Steps, func(step uninstall.Step) string { return step.What })
 		section("To remove from "+place.Name, lines)
 	}
 	section("Left alone", plan.Left)

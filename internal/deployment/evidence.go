@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -125,11 +126,7 @@ func (d *Deployment) askCaches(ctx context.Context) []CacheState {
 	ctx, cancel := context.WithTimeout(ctx, max(probeTimeout, d.Config.Limits.ConnectTimeout))
 	defer cancel()
 	states := make([]CacheState, len(d.Config.Caches))
-	var wg sync.WaitGroup
-	for i, c := range d.Config.Caches {
-		wg.Go(func() { states[i].Err = states[i].read(ctx, d, c) })
-	}
-	wg.Wait()
+	each.Parallel(d.Config.Caches, func(i int, c config.Cache) { states[i].Err = states[i].read(ctx, d, c) })
 	return states
 }
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
@@ -116,14 +116,10 @@ func sharesShard(cfg *config.Config, t *topology.Topology) bool {
 // hasOtherShards reports whether some of the configuration's shards answer, and none of these is of t's cluster.
 func hasOtherShards(ctx context.Context, cfg *config.Config, t *topology.Topology) bool {
 	answered, belongs := make([]bool, len(cfg.Shards)), make([]bool, len(cfg.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range cfg.Shards {
-		wg.Go(func() {
-			stored, err := origin.ReadTopology(ctx, string(sh.DSN))
-			theirs, unreadable := topology.Identify(stored)
-			answered[i], belongs[i] = err == nil, unreadable == nil && theirs.SameCluster(t.Identity())
-		})
-	}
-	wg.Wait()
+	each.Parallel(cfg.Shards, func(i int, sh config.Shard) {
+		stored, err := origin.ReadTopology(ctx, string(sh.DSN))
+		theirs, unreadable := topology.Identify(stored)
+		answered[i], belongs[i] = err == nil, unreadable == nil && theirs.SameCluster(t.Identity())
+	})
 	return slices.Contains(answered, true) && !slices.Contains(belongs, true)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 	"ringside/internal/wait"
 )
@@ -90,13 +91,8 @@ func parseReplication(info, remembered string) replication {
 func (r replication) expected() int { return max(r.connected, r.remembered) }
 
 // confirmed counts the replicas that have come to an offset.
-func (r replication) confirmed(offset int64) (n int) {
-	for _, reached := range r.online {
-		if reached >= offset {
-			n++
-		}
-	}
-	return n
+func (r replication) confirmed(offset int64) int {
+	return each.Count(r.online, func(reached int64) bool { return reached >= offset })
 }
 
 func readReplication(ctx context.Context, server redis.Cmdable) (replication, error) {

@@ -10,13 +10,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"ringside/internal/dial"
+	"ringside/internal/each"
 )
 
 // Group is the Sentinels that watch one primary.
@@ -45,17 +45,11 @@ type Answer struct {
 
 // Ask asks all Sentinels at once, over new connections. The answers are in the order of Addrs.
 func (g Group) Ask(ctx context.Context) []Answer {
-	answers := make([]Answer, len(g.Addrs))
-	var asking sync.WaitGroup
-	for i, addr := range g.Addrs {
-		asking.Go(func() {
-			c := g.open(ctx, addr)
-			defer c.close()
-			answers[i] = c.ask(ctx, g.Master)
-		})
-	}
-	asking.Wait()
-	return answers
+	return each.ParallelMap(g.Addrs, func(addr string) Answer {
+		c := g.open(ctx, addr)
+		defer c.close()
+		return c.ask(ctx, g.Master)
+	})
 }
 
 // Latest returns the answer with the highest config-epoch. It fails if no Sentinel has answered.

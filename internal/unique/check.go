@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 )
 
@@ -156,10 +157,7 @@ func setBlocked(probes []probe, blocked bool) {
 // round sends each probe once, and returns those that are blocked. yields says that one of them is on an earlier shard
 // than its rows. Of several violations it returns the one that a single server would most likely meet first.
 func (c *Check) round(probes []probe) (blocked []probe, yields bool, err error) {
-	calls := make([]Call, len(probes))
-	for i, p := range probes {
-		calls[i] = p.Call
-	}
+	calls := each.Map(probes, func(p probe) Call { return p.Call })
 	answers, err := c.Scope.cluster.ask(c.Caller, calls)
 	if err != nil {
 		return nil, false, err

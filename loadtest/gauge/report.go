@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
+
+	"ringside/internal/each"
 )
 
 // Report is everything that was measured.
@@ -24,13 +26,7 @@ type Report struct {
 
 // Missed is how many figures do not reach their limit.
 func (r *Report) Missed() int {
-	n := 0
-	for _, f := range r.Figures {
-		if !f.OK {
-			n++
-		}
-	}
-	return n
+	return each.Count(r.Figures, func(f Figure) bool { return !f.OK })
 }
 
 // WriteJSON writes it for machines.

@@ -2,8 +2,10 @@ package page
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/loadtest"
 )
 
@@ -111,11 +113,7 @@ func marks(events []loadtest.Occurrence, seconds float64) []mark {
 
 // of takes one figure of each second.
 func of(r *loadtest.Result, figure func(loadtest.Second) float64) []float64 {
-	values := make([]float64, len(r.Seconds))
-	for i, s := range r.Seconds {
-		values[i] = figure(s)
-	}
-	return values
+	return each.Map(r.Seconds, figure)
 }
 
 // events are those of the first result, ringside's. The others' are at the same times.
@@ -130,7 +128,7 @@ func events(r *loadtest.Report) []loadtest.Occurrence {
 func charts(r *loadtest.Report) []*chart {
 	seconds := r.Plan.Duration.Seconds()
 	occurred := events(r)
-	each := func(figure func(loadtest.Second) float64) []series {
+	seriesOf := func(figure func(loadtest.Second) float64) []series {
 		var all []series
 		for i, x := range r.Results {
 			all = append(all, series{x.Name, i, i, of(x, figure)})
@@ -158,31 +156,20 @@ func charts(r *loadtest.Report) []*chart {
 	}
 	list := []*chart{
 		draw("hits", "Hit ratio", "Share of reads that were answered without a shard.", seconds, occurred, false, percent,
-			each(func(s loadtest.Second) float64 { return s.HitRatio })...),
+			seriesOf(func(s loadtest.Second) float64 { return s.HitRatio })...),
 		draw("shardreads", "Shard reads", "Rows read from the database, each second.", seconds, occurred, false, count,
-			each(func(s loadtest.Second) float64 { return s.ShardReads })...),
+			seriesOf(func(s loadtest.Second) float64 { return s.ShardReads })...),
 		draw("latency", "Latency", "From when a request was due; logarithmic.", seconds, occurred, true, micros, latency...),
 		draw("answered", "Requests answered", "Without an error, each second.", seconds, occurred, false, count,
-			each(func(s loadtest.Second) float64 { return float64(s.Requests - min(s.Failed, s.Requests)) })...),
+			seriesOf(func(s loadtest.Second) float64 { return float64(s.Requests - min(s.Failed, s.Requests)) })...),
 	}
 	if failed(r) {
 		list = append(list, draw("errors", "Errors", "Requests that failed, each second.", seconds, occurred, false, count,
-			each(func(s loadtest.Second) float64 { return float64(s.Failed) })...))
+			seriesOf(func(s loadtest.Second) float64 { return float64(s.Failed) })...))
 	}
-	var drawn []*chart
-	for _, c := range list {
-		if c != nil {
-			drawn = append(drawn, c)
-		}
-	}
-	return drawn
+	return each.Filter(list, func(c *chart) bool { return c != nil })
 }
 
 func failed(r *loadtest.Report) bool {
-	for _, x := range r.Results {
-		if x.Failed > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Results, func(x *loadtest.Result) bool { return x.Failed > 0 })
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -89,10 +90,7 @@ func buckets(fleets [][]ring.Node, keys [][]byte) ([]string, error) {
 		}
 	}
 	h := ring.NewHasher()
-	owners := make([]string, len(keys))
-	for i, k := range keys {
-		owners[i] = table[h.Sum32(k)%bucketCount]
-	}
+	owners := each.Map(keys, func(k []byte) string { return table[h.Sum32(k)%bucketCount] })
 	return owners, nil
 }
 
@@ -141,9 +139,6 @@ func modulo(fleets [][]ring.Node, keys [][]byte) ([]string, error) {
 		return nil, errNoWeight
 	}
 	h := ring.NewHasher()
-	owners := make([]string, len(keys))
-	for i, k := range keys {
-		owners[i] = slots[h.Sum32(k)%uint32(len(slots))]
-	}
+	owners := each.Map(keys, func(k []byte) string { return slots[h.Sum32(k)%uint32(len(slots))] })
 	return owners, nil
 }

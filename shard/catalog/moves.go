@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/each"
 )
 
 // The journal of moves. The catalog keeps what is to be moved, who drives it, and how far that is, as told by the driver. What has really happened to the
@@ -207,11 +209,7 @@ func overlap(lists [][]int32) bool {
 }
 
 func ints(vnodes []uint16) []int32 {
-	out := make([]int32, len(vnodes))
-	for i, v := range vnodes {
-		out[i] = int32(v)
-	}
-	return out
+	return each.Map(vnodes, func(v uint16) int32 { return int32(v) })
 }
 
 // Parts returns the parts of the latest moves, the newest move first, with all parts that have not ended and those of the move id, which somebody waits for (there

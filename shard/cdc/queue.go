@@ -3,6 +3,7 @@ package cdc
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -72,11 +73,7 @@ func (q *queue) next(s snapshot, from, limit int) (b batch, more bool) {
 				b.keys = append(b.keys, k)
 			}
 		}
-		for _, ks := range e.flush {
-			if !slices.Contains(b.flush, ks) {
-				b.flush = append(b.flush, ks)
-			}
-		}
+		b.flush = each.AppendNew(b.flush, e.flush...)
 		b.beat = max(b.beat, e.beat)
 	}
 	return b, false

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -172,10 +173,7 @@ func (b *builder) result(judgment string) string {
 
 // undone is the condition that no step so far has acted.
 func (b *builder) undone() string {
-	conditions := make([]string, len(b.steps))
-	for i, step := range b.steps {
-		conditions[i] = "not exists (select from " + step + ")"
-	}
+	conditions := each.Map(b.steps, func(step string) string { return "not exists (select from " + step + ")" })
 	return strings.Join(conditions, " and ")
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/shard/keyspace"
 )
@@ -169,9 +170,6 @@ func unfit(field keyspace.Field, c column) string {
 }
 
 func fieldNames(ks *keyspace.Keyspace) string {
-	names := make([]string, len(ks.Fields))
-	for i, f := range ks.Fields {
-		names[i] = f.Name
-	}
+	names := each.Map(ks.Fields, func(f keyspace.Field) string { return f.Name })
 	return strings.Join(names, ", ")
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -111,10 +112,7 @@ func outboxError(err error) error {
 
 // arrayLiteral returns an SQL constant for an array. The elements must need no escapes.
 func arrayLiteral[T any](of []T, element func(T) string) string {
-	elements := make([]string, len(of))
-	for i := range of {
-		elements[i] = element(of[i])
-	}
+	elements := each.Map(of, element)
 	return "'{" + strings.Join(elements, ",") + "}'"
 }
 

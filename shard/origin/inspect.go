@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
@@ -64,10 +65,7 @@ func inspect(ctx context.Context, dsn string, read func(context.Context, *pgx.Co
 }
 
 func inspectTables(ctx context.Context, conn *pgx.Conn, queries []TableQuery) ([]TableFacts, error) {
-	names := make([]string, len(queries))
-	for i, q := range queries {
-		names[i] = q.Table
-	}
+	names := each.Map(queries, func(q TableQuery) string { return q.Table })
 	db, err := fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, Only: names})
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -65,10 +66,7 @@ func loadMany(name string, t *table, ks *keyspace.Keyspace, keys []keyspace.Key,
 		owned, home, wanted = ownedByVnode, vnodeOwner+"k.vnode", "false"
 	}
 	if keyed {
-		shardKeys := make([]string, len(keys))
-		for i, k := range keys {
-			shardKeys[i] = string(k.ShardKey)
-		}
+		shardKeys := each.Map(keys, func(k keyspace.Key) string { return string(k.ShardKey) })
 		args = append(args, shardKeys)
 		arrays.WriteString(", $3::text[]")
 		names.WriteString(", shard_key")
@@ -116,10 +114,7 @@ func keyArray(ks *keyspace.Keyspace, keys []keyspace.Key, field int) (array any,
 		}
 		return ints.text(), "bigint[]", "", nil
 	}
-	texts := make([]string, len(keys))
-	for i, k := range keys {
-		texts[i] = string(k.Values[field])
-	}
+	texts := each.Map(keys, func(k keyspace.Key) string { return string(k.Values[field]) })
 	if ks.Fields[field].Type == keyspace.UUID {
 		cast = "::uuid"
 	}

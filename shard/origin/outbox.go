@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/internal/tabletoken"
 	"ringside/shard"
@@ -136,9 +137,6 @@ const outboxSQL = `(select count(*) as n, greatest(extract(epoch from clock_time
 array_agg(distinct vnode) as vnodes from ringside.outbox) o`
 
 func (r *outboxRow) withheld() *shard.Withheld {
-	vnodes := make([]uint16, len(r.vnodes))
-	for i, v := range r.vnodes {
-		vnodes[i] = uint16(v)
-	}
+	vnodes := each.Map(r.vnodes, func(v int32) uint16 { return uint16(v) })
 	return shard.Withhold(vnodes)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 )
@@ -50,10 +51,7 @@ func (q *poller) nextProbe() *shard.Probe {
 // before an upgrade of the schema, it runs the poll again without.
 func (q *poller) withProbe(conn *pgx.Conn, poll func(probe string, args []any) (value string, err error)) error {
 	if probe := q.nextProbe(); probe != nil && !time.Now().Before(q.probeAfter) {
-		args := make([]any, len(probe.Args))
-		for i, arg := range probe.Args {
-			args[i] = arg
-		}
+		args := each.Map(probe.Args, func(arg string) any { return arg })
 		value, err := poll(probe.SQL, args)
 		if err == nil {
 			probe.Answer(value, nil)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/internal/wait"
 	"ringside/shard"
@@ -91,10 +92,7 @@ func (t *table) problems(shardName string) []TableError {
 }
 
 func namedColumns(ks *keyspace.Keyspace) []string {
-	var names []string
-	for _, f := range ks.Fields {
-		names = append(names, f.Name)
-	}
+	names := each.Map(ks.Fields, func(f keyspace.Field) string { return f.Name })
 	if ks.Value != keyspace.WholeRow {
 		names = append(names, ks.Value)
 	}

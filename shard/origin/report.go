@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -39,10 +40,7 @@ const reporterIDLength = 16
 // ReporterOf returns the Reporter of a keyspace. It depends on no other keyspace, so sidecars agree on it even while
 // their configurations differ.
 func ReporterOf(ks *keyspace.Keyspace) Reporter {
-	columns := make([]string, len(ks.Fields))
-	for i, f := range ks.Fields {
-		columns[i] = f.Name
-	}
+	columns := each.Map(ks.Fields, func(f keyspace.Field) string { return f.Name })
 	slices.Sort(columns)
 	sum := sha256.Sum256([]byte(ks.Table + "\x00" + strings.Join(columns, "\x00")))
 	return Reporter{ID: hex.EncodeToString(sum[:reporterIDLength/2]), Columns: columns}

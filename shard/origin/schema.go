@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 )
@@ -104,10 +105,7 @@ func (p *pool) install(ctx context.Context, conn *pgx.Conn, v shard.View, topolo
 	if err != nil {
 		return err
 	}
-	vnodes := make([]int32, len(owned))
-	for i, n := range owned {
-		vnodes[i] = int32(n)
-	}
+	vnodes := each.Map(owned, func(n uint16) int32 { return int32(n) })
 	_, err = tx.Exec(ctx, `insert into ringside.owner (vnode, state, epoch) select n, 'owned', $2 from unnest($1::int[]) n`,
 		vnodes, int64(v.Epoch))
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -167,11 +168,7 @@ func (t *table) adopt(d *description) {
 }
 
 func tableNames(of []*keyspace.Keyspace) []string {
-	tables := make([]string, len(of))
-	for i, ks := range of {
-		tables[i] = ks.Table
-	}
-	return tables
+	return each.Map(of, func(ks *keyspace.Keyspace) string { return ks.Table })
 }
 
 func (t *table) exists() bool { return t.oid != 0 }

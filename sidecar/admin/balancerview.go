@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"time"
+
+	"ringside/internal/each"
 )
 
 // The balancer's status costs a query of all sidecars for their load, so the page asks for it less often.
@@ -45,7 +47,7 @@ func newBalancerView(status BalancerStatus, recent bool, err error) *balancerVie
 
 // Load writes the load that all sidecars put on a shard.
 func (v *balancerView) Load(shard string) string {
-	if load, ok := find(v.loads, func(l ShardLoad) bool { return l.Name == shard }); ok {
+	if load, ok := each.Find(v.loads, func(l ShardLoad) bool { return l.Name == shard }); ok {
 		return rate(load.Load)
 	}
 	return notMeasured

@@ -1,6 +1,6 @@
 package admin
 
-import "slices"
+import "ringside/internal/each"
 
 // readings is what is measured of the servers and the sidecars, as opposed to what the topology says of them.
 type readings struct {
@@ -33,14 +33,6 @@ type poolRow struct {
 	Mark mark
 }
 
-// find returns the first element of list that matches, or the zero T.
-func find[T any](list []T, match func(T) bool) (found T, ok bool) {
-	if i := slices.IndexFunc(list, match); i >= 0 {
-		return list[i], true
-	}
-	return found, false
-}
-
 // addTo puts the readings into the rows of v.
 func (r readings) addTo(v *view) {
 	for i := range v.Caches {
@@ -59,17 +51,17 @@ func (r readings) addTo(v *view) {
 }
 
 func (r readings) addToCache(row *serverRow) {
-	probe, _ := find(r.probes, func(p ServerProgress) bool { return p.Name == row.Name })
+	probe, _ := each.Find(r.probes, func(p ServerProgress) bool { return p.Name == row.Name })
 	row.Marks = stateMarks(r.status, "cache", row.Name, string(row.State), !probe.Well && probe.Fault != "")
-	if usage, ok := find(r.usage, func(u CacheUsage) bool { return u.Name == row.Name }); ok {
+	if usage, ok := each.Find(r.usage, func(u CacheUsage) bool { return u.Name == row.Name }); ok {
 		row.Usage = &usageRow{usage}
 	}
 }
 
 func (r readings) addToShard(row *serverRow) {
-	pool, _ := find(r.pools, func(p Pool) bool { return p.Name == row.Name })
+	pool, _ := each.Find(r.pools, func(p Pool) bool { return p.Name == row.Name })
 	row.Marks = stateMarks(r.status, "shard", row.Name, string(row.State), pool.State == "down")
-	f, _ := find(r.invalidation, func(f Following) bool { return f.Name == row.Name })
+	f, _ := each.Find(r.invalidation, func(f Following) bool { return f.Name == row.Name })
 	row.Invalidation = invalidationRow{
 		Mark:     invalidationMark(r.status, row.Name, f, row.Marks[0].Level != levelBad),
 		Follower: f.Follower, LagMS: unknown, HasSlot: f.Slot != "", RetainedBytes: f.RetainedBytes,
@@ -84,7 +76,7 @@ func (r readings) addToMember(row *memberRow) {
 	if r.figures == nil {
 		return
 	}
-	if own, ok := find(r.figures.Sidecars, func(s SidecarTraffic) bool { return s.Name == row.Name }); ok {
+	if own, ok := each.Find(r.figures.Sidecars, func(s SidecarTraffic) bool { return s.Name == row.Name }); ok {
 		row.Traffic = &own.Traffic
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // Changed is ChangedIn for a cluster that has exactly the servers that c lists.
@@ -40,11 +42,7 @@ func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	if certificateRenewed(c.Postgres, next.Postgres) && !slices.Contains(all, "postgres.tls.cert") {
 		all = append(all, "postgres.tls.cert")
 	}
-	for _, path := range next.sources.renewedSince(c.sources) {
-		if !slices.Contains(all, path) {
-			all = append(all, path)
-		}
-	}
+	all = each.AppendNew(all, next.sources.renewedSince(c.sources)...)
 	if len(refused) == 0 {
 		return all, nil
 	}

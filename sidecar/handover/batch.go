@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 	"ringside/sidecar/topology"
 )
@@ -97,12 +98,7 @@ func furthest(items []*item) (op, []*item) {
 			best = it.next
 		}
 	}
-	var some []*item
-	for _, it := range items {
-		if best != opEnd && it.next == best {
-			some = append(some, it)
-		}
-	}
+	some := each.Filter(items, func(it *item) bool { return best != opEnd && it.next == best })
 	return best, some
 }
 
@@ -137,12 +133,7 @@ func (r *run) step(ctx context.Context, o op, items []*item) error {
 
 // giveUp removes the leases of what could not be carried, if that is possible, so that others need not wait for their end.
 func (r *run) giveUp(ctx context.Context, items []*item) {
-	var held []*item
-	for _, it := range items {
-		if it.next != opLease && it.next != opEnd {
-			held = append(held, it)
-		}
-	}
+	held := each.Filter(items, func(it *item) bool { return it.next != opLease && it.next != opEnd })
 	if len(held) > 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.c.cfg.StepTimeout/10)
 		defer cancel()
@@ -330,19 +321,11 @@ func all(items []*item, a answer) {
 }
 
 func keys(items []*item) []string {
-	out := make([]string, len(items))
-	for i, it := range items {
-		out[i] = it.key
-	}
-	return out
+	return each.Map(items, func(it *item) string { return it.key })
 }
 
 func leases(items []*item) []string {
-	out := make([]string, len(items))
-	for i, it := range items {
-		out[i] = topology.CarryPrefix + it.key
-	}
-	return out
+	return each.Map(items, func(it *item) string { return topology.CarryPrefix + it.key })
 }
 
 func withMarker(keys []string) []string { return append([]string{topology.MarkerName}, keys...) }

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/sidecar/topology"
 )
 
@@ -64,13 +65,7 @@ func (c *Carrier) destinations(t *topology.Topology, h topology.Handover) ([]*de
 
 // present leaves out the destinations that were given up.
 func present(all []*destination) []*destination {
-	var out []*destination
-	for _, d := range all {
-		if d.client != nil {
-			out = append(out, d)
-		}
-	}
-	return out
+	return each.Filter(all, func(d *destination) bool { return d.client != nil })
 }
 
 // setClaim makes the claim hold value, unless it is final and force is not set. It returns what the claim holds then.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
@@ -72,12 +73,7 @@ func (c *Carrier) hindering(ctx context.Context, client redis.Cmdable, server st
 	if err != nil {
 		return nil, serverError(server, err)
 	}
-	var out []connection
-	for _, one := range callers(list) {
-		if hinders(one.caller) {
-			out = append(out, one)
-		}
-	}
+	out := each.Filter(callers(list), func(one connection) bool { return hinders(one.caller) })
 	return out, nil
 }
 

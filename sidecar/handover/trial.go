@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -34,12 +35,7 @@ type Newcomer struct {
 // whole database also that its new server has that database, empty, and can take the function libraries. next is
 // the topology after the change. The error is a *StopError, or says which server could not be asked.
 func (c *Carrier) Try(ctx context.Context, next *topology.Topology, newcomer *Newcomer) error {
-	var begun []topology.Handover
-	for _, h := range next.Handovers {
-		if h.Since == next.Epoch {
-			begun = append(begun, h)
-		}
-	}
+	begun := each.Filter(next.Handovers, func(h topology.Handover) bool { return h.Since == next.Epoch })
 	return c.tryHandovers(ctx, next, begun, newcomer)
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
 	"ringside/sidecar/pgwire/internal/login"
@@ -257,10 +258,7 @@ func resolveDatabase(asked, served string, t *topology.Topology) (shard string, 
 	case len(t.Shards) == 0:
 		return "", &login.Error{Code: "55000", Message: "the cluster has no shard: run `ringside shard add` first"}
 	case namesShard && t.ShardIndex(shard) < 0:
-		var names []string
-		for _, sh := range t.Shards {
-			names = append(names, sh.Name)
-		}
+		names := each.Map(t.Shards, func(sh topology.Shard) string { return sh.Name })
 		return "", unknown("After the / comes the name of a shard: %s.", strings.Join(names, ", "))
 	}
 	return shard, nil

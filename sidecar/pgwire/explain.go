@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -129,10 +130,7 @@ func listShards(t *topology.Topology, p exec.Placement) string {
 	if !p.Every && p.Method == plan.NoMethod {
 		return cmp.Or(p.Shard, t.Home())
 	}
-	var names []string
-	for _, s := range t.Shards {
-		names = append(names, s.Name)
-	}
+	names := each.Map(t.Shards, func(s topology.Shard) string { return s.Name })
 	return strings.Join(names, ", ")
 }
 

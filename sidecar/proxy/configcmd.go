@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/resp"
 	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
@@ -76,7 +77,7 @@ func (s *surveyor) configGet(cl *client, c *command, cmd resp.Command) bool {
 	}
 	return s.ask(cl, c, question{needs: needInfo | needSettings, answer: func(dst []byte, r *report) []byte {
 		found := ownFound
-		for _, f := range fleetinfo.Settings(ofEach(r.holders(db), r.settings)) {
+		for _, f := range fleetinfo.Settings(each.Map(r.holders(db), r.settings)) {
 			if spelling, ok := wanted[f.Name]; ok {
 				found = append(found, fleetinfo.Field{Name: spelling, Value: f.Value})
 			}

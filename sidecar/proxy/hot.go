@@ -3,6 +3,7 @@ package proxy
 import (
 	"time"
 
+	"ringside/internal/each"
 	"ringside/resp"
 	"ringside/sidecar/internal/heat"
 )
@@ -89,9 +90,6 @@ func (s *Server) Loops() int { return len(s.workers) }
 // HotKeys returns the n keys that clients of this sidecar have used most lately, of all that they name in commands, with their rates. Safe for concurrent use.
 func (s *Server) HotKeys(n int) []heat.Hot {
 	now, workers := time.Now(), s.allWorkers()
-	parts := make([][]heat.Hot, len(workers))
-	for i, w := range workers {
-		parts[i] = w.hot.keys.Top(hotKeysKept, now)
-	}
+	parts := each.Map(workers, func(w *worker) []heat.Hot { return w.hot.keys.Top(hotKeysKept, now) })
 	return heat.Merge(n, parts...)
 }

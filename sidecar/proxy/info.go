@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/resp"
 	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
@@ -97,7 +98,7 @@ func (s *surveyor) info(cl *client, c *command, cmd resp.Command) bool {
 func (s *surveyor) lastSave(cl *client, c *command, _ resp.Command) bool {
 	db := cl.db
 	return s.ask(cl, c, question{needs: needInfo, answer: func(dst []byte, r *report) []byte {
-		for _, f := range fleetinfo.Persistence(ofEach(r.holders(db), r.info)) {
+		for _, f := range fleetinfo.Persistence(each.Map(r.holders(db), r.info)) {
 			if at, err := strconv.ParseInt(f.Value, 10, 64); f.Name == "rdb_last_save_time" && err == nil {
 				return resp.AppendInt(dst, at)
 			}
@@ -117,10 +118,7 @@ func (cl *client) redisVersion() string {
 	if server := w.wholes.serverName(cl.db); server != "" && versionOf(server) != "" {
 		return versionOf(server)
 	}
-	var versions []string
-	for _, server := range w.surveyor.fleet() {
-		versions = append(versions, versionOf(server))
-	}
+	versions := each.Map(w.surveyor.fleet(), versionOf)
 	return cmp.Or(fleetinfo.LowestVersion(versions), redisVersion)
 }
 
@@ -149,9 +147,11 @@ func (t *infoText) fields(fields []fleetinfo.Field) {
 	}
 }
 
-func (t *infoText) fleet() []fleetinfo.Fields { return ofEach(t.report.fleet, t.report.info) }
+func (t *infoText) fleet() []fleetinfo.Fields { return each.Map(t.report.fleet, t.report.info) }
 
-func (t *infoText) holders() []fleetinfo.Fields { return ofEach(t.report.holders(t.db), t.report.info) }
+func (t *infoText) holders() []fleetinfo.Fields {
+	return each.Map(t.report.holders(t.db), t.report.info)
+}
 
 func (t *infoText) server() {
 	s, now := t.report.server, time.Now()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"ringside/internal/each"
 	"ringside/resp"
 	"ringside/sidecar/topology"
 )
@@ -53,10 +54,7 @@ func newOffer(k *knowledge, t *topology.Topology, servers []uint16) *offer {
 	}
 	slices.SortStableFunc(o.kinds, func(a, b serverKind) int { return len(a.table.commands) - len(b.table.commands) })
 	o.listed = sync.OnceValue(func() *serverTable {
-		var lists [][]resp.CommandInfo
-		for _, kind := range o.kinds {
-			lists = append(lists, kind.table.commands)
-		}
+		lists := each.Map(o.kinds, func(kind serverKind) []resp.CommandInfo { return kind.table.commands })
 		return newServerTable(commonCommands(resp.Commands(), lists))
 	})
 	return o

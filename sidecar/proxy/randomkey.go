@@ -3,6 +3,7 @@ package proxy
 import (
 	"math/rand/v2"
 
+	"ringside/internal/each"
 	"ringside/resp"
 )
 
@@ -67,10 +68,7 @@ func (k *randomKeyTask) ask(w *worker, server int, part int32, args ...string) {
 		return
 	}
 	k.waiting++
-	words := make([][]byte, len(args))
-	for i, a := range args {
-		words[i] = []byte(a)
-	}
+	words := each.Map(args, func(a string) []byte { return []byte(a) })
 	u.sendCommand(k.r, part, words...)
 }
 

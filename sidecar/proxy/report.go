@@ -96,15 +96,6 @@ func (r *report) settings(server string) fleetinfo.Fields {
 	return fleetinfo.SettingsIn(r.info(server))
 }
 
-// ofEach returns what one of the methods above says of each server.
-func ofEach(servers []string, fields func(server string) fleetinfo.Fields) []fleetinfo.Fields {
-	all := make([]fleetinfo.Fields, len(servers))
-	for i, server := range servers {
-		all[i] = fields(server)
-	}
-	return all
-}
-
 // holders returns the servers whose policy, persistence and settings concern a client of that database.
 func (r *report) holders(db int) []string {
 	if db == noDatabase {

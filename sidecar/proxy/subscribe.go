@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/resp"
 )
 
@@ -258,11 +259,7 @@ func (s *subscriptions) named(sc scope, args [][]byte) []string {
 	if len(args) == 0 {
 		return slices.Sorted(maps.Keys(s.topics[sc]))
 	}
-	names := make([]string, len(args))
-	for i, arg := range args {
-		names[i] = string(arg)
-	}
-	return names
+	return each.Map(args, func(arg []byte) string { return string(arg) })
 }
 
 // appendSubscription appends the reply about one name; nil: about none.

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/resp"
 	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
@@ -70,10 +71,7 @@ func (v *survey) poll(server string, n needs) {
 		send(pollSettings, append([]string{"CONFIG", "GET"}, fleetinfo.SettingNames()...)...)
 	}
 	if n&needKeys != 0 {
-		var shards []string
-		for _, s := range u.worker.routes.topology.Shards {
-			shards = append(shards, s.Name)
-		}
+		shards := each.Map(u.worker.routes.topology.Shards, func(s topology.Shard) string { return s.Name })
 		send(pollMarkers, append([]string{"EXISTS"}, cache.Markers(shards)...)...)
 		send(pollOwnKeys, "SCAN", "0", "MATCH", cache.Prefix+"*", "COUNT", smallDatabase)
 		p.ledgers, p.answer.copies = v.surveyor.ledgersOn(server), map[topology.Handover]int64{}

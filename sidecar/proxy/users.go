@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/resp"
 )
 
@@ -31,11 +32,7 @@ func (c *Config) users() []User {
 }
 
 func (c *Config) user(name string) (User, bool) {
-	all := c.users()
-	if i := slices.IndexFunc(all, func(u User) bool { return u.Name == name }); i >= 0 {
-		return all[i], true
-	}
-	return User{}, false
+	return each.Find(c.users(), func(u User) bool { return u.Name == name })
 }
 
 func (c *Config) validateUsers() error {
@@ -129,10 +126,7 @@ func (cl *client) noPermission(name string) resp.Refusal {
 func aclWhoAmI(cl *client, _ resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, cl.user) }
 
 func aclUsers(cl *client, _ resp.Command, dst []byte) []byte {
-	var names []string
-	for _, u := range cl.worker.server.live().users() {
-		names = append(names, u.Name)
-	}
+	names := each.Map(cl.worker.server.live().users(), func(u User) string { return u.Name })
 	slices.Sort(names)
 	return appendBulks(resp.AppendArray(dst, len(names)), names)
 }

@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"ringside/ring"
 	"ringside/shard"
 )
@@ -29,12 +31,7 @@ type Copies struct {
 
 // Cleaned reports whether writers clean c. A reader may fill c only if they do.
 func (c *Copies) Cleaned(copy Copy) bool {
-	for _, each := range c.Clean[:c.Cleans] {
-		if each == copy {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(c.Clean[:c.Cleans], copy)
 }
 
 // Moves returns the copies between which the row's entry is taken over while its writers clean both: from the former one to the present one. ok is false

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -198,10 +199,7 @@ func (t *Topology) mayMove(n int) error {
 
 // awayWithDatabases names all whole databases of a server, because the cure gives up all of them.
 func (t *Topology) awayWithDatabases(name string) error {
-	var numbers []string
-	for _, n := range t.DatabasesOn(name) {
-		numbers = append(numbers, strconv.Itoa(n))
-	}
+	numbers := each.Map(t.DatabasesOn(name), strconv.Itoa)
 	noun, object := "database", "the database"
 	if len(numbers) > 1 {
 		noun, object = "databases", "them"

@@ -3,8 +3,8 @@ package topology
 import (
 	"fmt"
 	"hash/fnv"
-	"slices"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -22,9 +22,7 @@ func (t *Topology) Ledger(h Handover) (name string, servers []string) {
 			continue
 		}
 		_, _ = plan.Write(append([]byte{byte(v >> 8), byte(v)}, to...)) // a hash does not fail
-		if !slices.Contains(servers, to) {
-			servers = append(servers, to)
-		}
+		servers = each.AppendNew(servers, to)
 	}
 	return fmt.Sprintf("%s%d:%s:%x", LedgerPrefix, h.Since, h.From, plan.Sum64()), servers
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -168,10 +169,7 @@ func (t *Topology) previewShards(p Proposal) (*Outlook, error) {
 		return nil, refuse("shard %s is the last one with a weight: no shard could own its rows", p.Name)
 	}
 	slices.SortFunc(nodes, func(a, b ring.Node) int { return strings.Compare(a.Name, b.Name) })
-	after := make([]string, len(nodes))
-	for i, n := range nodes {
-		after[i] = n.Name
-	}
+	after := each.Map(nodes, func(n ring.Node) string { return n.Name })
 	before, err := ring.Reindex(t.shardOf, names, after)
 	if err != nil {
 		return nil, fmt.Errorf("preview: %w", err)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -118,12 +119,7 @@ func RemoveShard(t *Topology, name string) (*Topology, error) {
 	if at < 0 {
 		return nil, &Refusal{Unknown: true, Reason: fmt.Sprintf("there is no shard %s", name)}
 	}
-	keys := 0
-	for _, o := range t.Overrides {
-		if o.Shard == name {
-			keys++
-		}
-	}
+	keys := each.Count(t.Overrides, func(o Override) bool { return o.Shard == name })
 	switch owned := len(t.Owned(name)); {
 	case t.Shards[at].Weight > 0:
 		return nil, refuse("shard %s has weight %d: give it weight 0, and move its rows to other shards first", name, t.Shards[at].Weight)

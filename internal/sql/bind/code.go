@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 )
 
@@ -298,11 +299,7 @@ type codeWalk struct {
 }
 
 func (w *codeWalk) add(did *conduct, needs []Code) {
-	for _, need := range needs {
-		if !slices.Contains(w.Needs, need) {
-			w.Needs = append(w.Needs, need)
-		}
-	}
+	w.Needs = each.AppendNew(w.Needs, needs...)
 	w.Dynamic, w.Defines, w.Effects = w.Dynamic || did.dynamic != "", w.Defines || did.defines, w.Effects|did.effects
 	w.Catches = w.Catches || did.catches
 	w.MayLock |= did.mayLock

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -15,10 +16,7 @@ func (o *Outliner) condition(tree *ast.Node) *condition {
 		if n.BoolExpr.Boolop == ast.BoolExprType_NOT_EXPR {
 			return nil
 		}
-		parts := make([]*condition, len(n.BoolExpr.Args))
-		for i, arg := range n.BoolExpr.Args {
-			parts[i] = o.condition(arg)
-		}
+		parts := each.Map(n.BoolExpr.Args, o.condition)
 		if n.BoolExpr.Boolop == ast.BoolExprType_AND_EXPR {
 			return allOf(parts)
 		}

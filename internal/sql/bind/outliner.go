@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -281,9 +282,5 @@ func (o *Outliner) merge(q *query, s *ast.MergeStmt) {
 }
 
 func targetNames(targets []*ast.Node) []string {
-	out := make([]string, len(targets))
-	for i, n := range targets {
-		out[i] = n.GetResTarget().GetName()
-	}
-	return out
+	return each.Map(targets, func(n *ast.Node) string { return n.GetResTarget().GetName() })
 }

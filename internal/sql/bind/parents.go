@@ -3,6 +3,7 @@ package bind
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 )
 
@@ -30,11 +31,7 @@ func (s *Schema) ParentIn(relation *pgcatalog.Relation) string {
 		if row == nil || row.Kind != "v" {
 			continue
 		}
-		for _, used := range row.Uses.Relations {
-			if !slices.Contains(reached, used) {
-				reached = append(reached, used)
-			}
-		}
+		reached = each.AppendNew(reached, row.Uses.Relations...)
 	}
 	return ""
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -59,16 +60,16 @@ func (s *Schema) PoliciesFor(st *Names, locks bool, path []string) (all []Policy
 		onlyRead := !locks && !slices.Contains(st.Written, name)
 		for _, p := range r.policies {
 			if !onlyRead || !p.writesOnly {
-				all = addPolicies(all, p)
+				all = each.AppendNew(all, p)
 			}
 		}
 	}
 	for _, name := range st.Functions {
 		f, _ := s.function(path, name.Schema, name.Name)
-		all = addPolicies(all, f.policies...)
+		all = each.AppendNew(all, f.policies...)
 	}
 	for word := range wordsOf(st.Body) {
-		all = addPolicies(all, s.policiesByWord[word]...)
+		all = each.AppendNew(all, s.policiesByWord[word]...)
 	}
 	return all
 }
@@ -82,15 +83,6 @@ func (st *Names) Any(words []string) bool {
 	}
 	listed := func(name Name) bool { return slices.Contains(words, longestWord(name.Name)) }
 	return slices.ContainsFunc(st.Relations, listed) || slices.ContainsFunc(st.Functions, listed)
-}
-
-func addPolicies(to []Policy, more ...Policy) []Policy {
-	for _, p := range more {
-		if !slices.Contains(to, p) {
-			to = append(to, p)
-		}
-	}
-	return to
 }
 
 // markPolicies finds the policies that are not local, and notes each on all objects that lead to its table.
@@ -125,7 +117,7 @@ func (b *schemaBuilder) notePolicy(o *object, p Policy) {
 	}
 	*noted = append(*noted, p)
 	word := longestWord(o.name.Name)
-	b.schema.policiesByWord[word] = addPolicies(b.schema.policiesByWord[word], p)
+	b.schema.policiesByWord[word] = each.AppendNew(b.schema.policiesByWord[word], p)
 	for _, user := range slices.Concat(o.users, b.mentions[word]) {
 		through := p
 		// A view reads tables as its owner, but calls functions and security_invoker views as the current role.

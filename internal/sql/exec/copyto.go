@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/plan/copying"
 	"ringside/internal/sql/sqlerr"
@@ -27,10 +28,7 @@ func (x *Execution) copyTo(st *copying.Statement, columns []string) error {
 	if err != nil {
 		return err
 	}
-	names := make([]string, len(described))
-	for i, c := range described {
-		names[i] = string(c.Name)
-	}
+	names := each.Map(described, func(c wire.Column) string { return string(c.Name) })
 	out, err := st.Output(names)
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/wire"
@@ -70,10 +71,7 @@ func (m *merger) byOrder(order rowOrder) func() (wire.Message, error) {
 		row  wire.Message // nil: it has to be read
 		keys [][]byte
 	}
-	var heads []*head
-	for _, c := range m.sorted {
-		heads = append(heads, &head{from: c})
-	}
+	heads := each.Map(m.sorted, func(c *Cursor) *head { return &head{from: c} })
 	return func() (wire.Message, error) {
 		var least *head
 		for _, h := range heads {

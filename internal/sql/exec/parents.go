@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/wire"
@@ -68,10 +69,7 @@ func keysSQL(p scatter.Parent) string {
 }
 
 func (l *parentLocker) describeKeys() (err error) {
-	var queries []string
-	for _, p := range l.plan.Parents {
-		queries = append(queries, keysSQL(p))
-	}
+	queries := each.Map(l.plan.Parents, keysSQL)
 	l.stores = true // the keys must travel exactly
 	if l.keys, err = l.describe(queries, wire.Arguments{}); err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard/origin"
@@ -180,11 +181,7 @@ func (w *referenceWrite) replicate() error {
 		if err != nil {
 			return err
 		}
-		for _, session := range copies {
-			if !slices.Contains(staged, session) {
-				staged = append(staged, session)
-			}
-		}
+		staged = each.AppendNew(staged, copies...)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/sqlerr"
@@ -188,10 +189,7 @@ var textTypes = []uint32{19, 25, 1042, 1043}
 func (r *stagedRun) collect(first int, queries []string, parts []partColumns, a wire.Arguments) error {
 	sql := queries[0]
 	if len(queries) > 1 {
-		columns := make([]int, len(parts))
-		for i, part := range parts {
-			columns[i] = len(part.columns)
-		}
+		columns := each.Map(parts, func(part partColumns) int { return len(part.columns) })
 		sql, _ = unite(queries, columns, 0)
 	}
 	c := r.newCollector(parts)

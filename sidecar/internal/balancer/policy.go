@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
@@ -268,13 +269,8 @@ func (p *policy) withoutFull(f facts) layout {
 	return at
 }
 
-func weighted(shards []ring.Node) (n int) {
-	for _, s := range shards {
-		if s.Weight > 0 {
-			n++
-		}
-	}
-	return n
+func weighted(shards []ring.Node) int {
+	return each.Count(shards, func(s ring.Node) bool { return s.Weight > 0 })
 }
 
 // add takes the load of a round, in which these shards may have been overloaded.

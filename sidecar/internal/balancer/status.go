@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/shard/catalog"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/shardload"
@@ -123,10 +124,7 @@ type flow struct {
 }
 
 func flowsOf(parts []catalog.NewPart) string {
-	var flows []flow
-	for _, p := range parts {
-		flows = append(flows, flow{p.From, p.To, len(p.Vnodes)})
-	}
+	flows := each.Map(parts, func(p catalog.NewPart) flow { return flow{p.From, p.To, len(p.Vnodes)} })
 	return describeFlows(flows)
 }
 

@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/shard/origin"
+	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -84,13 +85,10 @@ func (s *Starter) clusterOfShards(
 ) (cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
-	stored := make([][]byte, len(s.Config.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range s.Config.Shards {
-		// A shard that is down is checked when it comes up.
-		wg.Go(func() { stored[i], _ = origin.ReadTopology(ctx, string(sh.DSN)) })
-	}
-	wg.Wait()
+	stored := each.ParallelMap(s.Config.Shards, func(sh config.Shard) []byte {
+		body, _ := origin.ReadTopology(ctx, string(sh.DSN)) // a shard that is down is checked when it comes up
+		return body
+	})
 	cl := cluster{Identity: topology.Identity{Format: topology.NewestFormat, ID: topology.NewID()}}
 	for i, encoded := range stored {
 		switch theirs, err := topology.Identify(encoded); {

@@ -13,6 +13,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/durability"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
@@ -100,16 +101,12 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 // locateAll returns the servers of the configuration, in its order, each as locate finds it.
 func (s *Starter) locateAll(ctx context.Context) []topology.Cache {
 	caches := make([]topology.Cache, len(s.Config.Caches))
-	var wg sync.WaitGroup
-	for i, listed := range s.Config.Caches {
-		wg.Go(func() {
-			var err error
-			if caches[i], err = s.locate(ctx, listed); err != nil {
-				s.Log.Warn("a cache server has no address yet; it will be used when it has", "server", listed.Name, "error", err)
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(s.Config.Caches, func(i int, listed config.Cache) {
+		var err error
+		if caches[i], err = s.locate(ctx, listed); err != nil {
+			s.Log.Warn("a cache server has no address yet; it will be used when it has", "server", listed.Name, "error", err)
+		}
+	})
 	return caches
 }
 
@@ -178,24 +175,20 @@ func (s *Starter) undecided(ctx context.Context, caches []topology.Cache) (*topo
 func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[string]handover.Sight {
 	var mu sync.Mutex // guards surveys
 	surveys := map[string]handover.Sight{}
-	var wg sync.WaitGroup
-	for _, c := range caches {
+	each.Parallel(caches, func(_ int, c topology.Cache) {
 		if c.Addr == topology.UnknownAddr(c.Name) {
-			continue
+			return
 		}
-		wg.Go(func() {
-			firstReply := max(feed.Timeout, 4*s.Config.Limits.ConnectTimeout)
-			survey, err := s.Handover.Survey(ctx, s.ServerConfig(c), firstReply, surveyTimeout)
-			if err != nil {
-				s.Log.Warn("a cache server does not answer; it will be used when it does", "server", c.Name, "error", err)
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			surveys[c.Name] = survey
-		})
-	}
-	wg.Wait()
+		firstReply := max(feed.Timeout, 4*s.Config.Limits.ConnectTimeout)
+		survey, err := s.Handover.Survey(ctx, s.ServerConfig(c), firstReply, surveyTimeout)
+		if err != nil {
+			s.Log.Warn("a cache server does not answer; it will be used when it does", "server", c.Name, "error", err)
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		surveys[c.Name] = survey
+	})
 	return surveys
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"ringside/internal/deployment"
+	"ringside/internal/each"
+	"ringside/sidecar/config"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -56,36 +58,28 @@ func (s *Starter) readCopies(ctx context.Context) []shardCopy {
 	defer cancel()
 	copies := make([]shardCopy, len(s.Config.Shards))
 	enough := sync.OnceFunc(func() { time.AfterFunc(otherShardsWait, cancel) })
-	var wg sync.WaitGroup
-	for i, sh := range s.Config.Shards {
-		wg.Go(func() {
-			db, err := deployment.IdentifyShard(ctx, string(sh.DSN), max(feed.Timeout, s.Config.Limits.ShardConnectTimeout))
-			if err != nil {
-				s.Log.Warn("a shard gives no topology", "shard", sh.Name, "error", err)
-				return
-			}
-			if copies[i] = (shardCopy{sh.Name, db}); db.Current {
-				enough()
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(s.Config.Shards, func(i int, sh config.Shard) {
+		db, err := deployment.IdentifyShard(ctx, string(sh.DSN), max(feed.Timeout, s.Config.Limits.ShardConnectTimeout))
+		if err != nil {
+			s.Log.Warn("a shard gives no topology", "shard", sh.Name, "error", err)
+			return
+		}
+		if copies[i] = (shardCopy{sh.Name, db}); db.Current {
+			enough()
+		}
+	})
 	return copies
 }
 
 // readMarkers returns the markers of the configuration's cache servers; the zero value for one that does not answer.
 func (s *Starter) readMarkers(ctx context.Context) []topology.Marker {
 	markers := make([]topology.Marker, len(s.Config.Caches))
-	var wg sync.WaitGroup
-	for i, listed := range s.Config.Caches {
-		wg.Go(func() {
-			if c, err := s.locate(ctx, listed); err == nil {
-				survey, _ := s.Handover.Survey(ctx, s.ServerConfig(c), feed.Timeout, feed.Timeout)
-				markers[i] = survey.Marker
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(s.Config.Caches, func(i int, listed config.Cache) {
+		if c, err := s.locate(ctx, listed); err == nil {
+			survey, _ := s.Handover.Survey(ctx, s.ServerConfig(c), feed.Timeout, feed.Timeout)
+			markers[i] = survey.Marker
+		}
+	})
 	return markers
 }
 

@@ -3,8 +3,8 @@ package bootstrap
 import (
 	"context"
 	"slices"
-	"sync"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -18,15 +18,11 @@ func (s *Starter) served(ctx context.Context, t *topology.Topology, ks *keyspace
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
 	answers := make([]origin.Served, len(t.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range t.Shards {
-		wg.Go(func() {
-			if answers[i] = s.Fleet.Served(ctx, sh.Name, ks); answers[i] == origin.WasServed {
-				cancel()
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(t.Shards, func(i int, sh topology.Shard) {
+		if answers[i] = s.Fleet.Served(ctx, sh.Name, ks); answers[i] == origin.WasServed {
+			cancel()
+		}
+	})
 	return slices.Max(answers)
 }
 
@@ -41,18 +37,14 @@ func (s *Starter) mayHaveServed(ctx context.Context, t *topology.Topology, ks *k
 func (s *Starter) recordServed(ctx context.Context, t *topology.Topology, keyspaces []*keyspace.Keyspace) {
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, sh := range t.Shards {
+	each.Parallel(t.Shards, func(_ int, sh topology.Shard) {
 		if s.Fleet.Down(sh.Name) != nil || !s.Fleet.Installed(sh.Name) {
-			continue
+			return
 		}
-		wg.Go(func() {
-			if err := s.Fleet.RecordServed(ctx, sh.Name, keyspaces); err != nil {
-				s.Log.Warn("the keyspaces cannot be recorded", "shard", sh.Name, "error", err)
-			}
-		})
-	}
-	wg.Wait()
+		if err := s.Fleet.RecordServed(ctx, sh.Name, keyspaces); err != nil {
+			s.Log.Warn("the keyspaces cannot be recorded", "shard", sh.Name, "error", err)
+		}
+	})
 }
 
 // RefreshProblems lists the problems of keyspaces that a reload has just added, before any client uses them.

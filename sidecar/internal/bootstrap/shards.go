@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -30,12 +30,7 @@ const (
 // unless it is that of a keyspace which the cluster has served.
 func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	defer s.leaveTurn()
-	errs := make([]error, len(t.Shards))
-	var wg sync.WaitGroup
-	for i := range t.Shards {
-		wg.Go(func() { errs[i] = s.setUpShard(ctx, t, t.Shards[i].Name) })
-	}
-	wg.Wait()
+	errs := each.ParallelMap(t.Shards, func(sh topology.Shard) error { return s.setUpShard(ctx, t, sh.Name) })
 	if err := config.Join(errs...); err != nil {
 		return err
 	}

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
@@ -171,11 +171,9 @@ func (s *Starter) markServers(ctx context.Context, t *topology.Topology) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, feed.Timeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, c := range t.Caches {
+	each.Parallel(t.Caches, func(_ int, c topology.Cache) {
 		if c.RunID != "" && c.State != topology.Down {
-			wg.Go(func() { _ = s.Handover.Mark(ctx, c.Name) })
+			_ = s.Handover.Mark(ctx, c.Name)
 		}
-	}
-	wg.Wait()
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 	"ringside/sidecar/topology"
 )
@@ -61,23 +62,19 @@ func (s Surveyor) Elsewhere(ctx context.Context, t *topology.Topology) map[int]s
 func (s Surveyor) Ask(ctx context.Context, servers []cache.ServerConfig) Survey {
 	var mu sync.Mutex // guards survey
 	survey := Survey{}
-	var wg sync.WaitGroup
-	for _, config := range servers {
-		wg.Go(func() {
-			client := s.Servers.Open(config, surveyTimeout)
-			defer client.Close()
-			conn := client.Conn()
-			defer conn.Close()
-			server, err := ask(ctx, conn)
-			if err != nil {
-				server = Server{Err: err}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			survey[config.Name] = server
-		})
-	}
-	wg.Wait()
+	each.Parallel(servers, func(_ int, config cache.ServerConfig) {
+		client := s.Servers.Open(config, surveyTimeout)
+		defer client.Close()
+		conn := client.Conn()
+		defer conn.Close()
+		server, err := ask(ctx, conn)
+		if err != nil {
+			server = Server{Err: err}
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		survey[config.Name] = server
+	})
 	return survey
 }
 

@@ -1,5 +1,7 @@
 package fleetinfo
 
+import "ringside/internal/each"
+
 // settings are all that CONFIG GET may pass on. Former names are listed too, since libraries still ask by them.
 var settings = []listed{
 	{"maxmemory", sumOfLimits},
@@ -65,11 +67,7 @@ var settings = []listed{
 
 // SettingNames returns the names of the settings that may be passed on.
 func SettingNames() []string {
-	names := make([]string, len(settings))
-	for i, s := range settings {
-		names[i] = s.name
-	}
-	return names
+	return each.Map(settings, func(s listed) string { return s.name })
 }
 
 // Settings combines the answers to CONFIG GET of the servers that have a client's keys.

@@ -2,6 +2,7 @@ package keycopy
 
 import (
 	"context"
+	"slices"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -70,10 +71,5 @@ func (s *source) send(ctx context.Context, cmds ...redis.Cmder) (kind string, er
 
 // refusedWith reports whether err is a server's error reply that begins with one of prefixes, "ERR " aside.
 func refusedWith(err error, prefixes ...string) bool {
-	for _, prefix := range prefixes {
-		if redis.HasErrorPrefix(err, prefix) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return redis.HasErrorPrefix(err, prefix) })
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/databases"
@@ -136,10 +137,7 @@ func (c *Caches) surveyDeparture(ctx context.Context, name string) databases.Sur
 // awayWithDatabases refuses to drain or remove a server that has whole databases and did not answer the survey. It
 // names them all, because --lose-keys gives them all up. The topology may not show yet that the server is away.
 func awayWithDatabases(survey databases.Survey, t *topology.Topology, name string) error {
-	var held []string
-	for _, n := range t.DatabasesOn(name) {
-		held = append(held, fmt.Sprint("database ", n))
-	}
+	held := each.Map(t.DatabasesOn(name), func(n int) string { return fmt.Sprint("database ", n) })
 	if survey[name].Err == nil || len(held) == 0 {
 		return nil
 	}

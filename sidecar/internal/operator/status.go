@@ -7,10 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/membership"
+	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/peers"
+	"ringside/sidecar/topology"
 )
 
 const (
@@ -159,20 +162,16 @@ func (o *Overseer) inspectSessions() (f findings) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*feed.Timeout)
 	defer cancel()
 	var mu sync.Mutex // guards f
-	var asking sync.WaitGroup
-	for _, pool := range o.reporter.Fleet.Pools() {
+	each.Parallel(o.reporter.Fleet.Pools(), func(_ int, pool origin.PoolStats) {
 		if !pool.DownSince.IsZero() {
-			continue
+			return
 		}
-		asking.Go(func() {
-			if err := o.reporter.Fleet.RefusesSessions(ctx, pool.Name, answerWithin); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				f.add(closedShardProblem(pool.Name, err))
-			}
-		})
-	}
-	asking.Wait()
+		if err := o.reporter.Fleet.RefusesSessions(ctx, pool.Name, answerWithin); err != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			f.add(closedShardProblem(pool.Name, err))
+		}
+	})
 	return f
 }
 
@@ -203,19 +202,15 @@ func (o *Overseer) refreshTables() (done struct{}) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	for i, sh := range t.Shards {
+	each.Parallel(t.Shards, func(i int, sh topology.Shard) {
 		if !slices.Contains(t.ShardTable(), uint16(i)) {
-			continue
+			return
 		}
-		asking.Go(func() {
-			for _, table := range tables {
-				if _, err := r.Fleet.Columns(ctx, sh.Name, table); err != nil {
-					return
-				}
+		for _, table := range tables {
+			if _, err := r.Fleet.Columns(ctx, sh.Name, table); err != nil {
+				return
 			}
-		})
-	}
-	asking.Wait()
+		}
+	})
 	return done
 }

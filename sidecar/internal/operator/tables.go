@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
@@ -100,15 +100,11 @@ func (s *Shards) listTables(ctx context.Context) (admin.TableList, error) {
 	t := s.topology.Current() // before the shards are asked, so that a change that has ended there is complete
 	lists, errs := make([]map[string]mover.ListedTable, len(t.Shards)), make([]error, len(t.Shards))
 	missing := make([]missingCopies, len(t.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range t.Shards {
-		wg.Go(func() {
-			lists[i], errs[i] = s.mover.ListTables(ctx, sh.Name)
-			lacking, err := s.mover.MissingCopies(ctx, sh.Name)
-			missing[i] = missingCopies{sh.Name, lacking, err}
-		})
-	}
-	wg.Wait()
+	each.Parallel(t.Shards, func(i int, sh topology.Shard) {
+		lists[i], errs[i] = s.mover.ListTables(ctx, sh.Name)
+		lacking, err := s.mover.MissingCopies(ctx, sh.Name)
+		missing[i] = missingCopies{sh.Name, lacking, err}
+	})
 	home := t.ShardIndex(t.Home())
 	records := map[string]topology.Table{}
 	for name, listed := range lists[home] {

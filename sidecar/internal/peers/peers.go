@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/each"
 	"ringside/membership"
 	"ringside/shard"
 	"ringside/shard/origin"
@@ -89,26 +90,16 @@ func hintOf(t *topology.Topology) membership.Hint {
 
 // Sidecars returns the number of live sidecars, this one included.
 func (p *Peers) Sidecars() int {
-	n := 0
-	for _, m := range p.Members() {
-		if m.State == membership.Alive {
-			n++
-		}
-	}
-	return n
+	return each.Count(p.Members(), func(m membership.Member) bool { return m.State == membership.Alive })
 }
 
 // Rank returns this sidecar's position, from 0, among the live ones in the order of their names.
 func (p *Peers) Rank() int {
 	all := p.Members()
 	self := slices.IndexFunc(all, func(m membership.Member) bool { return m.Self })
-	rank := 0
-	for _, m := range all {
-		if self >= 0 && m.State == membership.Alive && m.Name < all[self].Name {
-			rank++
-		}
-	}
-	return rank
+	return each.Count(all, func(m membership.Member) bool {
+		return self >= 0 && m.State == membership.Alive && m.Name < all[self].Name
+	})
 }
 
 // Agreed reports whether all live sidecars have the same topology as this one.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
@@ -183,28 +184,24 @@ func (r *CacheReconciler) admitAll(
 	defer cancel()
 	var mu sync.Mutex // guards ready and p
 	ready := map[string]topology.Process{}
-	var wg sync.WaitGroup
-	for _, name := range names {
-		wg.Go(func() {
-			process, err := r.Handover.Admit(ctx, name, t.Epoch, handover.NoOrder)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil:
-				if ready[name] = process; len(t.Shards) == 0 {
-					process.ReplID = "" // only copies of rows depend on it
-					ready[name] = process
-				}
-			case handover.IsLasting(err):
-				r.reject(p, name, process.RunID, err)
-			case r.Topology.Current() == t:
-				p.retry = retryAfter
-				r.met.failed.Inc()
-				r.Log.Warn("a cache server cannot be made ready", "server", name, "error", err)
+	each.Parallel(names, func(_ int, name string) {
+		process, err := r.Handover.Admit(ctx, name, t.Epoch, handover.NoOrder)
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case err == nil:
+			if ready[name] = process; len(t.Shards) == 0 {
+				process.ReplID = "" // only copies of rows depend on it
+				ready[name] = process
 			}
-		})
-	}
-	wg.Wait()
+		case handover.IsLasting(err):
+			r.reject(p, name, process.RunID, err)
+		case r.Topology.Current() == t:
+			p.retry = retryAfter
+			r.met.failed.Inc()
+			r.Log.Warn("a cache server cannot be made ready", "server", name, "error", err)
+		}
+	})
 	return ready
 }
 

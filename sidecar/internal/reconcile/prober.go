@@ -5,13 +5,13 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
@@ -188,29 +188,25 @@ func (p *Prober) stillFailing(ctx context.Context, t *topology.Topology, names [
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	failing, gone := make([]bool, len(names)), make([]bool, len(names))
-	var wg sync.WaitGroup
-	for i, name := range names {
-		wg.Go(func() {
-			w := p.Watch(name)
-			defer w.Close()
-			began := time.Now()
-			stalls := wait.StartStallMeter(began)
-			health, err := w.Look(ctx)
-			timing := wait.Probe{Due: due, Began: began, Stalled: stalls.Stop(), Ended: time.Now(), Timeout: timeout}
-			if outOfDescriptors(err) {
-				return
-			}
-			c := &t.Caches[t.CacheIndex(name)]
-			replaced := err == nil && health.RunID != c.RunID &&
-				(c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || statuses[name].displaced(t, c))
-			failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
-			answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
-			conclusive := err == nil || isGone(err) || timing.Punctual() // a late timeout may be this sidecar's own pause
-			confirmed := statuses[name].gone(t, c) && !answers && conclusive && !isOwnFault(err)
-			gone[i] = replaced || confirmed
-		})
-	}
-	wg.Wait()
+	each.Parallel(names, func(i int, name string) {
+		w := p.Watch(name)
+		defer w.Close()
+		began := time.Now()
+		stalls := wait.StartStallMeter(began)
+		health, err := w.Look(ctx)
+		timing := wait.Probe{Due: due, Began: began, Stalled: stalls.Stop(), Ended: time.Now(), Timeout: timeout}
+		if outOfDescriptors(err) {
+			return
+		}
+		c := &t.Caches[t.CacheIndex(name)]
+		replaced := err == nil && health.RunID != c.RunID &&
+			(c.State == topology.Draining && !t.InUse(c) || Aliased(t, c, health.RunID) || statuses[name].displaced(t, c))
+		failing[i] = replaced || faultOf(health, err, len(t.Shards) > 0) != ""
+		answers := err == nil && health.Refuses != "READONLY" || cache.Answered(err)
+		conclusive := err == nil || isGone(err) || timing.Punctual() // a late timeout may be this sidecar's own pause
+		confirmed := statuses[name].gone(t, c) && !answers && conclusive && !isOwnFault(err)
+		gone[i] = replaced || confirmed
+	})
 	for i, name := range names {
 		if failing[i] {
 			still = append(still, name)

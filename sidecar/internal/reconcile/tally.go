@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/membership"
 )
 
@@ -100,11 +101,5 @@ func (v *Tally) votedDown(self string, servers []string) (names []string, rank i
 
 // withoutMajority returns those of the servers whose votes are no majority of the given number of sidecars.
 func (v *Tally) withoutMajority(servers []string, sidecars int) []string {
-	var names []string
-	for _, name := range servers {
-		if 2*len(v.Against[name]) <= sidecars {
-			names = append(names, name)
-		}
-	}
-	return names
+	return each.Filter(servers, func(name string) bool { return 2*len(v.Against[name]) <= sidecars })
 }

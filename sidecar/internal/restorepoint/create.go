@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"sync"
 	"time"
+
+	"ringside/internal/each"
 )
 
 const (
@@ -104,15 +105,11 @@ type sessions []*session
 // each calls do for all sessions at once, and returns their errors in one line, each with its database's name.
 func (all sessions) each(do func(*session) error) error {
 	errs := make([]error, len(all))
-	var wg sync.WaitGroup
-	for i, s := range all {
-		wg.Go(func() {
-			if err := do(s); err != nil {
-				errs[i] = fmt.Errorf("%v: %w", s, err)
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(all, func(i int, s *session) {
+		if err := do(s); err != nil {
+			errs[i] = fmt.Errorf("%v: %w", s, err)
+		}
+	})
 	var joined error
 	for _, err := range errs {
 		if joined != nil && err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
@@ -203,11 +204,7 @@ func (o *Outbox) shards() []string {
 	if t == nil {
 		return nil
 	}
-	names := make([]string, len(t.Shards))
-	for i := range t.Shards {
-		names[i] = t.Shards[i].Name
-	}
-	return names
+	return each.Map(t.Shards, func(s topology.Shard) string { return s.Name })
 }
 
 // begin claims a shard's outbox for one batch. It reports false if a batch is running here or the next one is not due.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
@@ -243,10 +244,7 @@ func (b *branch) clean(ctx context.Context, unfinished error) (result error) {
 // invalidateRest invalidates what no poison has covered, and lets the decision go. A flush outlives this sidecar once
 // it is begun, so the decision need not stay while readers catch up with it.
 func (x *twoPhase) invalidateRest(ctx context.Context, before *topology.Topology) error {
-	left := make([]sqlChanges, len(x.branches))
-	for i, b := range x.branches {
-		left[i] = b.unpoisoned()
-	}
+	left := each.Map(x.branches, (*branch).unpoisoned)
 	if !slices.ContainsFunc(left, func(c sqlChanges) bool { return len(c.keys)+len(c.whole) > 0 }) {
 		x.cfg.Resolver.forget(x.completed())
 		return nil

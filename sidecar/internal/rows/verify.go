@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
@@ -167,10 +168,7 @@ func (v *Verifier) entries(ctx context.Context, samples []*sample) ([][]byte, []
 		groups[process{p.server, p.runID}] = append(groups[process{p.server, p.runID}], i)
 	}
 	for at, members := range groups {
-		names := make([]string, len(members))
-		for m, i := range members {
-			names[m] = samples[i].name
-		}
+		names := each.Map(members, func(i int) string { return samples[i].name })
 		got, err := v.servers.Entries(ctx, at.server, at.runID, names)
 		for m, i := range members {
 			if err != nil {
@@ -195,10 +193,7 @@ func (v *Verifier) load(ctx context.Context, samples []*sample) {
 		groups[b] = append(groups[b], p)
 	}
 	for b, members := range groups {
-		keys := make([]keyspace.Key, len(members))
-		for i, p := range members {
-			keys[i] = p.key
-		}
+		keys := each.Map(members, func(p *sample) keyspace.Key { return p.key })
 		found, err := v.loadSpare(ctx, b.shard, b.ks, keys)
 		for i, p := range members {
 			if p.fault = err; err == nil {

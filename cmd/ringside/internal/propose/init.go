@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
 )
@@ -77,10 +78,7 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	if _, err := d.load(); err != nil {
 		return nil, err
 	}
-	warnings := make([]string, len(d.warnings))
-	for i, warning := range d.warnings {
-		warnings[i] = printable(warning)
-	}
+	warnings := each.Map(d.warnings, printable)
 	return &Proposal{
 		Text: d.render(), File: d.fileName(), Summary: d.summary(), Warnings: warnings, Steps: d.steps(),
 		Secret: getenv(tokenVariable) == "" || d.app() != nil && d.app().madePassword,
@@ -156,10 +154,7 @@ func (d *draft) digest() string {
 
 // addresses returns those of the cache servers, sorted.
 func (d *draft) addresses() []string {
-	addrs := make([]string, len(d.servers))
-	for i, s := range d.servers {
-		addrs[i] = s.Addr
-	}
+	addrs := each.Map(d.servers, func(s server) string { return s.Addr })
 	slices.Sort(addrs)
 	return addrs
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -108,10 +109,7 @@ func (d *draft) chooseDataDir(parent string) string {
 
 // addressesIn returns those of a topology's cache servers, sorted.
 func addressesIn(t *topology.Topology) []string {
-	addrs := make([]string, len(t.Caches))
-	for i, c := range t.Caches {
-		addrs[i] = c.Addr
-	}
+	addrs := each.Map(t.Caches, func(c topology.Cache) string { return c.Addr })
 	slices.Sort(addrs)
 	return addrs
 }

@@ -12,6 +12,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/internal/sentinel"
 	"ringside/sidecar/config"
 )
@@ -146,10 +147,7 @@ func (d *draft) newWatchers(dep *deployment.Deployment, s *server, group sentine
 
 // render writes the lines that stand in the place of addr. remark ends the first one.
 func (w watchers) render(p *page, remark string) {
-	addrs := make([]string, len(w.Addrs))
-	for i, addr := range w.Addrs {
-		addrs[i] = quote(addr)
-	}
+	addrs := each.Map(w.Addrs, quote)
 	p.linef("    sentinel:%s", remark)
 	p.linef("      master: %s\n      addrs: [%s]", word(w.Master), strings.Join(addrs, ", "))
 	login{username: w.Username, variable: w.passwordVariable}.render(p, "      ")

@@ -7,10 +7,10 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
-	"sync"
 	"time"
 
 	"ringside/cmd/ringside/internal/adminclient"
+	"ringside/internal/each"
 	"ringside/sidecar/admin"
 )
 
@@ -47,16 +47,11 @@ func (c *collector) collect(ctx context.Context) (view, error) {
 		return view{}, err
 	}
 	targets := c.targets(members.Value.Members)
-	samples := make([]sample, len(targets))
-	var group sync.WaitGroup
-	for i, t := range targets {
-		group.Go(func() {
-			s := &samples[i]
-			s.name = t.name
-			s.metrics.now, s.hot, s.err = t.fetch(ctx)
-		})
-	}
-	group.Wait()
+	samples := each.ParallelMap(targets, func(t target) sample {
+		s := sample{name: t.name}
+		s.metrics.now, s.hot, s.err = t.fetch(ctx)
+		return s
+	})
 	for i, t := range targets {
 		s := &samples[i]
 		if s.err != nil {

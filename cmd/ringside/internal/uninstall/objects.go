@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
@@ -172,9 +173,5 @@ func ofKind(objects []object, kinds ...kind) []object {
 }
 
 func namesOf(objects []object) []string {
-	names := make([]string, len(objects))
-	for i, o := range objects {
-		names[i] = o.Name
-	}
-	return names
+	return each.Map(objects, func(o object) string { return o.Name })
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -111,10 +112,7 @@ func (s *Statement) withColumns(columns []string) (string, error) {
 
 // quoteList returns names as SQL, with commas between them.
 func quoteList(names []string) string {
-	quoted := make([]string, len(names))
-	for i, name := range names {
-		quoted[i] = syntax.Quote(name)
-	}
+	quoted := each.Map(names, func(name string) string { return syntax.Quote(name) })
 	return strings.Join(quoted, ", ")
 }
 

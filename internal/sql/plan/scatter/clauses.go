@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/each"
 )
 
 // This file reads the clauses of a SELECT.
@@ -22,11 +24,7 @@ func firstArm(q *ast.SelectStmt) *ast.SelectStmt {
 func outputs(q *ast.SelectStmt) []*ast.Node { return valuesOf(firstArm(q).TargetList) }
 
 func valuesOf(targets []*ast.Node) []*ast.Node {
-	values := make([]*ast.Node, len(targets))
-	for i, t := range targets {
-		values[i] = t.GetResTarget().Val
-	}
-	return values
+	return each.Map(targets, func(t *ast.Node) *ast.Node { return t.GetResTarget().Val })
 }
 
 // isOpen reports whether a normal query has columns of which not even the number is known.
@@ -44,11 +42,7 @@ func hasBounds(q *ast.SelectStmt) bool { return q.LimitCount != nil || q.LimitOf
 
 // sortKeys returns the items of ORDER BY.
 func sortKeys(q *ast.SelectStmt) []*ast.Node {
-	keys := make([]*ast.Node, len(q.SortClause))
-	for i, s := range q.SortClause {
-		keys[i] = s.GetSortBy().Node
-	}
-	return keys
+	return each.Map(q.SortClause, func(s *ast.Node) *ast.Node { return s.GetSortBy().Node })
 }
 
 // distinctOn returns the items of DISTINCT ON.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -144,9 +145,5 @@ func (fs *facts) tablesIn(root syntax.Message) (aliases []string) {
 
 // columnRefs returns references to some columns of a relation.
 func columnRefs(alias string, names []string) []*ast.Node {
-	refs := make([]*ast.Node, len(names))
-	for i, name := range names {
-		refs[i] = columnRef(alias, name)
-	}
-	return refs
+	return each.Map(names, func(name string) *ast.Node { return columnRef(alias, name) })
 }

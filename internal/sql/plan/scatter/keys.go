@@ -6,6 +6,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 )
 
@@ -103,11 +104,7 @@ func (ks keys) of(n *ast.Node) key {
 }
 
 func (ks keys) ofAll(exprs []*ast.Node) []key {
-	all := make([]key, len(exprs))
-	for i, n := range exprs {
-		all[i] = ks.of(n)
-	}
-	return all
+	return each.Map(exprs, ks.of)
 }
 
 // anchors are those of a relation that are free: tied neither to each other nor to a row outside of it.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
@@ -200,10 +201,7 @@ func (p *GenericPlan) String() string {
 		add("part %d on %s: %s", i+1, where, part.SQL)
 	}
 	if len(p.Order) > 0 {
-		keys := make([]string, len(p.Order))
-		for i, k := range p.Order {
-			keys[i] = k.String()
-		}
+		keys := each.Map(p.Order, SortKey.String)
 		add("merge by the last columns: %s", strings.Join(keys, ", "))
 	}
 	switch {

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"ringside/internal/each"
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/wire"
@@ -50,10 +51,7 @@ func (q *Client) DrawIn(home *Session, r ids.Request, values []int64) ([]int64, 
 	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
 	values, err := q.shared.source.CompleteBy(r, values, func(n int) ([]int64, error) {
 		rows, err := home.Fetch(nextValuesStatement, wire.Int4(r.Sequence), wire.Int4(uint32(n)))
-		drawn := make([]int64, len(rows))
-		for i, row := range rows {
-			drawn[i] = int64(binary.BigEndian.Uint64(row[0]))
-		}
+		drawn := each.Map(rows, func(row [][]byte) int64 { return int64(binary.BigEndian.Uint64(row[0])) })
 		if err == nil && len(drawn) > 0 {
 			q.task.Offload(func(ctx context.Context) { err = q.shared.source.MarkDrawn(ctx, r.Sequence, drawn[len(drawn)-1]) })
 		}

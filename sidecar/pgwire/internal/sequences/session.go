@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
@@ -90,11 +91,7 @@ func (q question) failed(s *Session) bool {
 func (v *sessionValues) include(d *bind.Draws) {
 	v.all = v.all || d.Any
 	for _, some := range [][]uint32{d.Sharded, d.Others} {
-		for _, sequence := range some {
-			if !slices.Contains(v.sequences, sequence) {
-				v.sequences = append(v.sequences, sequence)
-			}
-		}
+		v.sequences = each.AppendNew(v.sequences, some...)
 	}
 }
 
@@ -129,10 +126,7 @@ func (s *Session) ReadValues() bool {
 	if v.all {
 		v.read = ask(s, allLastValuesStatement)
 	} else {
-		oids := make([][]byte, len(v.sequences))
-		for i, sequence := range v.sequences {
-			oids[i] = wire.Int4(sequence)
-		}
+		oids := each.Map(v.sequences, wire.Int4)
 		v.read = ask(s, lastValuesStatement, wire.Array(wire.OIDOID, oids))
 	}
 	s.reading.until = s.Next()

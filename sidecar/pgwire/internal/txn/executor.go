@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
@@ -125,10 +126,7 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 }
 
 func (e executor) Yielding(on []exec.Session, run func() error) error {
-	sessions := make([]*Session, len(on))
-	for i, s := range on {
-		sessions[i] = s.(*Session)
-	}
+	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	return e.tx.c.runYielding(sessions, nil, run)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/sqlerr"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/deadlock"
@@ -165,10 +166,7 @@ func (s *stall) suspect(now time.Time) time.Duration {
 }
 
 func errDeadlock(cycle *deadlock.Cycle) *pgconn.PgError {
-	shards := make([]string, len(cycle.Waits))
-	for i, w := range cycle.Waits {
-		shards[i] = w.Waiter.Shard
-	}
+	shards := each.Map(cycle.Waits, func(w deadlock.Wait) string { return w.Waiter.Shard })
 	err := sqlerr.Refuse(sqlerr.Deadlock, "Repeat the transaction, and take locks in one order.", "deadlock detected")
 	err.Detail = fmt.Sprintf("This transaction waits on %s for this one.",
 		strings.Join(shards, " for another, which waits on "))

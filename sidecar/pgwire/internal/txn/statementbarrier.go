@@ -3,6 +3,7 @@ package txn
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/sql/exec"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -22,10 +23,7 @@ func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	if err := needsFormat3(tx.m.topology()); err != nil {
 		return nil, err
 	}
-	sessions := make([]*Session, len(on))
-	for i, s := range on {
-		sessions[i] = s.(*Session)
-	}
+	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	// No shard may close its barrier while another is busy with what was sent before. That may wait for a prepared
 	// branch, or, as the home shard's Bind, for a migration whose commit needs the barrier. Once the Bind has its locks,
 	// no migration holds those tables on another shard, unless it is committing.

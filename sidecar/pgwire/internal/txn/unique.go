@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -174,11 +175,7 @@ func (w *UniqueWatch) armedOf(s *Session) *armedSession {
 }
 
 func (w *UniqueWatch) sessions() []*Session {
-	sessions := make([]*Session, len(w.armed))
-	for i, a := range w.armed {
-		sessions[i] = a.Session
-	}
-	return sessions
+	return each.Map(w.armed, func(a armedSession) *Session { return a.Session })
 }
 
 // sendTake follows the statement in a session. w may be nil.

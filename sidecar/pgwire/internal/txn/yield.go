@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/movepause"
 	"ringside/internal/sql/sqlerr"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -53,10 +54,7 @@ type yielder struct {
 func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
 	y := &yielder{c: c, sessions: sessions, locks: locks, planned: len(locks)}
 	defer y.endPause()
-	replayed := make([]int, len(sessions))
-	for i, s := range sessions {
-		replayed[i] = s.replayed
-	}
+	replayed := each.Map(sessions, func(s *Session) int { return s.replayed })
 	if err := y.onAll(yieldSavepointSQL); err != nil {
 		return err
 	}
