@@ -7,6 +7,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/panics"
+	"ringside/internal/wait"
 )
 
 // A flight brings the row of one ref for all callers of this process that want it. It runs on its own context: a caller that goes
@@ -47,11 +48,11 @@ type flight struct {
 	discarded bool
 
 	// While it waits for the end of a lease:
-	listening bool            // it will be told
-	channel   string          // on which
-	ends      time.Time       // when the lease expires
-	signal    chan<- struct{} // capacity 1: how the goroutine that flies it is told to look
-	told      atomic.Bool     // it has been; set by the listener
+	listening bool         // it will be told
+	channel   string       // on which
+	ends      time.Time    // when the lease expires
+	signal    wait.Trigger // how the goroutine that flies it is told to look
+	told      atomic.Bool  // it has been; set by the listener
 }
 
 type waiter struct {

@@ -220,10 +220,7 @@ func (l *listener) confirmed(channel string) {
 func (t *topic) wake() {
 	for _, f := range t.waiters {
 		f.told.Store(true)
-		select {
-		case f.signal <- struct{}{}:
-		default:
-		}
+		f.signal.Wake()
 	}
 }
 

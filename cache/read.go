@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // call is one ReadEach. Its results are written by the flights that its items joined.
@@ -11,7 +13,7 @@ type call struct {
 	items  []Item
 	load   LoadFunc
 	since  time.Time
-	signal chan struct{} // capacity 1: there is something in there
+	signal wait.Trigger // there is something in there
 
 	// guarded by Cache.mu; results until the index is there
 	results []Result // Err is errPending until there is a result
@@ -38,7 +40,7 @@ func (c *Cache) ReadEach(ctx context.Context, items []Item, load LoadFunc, got f
 	}
 	indexes := make([]int, 2*len(items))
 	cl := &call{
-		items: items, load: load, since: time.Now(), signal: make(chan struct{}, 1),
+		items: items, load: load, since: time.Now(), signal: wait.NewTrigger(),
 		results: make([]Result, len(items)), there: indexes[:0:len(items)],
 	}
 	for i := range cl.results {
@@ -87,10 +89,7 @@ func (cl *call) set(idx int, r Result) {
 
 // tell has the caller look at what is there.
 func (cl *call) tell() {
-	select {
-	case cl.signal <- struct{}{}:
-	default:
-	}
+	cl.signal.Wake()
 }
 
 // join puts each item on the flight of its ref, and starts one flight for all refs that have none. False: the cache is closed.

@@ -19,12 +19,12 @@ const (
 type waits struct {
 	until   time.Time // the end of their time
 	pause   time.Duration
-	signal  chan struct{} // capacity 1: some have been told
+	signal  wait.Trigger // some have been told
 	flights []*flight
 }
 
 func newWaits(until time.Time) *waits {
-	return &waits{until: until, pause: firstPause, signal: make(chan struct{}, 1)}
+	return &waits{until: until, pause: firstPause, signal: wait.NewTrigger()}
 }
 
 func (w *waits) over() bool { return !time.Now().Before(w.until) }

@@ -21,7 +21,7 @@ func (g *Gossip) SetCluster(id string, format uint8) {
 	meta.Cluster, meta.Format = id, format
 	clear(g.refusals) // they were made by the former meta
 	g.changed()
-	g.wake(g.announceNow)
+	g.announceNow.Wake()
 }
 
 // SetKeyspacesDigest changes Meta.Keyspaces of this sidecar; at most 16 bytes count. Members shows the change at once,
@@ -36,7 +36,7 @@ func (g *Gossip) SetKeyspacesDigest(digest string) {
 	}
 	meta.Keyspaces = digest
 	g.changed()
-	g.wake(g.announceNow)
+	g.announceNow.Wake()
 }
 
 // announce gives memberlist our meta whenever it has changed, until ctx ends.
@@ -60,6 +60,6 @@ func (g *Gossip) announce(ctx context.Context, ml *memberlist.Memberlist) error 
 		g.joinAnew = true
 		g.mu.Unlock()
 		// memberlist silently drops an update that one of its own refutations overtakes, so look again.
-		g.wake(g.announceNow)
+		g.announceNow.Wake()
 	}
 }

@@ -57,7 +57,7 @@ func (d delegate) NotifyMsg(b []byte) {
 		if g.box.put(p) {
 			g.met.dropped.WithLabelValues("mailbox_full").Inc()
 		}
-		g.wake(g.deliverNow)
+		g.deliverNow.Wake()
 	case kindRequest:
 		g.answer(m.records[0].Name, now)
 	case kindQuery:
@@ -182,7 +182,7 @@ func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 		return
 	}
 	g.rival = &rival{addr: netip.AddrPortFrom(addr.Unmap(), other.Port), meta: decodeMeta(other.Meta)}
-	g.wake(g.guardNow)
+	g.guardNow.Wake()
 }
 
 // NotifyMerge implements memberlist.MergeDelegate: the members that a peer listed in a join. The entry under our name

@@ -19,6 +19,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+
+	"ringside/internal/wait"
 )
 
 // ErrNameTaken is returned by Run when a live sidecar at another address has this one's name.
@@ -71,7 +73,7 @@ type Gossip struct {
 	lookup  func(ctx context.Context, host string) ([]netip.Addr, error)
 
 	// One waiting wake-up each is enough: whoever wakes looks at everything.
-	spreadNow, deliverNow, guardNow, announceNow chan struct{}
+	spreadNow, deliverNow, guardNow, announceNow wait.Trigger
 
 	sends sync.WaitGroup // goroutines that send over streams; none is added once stopped is set
 
@@ -120,8 +122,8 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 	g := &Gossip{
 		cfg: cfg, cb: cb, log: log.With("component", "gossip"), pace: defaultPace(cfg.RequestAfter),
 		ready:     make(chan struct{}),
-		spreadNow: make(chan struct{}, 1), deliverNow: make(chan struct{}, 1), guardNow: make(chan struct{}, 1),
-		announceNow: make(chan struct{}, 1),
+		spreadNow: wait.NewTrigger(), deliverNow: wait.NewTrigger(), guardNow: wait.NewTrigger(),
+		announceNow: wait.NewTrigger(),
 		network:     listenInner,
 		lookup:      lookupSeed,
 		queue:       queue{sent: map[string]int{}},
@@ -299,12 +301,12 @@ func (g *Gossip) learnt(name string, h hearing) {
 	}
 	if h.hint {
 		g.box.hints[name] = true
-		g.wake(g.deliverNow)
+		g.deliverNow.Wake()
 	}
 	if h.votes {
 		g.met.votesHeard.Inc()
 		g.box.votes = true
-		g.wake(g.deliverNow)
+		g.deliverNow.Wake()
 	}
 	if h.changed {
 		g.changed()
@@ -316,22 +318,15 @@ func (g *Gossip) pass(name string) {
 	g.queue.add(name)
 	g.fresh[name] = true
 	g.dirty = true
-	g.wake(g.spreadNow)
+	g.spreadNow.Wake()
 }
 
 // changed notes that the member list changed. Called with mu held, also from delegates.
 func (g *Gossip) changed() {
 	g.box.change = true
 	g.dirty = true
-	g.wake(g.deliverNow)
-	g.wake(g.spreadNow)
-}
-
-func (g *Gossip) wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	g.deliverNow.Wake()
+	g.spreadNow.Wake()
 }
 
 func (g *Gossip) dropped(err error) {

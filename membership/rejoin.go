@@ -42,10 +42,8 @@ func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 		if state.due(time.Now(), g.cfg.RejoinInterval) {
 			state = g.attempt(ctx, ml, state, alive, dead)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, tick) {
 			return nil
-		case <-tick.C:
 		}
 	}
 }

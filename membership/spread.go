@@ -91,7 +91,7 @@ func (g *Gossip) eager(fan int) packet {
 		for _, r := range taken {
 			delete(g.fresh, r.Name)
 		}
-		g.wake(g.spreadNow)
+		g.spreadNow.Wake()
 	}
 	but := "" // nobody needs to hear what he has said
 	if len(records) == 1 {

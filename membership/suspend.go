@@ -53,17 +53,13 @@ func (g *Gossip) review(ctx context.Context) error {
 	tick := wait.NewTicker(reviewEvery)
 	defer tick.Stop()
 	var warned time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for wait.Tick(ctx, tick) {
 		g.reviewMembers()
 		if time.Since(warned) >= logEvery && g.warnOfRefusals() {
 			warned = time.Now()
 		}
 	}
+	return nil
 }
 
 func (g *Gossip) reviewMembers() {

@@ -124,7 +124,7 @@ func (g *Gossip) SetVotes(names []string) {
 	}
 	g.met.votesCut.Add(float64(cut))
 	g.box.votes = true
-	g.wake(g.deliverNow)
+	g.deliverNow.Wake()
 	g.pass(g.cfg.Name)
 }
 

@@ -37,7 +37,7 @@ func (g Group) Watch(ctx context.Context, onNews func()) *Watch {
 	ctx, w.stop = context.WithCancel(ctx)
 	for i, addr := range g.Addrs {
 		w.answers[i].Sentinel = addr
-		events := make(chan struct{}, 1)
+		events := wait.NewTrigger()
 		w.running.Go(func() {
 			for ctx.Err() == nil {
 				w.poll(ctx, i, events)
@@ -103,16 +103,13 @@ func (w *Watch) record(i int, answer Answer) {
 // listen signals each event of a failover on one Sentinel, and the end of the subscription. An event only prompts a
 // poll, since it lacks the epoch. The leader of a failover publishes +switch-master only when all replicas follow,
 // which may be minutes after +promoted-slave.
-func (w *Watch) listen(ctx context.Context, addr string, events chan<- struct{}) {
+func (w *Watch) listen(ctx context.Context, addr string, events wait.Trigger) {
 	c := w.Group.open(ctx, addr)
 	defer c.close()
 	subscription := c.Subscribe(ctx, "+switch-master", "+promoted-slave")
 	defer subscription.Close()
 	for err := error(nil); err == nil; {
 		_, err = subscription.ReceiveTimeout(ctx, resubscribeAfter)
-		select {
-		case events <- struct{}{}:
-		default: // a poll is pending
-		}
+		events.Wake()
 	}
 }

@@ -39,3 +39,13 @@ func NewTicker(period time.Duration) *time.Ticker {
 	}
 	return ticker
 }
+
+// Tick waits for the ticker's next tick. It returns false if ctx ends first.
+func Tick(ctx context.Context, ticker *time.Ticker) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-ticker.C:
+		return true
+	}
+}

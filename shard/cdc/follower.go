@@ -28,12 +28,12 @@ type follower struct {
 	slot     string
 	token    string // stands for this process in the lease
 	asker    *asker
-	known    []string      // the keyspaces, as describe gives them
-	outdated atomic.Bool   // another one with other keyspaces is to take its place
-	removed  atomic.Bool   // the shard is one no more
-	renamed  atomic.Bool   // the shard has another slot
-	won      chan struct{} // capacity 1: a question has got the lease
-	calls    sync.Mutex    // held during a call of Deps.Invalidate or Deps.Flush
+	known    []string     // the keyspaces, as describe gives them
+	outdated atomic.Bool  // another one with other keyspaces is to take its place
+	removed  atomic.Bool  // the shard is one no more
+	renamed  atomic.Bool  // the shard has another slot
+	won      wait.Trigger // a question has got the lease
+	calls    sync.Mutex   // held during a call of Deps.Invalidate or Deps.Flush
 
 	// These belong to the goroutine that follows.
 	seen     LSN    // the highest position that was acknowledged here
@@ -78,7 +78,7 @@ const (
 func newFollower(s Shard, cfg Config, deps Deps, counts *counters, log *slog.Logger) *follower {
 	f := &follower{
 		shard: s, cfg: cfg, deps: deps, counts: counts, log: log.With("shard", s.Name), slot: s.slot(), role: Starting,
-		asker: &asker{shard: s.Name, slot: s.slot()}, won: make(chan struct{}, 1), stage: claiming,
+		asker: &asker{shard: s.Name, slot: s.slot()}, won: wait.NewTrigger(), stage: claiming,
 		wellAt: time.Now(),
 	}
 	for _, ks := range cfg.Keyspaces {
@@ -202,7 +202,7 @@ func (f *follower) probe() *shard.Probe {
 		if err != nil {
 			f.unheard(err)
 		} else if f.standBy(seen, asked) {
-			poke(f.won)
+			f.won.Wake()
 		}
 	}}
 }

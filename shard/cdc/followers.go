@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -32,7 +33,7 @@ type Followers struct {
 	mu      sync.Mutex // guards the following
 	wanted  map[string]Shard
 	running map[string]*follower
-	changed chan struct{} // capacity 1: wanted or cfg.Keyspaces has changed
+	changed wait.Trigger // wanted or cfg.Keyspaces has changed
 }
 
 // New returns Followers without shards. It does no I/O. cfg must be valid; its zero fields take their defaults. A nil reg keeps the metrics to
@@ -46,7 +47,7 @@ func New(cfg Config, deps Deps, reg prometheus.Registerer, log *slog.Logger) *Fo
 	}
 	f := &Followers{
 		cfg: cfg.WithDefaults(), deps: deps, log: log, token: rand.Text(),
-		wanted: map[string]Shard{}, running: map[string]*follower{}, changed: make(chan struct{}, 1),
+		wanted: map[string]Shard{}, running: map[string]*follower{}, changed: wait.NewTrigger(),
 	}
 	f.metrics = newMetrics(reg, f.State)
 	return f
@@ -79,10 +80,7 @@ func (f *Followers) Apply(shards []Shard) error {
 		}
 	}
 	f.mu.Unlock()
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	f.changed.Wake()
 	return nil
 }
 
@@ -94,10 +92,7 @@ func (f *Followers) SetKeyspaces(keyspaces []*keyspace.Keyspace) {
 		r.outdated.Store(true)
 	}
 	f.mu.Unlock()
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	f.changed.Wake()
 }
 
 // Run follows until ctx ends, and returns nil then: everything that was handed out is acknowledged, and the slots are free for others.

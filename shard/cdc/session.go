@@ -44,8 +44,8 @@ type session struct {
 	items     chan item
 	acked     atomic.Uint64
 	begun     time.Time
-	heardAt   atomic.Int64  // when the server sent anything, in ns since begun: the wall clock may step
-	answerNow chan struct{} // capacity 1: the server wants to hear from us
+	heardAt   atomic.Int64 // when the server sent anything, in ns since begun: the wall clock may step
+	answerNow wait.Trigger // the server wants to hear from us
 
 	// The rest belongs to the goroutine that hands out.
 	queue   queue
@@ -67,7 +67,7 @@ type session struct {
 func newSession(t *term, stream *stream, o outcome, begun time.Time) *session {
 	s := &session{
 		term: t, stream: stream, signature: o.signature(), unmade: o.failed != nil, beatToken: rand.Text() + ":",
-		begun: begun, items: make(chan item, itemsAhead), answerNow: make(chan struct{}, 1),
+		begun: begun, items: make(chan item, itemsAhead), answerNow: wait.NewTrigger(),
 	}
 	s.assemble = newAssembler(o.covers(t.cfg.Keyspaces), t.cfg.pieceKeys(), s.beatToken, t.counts)
 	return s
@@ -119,7 +119,7 @@ func (s *session) read(ctx context.Context) error {
 		switch frame := frame.(type) {
 		case keepaliveFrame:
 			if frame.answer {
-				poke(s.answerNow)
+				s.answerNow.Wake()
 			}
 			it, ok = s.assemble.keepalive(frame.end)
 		case dataFrame:
@@ -136,13 +136,6 @@ func (s *session) read(ctx context.Context) error {
 				return err
 			}
 		}
-	}
-}
-
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

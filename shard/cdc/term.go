@@ -126,10 +126,8 @@ func (t *term) watch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, tick) {
 			return ctx.Err()
-		case <-tick.C:
 		}
 	}
 }

@@ -41,7 +41,7 @@ type Fleet struct {
 	door     Door
 	owns     func(topology []byte) error
 	closed   bool
-	changed  chan struct{}                    // capacity 1: there are pools that nobody watches
+	changed  wait.Trigger                     // there are pools that nobody watches
 	current  atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
 
 	incarnations *incarnationWatch // guarded by mu; see WatchIncarnations
@@ -61,7 +61,7 @@ func New(cfg Config, reg prometheus.Registerer, log *slog.Logger) *Fleet {
 	f := &Fleet{
 		cfg: cfg.WithDefaults(), log: log,
 		pools: map[string]*pool{}, words: map[string]*word{}, limits: map[string]int{},
-		changed: make(chan struct{}, 1),
+		changed: wait.NewTrigger(),
 	}
 	f.metrics = newMetrics(reg, f.Pools)
 	f.panics = panics.NewReporter(reg, log)
@@ -177,10 +177,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 	}
 	current := maps.Clone(f.pools)
 	f.current.Store(&current)
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	f.changed.Wake()
 	return nil
 }
 

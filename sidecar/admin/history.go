@@ -235,10 +235,8 @@ func (s *Server) record(ctx context.Context) {
 			s.recorder.past.end(now, took, epoch, sums)
 		}
 		s.recorder.mu.Unlock()
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, tick) {
 			return
-		case <-tick.C:
 		}
 	}
 }

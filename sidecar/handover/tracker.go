@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 )
 
 // maxChanged bounds the names that a tracker holds.
@@ -24,7 +25,7 @@ type tracker struct {
 	timeout time.Duration
 	client  *redis.Client
 	feed    *redis.PubSub
-	pongs   chan struct{}
+	pongs   wait.Trigger
 	ended   chan struct{} // closed when err is set
 	err     error
 
@@ -38,7 +39,7 @@ func (c *Carrier) track(ctx context.Context, server cache.ServerConfig, wanted f
 	t := &tracker{
 		server: server.Name, timeout: c.cfg.StepTimeout,
 		client: c.deps.Servers.OpenTracking(server, c.cfg.StepTimeout), changed: map[string]struct{}{},
-		pongs: make(chan struct{}, 1), ended: make(chan struct{}),
+		pongs: wait.NewTrigger(), ended: make(chan struct{}),
 	}
 	t.feed = t.client.Subscribe(ctx)
 	err := t.feed.Subscribe(ctx, cache.TrackingChannel)
@@ -83,10 +84,7 @@ func (t *tracker) listen(wanted func(key string) bool) error {
 				return errors.New("keys change faster than they are copied")
 			}
 		case *redis.Pong:
-			select {
-			case t.pongs <- struct{}{}:
-			default:
-			}
+			t.pongs.Wake()
 		default:
 			return errors.New("the connection was made anew")
 		}

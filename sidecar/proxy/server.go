@@ -17,6 +17,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/panics"
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
@@ -245,10 +246,8 @@ func (s *Server) Drain(ctx context.Context) error {
 		for _, w := range s.workers {
 			w.loop.Submit(func() { w.roster.sendAway(look < drainPatience) })
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Tick(ctx, ticker) {
 			return fmt.Errorf("%d clients still had requests under way: %w", s.clients.Load(), ctx.Err())
-		case <-ticker.C:
 		}
 		if s.clients.Load() == 0 {
 			return nil

@@ -31,12 +31,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	ticker := wait.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	recordedLosses := map[string]int{} // by shard
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for wait.Tick(ctx, ticker) {
 		t := m.Topology.Current()
 		if t == nil || len(t.Shards) < 2 {
 			continue
@@ -59,6 +54,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 			m.Log.Warn("shard is on a new timeline", "shard", sh.Name, "timeline", state.Timeline, "lost_wal", lost)
 		}
 	}
+	return nil
 }
 
 // record keeps an earlier loss that no operator has cleared. A timeline that was not known before is no failover.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
 
@@ -46,12 +47,7 @@ func (c *cutOvers) await(ctx context.Context, name string) {
 	}()
 	tick := time.NewTicker(cutOverPoll)
 	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for wait.Tick(ctx, tick) {
 		if active, err := c.fleet.CuttingOver(ctx, name); err != nil || !active {
 			return
 		}

@@ -45,12 +45,7 @@ func (s *sampler) run(ctx context.Context) error {
 	entries, interval := s.round()
 	tick := wait.NewTicker(interval)
 	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-		}
+	for wait.Tick(ctx, tick) {
 		if len(s.verifier.keyspaces.Keyspaces()) == 0 {
 			continue // a reload may add some
 		}
@@ -61,6 +56,7 @@ func (s *sampler) run(ctx context.Context) error {
 			samples = samples[n:]
 		}
 	}
+	return nil
 }
 
 // next scans one page of entry names, and returns at most n of them, chosen at random. A small round keeps to one

@@ -215,9 +215,7 @@ func (v *Verifier) loadSpare(
 		if !errors.Is(err, shard.ErrOverloaded) || time.Now().After(until) {
 			return rows, err
 		}
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
+		if !wait.Tick(ctx, retry) {
 			return nil, err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/heat"
@@ -75,13 +76,8 @@ func (m *Meter) add(counter int) {
 func (m *Meter) Run(ctx context.Context, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			m.closeInterval(time.Now())
-		}
+	for wait.Tick(ctx, tick) {
+		m.closeInterval(time.Now())
 	}
 }
 

@@ -35,21 +35,18 @@ type Cluster interface {
 type Detector struct {
 	cluster Cluster
 	log     *slog.Logger
-	wanted  chan struct{}
+	wanted  wait.Trigger
 	queries sync.WaitGroup
 }
 
 // NewDetector returns a Detector that is idle until Request.
 func NewDetector(cluster Cluster, log *slog.Logger) *Detector {
-	return &Detector{cluster: cluster, log: log, wanted: make(chan struct{}, 1)}
+	return &Detector{cluster: cluster, log: log, wanted: wait.NewTrigger()}
 }
 
 // Request asks for a round. Any goroutine may call it, and it does not block.
 func (d *Detector) Request() {
-	select {
-	case d.wanted <- struct{}{}:
-	default:
-	}
+	d.wanted.Wake()
 }
 
 // Run returns when ctx has ended.
