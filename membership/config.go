@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -55,14 +56,9 @@ func DefaultConfig() Config {
 }
 
 func (c Config) withDefaults() Config {
-	fill := func(d *time.Duration, to time.Duration) {
-		if *d == 0 {
-			*d = to
-		}
-	}
-	fill(&c.RejoinInterval, 30*time.Second)
-	fill(&c.LeaveTimeout, 2*time.Second)
-	fill(&c.StreamTimeout, 3*time.Second)
+	c.RejoinInterval = cmp.Or(c.RejoinInterval, 30*time.Second)
+	c.LeaveTimeout = cmp.Or(c.LeaveTimeout, 2*time.Second)
+	c.StreamTimeout = cmp.Or(c.StreamTimeout, 3*time.Second)
 	return c
 }
 

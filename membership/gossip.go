@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/hex"
@@ -116,9 +117,7 @@ func New(cfg Config, cb Callbacks, reg prometheus.Registerer, log *slog.Logger) 
 		cfg.Meta.Started = now
 	}
 	cfg.Meta.Started = time.UnixMilli(cfg.Meta.Started.UnixMilli()) // as peers will read it
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	g := &Gossip{
 		cfg: cfg, cb: cb, log: log.With("component", "gossip"), pace: defaultPace(cfg.RequestAfter),
 		ready:     make(chan struct{}),

@@ -1,5 +1,7 @@
 package resp
 
+import "slices"
+
 // ErrKeys is the refusal of a call whose keys cannot be told: a number of keys that is no number or does not fit the call, a keyword
 // that is missing. Redis refuses every such call too, each with words of its own, so it may as well be sent to any server for those.
 const ErrKeys = Refusal("ERR Invalid arguments specified for command")
@@ -201,10 +203,5 @@ func (c *CommandInfo) ReadsByPattern(args [][]byte) bool {
 
 // hasStar: a pattern without a star names no key; BY ignores it ("nosort") and GET yields nulls or, for "#", the element itself.
 func hasStar(pattern []byte) bool {
-	for _, c := range pattern {
-		if c == '*' {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(pattern, '*')
 }

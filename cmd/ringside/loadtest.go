@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -109,13 +110,8 @@ type loaded struct {
 
 func (c *loadtestCmd) cluster(env *environment) (loaded, error) {
 	var l loaded
-	l.Password, l.Token = c.Password, c.Token
-	if l.Password == "" {
-		l.Password = env.getenv("RINGSIDE_PASSWORD")
-	}
-	if l.Token == "" {
-		l.Token = env.getenv("RINGSIDE_TOKEN")
-	}
+	l.Password = cmp.Or(c.Password, env.getenv("RINGSIDE_PASSWORD"))
+	l.Token = cmp.Or(c.Token, env.getenv("RINGSIDE_TOKEN"))
 	switch {
 	case c.Demo != "" && len(c.Addr)+len(c.Admin) > 0:
 		return l, errors.New("--demo says where the sidecars are: leave --addr and --admin out")
@@ -129,9 +125,7 @@ func (c *loadtestCmd) cluster(env *environment) (loaded, error) {
 	if l.demo, err = readDemo(c.Demo); err != nil {
 		return l, err
 	}
-	if l.Token == "" {
-		l.Token = l.demo.Token
-	}
+	l.Token = cmp.Or(l.Token, l.demo.Token)
 	for _, s := range l.demo.Sidecars {
 		l.Redis, l.Admin, l.PIDs = append(l.Redis, s.Redis), append(l.Admin, s.Admin), append(l.PIDs, s.PID)
 	}

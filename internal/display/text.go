@@ -27,7 +27,7 @@ var lineJoiner = strings.NewReplacer("\r", "", "\n\t", " ", "\n", " ")
 func OneLine(message string) string { return lineJoiner.Replace(message) }
 
 // Count formats a number with a regular noun: "1 part", "2 parts".
-func Count(n int, noun string) string {
+func Count[N int | int64](n N, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

@@ -1,6 +1,7 @@
 package evloop
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -45,30 +46,14 @@ const (
 
 // withDefaults returns c with its zero fields filled in.
 func (c Config) withDefaults() Config {
-	if c.ReadBuffer == 0 {
-		c.ReadBuffer = defaultReadBuffer
-	}
-	if c.MaxEvents == 0 {
-		c.MaxEvents = defaultMaxEvents
-	}
-	if c.HighWater == 0 {
-		c.HighWater = max(defaultHighWater, c.LowWater)
-	}
-	if c.LowWater == 0 {
-		c.LowWater = min(defaultLowWater, c.HighWater)
-	}
-	if c.KeepAlive == 0 {
-		c.KeepAlive = defaultKeepAlive
-	}
-	if c.YieldEvery == 0 {
-		c.YieldEvery = defaultYieldEvery
-	}
-	if c.BatchWait == 0 {
-		c.BatchWait = defaultBatchWait
-	}
-	if c.MoreWait == 0 {
-		c.MoreWait = defaultMoreWait
-	}
+	c.ReadBuffer = cmp.Or(c.ReadBuffer, defaultReadBuffer)
+	c.MaxEvents = cmp.Or(c.MaxEvents, defaultMaxEvents)
+	c.HighWater = cmp.Or(c.HighWater, max(defaultHighWater, c.LowWater))
+	c.LowWater = cmp.Or(c.LowWater, min(defaultLowWater, c.HighWater))
+	c.KeepAlive = cmp.Or(c.KeepAlive, defaultKeepAlive)
+	c.YieldEvery = cmp.Or(c.YieldEvery, defaultYieldEvery)
+	c.BatchWait = cmp.Or(c.BatchWait, defaultBatchWait)
+	c.MoreWait = cmp.Or(c.MoreWait, defaultMoreWait)
 	return c
 }
 

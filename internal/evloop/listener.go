@@ -1,6 +1,7 @@
 package evloop
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"net"
@@ -55,12 +56,8 @@ func (l *Loop) listen(cfg ListenConfig, accept func(*Accepted)) (_ *Listener, er
 	if l.stopping {
 		return nil, ErrLoopStopped
 	}
-	if cfg.Mode == 0 {
-		cfg.Mode = defaultSocketMode
-	}
-	if cfg.Backlog == 0 {
-		cfg.Backlog = defaultBacklog
-	}
+	cfg.Mode = cmp.Or(cfg.Mode, defaultSocketMode)
+	cfg.Backlog = cmp.Or(cfg.Backlog, defaultBacklog)
 	if cfg.Mode&^fs.ModePerm != 0 || cfg.Backlog < 0 {
 		return nil, fmt.Errorf("mode is %v and backlog %d; allowed are permission bits, and a backlog that is not negative",
 			cfg.Mode, cfg.Backlog)

@@ -75,9 +75,7 @@ type Catalog struct {
 // Open connects and installs the table if it is missing. The error is ErrUnavailable when it may help to try again later; otherwise the
 // connection string is wrong, or the role may not do what is needed. log may be nil.
 func Open(ctx context.Context, dsn string, log *slog.Logger) (*Catalog, error) {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	conf, err := pgpool.Configure(dsn, pgpool.Options{
 		ApplicationName: "ringside catalog",
 		ConnectTimeout:  connectTimeout,

@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,26 +91,17 @@ type Config struct {
 
 // WithDefaults returns c with every zero field set to its default.
 func (c Config) WithDefaults() Config {
-	duration := func(d *time.Duration, def time.Duration) {
-		if *d == 0 {
-			*d = def
-		}
-	}
-	duration(&c.LagLimit, 2*time.Second)
-	duration(&c.Beat, time.Second)
-	duration(&c.Look, 500*time.Millisecond)
-	duration(&c.OffRetry, time.Minute)
-	duration(&c.Check, time.Second)
-	duration(&c.CallTimeout, 5*time.Second)
-	duration(&c.SlotWait, 10*time.Second)
-	duration(&c.InvalidateTimeout, 10*time.Second)
-	duration(&c.FlushTimeout, time.Minute)
-	if c.BatchKeys == 0 {
-		c.BatchKeys = 1000
-	}
-	if c.PendingKeys == 0 {
-		c.PendingKeys = 20_000
-	}
+	c.LagLimit = cmp.Or(c.LagLimit, 2*time.Second)
+	c.Beat = cmp.Or(c.Beat, time.Second)
+	c.Look = cmp.Or(c.Look, 500*time.Millisecond)
+	c.OffRetry = cmp.Or(c.OffRetry, time.Minute)
+	c.Check = cmp.Or(c.Check, time.Second)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
+	c.SlotWait = cmp.Or(c.SlotWait, 10*time.Second)
+	c.InvalidateTimeout = cmp.Or(c.InvalidateTimeout, 10*time.Second)
+	c.FlushTimeout = cmp.Or(c.FlushTimeout, time.Minute)
+	c.BatchKeys = cmp.Or(c.BatchKeys, 1000)
+	c.PendingKeys = cmp.Or(c.PendingKeys, 20_000)
 	return c
 }
 

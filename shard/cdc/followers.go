@@ -39,9 +39,7 @@ type Followers struct {
 // New returns Followers without shards. It does no I/O. cfg must be valid; its zero fields take their defaults. A nil reg keeps the metrics to
 // itself, a nil log discards.
 func New(cfg Config, deps Deps, reg prometheus.Registerer, log *slog.Logger) *Followers {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if reg == nil {
 		reg = prometheus.NewRegistry()
 	}

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -48,25 +49,16 @@ const Grace = 250 * time.Millisecond
 
 // WithDefaults returns c with every zero field set to its default.
 func (c Config) WithDefaults() Config {
-	duration := func(d *time.Duration, def time.Duration) {
-		if *d == 0 {
-			*d = def
-		}
-	}
-	duration(&c.ViewTTL, time.Second)
-	duration(&c.ConnectTimeout, time.Second)
-	duration(&c.LoadTimeout, 2*time.Second)
-	duration(&c.WriteTimeout, 3*time.Second)
-	duration(&c.LockTimeout, time.Second)
-	duration(&c.QueueWait, 500*time.Millisecond)
-	duration(&c.AdminTimeout, 15*time.Second)
-	duration(&c.grace, Grace)
-	if c.QueueLimit == 0 {
-		c.QueueLimit = 1024
-	}
-	if c.ApplicationName == "" {
-		c.ApplicationName = "ringside"
-	}
+	c.ViewTTL = cmp.Or(c.ViewTTL, time.Second)
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, time.Second)
+	c.LoadTimeout = cmp.Or(c.LoadTimeout, 2*time.Second)
+	c.WriteTimeout = cmp.Or(c.WriteTimeout, 3*time.Second)
+	c.LockTimeout = cmp.Or(c.LockTimeout, time.Second)
+	c.QueueWait = cmp.Or(c.QueueWait, 500*time.Millisecond)
+	c.AdminTimeout = cmp.Or(c.AdminTimeout, 15*time.Second)
+	c.grace = cmp.Or(c.grace, Grace)
+	c.QueueLimit = cmp.Or(c.QueueLimit, 1024)
+	c.ApplicationName = cmp.Or(c.ApplicationName, "ringside")
 	return c
 }
 

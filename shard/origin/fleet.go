@@ -52,9 +52,7 @@ type Fleet struct {
 // New returns a Fleet without shards. It does no I/O. cfg must be valid; its zero fields take their defaults. A nil reg
 // keeps the metrics to itself, a nil log discards.
 func New(cfg Config, reg prometheus.Registerer, log *slog.Logger) *Fleet {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if reg == nil {
 		reg = prometheus.NewRegistry()
 	}
@@ -410,9 +408,5 @@ func (f *Fleet) pool(name string) (*pool, error) {
 func (f *Fleet) all() []*pool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	pools := make([]*pool, 0, len(f.pools))
-	for _, p := range f.pools {
-		pools = append(pools, p)
-	}
-	return pools
+	return slices.Collect(maps.Values(f.pools))
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ringside/shard"
@@ -160,12 +161,7 @@ func sameKey(value json.RawMessage, want []byte, t keyspace.Type) bool {
 }
 
 func keyField(ks *keyspace.Keyspace, column string) int {
-	for i, f := range ks.Fields {
-		if f.Name == column {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(ks.Fields, func(f keyspace.Field) bool { return f.Name == column })
 }
 
 func isKeyColumn(ks *keyspace.Keyspace, column string) bool { return keyField(ks, column) >= 0 }

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -70,10 +71,7 @@ func (u *upstream) dial() {
 }
 
 func orDefault(user string) string {
-	if user == "" {
-		return "default"
-	}
-	return user
+	return cmp.Or(user, "default")
 }
 
 // ask sends a command whose reply shake takes, also before the handshake is over. The connection must have been begun.

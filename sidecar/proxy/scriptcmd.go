@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"bytes"
+	"maps"
+	"slices"
 
 	"ringside/resp"
 )
@@ -47,10 +49,7 @@ func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command) bool {
 			w.finish(r, reply)
 			return
 		}
-		there := make([]int64, len(known))
-		for i := range there {
-			there[i] = 1
-		}
+		there := slices.Repeat([]int64{1}, len(known))
 		for _, f := range frames {
 			each, ok := resp.ElementsOf(f)
 			if !ok || each.Len() != len(known) {
@@ -168,9 +167,7 @@ func (w *worker) functionRestore(cl *client, c *command, cmd resp.Command) bool 
 			sources := sourcesOf(frames[0])
 			w.server.library.changeFunctions(func(all map[string]string) {
 				clear(all)
-				for name, source := range sources {
-					all[name] = source
-				}
+				maps.Copy(all, sources)
 			})
 			w.finish(r, reply)
 		}}

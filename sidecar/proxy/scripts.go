@@ -3,6 +3,8 @@ package proxy
 import (
 	"crypto/sha1"
 	"encoding/hex"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -103,11 +105,7 @@ func (l *library) changeFunctions(change func(sources map[string]string)) {
 func (l *library) functions() ([]string, uint64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	var all []string
-	for _, source := range l.sources {
-		all = append(all, source)
-	}
-	return all, l.edition.Load()
+	return slices.Collect(maps.Values(l.sources)), l.edition.Load()
 }
 
 // taught is what a server was told by a connection since that was made.

@@ -108,10 +108,8 @@ func (l *slowlog) snapshot() []slowEntry {
 
 // slowEntries returns what all loops have recorded, the latest first. Not to be called on a loop.
 func (s *Server) slowEntries() []slowEntry {
-	var all []slowEntry
-	for _, some := range collect(s, func(w *worker) []slowEntry { return w.slowlog.snapshot() }) {
-		all = append(all, some...)
-	}
+	byWorker := collect(s, func(w *worker) []slowEntry { return w.slowlog.snapshot() })
+	all := slices.Concat(byWorker...)
 	slices.SortFunc(all, func(a, b slowEntry) int { return cmp.Compare(b.id, a.id) })
 	return all
 }

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"maps"
 	"time"
 
 	"ringside/sidecar/internal/sqlstats"
@@ -75,9 +76,7 @@ func (w *worker) copyStats() stats {
 	s.meter = meter{}
 	s.commands = append([]uint64(nil), s.commands...)
 	s.errors = map[code]uint64{}
-	for c, n := range w.stats.errors {
-		s.errors[c] = n
-	}
+	maps.Copy(s.errors, w.stats.errors)
 	s.clients = len(w.roster.clients)
 	for _, cl := range w.roster.clients {
 		if cl.isBlocked() {

@@ -40,9 +40,7 @@ func (c *Content) take(s *Cache, p Process) {
 	}
 	s.ReplID, s.Holds, s.GivenUp, s.Taken = p.ReplID, false, "", 0
 	c.Unadopted = c.Unadopted || p.Unadopted
-	if s.Kept == "" {
-		s.Kept = p.Kept
-	}
+	s.Kept = cmp.Or(s.Kept, p.Kept)
 }
 
 // MarkDown takes dead servers out of use. It stops at half of the weight: servers beyond that stay, in the
@@ -114,12 +112,7 @@ func (t *Topology) mayGoDown(names []string) (map[string]bool, error) {
 // giveUp ends all use of a server's process. While there are hand-overs the placement of plain keys stands still, so
 // the server holds its share until Conclude.
 func (c *Content) giveUp(s *Cache) {
-	if s.GivenUp == "" {
-		s.GivenUp = s.RunID
-	}
-	if s.GivenUp == "" {
-		s.GivenUp = unknownRun
-	}
+	s.GivenUp = cmp.Or(s.GivenUp, s.RunID, unknownRun)
 	held := s.State == Active || s.Holds
 	if s.RunID = ""; held {
 		s.State, s.Holds = Down, len(c.Handovers) > 0

@@ -3,6 +3,7 @@ package topology
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -123,11 +124,7 @@ func ParseMarker(text string) (Marker, error) {
 func (m Marker) String() string {
 	var b strings.Builder
 	b.WriteString(strconv.FormatUint(m.Epoch, 10))
-	var order []uint64
-	for since := range m.Steps {
-		order = append(order, since)
-	}
-	slices.Sort(order)
+	order := slices.Sorted(maps.Keys(m.Steps))
 	for _, since := range order {
 		fmt.Fprintf(&b, " %d:%s", since, m.Steps[since])
 	}

@@ -3,7 +3,6 @@ package bind
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
@@ -137,10 +136,10 @@ func (s *Schema) confinedToOwnKey(table *relation, conditions []string) bool {
 	if table.kind != shardedRelation || len(conditions) == 0 {
 		return false
 	}
-	name := quoteName(table.row.Name)
+	name := syntax.Quote(table.row.Name)
 	for _, condition := range conditions {
 		sql := fmt.Sprintf("select from %s.%s where %[2]s.%s = $1 and (%s)",
-			quoteName(table.row.Schema), name, quoteName(table.table.Column), condition)
+			syntax.Quote(table.row.Schema), name, syntax.Quote(table.table.Column), condition)
 		var text syntax.Scanned
 		if _, err := new(syntax.Scanner).Next([]byte(sql), &text); err != nil {
 			return false
@@ -157,5 +156,3 @@ func (s *Schema) confinedToOwnKey(table *relation, conditions []string) bool {
 	}
 	return true
 }
-
-func quoteName(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }

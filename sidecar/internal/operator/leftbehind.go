@@ -46,7 +46,7 @@ func (c *Caches) straysWarning(ctx context.Context, t *topology.Topology, want a
 		cure = "`" + display.Command("cache", "add", server.Name, server.Addr, "--adopt", "--wait") + "`, then " + cure
 	}
 	return fmt.Sprintf("%s keeps at least %s in database 0 that it does not own (%s). To take them along: %s",
-		server.Name, countKeys(strays.Count), strays.Names, cure)
+		server.Name, display.Count(strays.Count, "key"), strays.Names, cure)
 }
 
 // unusedWarning warns of the databases that have keys on a server that is drained or removed, and that do not move
@@ -84,7 +84,7 @@ func unusedWarning(survey databases.Survey, t *topology.Topology, want admin.Cha
 func unservedWarning(s databases.Server, t *topology.Topology, name string) string {
 	var found []string
 	add := func(n int, keys int64, which string) {
-		found = append(found, fmt.Sprintf("%s in database %d, which %s", countKeys(keys), n, which))
+		found = append(found, fmt.Sprintf("%s in database %d, which %s", display.Count(keys, "key"), n, which))
 	}
 	for n, keys := range s.Keys {
 		if n > 0 && keys > 0 && !unused(t, n) && !slices.Contains(t.DatabasesOn(name), n) {
@@ -99,11 +99,4 @@ func unservedWarning(s databases.Server, t *topology.Topology, name string) stri
 	}
 	return fmt.Sprintf("%s keeps %s. ringside does not move them: copy those that you need, such as with MIGRATE, "+
 		"before you stop the server", name, strings.Join(found, ", and "))
-}
-
-func countKeys(n int64) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", n)
 }

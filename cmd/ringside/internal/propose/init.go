@@ -188,7 +188,7 @@ func (d *draft) summary() string {
 	for _, s := range d.servers {
 		keys, first = keys+s.keyCount(), first+s.keys[0]
 	}
-	text := fmt.Sprintf("Found %s with %s", count(len(d.servers), "Redis server"), count(keys, "key"))
+	text := fmt.Sprintf("Found %s with %s", display.Count(len(d.servers), "Redis server"), display.Count(keys, "key"))
 	if first < keys {
 		text += fmt.Sprintf(" (%d in database 0)", first)
 	}
@@ -196,11 +196,11 @@ func (d *draft) summary() string {
 		text += ", and a copy of a cluster's database"
 	} else if d.app() != nil {
 		text += fmt.Sprintf(", and %s, %d of them to be cached",
-			count(len(db.app.cacheable)+len(db.app.passed), "table"), len(db.cachedFromStart()))
+			display.Count(len(db.app.cacheable)+len(db.app.passed), "table"), len(db.cachedFromStart()))
 	} else if db != nil {
 		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
 		text += fmt.Sprintf(", and %s, %d of them with a keyspace",
-			count(len(db.tables)+db.unexamined, "table"), len(enabled))
+			display.Count(len(db.tables)+db.unexamined, "table"), len(enabled))
 	}
 	return text + ". Nothing was changed."
 }

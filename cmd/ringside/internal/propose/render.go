@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"ringside/internal/display"
 )
 
 // This file writes a draft as YAML. It is pure.
@@ -148,7 +150,7 @@ func (d *draft) renderServers(p *page) {
 		p.linef("  - name: %s", word(s.Name))
 		remark := ""
 		if keys := s.keyCount(); keys > 0 {
-			remark = "  # holds " + count(keys, "key")
+			remark = "  # holds " + display.Count(keys, "key")
 		}
 		if s.watchers.Master != "" {
 			s.watchers.render(p, remark)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/shard/cdc"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -151,17 +152,9 @@ func avoidKeys(tables []table, use prefixUse) {
 			continue
 		}
 		t.collision = fmt.Sprintf("Redis has %s beginning with %q. A pattern of that prefix would hide such keys, and the "+
-			"application's DEL would delete the row", count(use.keys[used], "key"), used)
+			"application's DEL would delete the row", display.Count(use.keys[used], "key"), used)
 		if t.prefix = other; use.keys[other] > 0 {
 			t.prefix = "CHOOSE-A-PREFIX:"
 		}
 	}
-}
-
-// count is a number with its noun.
-func count[N int | int64](n N, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }
