@@ -15,7 +15,6 @@ type Conn struct {
 
 	accepted     bool // by a listener, rather than dialled
 	draining     bool // CloseAfterFlush was called
-	muted        bool // output is thrown away
 	deaf         bool // draining, half-closed or muted
 	halfClosed   bool // by CloseWrite
 	shutdown     bool // our writing side is shut down
@@ -65,9 +64,6 @@ func (l *Loop) newConn(h Handler) *Conn {
 	l.conns[c] = struct{}{}
 	return c
 }
-
-// Loop returns the loop that the connection belongs to. It may be called on any goroutine.
-func (c *Conn) Loop() *Loop { return c.loop }
 
 // Closed says that nothing can be sent or received any more; OnClose comes or came.
 func (c *Conn) Closed() bool { return c.state == connClosed }

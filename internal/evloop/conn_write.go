@@ -34,7 +34,6 @@ func (c *Conn) writable() bool { return c.state != connClosed && !c.deaf }
 
 // Mute has output thrown away from now on, or taken again. What was written before is still sent.
 func (c *Conn) Mute(on bool) {
-	c.muted = on
 	c.deaf = on || c.draining || c.halfClosed
 }
 

@@ -120,9 +120,6 @@ func (c *Cluster) newScope(t *topology.Topology) *Scope {
 //  3. A writes it on s1.
 func (s *Scope) Alone() bool { return s.Topology.HomeOwnsAll() }
 
-// Except returns the indexes and tables that are left alone. The slice is shared: read only.
-func (s *Scope) Except() []string { return s.except }
-
 // Excepts reports whether an index or a table, given as schema.name, is left alone.
 func (s *Scope) Excepts(name string) bool { return slices.Contains(s.except, name) }
 

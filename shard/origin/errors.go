@@ -53,7 +53,6 @@ const (
 	codeDuplicateStatement = "42P05"
 	codeOutOfRange         = "22003"
 	codeUniqueViolation    = "23505"
-	codeCheckViolation     = "23514"
 	codeDuplicateSchema    = "42P06"
 )
 
