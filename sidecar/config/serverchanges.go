@@ -26,60 +26,44 @@ func (c *Config) Servers() Servers {
 // changedShards compares the entries by name. Those of shards outside the cluster may change in any way, since no
 // connection uses them. A shard of the cluster may get an entry, other connection strings and other limits for moves.
 func changedShards(before, next []Shard, inCluster []string) (changed, refused []string) {
-	for i, s := range next {
-		path := fmt.Sprintf("shards[%d]", i)
-		at := slices.IndexFunc(before, func(b Shard) bool { return b.Name == s.Name })
-		if at < 0 {
-			changed = append(changed, path)
-			continue
-		}
-		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(s), &changed)
-		if slices.Contains(inCluster, s.Name) {
-			differences(path, reflect.ValueOf(fixedPart(before[at])), reflect.ValueOf(fixedPart(s)), &refused)
-		}
-	}
-	for _, b := range before {
-		if !slices.ContainsFunc(next, func(s Shard) bool { return s.Name == b.Name }) {
-			changed, refused = noteMissing("shards", b.Name, inCluster, changed, refused)
-		}
-	}
-	return changed, refused
-}
-
-// fixedPart returns the part of an entry that a reload cannot change.
-func fixedPart(s Shard) Shard {
-	return Shard{Weight: s.Weight, MaxConnections: s.MaxConnections}
+	name := func(s Shard) string { return s.Name }
+	fixed := func(s Shard) Shard { return Shard{Weight: s.Weight, MaxConnections: s.MaxConnections} }
+	return changedEntries("shards", before, next, inCluster, name, fixed)
 }
 
 // changedCaches compares the entries by name. Those of servers outside the cluster may change in any way. A server of
 // the cluster may get an entry, and another login, address or Sentinel.
 func changedCaches(before, next []Cache, inCluster []string) (changed, refused []string) {
-	fixed := func(c Cache) reflect.Value { return reflect.ValueOf(Cache{Weight: c.Weight, PlainKeys: c.PlainKeys}) }
+	name := func(c Cache) string { return c.Name }
+	fixed := func(c Cache) Cache { return Cache{Weight: c.Weight, PlainKeys: c.PlainKeys} }
+	return changedEntries("caches", before, next, inCluster, name, fixed)
+}
+
+// changedEntries compares two versions of a list. fixed returns the part of an entry that a reload cannot change.
+func changedEntries[T Cache | Shard](
+	list string, before, next []T, inCluster []string, name func(T) string, fixed func(T) T,
+) (changed, refused []string) {
 	for i, s := range next {
-		path := fmt.Sprintf("caches[%d]", i)
-		at := slices.IndexFunc(before, func(b Cache) bool { return b.Name == s.Name })
+		path := fmt.Sprintf("%s[%d]", list, i)
+		at := slices.IndexFunc(before, func(b T) bool { return name(b) == name(s) })
 		if at < 0 {
 			changed = append(changed, path)
 			continue
 		}
 		differences(path, reflect.ValueOf(before[at]), reflect.ValueOf(s), &changed)
-		if slices.Contains(inCluster, s.Name) {
-			differences(path, fixed(before[at]), fixed(s), &refused)
+		if slices.Contains(inCluster, name(s)) {
+			differences(path, reflect.ValueOf(fixed(before[at])), reflect.ValueOf(fixed(s)), &refused)
 		}
 	}
 	for _, b := range before {
-		if !slices.ContainsFunc(next, func(s Cache) bool { return s.Name == b.Name }) {
-			changed, refused = noteMissing("caches", b.Name, inCluster, changed, refused)
+		if slices.ContainsFunc(next, func(s T) bool { return name(s) == name(b) }) {
+			continue
+		}
+		path := fmt.Sprintf("%s (%s is missing)", list, name(b))
+		changed = append(changed, path)
+		if slices.Contains(inCluster, name(b)) { // the server would lose its credentials with its entry
+			refused = append(refused, path)
 		}
 	}
 	return changed, refused
-}
-
-// noteMissing records an entry that has left a list. A server of the cluster would lose its credentials with it.
-func noteMissing(list, name string, inCluster, changed, refused []string) (_, _ []string) {
-	path := fmt.Sprintf("%s (%s is missing)", list, name)
-	if slices.Contains(inCluster, name) {
-		refused = append(refused, path)
-	}
-	return append(changed, path), refused
 }
