@@ -1,6 +1,9 @@
 package cache
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // metrics are the counters of a Cache. None has a label from the data.
 type metrics struct {
@@ -21,9 +24,7 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_cache_" + name, Help: help})
-		reg.MustRegister(c)
-		return c
+		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Name: "ringside_cache_" + name, Help: help})
 	}
 	waiting := prometheus.NewGauge(prometheus.GaugeOpts{Name: "ringside_cache_lease_waiting", Help: "Reads that wait for another sidecar's fill now."})
 	reg.MustRegister(waiting)

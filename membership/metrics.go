@@ -1,6 +1,9 @@
 package membership
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // metrics are updated anywhere; labels come from closed sets.
 type metrics struct {
@@ -16,11 +19,12 @@ type metrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
+	with := promauto.With(reg) // registers nothing if reg is nil
 	vec := func(name, help, label string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "ringside_gossip_" + name, Help: help}, []string{label})
+		return with.NewCounterVec(prometheus.CounterOpts{Name: "ringside_gossip_" + name, Help: help}, []string{label})
 	}
 	one := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_gossip_" + name, Help: help})
+		return with.NewCounter(prometheus.CounterOpts{Name: "ringside_gossip_" + name, Help: help})
 	}
 	m := &metrics{
 		sent:          vec("messages_sent_total", "Messages of ringside's own sent to other sidecars.", "type"),
@@ -37,28 +41,20 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) *metrics {
 		keyChanges:    one("key_changes_total", "Times that the encryption keys were changed while running."),
 		votesHeard:    one("vote_changes_total", "Vote changes received from other sidecars."),
 	}
-	if reg == nil {
-		return m
-	}
 	for s := Alive; s <= Dead; s++ {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		with.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "ringside_gossip_members", Help: "Sidecars known, this one included, by state.",
 			ConstLabels: prometheus.Labels{"state": s.String()},
-		}, func() float64 { return float64(g.countMembers(s)) }))
+		}, func() float64 { return float64(g.countMembers(s)) })
 	}
 	gauge := func(name, help string, value func() int) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_gossip_" + name, Help: help},
-			func() float64 { return float64(value()) }))
+		with.NewGaugeFunc(prometheus.GaugeOpts{Name: "ringside_gossip_" + name, Help: help},
+			func() float64 { return float64(value()) })
 	}
 	gauge("health_score", "How far this process lags behind the gossip protocol; 0 is healthy.", g.HealthScore)
 	gauge("queued_records", "Sidecars whose latest record is still to be gossiped.", g.countQueued)
 	gauge("keys", "Encryption keys that are accepted; 0: gossip is in plain text.", g.countKeys)
 	gauge("votes", "Cache servers that this sidecar votes against.", g.countVotes)
-	reg.MustRegister(
-		m.sent, m.received, m.dropped, m.bytesSent, m.bytesRecv,
-		m.rejoins, m.rejoinsFailed, m.resolveFailed, m.conflicts, m.sendFailed,
-		m.votesCut, m.votesHeard, m.keyChanges,
-	)
 	return m
 }
 

@@ -1,6 +1,9 @@
 package handover
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+)
 
 // metrics are the counters of a Carrier.
 type metrics struct {
@@ -12,9 +15,7 @@ type metrics struct {
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "ringside_handover_" + name, Help: help})
-		reg.MustRegister(c)
-		return c
+		return promauto.With(reg).NewCounter(prometheus.CounterOpts{Name: "ringside_handover_" + name, Help: help})
 	}
 	m := &metrics{
 		carried:  counter("carried_keys_total", "Plain keys that this sidecar copied to their new owner."),

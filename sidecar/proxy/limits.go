@@ -34,10 +34,7 @@ type limitMetrics struct {
 	requests, clientsIdle, upstreamsIdle, upstreamFull, connects, rowOps, heldBack *prometheus.Desc
 }
 
-func newLimitMetrics() *limitMetrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("ringside_"+name, help, labels, nil)
-	}
+func newLimitMetrics(desc declareMetric) *limitMetrics {
 	return &limitMetrics{
 		requests:      desc("client_request_limit_total", "Connections ended because a request was larger than this limit allows.", "limit"),
 		clientsIdle:   desc("clients_idle_closed_total", "Clients disconnected after idling for limits.client_idle."),
@@ -46,12 +43,6 @@ func newLimitMetrics() *limitMetrics {
 		connects:      desc("upstream_connect_failures_total", "Connections to cache servers that the event loops could not make."),
 		rowOps:        desc("row_operations_refused_total", "Misses and writes of rows refused because too many were under way."),
 		heldBack:      desc("clients_held_back", "Clients whose requests are not being read, for back-pressure."),
-	}
-}
-
-func (m *limitMetrics) describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.requests, m.clientsIdle, m.upstreamsIdle, m.upstreamFull, m.connects, m.rowOps, m.heldBack} {
-		out <- d
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 // collector shows the workers' counts to Prometheus when it asks.
 type collector struct {
 	server *Server
+	all    []*prometheus.Desc
 
 	limits *limitMetrics
 	near   *nearMetrics
@@ -18,14 +19,20 @@ type collector struct {
 	slow, sweeps, refused, privates, privatesRefused, blocked, subscriptions, feeds, messages *prometheus.Desc
 }
 
+// declareMetric adds a metric to those that the collector describes.
+type declareMetric func(name, help string, labels ...string) *prometheus.Desc
+
 func newCollector(s *Server) *collector {
+	var all []*prometheus.Desc
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("ringside_"+name, help, labels, nil)
+		d := prometheus.NewDesc("ringside_"+name, help, labels, nil)
+		all = append(all, d)
+		return d
 	}
-	return &collector{
+	c := &collector{
 		server:          s,
-		limits:          newLimitMetrics(),
-		near:            newNearMetrics(),
+		limits:          newLimitMetrics(desc),
+		near:            newNearMetrics(desc),
 		commands:        desc("commands_total", "Redis requests answered, by command.", "command"),
 		errors:          desc("error_replies_total", "Error replies made by this sidecar, by their first word.", "code"),
 		requests:        desc("request_duration_seconds", "Histogram of the time from a Redis request to its reply."),
@@ -54,18 +61,15 @@ func newCollector(s *Server) *collector {
 		waiting:         desc("upstream_waiting_requests", "Requests that wait for a cache server now."),
 		ops:             desc("row_operations", "Misses and writes of rows under way now."),
 	}
+	c.all = all
+	return c
 }
 
 // Describe implements prometheus.Collector. It must not collect: the loops do not run yet.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		c.commands, c.errors, c.requests, c.hits, c.misses, c.unconfirmed, c.passedErrors, c.protocolErrors, c.badPasswords, c.cut,
-		c.privates, c.privatesRefused, c.blocked, c.subscriptions, c.feeds, c.messages, c.refused, c.slow, c.sweeps, c.connects, c.timeouts, c.clients, c.upstreams, c.waiting, c.ops, c.held, c.carried,
-	} {
+	for _, d := range c.all {
 		out <- d
 	}
-	c.limits.describe(out)
-	c.near.describe(out)
 }
 
 // Collect implements prometheus.Collector.

@@ -31,24 +31,15 @@ type nearMetrics struct {
 	hits, misses, fetches, renewals, invalidations, evictions, bytes *prometheus.Desc
 }
 
-func newNearMetrics() *nearMetrics {
-	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("ringside_near_"+name, help, labels, nil)
-	}
+func newNearMetrics(desc declareMetric) *nearMetrics {
 	return &nearMetrics{
-		hits:          desc("hits_total", "Near cache hits: row (also in row_hits_total) or plain.", "kind"),
-		misses:        desc("misses_total", "Reads of near keys that this sidecar's memory could not answer.", "kind"),
-		fetches:       desc("fetches_total", "Keys fetched from cache servers for the near cache."),
-		renewals:      desc("renewals_total", "PINGs that renew a lease of the near cache."),
-		invalidations: desc("invalidations_total", "Near copies dropped because a cache server reported their keys."),
-		evictions:     desc("evictions_total", "Near copies dropped to make room."),
-		bytes:         desc("bytes", "Memory that the near cache has taken, of limits.near_memory."),
-	}
-}
-
-func (m *nearMetrics) describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.hits, m.misses, m.fetches, m.renewals, m.invalidations, m.evictions, m.bytes} {
-		out <- d
+		hits:          desc("near_hits_total", "Near cache hits: row (also in row_hits_total) or plain.", "kind"),
+		misses:        desc("near_misses_total", "Reads of near keys that this sidecar's memory could not answer.", "kind"),
+		fetches:       desc("near_fetches_total", "Keys fetched from cache servers for the near cache."),
+		renewals:      desc("near_renewals_total", "PINGs that renew a lease of the near cache."),
+		invalidations: desc("near_invalidations_total", "Near copies dropped because a cache server reported their keys."),
+		evictions:     desc("near_evictions_total", "Near copies dropped to make room."),
+		bytes:         desc("near_bytes", "Memory that the near cache has taken, of limits.near_memory."),
 	}
 }
 
