@@ -21,7 +21,7 @@ func generalCommands() map[string]command {
 	flushed := func(w *worker, cl *client) ([]*upstream, error) { return w.wholes.flushAllUpstreams(cl) }
 	flushAll := whenOpen(flushed, ofSweeper((*sweeper).flushAll))
 	scan, watch := onOwners(ofSweeper((*sweeper).scan)), ofMulti((*transactor).watchKeys)
-	scriptLoad := inWhole(onServing((*worker).scriptLoad), ofWholes((*wholeDatabases).scriptLoad))
+	scriptLoad := inWhole(toServing((*worker).scriptLoad), ofWholes((*wholeDatabases).scriptLoad))
 	return map[string]command{
 		// Commands on one key that also apply to a row.
 		"get":     {row: reading(readGet), near: true},
@@ -100,14 +100,14 @@ func generalCommands() map[string]command {
 		"fcall_ro":         {teach: (*worker).teachFCall},
 		"script":           refused(whyScriptDebug),
 		"script|load":      {run: scriptLoad, inMulti: multiIfWhole, teach: (*worker).teachLoad},
-		"script|exists":    {run: inWhole(onServing((*worker).scriptExists), (*worker).passWhole), inMulti: multiIfWhole, teach: (*worker).teachExists},
-		"script|flush":     {run: onReachable((*worker).scriptFlush)},
+		"script|exists":    {run: inWhole(toServing((*worker).scriptExists), (*worker).passWhole), inMulti: multiIfWhole, teach: (*worker).teachExists},
+		"script|flush":     {run: toReachable((*worker).scriptFlush)},
 		"script|kill":      {run: (*worker).killScript},
 		"script|help":      {run: onOwners((*worker).anyOne)},
-		"function|load":    {run: onServing((*worker).functionLoad)},
-		"function|restore": {run: onServing((*worker).functionRestore)},
-		"function|delete":  {run: onReachable((*worker).functionDelete)},
-		"function|flush":   {run: onReachable((*worker).functionFlush)},
+		"function|load":    {run: toServing((*worker).functionLoad)},
+		"function|restore": {run: toServing((*worker).functionRestore)},
+		"function|delete":  {run: toReachable((*worker).functionDelete)},
+		"function|flush":   {run: toReachable((*worker).functionFlush)},
 		"function|kill":    {run: (*worker).killScript},
 		"function|list":    {run: onOwners((*worker).anyOne)},
 		"function|dump":    {run: onOwners((*worker).anyOne)},

@@ -117,12 +117,30 @@ func (w *worker) upstreamsOf(cl *client, chosen func(server int) bool) ([]*upstr
 	return all, nil
 }
 
-// onOwners, onServing and onReachable run a command about many servers once the connections to those are ready.
+// onOwners and onReachable run a command about many servers once the connections to those are ready.
 func onOwners(run handler) handler {
 	return whenOpen(func(w *worker, cl *client) ([]*upstream, error) { return w.owners(cl.proto) }, run)
 }
-func onServing(run handler) handler   { return whenOpen((*worker).serving, run) }
 func onReachable(run handler) handler { return whenOpen((*worker).reachable, run) }
+
+// A broadcaster sends a command to servers whose connections are ready.
+type broadcaster func(w *worker, cl *client, c *command, cmd resp.Command, servers []*upstream)
+
+func toServing(send broadcaster) handler   { return toServers((*worker).serving, send) }
+func toReachable(send broadcaster) handler { return toServers((*worker).reachable, send) }
+
+// toServers refuses the command if there are no servers to choose.
+func toServers(choose func(*worker, *client) ([]*upstream, error), send broadcaster) handler {
+	return whenOpen(choose, func(w *worker, cl *client, c *command, cmd resp.Command) bool {
+		servers, err := choose(w, cl)
+		if err != nil {
+			cl.refuse(w, err)
+			return true
+		}
+		send(w, cl, c, cmd, servers)
+		return true
+	})
+}
 
 // anyOne passes a command on to one server, where all must give the same answer.
 func (w *worker) anyOne(cl *client, c *command, cmd resp.Command) bool {

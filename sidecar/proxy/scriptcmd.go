@@ -16,12 +16,7 @@ func (w *worker) teachEvalSHA(u *upstream, args [][]byte) { w.teachScript(u, arg
 
 func (w *worker) teachFCall(u *upstream, _ [][]byte) { w.teachFunctions(u) }
 
-func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.serving(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	body := bytes.Clone(cmd.Args[2])
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) {
 		reply := firstError(frames)
@@ -30,16 +25,10 @@ func (w *worker) scriptLoad(cl *client, c *command, cmd resp.Command) bool {
 		}
 		w.finish(r, reply)
 	})
-	return true
 }
 
 // scriptExists is SCRIPT EXISTS sha...: a script is there if all servers have it, or if we would teach it to them.
-func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.serving(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	known := make([]bool, len(cmd.Args)-2)
 	for i, sha := range cmd.Args[2:] {
 		_, known[i] = w.server.library.script(sha)
@@ -69,20 +58,13 @@ func (w *worker) scriptExists(cl *client, c *command, cmd resp.Command) bool {
 		}
 		w.finish(r, reply)
 	})
-	return true
 }
 
 // scriptFlush is SCRIPT FLUSH [ASYNC|SYNC]. Ringside's own scripts go with the others; it sends them again when it is told that they are
 // missing.
-func (w *worker) scriptFlush(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) scriptFlush(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	w.server.library.forgetScripts()
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) { w.finish(r, firstError(frames)) })
-	return true
 }
 
 // killScript is SCRIPT KILL and FUNCTION KILL. A server that runs a script answers nothing on the connection that it came by, so it is told
@@ -108,12 +90,7 @@ func (w *worker) killScript(cl *client, c *command, cmd resp.Command) bool {
 }
 
 // functionLoad is FUNCTION LOAD [REPLACE] code.
-func (w *worker) functionLoad(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.serving(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) functionLoad(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	source := string(cmd.Args[len(cmd.Args)-1])
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) {
 		if name, ok := resp.BulkOf(anySuccess(frames)); ok {
@@ -121,42 +98,24 @@ func (w *worker) functionLoad(cl *client, c *command, cmd resp.Command) bool {
 		}
 		w.finish(r, firstError(frames))
 	})
-	return true
 }
 
 // functionDelete is FUNCTION DELETE name: it succeeds if any server had the library and all could be asked.
-func (w *worker) functionDelete(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) functionDelete(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	name := string(cmd.Args[2])
 	w.server.library.changeFunctions(func(sources map[string]string) { delete(sources, name) })
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) { w.finish(r, anySuccess(frames)) })
-	return true
 }
 
 // functionFlush is FUNCTION FLUSH [ASYNC|SYNC].
-func (w *worker) functionFlush(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.reachable(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) functionFlush(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	w.server.library.changeFunctions(func(sources map[string]string) { clear(sources) })
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) { w.finish(r, firstError(frames)) })
-	return true
 }
 
 // functionRestore is FUNCTION RESTORE payload [FLUSH|APPEND|REPLACE]. The payload's format is the servers' own, so one of them is asked
 // afterwards what was in it.
-func (w *worker) functionRestore(cl *client, c *command, cmd resp.Command) bool {
-	servers, err := w.serving(cl)
-	if err != nil {
-		cl.refuse(w, err)
-		return true
-	}
+func (w *worker) functionRestore(cl *client, c *command, cmd resp.Command, servers []*upstream) {
 	w.everywhere(cl, c, servers, cmd.Args, func(w *worker, r *request, frames [][]byte) {
 		reply := firstError(frames)
 		if resp.IsError(reply) {
@@ -173,7 +132,6 @@ func (w *worker) functionRestore(cl *client, c *command, cmd resp.Command) bool 
 		}}
 		e.send(w, servers[:1], [][]byte{[]byte("FUNCTION"), []byte("LIST"), []byte("WITHCODE")})
 	})
-	return true
 }
 
 // sourcesOf returns the libraries in the reply to FUNCTION LIST WITHCODE, by name.
