@@ -14,11 +14,7 @@ const cuttingOverSQL = `select coalesce((select p.state in ('frozen', 'closed') 
 // CuttingOver reports whether writes of vnodes, or of a key, that move away from the shard wait just now for their cut-over to end. The question costs the shard
 // little. Errors: *shard.DownError, ctx's own.
 func (f *Fleet) CuttingOver(ctx context.Context, name string) (under bool, err error) {
-	p, err := f.pool(name)
-	if err != nil {
-		return false, err
-	}
-	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+	err = f.runOn(ctx, name, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, cuttingOverSQL).Scan(&under)
 	})
 	return under, err

@@ -405,6 +405,15 @@ func (f *Fleet) pool(name string) (*pool, error) {
 	return nil, &shard.DownError{Shard: name, Err: errNotInTopology}
 }
 
+// runOn is pool.run on the named shard.
+func (f *Fleet) runOn(ctx context.Context, name string, class pgpool.Class, do work) error {
+	p, err := f.pool(name)
+	if err != nil {
+		return err
+	}
+	return p.run(ctx, class, do)
+}
+
 func (f *Fleet) all() []*pool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

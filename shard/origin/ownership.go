@@ -11,11 +11,7 @@ import (
 
 // Ownership asks a shard which vnodes and shard keys it serves, at low priority.
 func (f *Fleet) Ownership(ctx context.Context, name string) (s *ownership.Shard, err error) {
-	p, err := f.pool(name)
-	if err != nil {
-		return nil, err
-	}
-	err = p.run(ctx, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) (err error) {
+	err = f.runOn(ctx, name, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) (err error) {
 		s, err = ownership.Read(ctx, conn, name)
 		return err
 	})

@@ -190,11 +190,7 @@ where `+condition, args...)
 
 // DeleteDecisions deletes decisions of the named shard. No branch of theirs may be prepared: it would be rolled back.
 func (f *Fleet) DeleteDecisions(ctx context.Context, name string, ids []string) error {
-	p, err := f.pool(name)
-	if err != nil {
-		return err
-	}
-	return p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+	return f.runOn(ctx, name, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, `delete from ringside.decision where id = any($1::text[]::uuid[])`, ids)
 		return err
 	})

@@ -56,12 +56,9 @@ const servedSQL = `select case
 
 // Served asks the named shard whether the cluster has served a keyspace.
 func (f *Fleet) Served(ctx context.Context, name string, ks *keyspace.Keyspace) (served Served) {
-	p, err := f.pool(name)
-	if err == nil {
-		err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-			return conn.QueryRow(ctx, servedSQL, ks.Name, definitionOf(ks)).Scan(&served)
-		})
-	}
+	err := f.runOn(ctx, name, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+		return conn.QueryRow(ctx, servedSQL, ks.Name, definitionOf(ks)).Scan(&served)
+	})
 	if err != nil {
 		return MaybeServed
 	}
