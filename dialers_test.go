@@ -60,13 +60,17 @@ func productFiles(t *testing.T) (files []string) {
 	table := floors()
 	libraries := []string{"net", "crypto/tls", "syscall", "golang.org/x/sys/...", "github.com/jackc/...", "github.com/redis/..."}
 	for _, e := range readImports(t) {
-		p, _ := placeOf(table, e.from)
-		serves := p.floor != beside && p.floor != programs
-		inProduct := serves || strings.HasPrefix(e.from, "cmd/")
 		mayDial := covers(libraries, e.imported)
-		if inProduct && mayDial && !e.inTest() && e.from != "internal/dial" {
+		if inProduct(table, e.from) && mayDial && !e.inTest() && e.from != "internal/dial" {
 			files = append(files, e.file)
 		}
 	}
 	return slices.Compact(files)
+}
+
+// inProduct reports whether a package is part of the sidecar or its commands.
+func inProduct(table map[string]place, pkg string) bool {
+	p, known := placeOf(table, pkg)
+	serves := known && p.floor != beside && p.floor != programs
+	return serves || strings.HasPrefix(pkg, "cmd/")
 }

@@ -22,9 +22,9 @@ import (
 
 const (
 	recordPrefix = "addresses: "
-	recordSQL    = `select coalesce((select substring(pg_catalog.col_description(attrelid, attnum)
+	recordSQL    = `select coalesce((select substring(pg_catalog.col_description(objid, objsubid)
 	from '^` + recordPrefix + `([0-9a-f ]*)$')
-from pg_catalog.pg_attribute where attrelid = 'ringside.catalog'::regclass and attname = 'topology'), '')`
+from pg_catalog.pg_get_object_address('table column', '{ringside,catalog,topology}', '{}')), '')`
 	// maxRecorded is how many addresses the record keeps. The oldest go first.
 	maxRecorded = 1024
 )

@@ -72,6 +72,10 @@ func (d *Definitions) DecodeAccess(value []byte) error {
 	return nil
 }
 
+// HasGuardsSQL tells whether the role can run GuardsSQL.
+const HasGuardsSQL = `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
+	where (n.nspname, c.relname) = ('ringside', 'sharded_table') and has_schema_privilege(n.oid, 'usage'))`
+
 // GuardsSQL describes for DecodeGuards the guards of the tables whose OIDs are $1. It needs the schema ringside, and
 // waits for a migration that has locked one of them.
 const GuardsSQL = `select coalesce(json_object_agg(t.oid, json_build_object('column', s.shard_by, 'stored', s.stored,

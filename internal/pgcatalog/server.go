@@ -94,3 +94,11 @@ const ServerSQL = `select json_build_object(
 	'roleLimit', case when r.rolsuper then -1 else r.rolconnlimit end,
 	'databaseLimit', case when r.rolsuper then -1 else d.datconnlimit end)::text
 from pg_database d, pg_roles r where d.datname = current_database() and r.rolname = current_user`
+
+// InstalledSQL tells whether the schema ringside has a relation with a column. It sees what the last holder of an
+// advisory lock has made, while to_regclass may answer from the session's cache.
+func InstalledSQL(relation, column string) string {
+	return `select exists (select from pg_catalog.pg_attribute where attname = '` + column + `' and attrelid = (
+	select oid from pg_catalog.pg_class where relname = '` + relation + `' and relnamespace = (
+		select oid from pg_catalog.pg_namespace where nspname = 'ringside')))`
+}

@@ -44,11 +44,8 @@ type Database struct {
 	Views   map[string]string // as ViewsSQL gives them
 }
 
-// ViewsSQL gives the JSON of the views' definitions by schema.name, as one bytea. Only pg_catalog may be in the search
-// path, so that all names are qualified.
-const ViewsSQL = `select convert_to(coalesce(json_object_agg(n.nspname || '.' || c.relname, pg_get_viewdef(c.oid)),
-	'{}')::text, 'UTF8') from pg_class c join pg_namespace n on n.oid = c.relnamespace
-where c.relkind = 'v' and c.relpersistence <> 't' and n.nspname not in ('pg_catalog', 'information_schema', 'ringside')`
+// ViewsSQL gives Database.Views.
+const ViewsSQL = pgcatalog.ViewsSQL
 
 // Workload is recorded statements that are ready to be routed under any number of layouts. It is for one goroutine.
 type Workload struct {

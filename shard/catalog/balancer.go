@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
 
@@ -70,10 +71,8 @@ func (c *Catalog) installBalancer(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, `select pg_advisory_xact_lock($1, 0)`, int32(lockSchema)); err != nil {
 		return err
 	}
-	// A query of pg_class sees what the lock's last holder has made; to_regclass may answer from the session's cache.
 	var there bool
-	err := tx.QueryRow(ctx, `select exists (select from pg_catalog.pg_class
-	where relname = 'balancer' and relnamespace = 'ringside'::regnamespace)`).Scan(&there)
+	err := tx.QueryRow(ctx, pgcatalog.InstalledSQL("balancer", "one")).Scan(&there)
 	if err != nil || there {
 		return err
 	}

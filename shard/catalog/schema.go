@@ -9,11 +9,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 )
 
-const tablesExist = `select to_regclass('ringside.catalog') is not null and exists (
-	select from pg_catalog.pg_attribute where attrelid = to_regclass('ringside.move_part') and attname = 'clear' and not attisdropped)`
+var tablesExist = pgcatalog.InstalledSQL("move_part", "clear") + ` and to_regclass('ringside.catalog') is not null`
 
 const createTable = `create table if not exists ringside.catalog (
 	one        boolean primary key default true check (one),

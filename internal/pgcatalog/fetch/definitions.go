@@ -34,15 +34,12 @@ const (
 	// The planner's guess at these statements is high enough for JIT, which takes longer than they do.
 	settings = `select from pg_catalog.set_config('jit', 'off', true) a,
 	pg_catalog.set_config('bytea_output', 'hex', true) b, pg_catalog.set_config('quote_all_identifiers', 'off', true) c`
-
-	hasGuardsSQL = `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
-	where (n.nspname, c.relname) = ('ringside', 'sharded_table') and has_schema_privilege(n.oid, 'usage'))`
 )
 
 // Definitions describes the tables and the rights of the session's role. The session may be in a transaction, which
 // keeps its settings, and behind a transaction pooler.
 func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.Definitions, error) {
-	statements := []string{ownPath, pgcatalog.DefinitionsSQL, hasGuardsSQL}
+	statements := []string{ownPath, pgcatalog.DefinitionsSQL, pgcatalog.HasGuardsSQL}
 	if parts.Code {
 		statements = append(statements, pgcatalog.ClientSQL)
 	}

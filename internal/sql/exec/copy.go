@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan/copying"
 	"ringside/internal/sql/sqlerr"
@@ -54,11 +55,7 @@ func majorVersion(version string) int {
 	return major
 }
 
-var copiedColumnsStatement = wire.Own(`select pg_catalog.convert_to(a.attname::pg_catalog.text, 'UTF8')
-from pg_catalog.pg_attribute a
-where a.attrelid operator(pg_catalog.=) $1::pg_catalog.text::pg_catalog.regclass and a.attnum operator(pg_catalog.>) 0
-	and not a.attisdropped and a.attgenerated operator(pg_catalog.=) ''
-order by a.attnum`)
+var copiedColumnsStatement = wire.Own(pgcatalog.CopiedColumnsSQL)
 
 // copiedColumns returns the columns of a COPY that lists none. The sidecar's schema would lack one that this
 // transaction, or a migration a moment ago, has added.

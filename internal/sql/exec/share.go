@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/ring"
@@ -155,10 +156,7 @@ func (c confinement) after(n int) func(key, vnode string) string {
 	}
 }
 
-// mayHideRowsStatement tells whether the role may see fewer rows of a table than it may change.
-var mayHideRowsStatement = wire.Own(`select pg_catalog.row_security_active($1::pg_catalog.oid) and exists (
-	select from pg_catalog.pg_policy p
-	where p.polrelid operator(pg_catalog.=) $1 and p.polcmd operator(pg_catalog.=) any ('{r,w,d}'))`)
+var mayHideRowsStatement = wire.Own(pgcatalog.MayHideRowsSQL)
 
 // refuseHiddenRows refuses a write that would miss rows because byFilter reads their keys.
 func (s *scattered) refuseHiddenRows() error {

@@ -74,7 +74,7 @@ func (r *raise) isAhead(ctx context.Context, name string, sequences []sequence) 
 
 // peekLast is readLast without a draw. A sequence that has given no value counts as being at its start.
 func (q *sequence) peekLast(ctx context.Context, tx pgx.Tx) error {
-	return tx.QueryRow(ctx, `select coalesce(pg_catalog.pg_sequence_last_value(seqrelid),
-	greatest(-9223372036854775807, least(9223372036854775807, seqstart::numeric - seqincrement))::int8)
-from pg_catalog.pg_sequence where seqrelid = $1::oid`, q.oid).Scan(&q.last)
+	return tx.QueryRow(ctx, `select coalesce(pg_catalog.pg_sequence_last_value($1::oid),
+	greatest(-9223372036854775807, least(9223372036854775807, start_value::numeric - increment))::int8)
+from pg_catalog.pg_sequence_parameters($1::oid)`, q.oid).Scan(&q.last)
 }

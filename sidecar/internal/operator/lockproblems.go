@@ -22,14 +22,13 @@ const lockQueuesSQL = `with locks as materialized (select * from pg_locks), queu
 	select t.relation, t.locktype = 'tuple' as rows, count(distinct w.pid) as waiters, min(w.waitstart) as since,
 		(array_agg(w.pid order by t.granted desc, w.waitstart))[1] as first
 	from locks w join locks t on t.pid = w.pid and (t.locktype = 'tuple' or t.locktype = 'relation' and not t.granted)
-	where not w.granted and t.database = (select oid from pg_database where datname = current_database())
+	where not w.granted and t.database = (select datid from pg_stat_activity where pid = pg_backend_pid())
 	group by 1, 2 having min(w.waitstart) < clock_timestamp() - interval '2 seconds'
 )
-select convert_to(coalesce(json_agg(json_build_object('table', n.nspname || '.' || c.relname, 'rows', rows,
+select convert_to(coalesce(json_agg(json_build_object('table', array_to_string(object_names, '.'), 'rows', rows,
 	'waiters', waiters, 'seconds', extract(epoch from clock_timestamp() - since)::int, 'since', since,
 	'holder', (pg_blocking_pids(first))[1]) order by since), '[]')::text, 'UTF8')
-from queues join pg_class c on c.oid = relation join pg_namespace n on n.oid = c.relnamespace
-where n.nspname <> 'ringside'`
+from queues, pg_identify_object_as_address('pg_class'::regclass, relation, 0) where object_names[1] <> 'ringside'`
 
 // lockQueue is an element of the result of lockQueuesSQL.
 type lockQueue struct {

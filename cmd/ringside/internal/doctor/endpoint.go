@@ -26,17 +26,6 @@ type sqlUser struct {
 	refusal error // of its login, with the password of the file
 }
 
-// sqlUsersSQL describes the users $1, in their order.
-const sqlUsersSQL = `select coalesce(json_agg(json_build_object(
-	'superuser', r.rolsuper, 'reapable', ` + pgpool.MayReapSQL + `,
-	'ungranted', array(
-		with recursive assumed (oid) as (
-			select r.oid union select m.roleid from assumed a join pg_auth_members m on m.member = a.oid)
-		select a.oid::regrole::text from assumed a join pg_namespace n on n.nspname = 'ringside'
-		where not has_schema_privilege(a.oid, n.oid, 'usage')
-			and not has_schema_privilege(n.oid, 'usage with grant option') order by 1)) order by u.n), '[]')::text
-from unnest($1::text[]) with ordinality u(name, n) left join pg_roles r on r.rolname = u.name`
-
 func userNames(p *config.Postgres) (names []string) {
 	for _, u := range p.Users {
 		names = append(names, u.Name)

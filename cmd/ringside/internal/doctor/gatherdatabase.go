@@ -134,7 +134,7 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		return err
 	}
 	if p := f.cfg.Postgres; p != nil {
-		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, sqlUsersSQL, users) })
+		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, pgpool.UsersSQL, users) })
 		if err != nil {
 			return err
 		}
@@ -213,14 +213,6 @@ func tryReplica(ctx context.Context, dsn config.DSN) error {
 	return conn.Close(ctx)
 }
 
-// valuesSQL gives database.values, by the statistics.
-const valuesSQL = `select coalesce(json_object_agg(oid, columns), '{}')::text from (
-	select c.oid, json_object_agg(z.attname,
-		case when z.n_distinct < 0 then -z.n_distinct * c.reltuples else z.n_distinct end)
-	from pg_stats z join pg_namespace n on n.nspname = z.schemaname
-	join pg_class c on (c.relnamespace, c.relname) = (n.oid, z.tablename) where c.oid >= 16384 group by c.oid
-) t (oid, columns)`
-
 func (db *database) readTables(ctx context.Context, conn *pgx.Conn, f *facts) error {
 	var reviews []origin.TableReview
 	err := read(ctx, conn, func() (err error) {
@@ -228,7 +220,7 @@ func (db *database) readTables(ctx context.Context, conn *pgx.Conn, f *facts) er
 			return err
 		}
 		if db.name == f.topology.Home() {
-			err = queryJSON(ctx, conn, &db.values, valuesSQL)
+			err = queryJSON(ctx, conn, &db.values, pgcatalog.DistinctValuesSQL)
 		}
 		if err == nil && f.follows(db) {
 			db.publication, err = cdc.ReviewPublication(ctx, conn, db.Version, db.keyspaces)

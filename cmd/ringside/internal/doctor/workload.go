@@ -9,7 +9,7 @@ import (
 
 	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/deployment"
-	"ringside/internal/rehearsal"
+	"ringside/internal/pgcatalog"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 )
@@ -22,22 +22,19 @@ type contents struct {
 	views map[string]string  // see rehearsal.Database
 }
 
-const bytesSQL = `select coalesce(json_object_agg(oid, pg_table_size(oid)), '{}')::text from pg_class
-where relkind = 'r' and relpersistence <> 't' and oid >= 16384 and pg_relation_size(oid) > 0`
-
 // readContents reads nothing unless a layout may be proposed for the database.
 func (f *facts) readContents(ctx context.Context, conn *pgx.Conn, db *database) (c contents, err error) {
 	if !f.mayPropose(db) {
 		return c, nil
 	}
 	err = read(ctx, conn, func() error {
-		if err := queryJSON(ctx, conn, &c.bytes, bytesSQL); err != nil {
+		if err := queryJSON(ctx, conn, &c.bytes, pgcatalog.TableBytesSQL); err != nil {
 			return err
 		}
 		var views []byte
 		_, err := conn.Exec(ctx, `set local search_path = pg_catalog, pg_temp`)
 		if err == nil {
-			err = conn.QueryRow(ctx, rehearsal.ViewsSQL).Scan(&views)
+			err = conn.QueryRow(ctx, pgcatalog.ViewsSQL).Scan(&views)
 		}
 		if err != nil {
 			return err

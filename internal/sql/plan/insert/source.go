@@ -32,13 +32,6 @@ type fact struct {
 	usersCast  bool // see pgcatalog.UsersTextCastSQL
 }
 
-const factsSQL = `select a.attname, pg_catalog.format_type(a.atttypid, -1),
-coalesce(pg_catalog.pg_get_expr(d.adbin, d.adrelid), pg_catalog.pg_get_expr(t.typdefaultbin, 0)),
-` + pgcatalog.UsersTextCastSQL + `
-from pg_catalog.pg_attribute a join pg_catalog.pg_type t on t.oid = a.atttypid
-left join pg_catalog.pg_attrdef d on d.adrelid = a.attrelid and d.adnum = a.attnum
-where a.attrelid = $1::pg_catalog.text::pg_catalog.regclass and a.attnum > 0`
-
 // typesSQL names types, and says whether the session writes every value in a form that reads back the same.
 const typesSQL = `select pg_catalog.format_type(t, -1), pg_catalog.current_setting('DateStyle') like 'ISO%'
 and pg_catalog.current_setting('extra_float_digits')::pg_catalog.int4 > 0
@@ -47,7 +40,7 @@ from pg_catalog.unnest($1::pg_catalog.oid[]) t`
 func (s *insert) factOf(c *column) (fact, error) {
 	if s.facts == nil {
 		name := appendName(append(appendName(nil, s.relation.Schema), '.'), s.relation.Name)
-		result, err := s.Evaluate(Query{SQL: []byte(factsSQL), Arguments: []Argument{{Text: name}}})
+		result, err := s.Evaluate(Query{SQL: []byte(pgcatalog.ColumnDefaultsSQL), Arguments: []Argument{{Text: name}}})
 		if err != nil {
 			return fact{}, err
 		}

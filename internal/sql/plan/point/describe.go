@@ -8,35 +8,13 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 	"ringside/shard/keyspace"
 )
 
-// FactsSQL tells what Describe needs to know of a session, and of the relation that FactsArgument names in it. It gives
-// one row with one bytea, or no row.
-const FactsSQL = `select pg_catalog.convert_to(pg_catalog.json_build_object(
-	'oid', c.oid::pg_catalog.int8, 'table', pg_catalog.concat(n.nspname, '.', c.relname), 'secured', c.relrowsecurity,
-	'plain', c.relkind = 'p'
-		or c.relkind = 'r' and not exists (select from pg_catalog.pg_inherits where inhparent = c.oid),
-	'ownEquality', exists (select from pg_catalog.pg_operator o where o.oprname = '=' and o.oid >= 16384
-		and o.oprleft < 16384 and o.oprright < 16384 and pg_catalog.pg_operator_is_visible(o.oid)),
-	'uniques', (select pg_catalog.json_agg((x.indkey::pg_catalog.int2[])[0:x.indnkeyatts - 1])
-		from pg_catalog.pg_index x where x.indrelid = c.oid and x.indisunique and x.indisvalid and x.indpred is null),
-	'schemas', pg_catalog.current_schemas(false),
-	'serverEncoding', pg_catalog.current_setting('server_encoding'),
-	'clientEncoding', pg_catalog.current_setting('client_encoding'),
-	'dateStyle', pg_catalog.current_setting('DateStyle'), 'timeZone', pg_catalog.current_setting('TimeZone'),
-	'isolation', pg_catalog.current_setting('default_transaction_isolation'),
-	'messages', pg_catalog.current_setting('client_min_messages'),
-	'columns', (select pg_catalog.json_agg(pg_catalog.json_build_object(
-			'name', a.attname, 'number', a.attnum, 'type', a.atttypid::pg_catalog.int8,
-			'readable', pg_catalog.has_column_privilege(c.oid, a.attnum, 'select'),
-			'loose', (select not l.collisdeterministic from pg_catalog.pg_collation l where l.oid = a.attcollation))
-			order by a.attnum)
-		from pg_catalog.pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped)
-)::pg_catalog.text, 'UTF8')
-from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
-where c.oid = pg_catalog.to_regclass($1::pg_catalog.text)`
+// FactsSQL tells what Describe needs to know.
+const FactsSQL = pgcatalog.PointFactsSQL
 
 // FactsArgument returns the parameter of FactsSQL.
 func FactsArgument(p *syntax.Point) []byte {

@@ -19,8 +19,8 @@ const waitsSQL = `with locks as materialized (select * from pg_locks), sessions 
 select convert_to(coalesce(json_agg(json_build_object('waiter', waiter.id, 'blocker', blocker.id,
 	'instance', concat_ws(' ', extract(epoch from l.waitstart), blocker.transaction),
 	'seconds', extract(epoch from clock_timestamp() - l.waitstart), 'mode', l.mode,
-	'table', (select format('%%s.%%I', c.relnamespace::regnamespace, c.relname) from pg_class c
-		where l.locktype = 'relation' and c.oid = l.relation and c.relkind in ('r', 'p')))), '[]')::text, 'UTF8')
+	'table', (select o.identity from pg_identify_object('pg_class'::regclass, l.relation, 0) o
+		where l.locktype = 'relation' and o.type = 'table'))), '[]')::text, 'UTF8')
 from locks l join sessions waiter using (pid)
 cross join lateral (%s) b(pid) join sessions blocker on blocker.pid = b.pid
 where not l.granted and l.waitstart is not null and not (l.locktype = 'advisory' and l.classid = %d)`

@@ -3,6 +3,7 @@ package txn
 import (
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
@@ -12,13 +13,9 @@ import (
 // This file keeps clients from changing ringside's own objects, without which no sidecar can serve.
 
 var (
-	// ownsSchemaStatement returns a row if one of the roles owns the schema ringside. "" stands for the client's.
-	ownsSchemaStatement = wire.Own(`select from pg_catalog.pg_namespace n, pg_catalog.pg_get_userbyid(n.nspowner) o,
-pg_catalog.unnest($1::pg_catalog.bytea[]) b, pg_catalog.convert_from(b, pg_catalog.pg_client_encoding()) r
-where n.nspname = 'ringside' and (o = r or r = '' and o in (current_user, session_user))`)
+	ownsSchemaStatement = wire.Own(pgcatalog.OwnsSchemaSQL)
 
-	ownLargeObjectsStatement = wire.Own(`select objoid::pg_catalog.text from pg_catalog.pg_description
-where classoid = 'pg_catalog.pg_largeobject'::pg_catalog.regclass and description = 'ringside.forwarding'`)
+	ownLargeObjectsStatement = wire.Own(pgcatalog.OwnLargeObjectsSQL)
 )
 
 // refuseOwnObjects returns 42501 for a statement that would change one.

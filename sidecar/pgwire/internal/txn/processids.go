@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
@@ -35,11 +36,7 @@ type Peers interface {
 }
 
 var (
-	// maySignalStatement has the server's rule for the current role and a process of the role $1.
-	maySignalStatement = wire.Own(`select pg_catalog.has_function_privilege($2::pg_catalog.text, 'execute') and (
-	(select rolsuper from pg_catalog.pg_roles where rolname operator(pg_catalog.=) current_user)
-	or (select not rolsuper and (pg_catalog.pg_has_role(oid, 'usage') or pg_catalog.pg_has_role('pg_signal_backend', 'usage'))
-		from pg_catalog.pg_roles where rolname operator(pg_catalog.=) pg_catalog.convert_from($1, 'UTF8')))`)
+	maySignalStatement     = wire.Own(pgcatalog.MaySignalSQL)
 	isOwnDatabaseStatement = wire.Own(
 		"select pg_catalog.current_database() operator(pg_catalog.=) $1::pg_catalog.text")
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/wire"
@@ -32,14 +33,11 @@ var (
 var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
 exists (select from pg_catalog.pg_cursors where is_holdable)
 or exists (select from pg_catalog.pg_prepared_statements where from_sql)
-or exists (select from pg_catalog.pg_depend where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass
-	and refobjid = pg_catalog.pg_my_temp_schema())
+or exists (`+pgcatalog.TemporaryObjectsSQL+`)
 or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
 	and (classid, objid::pg_catalog.int8, objsubid) not in ((%d, $1, 2), (%d, $2, 2))),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
-	from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
-	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
-		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass),
+	from (`+pgcatalog.TemporaryRelationsSQL+`) c),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c, pg_catalog.pg_client_encoding()), pg_catalog.decode('00', 'hex'))
 	from pg_catalog.pg_listening_channels() c)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))

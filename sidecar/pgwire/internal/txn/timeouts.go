@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/evloop"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -40,14 +41,7 @@ var (
 	showTimeout = ownAll("show "+timeoutNames[0], "show "+timeoutNames[1], "show "+timeoutNames[2])
 
 	// defaultTimeoutsStatement returns each limit as the role $1 or the database has it, and as RESET would leave it.
-	defaultTimeoutsStatement = wire.Own(`select p.name, (
-	select pg_catalog.split_part(c, '=', 2) from pg_catalog.pg_db_role_setting s, pg_catalog.unnest(s.setconfig) c
-	where pg_catalog.split_part(c, '=', 1) = p.name
-		and s.setrole in (0, (select r.oid from pg_catalog.pg_roles r
-			where r.rolname = pg_catalog.convert_from($1, 'UTF8')))
-		and s.setdatabase in (0, (select d.oid from pg_catalog.pg_database d
-			where d.datname = pg_catalog.current_database()))
-	order by s.setrole = 0, s.setdatabase = 0 limit 1), p.reset_val
+	defaultTimeoutsStatement = wire.Own(`select p.name, (` + pgcatalog.LoginSettingSQL + `), p.reset_val
 from pg_catalog.pg_settings p where p.name in ('` + strings.Join(timeoutNames[:], "', '") + `')`)
 
 	errIdleInTransaction = sqlerr.Refuse(sqlerr.IdleTimeout, "", terminating+"idle-in-transaction timeout")
