@@ -52,14 +52,10 @@ func identify(
 	ctx context.Context, dsn string, o pgpool.Options, read func(context.Context, *pgx.Conn, *Database) error,
 ) (db Database, err error) {
 	o.ApplicationName, o.ForceApplicationName = "ringside topology", true
-	conf, err := pgpool.Configure(dsn, o)
-	if err != nil {
-		return db, err
-	}
-	conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // the DSN may name a pooler
+	o.Unprepared = true
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
+	conn, err := pgpool.Connect(ctx, dsn, o)
 	if err != nil {
 		return db, err
 	}

@@ -34,6 +34,8 @@ type Options struct {
 	// OwnSession makes connecting fail with ErrPooler behind a transaction pooler. A connection outside of a pool needs
 	// it if it prepares statements or relies on its settings: only a pool's connections are translated for a pooler.
 	OwnSession bool
+	// Unprepared prepares no statement, so that a single connection works behind a transaction pooler.
+	Unprepared bool
 
 	// ApplicationName is what pg_stat_activity shows, unless the DSN has a name of its own.
 	ApplicationName string
@@ -79,9 +81,21 @@ func Configure(dsn string, o Options) (*pgxpool.Config, error) {
 	}
 	o.applyDialing(conf.ConnConfig)
 	o.applyParameters(conf.ConnConfig.RuntimeParams)
+	if o.Unprepared {
+		conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec
+	}
 	conf.ConnConfig.OnNotice = noteCancelledWait
 	(&handshake{options: o, settings: o.settings()}).install(&conf.ConnConfig.Config)
 	return conf, nil
+}
+
+// Connect opens a single connection, outside of any budget. The caller closes it.
+func Connect(ctx context.Context, dsn string, o Options) (*pgx.Conn, error) {
+	conf, err := Configure(dsn, o)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.ConnectConfig(ctx, conf.ConnConfig)
 }
 
 func parseDSN(dsn string) (*pgxpool.Config, error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 )
 
@@ -203,12 +204,7 @@ const (
 	codeCanceled          = "57014"
 )
 
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
+func code(err error) string { return pgcatalog.SQLState(err) }
 
 // judge sorts an error. following says that it came from the change stream, where a missing object means a missing publication or slot. advice says
 // what somebody has to do, for setting only.

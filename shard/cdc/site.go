@@ -68,6 +68,7 @@ func openSite(ctx context.Context, s Shard, cfg Config) (*site, error) {
 func connectSite(ctx context.Context, s Shard, cfg Config, ownSession bool) (*pgx.Conn, error) {
 	cc, err := s.configure(pgpool.Options{
 		OwnSession:       ownSession,
+		Unprepared:       !ownSession,
 		ApplicationName:  application,
 		StatementTimeout: cfg.CallTimeout,
 		LockTimeout:      cfg.CallTimeout / 2,
@@ -83,9 +84,6 @@ func connectSite(ctx context.Context, s Shard, cfg Config, ownSession bool) (*pg
 	})
 	if err != nil {
 		return nil, err
-	}
-	if !ownSession {
-		cc.DefaultQueryExecMode = pgx.QueryExecModeExec // prepares nothing
 	}
 	return pgx.ConnectConfig(ctx, cc)
 }

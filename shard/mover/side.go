@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/wait"
 	"ringside/shard"
@@ -408,12 +408,7 @@ func rowWith(ctx context.Context, conn *pgx.Conn, setting, query string) (row []
 	return row, nil
 }
 
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
+func code(err error) string { return pgcatalog.SQLState(err) }
 
 // numbers writes vnodes as an array literal of SQL.
 func numbers(vnodes []uint16) string {

@@ -4,12 +4,10 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgcatalog"
 )
@@ -90,7 +88,7 @@ func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, p
 	switch {
 	case err == nil:
 		return d.DecodeGuards(values[0])
-	case parts.IfFree && code(err) == "55P03":
+	case parts.IfFree && pgcatalog.SQLState(err) == "55P03":
 		return nil
 	}
 	return err
@@ -106,7 +104,7 @@ func mayMute(ctx context.Context, conn *pgx.Conn) (bool, error) {
 exception when insufficient_privilege then
 	set local ringside.muted = off;
 end $$`, `select pg_catalog.current_setting('ringside.muted')`)
-	if code(err) == "42501" { // the role may not use PL/pgSQL
+	if pgcatalog.SQLState(err) == "42501" { // the role may not use PL/pgSQL
 		return false, nil
 	}
 	return err == nil && string(values[0]) == "on", err
@@ -150,12 +148,4 @@ func textArray(texts []string) string {
 		quoted[i] = `"` + arrayQuoter.Replace(text) + `"`
 	}
 	return "E'{" + textQuoter.Replace(strings.Join(quoted, ",")) + "}'"
-}
-
-// code returns the SQLSTATE of an error; empty if it is not the server's.
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
 }

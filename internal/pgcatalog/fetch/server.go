@@ -32,7 +32,7 @@ func Server(ctx context.Context, conn *pgx.Conn, users []string) (s pgcatalog.Se
 // Withheld runs pgcatalog.TrialsSQL or pgcatalog.MessageTrialSQL on a primary, and rolls it back.
 func Withheld(ctx context.Context, conn *pgx.Conn, trials string) (w pgcatalog.Withheld, err error) {
 	values, err := undone(ctx, conn, ownPath, trials)
-	if code(err) == "42501" { // the role may not use PL/pgSQL
+	if pgcatalog.SQLState(err) == "42501" { // the role may not use PL/pgSQL
 		return nil, nil
 	}
 	if err == nil {

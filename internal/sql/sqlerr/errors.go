@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 	"ringside/shard"
 )
@@ -89,12 +90,7 @@ func NeedsBlock(command string) error {
 }
 
 // StateOf returns the SQLSTATE of err, or "" if it has none.
-func StateOf(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
+func StateOf(err error) string { return pgcatalog.SQLState(err) }
 
 // IsOutage reports whether err says that a shard, or a session on it, was lost or cannot be reached.
 func IsOutage(err error) bool {

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/internal/check"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
@@ -70,17 +68,12 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 }
 
 func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, home bool, f *shardFacts) error {
-	conf, err := pgpool.Configure(in.DSN(sh), pgpool.Options{
-		ApplicationName: "ringside check", ForceApplicationName: true, OwnSession: d.direct, UTF8: true,
-		ConnectTimeout: connectTimeout, StatementTimeout: readTimeout, LockTimeout: lockTimeout,
-	})
-	if err != nil {
-		return err
-	}
-	conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // the DSN may name a pooler
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
+	conn, err := pgpool.Connect(ctx, in.DSN(sh), pgpool.Options{
+		ApplicationName: "ringside check", ForceApplicationName: true, OwnSession: d.direct, UTF8: true,
+		ConnectTimeout: connectTimeout, StatementTimeout: readTimeout, LockTimeout: lockTimeout, Unprepared: true,
+	})
 	if err != nil {
 		return err
 	}

@@ -37,17 +37,13 @@ const inspectSQL = `select concat_ws(' ', extract(epoch from pg_postmaster_start
 	to_regclass('ringside.restore_point') is not null`
 
 // open connects, and checks that the database can take a restore point.
-func (s *session) open(ctx context.Context, owns func([]byte) error) error {
+func (s *session) open(ctx context.Context, owns func([]byte) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	conf, err := pgpool.Configure(s.DSN, pgpool.Options{
-		ApplicationName: "ringside restore-point", ConnectTimeout: connectTimeout,
+	s.conn, err = pgpool.Connect(ctx, s.DSN, pgpool.Options{
+		ApplicationName: "ringside restore-point", ConnectTimeout: connectTimeout, Unprepared: true,
 	})
 	if err != nil {
-		return err
-	}
-	conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec
-	if s.conn, err = pgx.ConnectConfig(ctx, conf.ConnConfig); err != nil {
 		return fmt.Errorf("it cannot be reached: bring it back, since a restore point needs every database: %w", err)
 	}
 	var minimal, granted, upgraded bool

@@ -91,14 +91,14 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 		name := db.Users[i].Name
 		switch {
 		case !db.Users[i].MayLogIn:
-		case code(u.refusal) == codePassword:
+		case pgcatalog.SQLState(u.refusal) == codePassword:
 			all.add(Fault, "sql_users", db.name, "the shard refuses the password that postgres.users has for a user",
 				name).file("postgres.users", `password: "env:APP_PASSWORD"`).
 				remark("with the password of the user's role in that variable")
-		case code(u.refusal) == codeAuthorization:
+		case pgcatalog.SQLState(u.refusal) == codeAuthorization:
 			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", name).
 				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
-		case code(u.refusal) == codePrivilege:
+		case pgcatalog.SQLState(u.refusal) == codePrivilege:
 			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", name).
 				grant(fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
 		case len(u.Ungranted) > 0:

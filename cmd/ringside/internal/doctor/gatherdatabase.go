@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
 	"ringside/internal/pgcatalog"
@@ -202,11 +201,7 @@ func (db *database) readView(ctx context.Context, conn *pgx.Conn) error {
 }
 
 func tryReplica(ctx context.Context, dsn config.DSN) error {
-	conf, err := pgpool.Configure(string(dsn), pgpool.Options{Standby: true, ApplicationName: application})
-	if err != nil {
-		return err
-	}
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
+	conn, err := pgpool.Connect(ctx, string(dsn), pgpool.Options{Standby: true, ApplicationName: application})
 	if err != nil {
 		return err
 	}
@@ -269,12 +264,4 @@ func (db *database) tables() []*table {
 	})
 	slices.SortFunc(all, func(a, b *table) int { return strings.Compare(db.defs.Short(a), db.defs.Short(b)) })
 	return all
-}
-
-// code returns the SQLSTATE of an error; empty if it is not the server's.
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
 }

@@ -60,7 +60,7 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 	switch {
 	case db.failed != endpoint{}:
 		db.judgeConnecting(all)
-	case code(db.err) == codeLocked:
+	case pgcatalog.SQLState(db.err) == codeLocked:
 		all.add(Fault, "locked", db.name, "a transaction holds an exclusive lock on a table that has to be read").
 			sql(db.Role, "select pid, relation::regclass from pg_locks where mode = 'AccessExclusiveLock';").
 			remark("to find it, then let it end")
@@ -102,7 +102,7 @@ func (db *database) judgeConnecting(all *findings) {
 	if pg, ok := errors.AsType[*pgconn.PgError](db.err); ok {
 		why = pg.Message
 	}
-	switch c := code(db.err); {
+	switch c := pgcatalog.SQLState(db.err); {
 	case c == codePassword:
 		db.judgePassword(all, why)
 	case c == codeAuthorization && strings.Contains(why, "does not exist"):
@@ -313,9 +313,9 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 	// The attempt counts where one was made: a managed service may grant the right without the attribute.
 	tried := !db.noSession && db.Senders < db.MaxSenders || f.ownSlot(db).Active
 	switch {
-	case code(db.streamErr) == codePrivilege, (!tried || pgpool.NeedsDirectDSN(db.streamErr)) && !db.Replication:
+	case pgcatalog.SQLState(db.streamErr) == codePrivilege, (!tried || pgpool.NeedsDirectDSN(db.streamErr)) && !db.Replication:
 		all.add(Fault, "replication", db.name, "the role lacks REPLICATION"+unfollowed+accept).sql(superuser, replicate)
-	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && code(db.streamErr) != codeTooMany:
+	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && pgcatalog.SQLState(db.streamErr) != codeTooMany:
 		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed,
 			shard.Cause(db.streamErr)).
 			file("", "invalidation: off").remark("unless you can fix that")

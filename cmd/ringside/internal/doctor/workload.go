@@ -41,7 +41,7 @@ func (f *facts) readContents(ctx context.Context, conn *pgx.Conn, db *database) 
 		}
 		return json.Unmarshal(views, &c.views)
 	})
-	if code(err) == codeLocked {
+	if pgcatalog.SQLState(err) == codeLocked {
 		return c, nil
 	}
 	return c, err

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 )
 
@@ -175,24 +174,17 @@ func withSetting(ctx context.Context, tx pgx.Tx, s setting, statement string) er
 	return err
 }
 
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
-
 const asSuperuser = ": repeat the command with --copy-as ROLE, naming a superuser or the service's administrator"
 
 func privilegeCure(err error) string {
-	if code(err) == "42501" {
+	if pgcatalog.SQLState(err) == "42501" {
 		return asSuperuser
 	}
 	return ""
 }
 
 func connectCure(err error, otherwise string) string {
-	if code(err) == "28P01" {
+	if pgcatalog.SQLState(err) == "28P01" {
 		return ": this command takes passwords from the file that -c names, else from PGPASSWORD or ~/.pgpass"
 	}
 	return otherwise

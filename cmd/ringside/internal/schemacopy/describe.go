@@ -70,7 +70,7 @@ func describeHome(ctx context.Context, conn *pgx.Conn, name string) (h home, err
 	if err = conn.QueryRow(ctx, homeSQL).Scan(&text); err == nil {
 		err = json.Unmarshal(text, &h)
 	}
-	if code(err) == "42P01" || err == nil && h.Shard != name {
+	if pgcatalog.SQLState(err) == "42P01" || err == nil && h.Shard != name {
 		return h, errors.New("its dsn leads to another database from this host: give its address in --copy-from")
 	}
 	return h, err

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
+	"ringside/internal/pgcatalog"
 	"ringside/sidecar/topology"
 )
 
@@ -25,13 +25,6 @@ const (
 	codeCancelled        = "57014"
 	codeDeadlock         = "40P01"
 )
-
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
 
 // patience is how long one step waits for the transactions of others.
 const patience = time.Minute
@@ -160,7 +153,7 @@ func (s *survey) openDatabase(ctx context.Context, dsn string) (*database, error
 		return db, nil
 	}
 	_ = conn.Close(ctx) // it has only read
-	if code(err) == codeNotPermitted {
+	if pgcatalog.SQLState(err) == codeNotPermitted {
 		return nil, fmt.Errorf("%w; the dsn must name the role that installed ringside", err)
 	}
 	if err != nil {

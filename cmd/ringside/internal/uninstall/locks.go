@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
@@ -107,7 +108,7 @@ func (db *database) concurrently(ctx context.Context, on object, sql string) err
 }
 
 func timedOut(err error) bool {
-	return slices.Contains([]string{codeLockNotAvailable, codeCancelled, codeDeadlock}, code(err))
+	return slices.Contains([]string{codeLockNotAvailable, codeCancelled, codeDeadlock}, pgcatalog.SQLState(err))
 }
 
 func inUse(holders []holder) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard/cdc"
 )
 
@@ -63,7 +64,7 @@ func (s *survey) findSlots(ctx context.Context, tx pgx.Tx, db *database) (own, r
 
 // mayDropSlots tries the right, which a managed service may give in its own way, with a name that no slot can have.
 func mayDropSlots(ctx context.Context, tx pgx.Tx) bool {
-	return code(pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+	return pgcatalog.SQLState(pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
 		_, err := tx.Exec(ctx, `select pg_drop_replication_slot('ringside: no slot')`)
 		return err
 	})) != codeNotPermitted

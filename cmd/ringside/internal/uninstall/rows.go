@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/display"
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -166,7 +167,7 @@ func (db *database) tableWithRows(ctx context.Context, sharded []string, home bo
 		err := db.read(ctx, func(tx pgx.Tx) error {
 			return tx.QueryRow(ctx, `select exists (select from `+table+`)`).Scan(&has)
 		})
-		if has || code(err) == codeNotPermitted {
+		if has || pgcatalog.SQLState(err) == codeNotPermitted {
 			return table, nil
 		}
 		if err != nil {
