@@ -82,7 +82,7 @@ func TestATableChangeIsWaitedFor(t *testing.T) {
 			t.Parallel()
 			admin := scripted(t, map[string][]string{
 				shardOrders: {ordersChange}, detachOrders: {ordersChange},
-				"GET /changes": {`{"epoch":8}`}, "GET /tables": c.lists,
+				"GET /changes": {`{"epoch":8}`}, "GET /tables": c.lists, "GET /tables?wait=1": c.lists,
 			})
 			ringside(t, nil, append(strings.Fields(c.args), admin)...).want(t, c.want.code, c.want.stdout, c.want.stderr)
 		})
@@ -124,7 +124,7 @@ func TestRequestsAboutTablesAndShards(t *testing.T) {
 		"table list": {script{"GET /tables": {`{"home":"s1"}`}},
 			result{stdout: "every table has all its rows on the home shard, s1\n"}},
 		"table list --wait --json": {
-			script{"GET /tables": {distributing, distributing, ordersList(`"state":"unguarded"`)}},
+			script{"GET /tables": {distributing}, "GET /tables?wait=1": {distributing, ordersList(`"state":"unguarded"`)}},
 			result{exitDone, ordersList(`"state":"unguarded"`) + "\n",
 				"table public.orders is distributing: 3 of about 5 rows copied (s2 is down)\n"}},
 		"table shard orders --by=": {nil, result{exitUsage, "", "ringside: --by is empty\n"}},

@@ -136,7 +136,7 @@ create function draws() returns trigger language plpgsql as $$ begin new.n := ne
 create trigger a after insert on item for each row execute function own();
 create trigger b after delete on item for each row execute function other();
 create trigger c before insert on acct for each row execute function draws()`)
-	db, err := fetch.Definitions(t.Context(), conn, fetch.Parts{Code: true})
+	db, err := fetch.Definitions(t.Context(), conn, fetch.Parts{Code: true, IfRun: true})
 	rig.Must(t, err)
 	for lenient, level := range map[bool]string{false: "wrong", true: "conditional"} {
 		l := layout
@@ -182,7 +182,7 @@ func TestTheDescriptionNeedsNoRightAndWaitsForNoLock(t *testing.T) {
 alter table acct add s serial, add i int generated always as identity, add x text default 'n' || nextval('acct_s_seq'),
 	add foreign key (n) references ref; commit; begin; lock acct, item, ref, home; alter sequence acct_s_seq restart`)
 	conn := connect(t, owned.OtherDSN, `set lock_timeout = 1`)
-	db, err := fetch.Definitions(t.Context(), conn, fetch.All)
+	db, err := fetch.Definitions(t.Context(), conn, fetch.Parts{Guards: true, Code: true})
 	rig.Must(t, err)
 	acct := db.Find("acct")
 	var numbered, sequences []string

@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 )
@@ -87,14 +88,14 @@ left join lateral (select * from ringside.sharded_table s where s.tbl = t.oid of
 // StoredVnode is the generated column by which ringside.attach shards a table.
 const StoredVnode = "ringside_vnode"
 
-// DecodeGuards sets the Guard of each table from the value of GuardsSQL.
+// DecodeGuards sets the Guard of each table that the value of GuardsSQL describes.
 func (d *Definitions) DecodeGuards(value []byte) error {
 	var guards map[uint32]*Guard
 	if err := json.Unmarshal(value, &guards); err != nil {
 		return fmt.Errorf("the guards of the tables: %w", err)
 	}
 	for _, t := range d.Tables {
-		t.Guard = guards[t.OID]
+		t.Guard = cmp.Or(guards[t.OID], t.Guard)
 	}
 	return nil
 }

@@ -35,6 +35,11 @@ select convert_to(json_build_object('encoding', getdatabaseencoding(),
 		(` + columnSequencesSQL + `) as sequences, (` + tableTriggersSQL + `) as triggers
 	from pg_class c join pg_namespace n on n.oid = c.relnamespace where ` + applicationSQL + `) t))::text, 'UTF8')`
 
+// RunsCodeSQL tells whether any of those tables has Code or an identity column, at a fraction of a Snapshot's cost.
+const RunsCodeSQL = `with recursive vouched as (` + vouchedSQL + `), ` + codeSQL + `
+select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace where ` + applicationSQL + `
+	and (c.oid in (select rel from code) or c.oid in (select attrelid from pg_attribute where attidentity <> '')))`
+
 // The following describe the pg_class row c.
 const (
 	tableColumnsSQL = `select json_agg(json_build_object('name', a.attname, 'quoted', quote_ident(a.attname),

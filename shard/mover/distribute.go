@@ -15,6 +15,7 @@ import (
 	"ringside/internal/check"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/ring"
+	"ringside/shard"
 	"ringside/shard/cdc"
 )
 
@@ -134,8 +135,23 @@ func (w *TableWork) gone(name string) error {
 	return onShardError(name, &TableError{Reason: fmt.Sprintf("table %s, or its guard, is gone", w.Table)})
 }
 
+// mayDistribute reports whether other shards own rows, and the home shard's table has a page that may hold one.
+// A table that is gone counts too, so that the caller goes on to report it.
+func (w *TableWork) mayDistribute(ctx context.Context) (may bool, err error) {
+	if len(w.owners()) == 0 {
+		return false, nil
+	}
+	sql := `select exists (select from ringside.table_tree(` + shard.ResolveTableSQL("$1") + `) t (rel)
+where pg_catalog.pg_relation_size(t.rel) is distinct from 0)`
+	err = w.conns[w.Home].QueryRow(ctx, sql, w.Table).Scan(&may)
+	return may, onShardError(w.Home, err)
+}
+
 // anyAstray reports whether the home shard has a row that another shard owns.
 func (w *TableWork) anyAstray(ctx context.Context) (astray bool, err error) {
+	if may, err := w.mayDistribute(ctx); !may {
+		return false, err
+	}
 	t, all, err := w.source(ctx)
 	if err != nil {
 		return false, err
@@ -345,11 +361,14 @@ func (w *TableWork) Clean(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	w.mover.dropIndexesAtEnd(ctx)
+	w.dropIndexes(ctx)
 	return nil
 }
 
 func (w *TableWork) deleteAstray(ctx context.Context) error {
+	if may, err := w.mayDistribute(ctx); !may {
+		return err
+	}
 	indexesIntact, err := w.requireIndexes(ctx)
 	if _, refused := errors.AsType[*TableError](err); refused { // the rows must go, however slowly
 		indexesIntact, err = func() error { return nil }, nil

@@ -50,6 +50,16 @@ func (m *Mover) dropIndexesAtEnd(ctx context.Context) {
 	}
 }
 
+// dropIndexes is dropIndexesAtEnd, which needs sessions of its own, unless the open ones find no index.
+func (w *TableWork) dropIndexes(ctx context.Context) {
+	for _, conn := range w.conns {
+		if found, err := conn.Exec(ctx, transientIndexesSQL); err != nil || found.RowsAffected() > 0 {
+			w.mover.dropIndexesAtEnd(ctx)
+			return
+		}
+	}
+}
+
 // indexesNeeded reports whether rows have begun to move. It is asked before each drop, on that shard's session.
 type indexesNeeded func(context.Context, *pgx.Conn) (bool, error)
 

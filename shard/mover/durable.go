@@ -200,17 +200,10 @@ func (w *TableWork) awaitShards(ctx context.Context, d durability, names ...stri
 
 // awaitBeforeGuard waits for the standbys that a distribution will need, while the table still takes all writes.
 func (w *TableWork) awaitBeforeGuard(ctx context.Context) error {
-	owners, home := w.owners(), w.conns[w.Home]
-	if len(owners) == 0 {
-		return nil
+	if may, err := w.mayDistribute(ctx); !may {
+		return err
 	}
-	var mayHaveRows bool
-	err := home.QueryRow(ctx, `select exists (select from ringside.table_tree(`+shard.ResolveTableSQL("$1")+`) t (rel)
-where pg_catalog.pg_relation_size(t.rel) > 0)`, w.Table).Scan(&mayHaveRows)
-	if err != nil || !mayHaveRows {
-		return onShardError(w.Home, err)
-	}
-	if err := w.awaitShards(ctx, allStandbys, append(owners, w.Home)...); err != nil {
+	if err := w.awaitShards(ctx, allStandbys, append(w.owners(), w.Home)...); err != nil {
 		return err
 	}
 	return w.awaitCatalog(ctx)

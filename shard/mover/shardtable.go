@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
 
@@ -106,8 +107,7 @@ func findTable(ctx context.Context, conn *pgx.Conn, table string) (*tableSession
 	var ready bool
 	var oid *uint32
 	var name *string
-	err := conn.QueryRow(ctx, `select exists (select from pg_catalog.pg_views
-		where schemaname = 'ringside' and viewname = 'sharded_table'),
+	err := conn.QueryRow(ctx, `select (`+pgcatalog.InstalledSQL("sharded_table", "tbl")+`),
 	t.oid, (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, t.oid, 0)).identity
 from (select `+shard.ResolveTableSQL("$1")+`::oid) as t(oid)`, table).Scan(&ready, &oid, &name)
 	switch {

@@ -151,15 +151,15 @@ func (w *TableWork) Prepare(ctx context.Context) (astray bool, err error) {
 		return false, err
 	}
 	if astray, err = w.anyAstray(ctx); err == nil && !astray {
-		w.mover.dropIndexesAtEnd(ctx)
+		w.dropIndexes(ctx)
 	}
 	return astray, err
 }
 
 // distributesByIndex reports whether other shards own rows, and the home shard has too many to scan them.
 func (w *TableWork) distributesByIndex(ctx context.Context) (large bool, err error) {
-	if len(w.owners()) == 0 {
-		return false, nil
+	if may, err := w.mayDistribute(ctx); !may {
+		return false, err
 	}
 	err = w.conns[w.Home].QueryRow(ctx, `select `+isLargeSQL(shard.ResolveTableSQL("$1")), w.Table).Scan(&large)
 	return large, onShardError(w.Home, err)
@@ -235,14 +235,14 @@ type ListedTable struct {
 var listTablesSQL = `select n.nspname || '.' || c.relname, c.oid is not distinct from ` + shard.ResolveTableSQL("c.relname") + `,
 	(select coalesce(sum(greatest(l.reltuples, 0)), 0)::bigint from ringside.table_tree(c.oid) p(rel)
 		join pg_catalog.pg_class l on l.oid = p.rel and l.relkind = 'r'),
-	coalesce(s.shard_by::text, ''), coalesce(s.guarded and (s.indexed or not s.stored), false),
+	coalesce(s.shard_by::text, ''), coalesce(s.guarded and (not s.stored or s.indexed), false),
 	coalesce(x.begun, 0), coalesce(x.copied, 0), coalesce(x.to_copy, 0), coalesce(x.waiting, '')
 from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 left join ringside.sharded_table s on s.tbl = c.oid
 left join ringside.table_change x on x.tbl = n.nspname || '.' || c.relname
-where c.relkind in ('r', 'p') and not c.relispartition and c.relpersistence <> 't'
+where c.oid >= 16384 and c.relkind in ('r', 'p') and not c.relispartition and c.relpersistence <> 't'
 	and n.nspname not in ('pg_catalog', 'information_schema')
-	and (n.nspname <> 'ringside' or c.oid = ` + shard.ResolveTableSQL("'ringside.' || c.relname") + `)`
+	and not (n.nspname = 'ringside' and c.relname = any (` + shard.OwnRelationsSQL + `))`
 
 // ListTables returns a shard's tables by name.
 func (m *Mover) ListTables(ctx context.Context, name string) (map[string]ListedTable, error) {

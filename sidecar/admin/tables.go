@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // Tables does what operators ask for about tables and their cached rows. The functions are called by many goroutines;
@@ -112,6 +114,9 @@ const (
 	tablesPath = "/tables"
 	// tableWithin bounds a request that visits every shard or waits for every sidecar. It is less than answerWithin.
 	tableWithin = 50 * time.Second
+	// tableWait is how long /tables?wait waits for the changes of tables, and tablePoll how often it looks.
+	tableWait = 5 * time.Second
+	tablePoll = 50 * time.Millisecond
 )
 
 // tableOrders are the changes of tables, by path.
@@ -209,6 +214,9 @@ func (s *Server) serveTables(w http.ResponseWriter, r *http.Request) {
 		if s.deps.Tables.List == nil {
 			return nil, errNotOffered
 		}
+		if r.URL.Query().Has("wait") {
+			s.awaitTables(ctx)
+		}
 		list, err := s.deps.Tables.List(ctx)
 		list.Tables = append([]Table{}, list.Tables...)
 		for i := range list.Tables {
@@ -216,4 +224,17 @@ func (s *Server) serveTables(w http.ResponseWriter, r *http.Request) {
 		}
 		return list, err
 	})
+}
+
+// awaitTables returns when no table is being changed, or after tableWait. It asks no shard, while each list opens a
+// session on all of them.
+func (s *Server) awaitTables(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, tableWait)
+	defer cancel()
+	for ctx.Err() == nil {
+		if t := s.deps.Topology.Current(); t == nil || t.ChangingTable() == nil {
+			return
+		}
+		_ = wait.Sleep(ctx, tablePoll)
+	}
 }

@@ -20,11 +20,9 @@ type Parts struct {
 	// Only limits Guards to the named tables and their roots, unless it is nil.
 	Only []string
 	// Code reads Definitions.Code, for the rules about triggers and functions.
-	Code bool
+	// With IfRun, it is left out if no change of a table runs any code.
+	Code, IfRun bool
 }
-
-// All are the parts that the commands judge a shard by.
-var All = Parts{Guards: true, Code: true}
 
 const (
 	// ownPath keeps the application's objects from standing in for the server's.
@@ -37,11 +35,7 @@ const (
 // Definitions describes the tables and the rights of the session's role. The session may be in a transaction, which
 // keeps its settings, and behind a transaction pooler.
 func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.Definitions, error) {
-	statements := []string{ownPath, pgcatalog.DefinitionsSQL, pgcatalog.HasGuardsSQL}
-	if parts.Code {
-		statements = append(statements, pgcatalog.ClientSQL)
-	}
-	values, err := undone(ctx, conn, statements...)
+	values, err := undone(ctx, conn, ownPath, pgcatalog.DefinitionsSQL)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +44,7 @@ func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.D
 		return nil, err
 	}
 	if parts.Code {
-		if err := json.Unmarshal(bytea(values[2]), &d.Code); err != nil {
+		if err := readCode(ctx, conn, d, parts); err != nil {
 			return nil, fmt.Errorf("the description of the functions: %w", err)
 		}
 	}
@@ -62,10 +56,30 @@ func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.D
 	if err := d.DecodeAccess(access[0]); err != nil {
 		return nil, err
 	}
-	if d.Role.MayMute, err = mayMute(ctx, conn); err == nil && parts.Guards && string(values[1]) == "t" {
+	d.Role.MayMute, err = mayMute(ctx, conn)
+	if err == nil && parts.Guards {
 		err = readGuards(ctx, conn, d, parts)
 	}
 	return d, err
+}
+
+func readCode(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
+	if parts.IfRun {
+		if runs, err := holds(ctx, conn, pgcatalog.RunsCodeSQL); !runs {
+			return err
+		}
+	}
+	values, err := undone(ctx, conn, ownPath, pgcatalog.ClientSQL)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(bytea(values[0]), &d.Code)
+}
+
+// holds runs a query that gives a boolean.
+func holds(ctx context.Context, conn *pgx.Conn, sql string) (bool, error) {
+	values, err := undone(ctx, conn, ownPath, sql)
+	return err == nil && string(values[0]) == "t", err
 }
 
 func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
@@ -83,6 +97,12 @@ func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, p
 		if t.HasGuard || t.IsTable() && !t.Partition && t.Column(pgcatalog.StoredVnode) != nil {
 			oids = append(oids, fmt.Sprint(t.OID))
 		}
+	}
+	if len(oids) == 0 {
+		return nil
+	}
+	if readable, err := holds(ctx, conn, pgcatalog.HasGuardsSQL); !readable {
+		return err
 	}
 	values, err := undone(ctx, conn, ownPath, strings.Replace(pgcatalog.GuardsSQL, "$1", textArray(oids), 1))
 	switch {

@@ -8,10 +8,14 @@ language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
 	c pg_class := (select x from pg_class x where x.oid = tbl);
 	stored boolean := ringside.has_column(tbl, 'ringside_vnode');
-	present name := coalesce(
-		(select s.shard_by from ringside.sharded_table s where s.tbl = check_table.tbl), ringside.stored_from(tbl));
+	present name;
 	unfit text := ringside.unfit_column(tbl, shard_by);
 begin
+	-- Even to plan a query of sharded_table takes milliseconds.
+	if stored or exists (select from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard') then
+		present := coalesce(
+			(select s.shard_by from ringside.sharded_table s where s.tbl = check_table.tbl), ringside.stored_from(tbl));
+	end if;
 	if c.relkind not in ('r', 'p') or c.relpersistence = 't' then
 		raise exception '% is not a permanent table: only those can be sharded', tbl using errcode = '42809';
 	elsif c.relispartition and not (stored and present is not null and ringside.guard_root(tbl) = tbl) then

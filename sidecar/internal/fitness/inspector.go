@@ -85,7 +85,7 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 	if f.server, err = fetch.Server(ctx, conn, in.SQLUsers()); err != nil || !d.tables {
 		return err
 	}
-	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: home})
+	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: home, IfRun: true})
 	return err
 }
 

@@ -3,8 +3,10 @@ package adminclient
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
@@ -88,6 +90,9 @@ func (c *Client) AwaitTables(ctx context.Context, w Wait) (Answer[admin.TableLis
 	})
 }
 
+// tableWait is how long a sidecar may hold back the answer to /tables?wait. Older ones answer at once.
+const tableWait = 5 * time.Second
+
 // awaitTables polls /tables until done ends the wait. what names the work in errors.
 //
 // It takes no list from a sidecar that is behind epoch, as one that has just restarted may be: that list would show the
@@ -95,12 +100,16 @@ func (c *Client) AwaitTables(ctx context.Context, w Wait) (Answer[admin.TableLis
 func (c *Client) awaitTables(
 	ctx context.Context, epoch uint64, w Wait, what string, done func([]admin.Table) (bool, error),
 ) (last Answer[admin.TableList], err error) {
+	deadline := time.Now().Add(w.Limit)
 	err = poller[admin.TableList]{
 		fetch: func(ctx context.Context) (Answer[admin.TableList], error) {
 			if err := c.requireEpoch(ctx, epoch); err != nil {
 				return Answer[admin.TableList]{}, err
 			}
-			return c.Tables(ctx)
+			if time.Until(deadline) < tableWait {
+				return c.Tables(ctx)
+			}
+			return get[admin.TableList](ctx, c.extended(shardScanLimit), "/tables", url.Values{"wait": {"1"}})
 		},
 		done: func(a Answer[admin.TableList]) (bool, error) {
 			last = a
