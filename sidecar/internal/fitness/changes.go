@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/check"
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/sidecar/topology"
 )
 
@@ -18,9 +19,22 @@ func refusal(faults []Fault) error {
 	return &topology.Refusal{Reason: strings.Join(texts(faults), "; ")}
 }
 
-// readForTables reads the shards for a change of tables, which needs all of them.
-func (in *Inspector) readForTables(ctx context.Context, t *topology.Topology) ([]shardFacts, error) {
-	shards := in.read(ctx, t, depth{tables: true, direct: true})
+// Reading is what all shards of a topology have said for a change of tables.
+type Reading struct {
+	inspector *Inspector
+	topology  *topology.Topology
+	shards    []shardFacts
+}
+
+// ReadForTables reads each shard once for a change of tables, and samples a column of those unless it is empty.
+func (in *Inspector) ReadForTables(
+	ctx context.Context, t *topology.Topology, tables []string, column string,
+) (*Reading, error) {
+	d := depth{tables: true, direct: true}
+	for _, name := range tables {
+		d.named = append(d.named, fetch.TableQuery{Table: name, Sample: column})
+	}
+	shards := in.read(ctx, t, d)
 	for _, s := range shards {
 		if s.err != nil {
 			return nil, s.err
@@ -29,18 +43,20 @@ func (in *Inspector) readForTables(ctx context.Context, t *topology.Topology) ([
 			return nil, fmt.Errorf("shard %s: it has not been set up for ringside yet: try again in a moment", s.Name)
 		}
 	}
-	return shards, nil
+	return &Reading{in, t, shards}, nil
+}
+
+// Tables returns what a shard has said of the tables, in their order.
+func (r *Reading) Tables(shard string) []fetch.TableFacts {
+	return r.shards[slices.IndexFunc(r.shards, func(s shardFacts) bool { return s.Name == shard })].named
 }
 
 // Sharding checks that tables, named as their records will be, can be sharded by a column. obstacles has for each of
 // them what would keep its rows from moving afterwards. The error may be a *topology.Refusal.
-func (in *Inspector) Sharding(
-	ctx context.Context, t *topology.Topology, tables []string, column string,
+func (r *Reading) Sharding(
+	ctx context.Context, tables []string, column string,
 ) (obstacles map[string][]string, err error) {
-	shards, err := in.readForTables(ctx, t)
-	if err != nil {
-		return nil, err
-	}
+	in, t, shards := r.inspector, r.topology, r.shards
 	l := without(in.layout(t), shards[0], tables)
 	for _, name := range tables {
 		l.Sharded = append(l.Sharded, check.Sharded{Table: name, Column: column, Planned: true})
@@ -102,11 +118,8 @@ func without(l check.Layout, home shardFacts, tables []string) check.Layout {
 
 // Referencing checks that tables, named as their records will be, can be reference tables. The error may be a
 // *topology.Refusal.
-func (in *Inspector) Referencing(ctx context.Context, t *topology.Topology, tables []string) error {
-	shards, err := in.readForTables(ctx, t)
-	if err != nil {
-		return err
-	}
+func (r *Reading) Referencing(tables []string) error {
+	in, t, shards := r.inspector, r.topology, r.shards
 	l := without(in.layout(t), shards[0], tables)
 	for _, name := range tables {
 		l.Reference = append(l.Reference, check.Reference{Table: name, Planned: true})

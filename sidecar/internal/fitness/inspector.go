@@ -38,14 +38,16 @@ type shardFacts struct {
 	check.Shard
 	server    pgcatalog.Server
 	sequences map[string]pgcatalog.Sequence
-	err       error // it names the shard
+	named     []fetch.TableFacts // for depth.named
+	err       error              // it names the shard
 }
 
 // depth says how much is read of a shard.
 type depth struct {
 	tables    bool
-	direct    bool     // a transaction pooler is an error, as it will be for the change
-	sequences []string // to describe, as schema.name
+	direct    bool               // a transaction pooler is an error, as it will be for the change
+	named     []fetch.TableQuery // to answer besides, with tables and direct
+	sequences []string           // to describe, as schema.name
 }
 
 // read looks at the shards of t at once. The home shard comes first.
@@ -86,6 +88,13 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 		return err
 	}
 	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: home, IfRun: true})
+	if err != nil || len(d.named) == 0 {
+		return err
+	}
+	if _, err := conn.Exec(ctx, `set lock_timeout = 0`); err != nil { // a change cannot do without these tables
+		return err
+	}
+	f.named, err = fetch.Facts(ctx, conn, f.Definitions, d.named)
 	return err
 }
 

@@ -119,7 +119,10 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 		if err := r.advance(ctx, group, next); err != nil {
 			return err
 		}
-		r.Mover.NoteWaiting(ctx, work.TableChange, "")
+		// The note of a change that has ended is not shown.
+		if slices.ContainsFunc(next, func(now topology.Table) bool { return now.Step != "" }) {
+			r.Mover.NoteWaiting(ctx, work.TableChange, "")
+		}
 		for _, now := range next {
 			r.Log.Info("the change of a table has advanced", "table", now.Name, "kind", now.Kind, "step", cmp.Or(now.Step, "done"))
 		}

@@ -12,6 +12,7 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/topology"
 )
 
@@ -26,12 +27,12 @@ var (
 // Shard.
 func (r *Reconciler) Reference(ctx context.Context, tables []string, dryRun bool) (Plan, error) {
 	o := order{tables: tables, dryRun: dryRun}
-	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey, shards *fitness.Reading) (Plan, error) {
 		p, err := planEach(surveys, func(s Survey) (tablePlan, error) { return planReference(t, s, r.keyspacesOf(s)) })
 		if err != nil {
 			return Plan{}, err
 		}
-		if err := r.Inspector.Referencing(ctx, t, names(p.Tables)); err != nil {
+		if err := shards.Referencing(names(p.Tables)); err != nil {
 			return Plan{}, err
 		}
 		notes, err := r.Mover.CheckReferences(ctx, names(p.Tables))

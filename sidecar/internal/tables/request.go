@@ -12,6 +12,7 @@ import (
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/topology"
 )
 
@@ -88,14 +89,14 @@ type order struct {
 	tables []string
 	column string
 	dryRun bool
-	// recorded lets a table count that was dropped or renamed, if it has a record.
-	recorded bool
+	// detaches lets a table count that was dropped or renamed, if it has a record. No rule is checked then.
+	detaches bool
 }
 
 // Shard records that tables are to be sharded by a column, unless dryRun is set. The error may be a *topology.Refusal.
 func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, dryRun bool) (Plan, error) {
 	o := order{tables: tables, column: column, dryRun: dryRun}
-	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey, shards *fitness.Reading) (Plan, error) {
 		var named []string
 		for _, s := range surveys {
 			if record := t.Table(s.Name); record != nil && record.MayHaveCopies() {
@@ -103,7 +104,7 @@ func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, 
 			}
 			named = append(named, s.Name)
 		}
-		obstacles, err := r.Inspector.Sharding(ctx, t, named, column)
+		obstacles, err := shards.Sharding(ctx, named, column)
 		if err != nil {
 			return Plan{}, err
 		}
@@ -131,8 +132,8 @@ func (r *Reconciler) Shard(ctx context.Context, tables []string, column string, 
 // Detach records that tables are to become home tables, or that their sharding is cancelled. Otherwise it is like
 // Shard.
 func (r *Reconciler) Detach(ctx context.Context, tables []string, dryRun bool) (Plan, error) {
-	o := order{tables: tables, dryRun: dryRun, recorded: true}
-	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey) (Plan, error) {
+	o := order{tables: tables, dryRun: dryRun, detaches: true}
+	return r.request(ctx, o, func(t *topology.Topology, surveys []Survey, _ *fitness.Reading) (Plan, error) {
 		p, err := planEach(surveys, func(s Survey) (tablePlan, error) {
 			if gone := goneRecord(t, s.Name); gone != nil && s.Root == "" {
 				return tablePlan{Table: *gone, Notes: []string{"a migration has dropped or renamed it already"}}, nil
@@ -160,7 +161,7 @@ func (r *Reconciler) Detach(ctx context.Context, tables []string, dryRun bool) (
 }
 
 func (r *Reconciler) request(
-	ctx context.Context, o order, plan func(*topology.Topology, []Survey) (Plan, error),
+	ctx context.Context, o order, plan func(*topology.Topology, []Survey, *fitness.Reading) (Plan, error),
 ) (Plan, error) {
 	r.Feed.Refresh(ctx)
 	var p Plan
@@ -173,11 +174,14 @@ func (r *Reconciler) request(
 		} else if moving {
 			return nil, refuse("a move is under way: wait until it has ended, or cancel it")
 		}
-		surveys, err := r.surveyOrder(ctx, t, o)
+		surveys, shards, err := r.surveyOrder(ctx, t, o)
+		if err == nil {
+			surveys, err = o.distinct(t, surveys)
+		}
 		if err != nil {
 			return nil, err
 		}
-		p, err = plan(t, surveys)
+		p, err = plan(t, surveys, shards)
 		p.Rows = map[string]int64{}
 		for _, s := range surveys {
 			p.Rows[s.Name] = s.Estimate
@@ -191,18 +195,32 @@ func (r *Reconciler) request(
 	return p, err
 }
 
-// surveyOrder surveys each table of an order once, however often it is named, and needs the answers of all shards.
-func (r *Registry) surveyOrder(ctx context.Context, t *topology.Topology, o order) (distinct []Survey, err error) {
-	queries := make([]origin.TableQuery, len(o.tables))
-	for i, name := range o.tables {
-		queries[i] = origin.TableQuery{Table: name, Sample: o.column}
+// surveyOrder asks the shards about the tables of an order. The reading is nil if it detaches them.
+func (r *Reconciler) surveyOrder(
+	ctx context.Context, t *topology.Topology, o order,
+) ([]Survey, *fitness.Reading, error) {
+	if o.detaches {
+		queries := make([]origin.TableQuery, len(o.tables))
+		for i, name := range o.tables {
+			queries[i].Table = name
+		}
+		surveys, err := r.Survey(ctx, t, queries)
+		return surveys, nil, err
 	}
-	surveys, err := r.Survey(ctx, t, queries)
+	if t.HomeOwnsAll() {
+		o.column = "" // no row can be astray
+	}
+	reading, err := r.Inspector.ReadForTables(ctx, t, o.tables, o.column)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	return surveysOf(t, reading), reading, nil
+}
+
+// distinct keeps one survey of each table, however often it is named, and needs the answers of all shards. Pure.
+func (o order) distinct(t *topology.Topology, surveys []Survey) (distinct []Survey, err error) {
 	for i, s := range surveys {
-		if record := cmp.Or(t.Table(o.tables[i]), goneRecord(t, o.tables[i])); s.Name == "" && o.recorded && record != nil {
+		if record := cmp.Or(t.Table(o.tables[i]), goneRecord(t, o.tables[i])); s.Name == "" && o.detaches && record != nil {
 			s.Name, s.Visible = record.Name, record.Visible
 		}
 		switch {

@@ -9,6 +9,7 @@ import (
 
 	"ringside/ring"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/fitness"
 	"ringside/sidecar/topology"
 )
 
@@ -49,8 +50,24 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 	if errs[home] != nil {
 		return nil, errs[home]
 	}
-	hasher := ring.NewHasher()
-	surveys := make([]Survey, len(queries))
+	return joinAnswers(t, answers, errs), nil
+}
+
+// surveysOf is Survey for the tables of a reading.
+func surveysOf(t *topology.Topology, reading *fitness.Reading) []Survey {
+	answers := make([][]origin.TableFacts, len(t.Shards))
+	for i, sh := range t.Shards {
+		for _, facts := range reading.Tables(sh.Name) {
+			answers[i] = append(answers[i], origin.TableFacts(facts))
+		}
+	}
+	return joinAnswers(t, answers, make([]error, len(t.Shards)))
+}
+
+// joinAnswers takes the answers or the error of each shard of t. Pure.
+func joinAnswers(t *topology.Topology, answers [][]origin.TableFacts, errs []error) []Survey {
+	home, hasher := t.ShardIndex(t.Home()), ring.NewHasher()
+	surveys := make([]Survey, len(answers[home]))
 	for n := range surveys {
 		s := &surveys[n]
 		s.TableFacts, s.Err = answers[home][n], errors.Join(errs...)
@@ -67,7 +84,7 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 			}
 		}
 	}
-	return surveys, nil
+	return surveys
 }
 
 // onlyOnHome reports whether it is known that no other shard has a row of the table.
