@@ -80,11 +80,13 @@ where classoid = 'pg_catalog.pg_largeobject'::pg_catalog.regclass and descriptio
 // MaySignalSQL has the server's rule for the current role, a process of the role $1, and the function $2.
 const MaySignalSQL = `select pg_catalog.has_function_privilege($2::pg_catalog.text, 'execute') and (
 	(select rolsuper from pg_catalog.pg_roles where rolname operator(pg_catalog.=) current_user)
-	or (select not rolsuper and (pg_catalog.pg_has_role(oid, 'usage') or pg_catalog.pg_has_role('pg_signal_backend', 'usage'))
+	or (select not rolsuper
+			and (pg_catalog.pg_has_role(oid, 'usage') or pg_catalog.pg_has_role('pg_signal_backend', 'usage'))
 		from pg_catalog.pg_roles where rolname operator(pg_catalog.=) pg_catalog.convert_from($1, 'UTF8')))`
 
 // LoginSettingSQL gives the value that the role $1 or the database has for the row p of pg_settings.
-const LoginSettingSQL = `select pg_catalog.split_part(c, '=', 2) from pg_catalog.pg_db_role_setting s, pg_catalog.unnest(s.setconfig) c
+const LoginSettingSQL = `select pg_catalog.split_part(c, '=', 2)
+	from pg_catalog.pg_db_role_setting s, pg_catalog.unnest(s.setconfig) c
 	where pg_catalog.split_part(c, '=', 1) = p.name
 		and s.setrole in (0, (select r.oid from pg_catalog.pg_roles r
 			where r.rolname = pg_catalog.convert_from($1, 'UTF8')))
@@ -92,10 +94,11 @@ const LoginSettingSQL = `select pg_catalog.split_part(c, '=', 2) from pg_catalog
 			where d.datname = pg_catalog.current_database()))
 	order by s.setrole = 0, s.setdatabase = 0 limit 1`
 
-// TemporaryObjectsSQL lists what is in the session's temporary schema.
-const TemporaryObjectsSQL = `select classid, objid from pg_catalog.pg_depend
+// TemporaryObjectsSQL gives a row for each object in the session's temporary schema.
+const TemporaryObjectsSQL = `select from pg_catalog.pg_depend
 where refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass and refobjid = pg_catalog.pg_my_temp_schema()`
 
-// TemporaryRelationsSQL lists the names of the relations among them.
-const TemporaryRelationsSQL = `select c.relname from (` + TemporaryObjectsSQL + `) d
-join pg_catalog.pg_class c on c.oid = d.objid where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass`
+// TemporaryRelationsSQL continues a select list with the pg_class rows c of the relations among them.
+const TemporaryRelationsSQL = `from pg_catalog.pg_depend d join pg_catalog.pg_class c on c.oid = d.objid
+	where d.classid = 'pg_catalog.pg_class'::pg_catalog.regclass and d.refobjid = pg_catalog.pg_my_temp_schema()
+		and d.refclassid = 'pg_catalog.pg_namespace'::pg_catalog.regclass`

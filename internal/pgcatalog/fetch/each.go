@@ -75,7 +75,8 @@ func Search(
 		more, err := each(ctx, conn, left, fmt.Sprintf(`set local ringside.shared = E'%s';
 set local ringside.patience = '%d ms'; set local statement_timeout = %d`,
 			textQuoter.Replace(shared), timeout.Milliseconds()/2, timeout.Milliseconds()))
-		if err != nil && (pgcatalog.SQLState(err) != "57014" || ctx.Err() != nil) { // the timeout may also come just outside the loop
+		timedOut := pgcatalog.SQLState(err) == "57014" && ctx.Err() == nil // just outside the loop of eachSQL
+		if err != nil && !timedOut {
 			return nil, err
 		}
 		if len(more) == 0 {

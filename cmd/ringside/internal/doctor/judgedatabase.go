@@ -313,7 +313,8 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 	// The attempt counts where one was made: a managed service may grant the right without the attribute.
 	tried := !db.noSession && db.Senders < db.MaxSenders || f.ownSlot(db).Active
 	switch {
-	case pgcatalog.SQLState(db.streamErr) == codePrivilege, (!tried || pgpool.NeedsDirectDSN(db.streamErr)) && !db.Replication:
+	case pgcatalog.SQLState(db.streamErr) == codePrivilege,
+		(!tried || pgpool.NeedsDirectDSN(db.streamErr)) && !db.Replication:
 		all.add(Fault, "replication", db.name, "the role lacks REPLICATION"+unfollowed+accept).sql(superuser, replicate)
 	case db.streamErr != nil && !pgpool.NeedsDirectDSN(db.streamErr) && pgcatalog.SQLState(db.streamErr) != codeTooMany:
 		all.add(Fault, "replication", db.name, "a replication connection fails"+unfollowed,

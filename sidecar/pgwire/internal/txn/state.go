@@ -37,7 +37,7 @@ or exists (`+pgcatalog.TemporaryObjectsSQL+`)
 or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
 	and (classid, objid::pg_catalog.int8, objsubid) not in ((%d, $1, 2), (%d, $2, 2))),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
-	from (`+pgcatalog.TemporaryRelationsSQL+`) c),
+	`+pgcatalog.TemporaryRelationsSQL+`),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c, pg_catalog.pg_client_encoding()), pg_catalog.decode('00', 'hex'))
 	from pg_catalog.pg_listening_channels() c)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
