@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"ringside/internal/local/localcluster"
+	"ringside/internal/local/realpg"
 	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 )
@@ -86,9 +87,22 @@ func (c *cluster) handle(t testing.TB) *cluster {
 // start returns a cluster for one test, which may move its rows, and stop or kill its parts.
 func start(t testing.TB, p plan) *cluster {
 	t.Helper()
-	c := startServers(t, p, 2)
+	if saved := p.saved(); saved != nil {
+		return saved(t).copy(t, p).startSidecars(p, map[string][]string{})
+	}
+	return install(t, p)
+}
+
+// install is start on new servers.
+func install(t testing.TB, p plan) *cluster {
+	t.Helper()
+	return startServers(t, p, 2).startSidecars(p, map[string][]string{"id": {"users"}, "tenant": {"orders"}})
+}
+
+// startSidecars also shards the plan's tables, and those of byColumn.
+func (c *cluster) startSidecars(p plan, byColumn map[string][]string) *cluster {
+	c.Helper()
 	c.Add().MustStart()
-	byColumn := map[string][]string{"id": {"users"}, "tenant": {"orders"}}
 	for _, table := range slices.Sorted(maps.Keys(p.sharded)) {
 		byColumn[p.sharded[table]] = append(byColumn[p.sharded[table]], table)
 	}
@@ -105,15 +119,28 @@ func start(t testing.TB, p plan) *cluster {
 // and the database are fixed.
 func startServers(t testing.TB, p plan, caches int) *cluster {
 	t.Helper()
-	c, config, shards := &cluster{TB: t}, p.withoutServers(), max(p.shards, 1)
+	return startBeside(t, p, caches, nil)
+}
+
+func (p plan) serverSettings() map[string]string {
 	settings := map[string]string{"max_prepared_transactions": "40"}
 	maps.Copy(settings, p.settings)
-	for i := range shards + p.spares {
-		server := rig.OwnPostgres(t, settings)
-		c.shards = append(c.shards, &localcluster.Shard{Name: fmt.Sprint("s", i+1), Server: server})
+	return settings
+}
+
+// startBeside is startServers for a cluster whose first shards are running.
+func startBeside(t testing.TB, p plan, caches int, servers []*realpg.Server) *cluster {
+	t.Helper()
+	c, config, shards := &cluster{TB: t}, p.withoutServers(), max(p.shards, 1)
+	for len(servers) < shards+p.spares {
+		server := rig.OwnPostgres(t, p.serverSettings())
+		servers = append(servers, server)
 		admin := connect(t, server.DSN())
 		admin.exec(roles + "; set role app;" + tables + ";" + p.schema)
 		admin.close()
+	}
+	for i, server := range servers {
+		c.shards = append(c.shards, &localcluster.Shard{Name: fmt.Sprint("s", i+1), Server: server})
 	}
 	for _, shard := range c.shards[:shards] {
 		path := shard.DSN()

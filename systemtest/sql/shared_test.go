@@ -16,7 +16,7 @@ var (
 // shared returns a function that gives each test a handle of the same cluster. Those tests do not call t.Parallel, so
 // they have all ended when the tests with clusters of their own begin.
 func shared(p plan) func(testing.TB) *cluster {
-	get := rig.Shared(func(t testing.TB) *cluster { return start(t, p) })
+	get := rig.Shared(func(t testing.TB) *cluster { return install(t, p) })
 	return func(t testing.TB) *cluster {
 		t.Helper()
 		return get(t).handle(t)

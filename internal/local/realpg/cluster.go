@@ -70,11 +70,16 @@ func copied(ctx context.Context, bin, dir string, a account, durable bool) error
 	} else if err != nil {
 		return err
 	}
+	return a.copy(ctx, template, dir)
+}
+
+// copy copies a data directory, with its permissions.
+func (a account) copy(ctx context.Context, from, to string) error {
 	cp, err := exec.LookPath("cp")
 	if err != nil {
 		return err
 	}
-	return a.run(ctx, cp, dir, "-R", "-p", template+"/.", dir)
+	return a.run(ctx, cp, "/", "-R", "-p", from+"/.", to)
 }
 
 // templateName differs by installation, since a server opens only what the initdb of its own version has made.

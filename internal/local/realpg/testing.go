@@ -60,28 +60,51 @@ func Alone(t TB, settings map[string]string) *Server {
 // Standby starts a standby that streams from s, for one test, and stops it at the end of that test. Until it is promoted (pg_promote) it answers reads only.
 func (s *Server) Standby(t TB) *Server {
 	t.Helper()
-	standby := &Server{bin: s.bin, account: s.account, settings: s.settings}
+	return s.derive(t, s.settings, func(dir string) error {
+		return s.account.run(context.Background(), s.Program(t, "pg_basebackup"), filepath.Dir(dir),
+			"--pgdata", dir, "--dbname", s.AdminDSN(), "--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
+	})
+}
+
+// Save ends the server gently, and keeps its data for Copy until Stop.
+func (s *Server) Save() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shutDown()
+}
+
+// Copy is Alone with the data that Save has kept.
+func (s *Server) Copy(t TB, settings map[string]string) *Server {
+	t.Helper()
+	return s.derive(t, TestSettings(settings), func(dir string) error {
+		return s.account.copy(context.Background(), s.dir, dir)
+	})
+}
+
+// derive starts a server for one test, on the data directory that create makes.
+func (s *Server) derive(t TB, settings map[string]string, create func(dir string) error) *Server {
+	t.Helper()
+	derived := &Server{bin: s.bin, account: s.account, settings: settings}
 	t.Cleanup(func() {
-		if err := standby.Stop(); err != nil {
-			t.Errorf("stop the standby: %v", err)
+		if err := derived.Stop(); err != nil {
+			t.Errorf("stop PostgreSQL: %v", err)
 		}
 	})
 	var err error
-	if standby.root, err = s.account.temp(); err != nil {
+	if derived.root, err = s.account.temp(); err != nil {
 		t.Fatalf("%v", err)
 	}
-	standby.dir = filepath.Join(standby.root, "data")
-	if err = s.account.own(standby.root); err == nil {
-		err = s.account.run(context.Background(), s.Program(t, "pg_basebackup"), standby.root,
-			"--pgdata", standby.dir, "--dbname", s.AdminDSN(), "--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
+	derived.dir = filepath.Join(derived.root, "data")
+	if err = s.account.own(derived.root); err == nil {
+		err = create(derived.dir)
 	}
 	if err == nil {
-		err = standby.startOnSomePort(context.Background(), 0)
+		err = derived.startOnSomePort(context.Background(), 0)
 	}
 	if err != nil {
-		t.Fatalf("a standby: %v", err)
+		t.Fatalf("a copy of the PostgreSQL on port %d: %v", s.port, err)
 	}
-	return standby
+	return derived
 }
 
 // Program is the path of a program of the server's own version, such as psql or pg_dump.
