@@ -158,9 +158,7 @@ func TestSearchOfTheNearCache(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range nearSpaces(t) {
 		t.Run(name, func(t *testing.T) {
-			if name != "at rest" && !strings.HasPrefix(name, "down") && !strings.HasPrefix(name, "turned") {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, name != "at rest" && !strings.HasPrefix(name, "down") && !strings.HasPrefix(name, "turned"))
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

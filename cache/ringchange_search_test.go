@@ -64,9 +64,7 @@ func TestSearchOfAChangeOfTheRing(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range spaces(t) {
 		t.Run(name, func(t *testing.T) {
-			if !slices.Contains([]string{"carried", "refreshed, down", "down, a writer loses touch"}, name) {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, !slices.Contains([]string{"carried", "refreshed, down", "down, a writer loses touch"}, name))
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

@@ -11,7 +11,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// One goroutine and millions of states: the race detector has nothing to find here and would take minutes. `make test` runs it without.
+// One goroutine and millions of states: the race detector has nothing to find here and would take minutes. `make test-faults` runs it without.
 
 // An exhaustive search through the protocol over a change of the ring, in a small model: one row, the server X that has its entry before the
 // change and the server Y that has it after, two sidecars of which one may lose touch, writers and readers that may stop anywhere, entries

@@ -178,9 +178,7 @@ func TestSearchOfASQLCommit(t *testing.T) {
 	rig.Slow(t)
 	for name, space := range sqlSpaces(t) {
 		t.Run(name, func(t *testing.T) {
-			if name == "beside a SET" {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, name == "beside a SET")
 			t.Parallel()
 			found, states := space().search()
 			if found != "" {

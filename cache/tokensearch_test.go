@@ -104,7 +104,7 @@ func recordsAfter(t *testing.T, changes ...recordChange) []topology.CachedTable 
 	return records
 }
 
-// tokenSpaces returns the spaces of `make test`, and the larger ones.
+// tokenSpaces returns the spaces of `make test-faults`, and the larger ones.
 func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
 	type option = func(m *tokenModel)
 	const lease = time.Millisecond

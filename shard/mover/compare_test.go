@@ -37,9 +37,7 @@ func TestTheFreezeComparesTheRowsThatDiffered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if c.rows > maxTouched {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, c.rows > maxTouched)
 			r, vnodes := oneTenant(t, c.rows)
 			m, harmed := r.mover("a", nil), false
 			m.after = func(shard.MoveStep) error {

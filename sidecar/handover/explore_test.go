@@ -275,9 +275,7 @@ func TestNoOrderOfStepsLosesAKeyOrBringsItBack(t *testing.T) {
 		"back, and expired": {turns: true, expires: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if e.turns {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, e.turns)
 			t.Parallel()
 			e.rules = allRules()
 			if way := e.explore(); way != "" {

@@ -14,7 +14,7 @@ import (
 
 // Guards that a program which imports the release's packages compiles with the present ones, and writes the same JSON.
 func TestExportedGoNamesAreStillThere(t *testing.T) {
-	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, older), func(t *testing.T, release, present *build) {
 		before := release.public
 		if before.lookup("ringside/sidecar", "New") == nil {
 			t.Fatalf("the release's %d packages lack sidecar.New: they were not read properly", len(before))

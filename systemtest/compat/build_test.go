@@ -30,7 +30,7 @@ var (
 )
 
 // releaseBuilders returns, by commit, a function that compiles the release at its first call. The directory differs
-// from run to run, so the build cache helps only with -trimpath in GOFLAGS, which `make test` sets.
+// from run to run, so the build cache helps only with -trimpath in GOFLAGS, which the Makefile sets.
 func releaseBuilders() map[string]func(testing.TB) *build {
 	builders := map[string]func(testing.TB) *build{}
 	for _, r := range releases {

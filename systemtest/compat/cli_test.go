@@ -13,7 +13,7 @@ import (
 
 // Guards that a script which calls the release can call the present build.
 func TestCommandsAndFlagsAreStillThere(t *testing.T) {
-	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, older), func(t *testing.T, release, present *build) {
 		before, after := set{}, set{}
 		for command, help := range commandsOf(t, release, "") {
 			args := append(strings.Fields(command), "--help")

@@ -12,7 +12,7 @@ import (
 
 // Guards that every key of the release's file is still one. The decoder takes its keys from the tags of config.Config.
 func TestConfigurationKeysAreStillThere(t *testing.T) {
-	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, older), func(t *testing.T, release, present *build) {
 		keysOf := func(b *build) set {
 			keys := set{}
 			for _, key := range taggedKeys(b.typeOf(t, "ringside/sidecar/config", "Config"), "yaml", taggedKey{}) {
@@ -26,7 +26,7 @@ func TestConfigurationKeysAreStillThere(t *testing.T) {
 
 // Guards that the values of those keys are still allowed. check-config contacts none of the hosts in the file.
 func TestTheReferenceConfigurationOfTheReleaseIsAccepted(t *testing.T) {
-	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
+	forEachRelease(t, rig.Size(newest, older), func(t *testing.T, release, present *build) {
 		const reference = "docs/ringside.yaml"
 		var env []string
 		variable := regexp.MustCompile(`"env:(\w+?)(_DSN)?"`)

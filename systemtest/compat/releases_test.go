@@ -84,5 +84,5 @@ func forEachRelease(t *testing.T, releases []release, test func(t *testing.T, re
 	}
 }
 
-// newest is what `make test` compares with, since each release takes a minute to compile.
-var newest = releases[len(releases)-1:]
+// `make test-faults` compares only with the newest release, since each takes a minute to compile.
+var older, newest = releases[:len(releases)-1], releases[len(releases)-1:]

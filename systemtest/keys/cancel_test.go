@@ -31,9 +31,7 @@ func TestCancelPutsEverythingBack(t *testing.T) {
 			name = tc.change + " when some sources have switched"
 		}
 		t.Run(name, func(t *testing.T) {
-			if name != "drain c1 after the switch" {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, name != "drain c1 after the switch")
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, spares: 1, sidecars: 2, catalog: tc.catalog})
 			data := fill(t, c.asked.Client, manyKeys, 0)

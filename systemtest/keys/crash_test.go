@@ -40,9 +40,7 @@ func TestDriverIsKilled(t *testing.T) {
 		catalog bool
 	}{{copying, false}, {held, true}, {sealed, false}, {switched, true}} {
 		t.Run(tc.at.name, func(t *testing.T) {
-			if tc.at.name != held.name {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, tc.at.name != held.name)
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, sidecars: 2, catalog: tc.catalog})
 			data := fill(t, c.asked.Client, manyKeys, 0)
@@ -75,9 +73,7 @@ func TestKeepServerRestarts(t *testing.T) {
 	for role, name := range map[string]string{"source": "c1", "destination": "c2"} {
 		for _, at := range []step{copying, held, sealed, switched} {
 			t.Run(role+" "+at.name, func(t *testing.T) {
-				if role != "source" || at.name != sealed.name {
-					rig.Soak(t)
-				}
+				rig.SoakIf(t, role != "source" || at.name != sealed.name)
 				t.Parallel()
 				// Redis writes its AOF before it replies. A killed process loses none of that, even without fsync.
 				aof := []string{"--appendonly", "yes", "--appendfsync", "no"}
@@ -111,9 +107,7 @@ func TestDisposableSourceDies(t *testing.T) {
 	t.Parallel()
 	for _, at := range []step{copying, beforeHold} {
 		t.Run(at.name, func(t *testing.T) {
-			if at.name != beforeHold.name {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, at.name != beforeHold.name)
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, sidecars: 2, plainKeys: "disposable"})
 			data := fill(t, c.asked.Client, manyKeys, 0)

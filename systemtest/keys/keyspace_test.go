@@ -137,9 +137,7 @@ func TestFlushDuringAHandOver(t *testing.T) {
 	t.Parallel()
 	for _, at := range []step{copying, beforeHold, held, sealed, switched} {
 		t.Run(at.name, func(t *testing.T) {
-			if at.name != held.name {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, at.name != held.name)
 			t.Parallel()
 			c := startCluster(t, layout{servers: 3, sidecars: 2})
 			data := fill(t, c.asked.Client, manyKeys, 0)

@@ -29,9 +29,7 @@ func TestDrainToAFullServerIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, policy := range policies {
 		t.Run(policy, func(t *testing.T) {
-			if policy != "allkeys-lru" {
-				rig.Soak(t)
-			}
+			rig.SoakIf(t, policy != "allkeys-lru")
 			t.Parallel()
 			c := startCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", policy}})
 			data := fill(t, c.asked.Client, largeKeys, largeSize)

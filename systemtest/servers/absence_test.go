@@ -14,9 +14,7 @@ func TestADisposableServerIsTakenOverAndReturnsEmptied(t *testing.T) {
 	}
 	cases := map[string]absence{"killed": {}, "killed, with rows": {rows: true}, "paused for long": {paused: true}}
 	eachCase(t, cases, func(r *fixture, a absence) {
-		if !a.rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, !a.rows)
 		servers := r.newServers(3)
 		victim := servers[0]
 		c := r.start(r.withRowsIf(a.rows, impatientPlan(servers...)), 2)
@@ -71,9 +69,7 @@ func TestADisposableServerThatRestartsAtOnceIsEmptied(t *testing.T) {
 
 func TestAnAbsentKeepServerIsRemovedOnlyWithLoseKeys(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		victim := r.newServer(withAOF...)
 		c := r.start(r.withRowsIf(rows, planOf(victim, r.newServer(), r.newServer())), 2)
 		s, other := c.sidecars[0], c.sidecars[1]

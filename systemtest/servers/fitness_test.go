@@ -72,9 +72,7 @@ func TestAnUnfitServerIsRefusedByName(t *testing.T) {
 		}},
 	}
 	eachCase(t, cases, func(r *fixture, u unfit) {
-		if u.words != "EVAL" {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, u.words != "EVAL")
 		bad, addr := u.start(r)
 		good := r.newServers(2)
 

@@ -28,9 +28,7 @@ func (r *fixture) startProduction(rows bool) (*sidecar, *server) {
 
 func TestAServerThatAnotherClusterUsesIsLeftAlone(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		production, shared := r.startProduction(rows)
 		marker, own := shared.marker(), r.newServer()
 		p := planOf(shared, own)

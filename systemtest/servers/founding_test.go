@@ -38,9 +38,7 @@ func (r *fixture) newClusterOf(sidecars int, p rig.Plan) *cluster {
 
 func TestSidecarsThatStartTogetherEndWithOneID(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		servers := r.newServers(3)
 		c := r.newClusterOf(4, r.withRowsIf(rows, planOf(servers...)))
 		c.startTogether()

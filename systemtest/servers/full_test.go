@@ -58,9 +58,7 @@ func (f *fullCluster) check() {
 
 func TestAFullKeepServerIsServedAfterARestart(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		f := r.startFull(func(p rig.Plan) rig.Plan { return r.withRowsIf(rows, p) })
 		f.full.restart()
 		f.check()

@@ -201,9 +201,7 @@ func failoverCases() map[string]failoverCase {
 func TestAFailoverDuringAHandOverLosesNoOldKey(t *testing.T) {
 	cases := failoverCases()
 	eachCase(t, cases, func(r *fixture, c failoverCase) {
-		if c != cases["destination, keys open"] {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, c != cases["destination, keys open"])
 		r.Log(c.change)
 		h := r.startHandoverTrial(1, c.format1)
 		args, added := h.prepare(c.change)

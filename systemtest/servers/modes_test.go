@@ -32,9 +32,7 @@ const (
 
 func TestModesAtTheFirstStart(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		bare, durable, replicated, used := r.newServer(), r.newServer(withAOF...), r.newServer(), r.newServer()
 		r.newServer().follow(replicated)
 		used.fill()

@@ -31,9 +31,7 @@ func pick(servers []*server, indexes []int) (picked []*server) {
 
 func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
 	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
-		if len(indexes) != 3 {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, len(indexes) != 3)
 		servers := r.newServers(3)
 		c := r.start(keepPlan(servers[:2]...), 1)
 		keys := sessions("v1").write(c.first().endpoint)

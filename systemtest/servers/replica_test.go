@@ -136,9 +136,7 @@ func TestAResyncWhileTheSidecarsStandStillServesNoStaleRow(t *testing.T) {
 // TestAResyncFromABackupServesNoStaleRow has a primary that never had a replica, so no probe could warn of the resync.
 func TestAResyncFromABackupServesNoStaleRow(t *testing.T) {
 	eachCase(t, map[string]bool{"the first server": false, "after the name has moved": true}, func(r *fixture, moved bool) {
-		if moved {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, moved)
 		p, address := r.startPairBehindRelay()
 		if moved {
 			p.primary = r.newServer()

@@ -99,9 +99,7 @@ func TestAClaimedStrangerIsUsedWithWhatItHolds(t *testing.T) {
 
 func TestKeysFromBeforeTheFirstStartAreNeverDeleted(t *testing.T) {
 	withAndWithoutRows(t, func(r *fixture, rows bool) {
-		if rows {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, rows)
 		servers, spare := r.newServers(2), r.newServer()
 		theirs := servers[0].fill()
 		c := r.newCluster("a", r.withRowsIf(rows, planOf(servers...)))

@@ -38,9 +38,7 @@ func (o *outage) check() {
 
 func TestAPausedKeepServerLosesNothing(t *testing.T) {
 	eachCase(t, map[string]time.Duration{"5s": 5 * time.Second, "12s": beyondSilence}, func(r *fixture, pause time.Duration) {
-		if pause == beyondSilence {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, pause == beyondSilence)
 		servers := r.newServers(3)
 		p := impatientPlan(servers...)
 		p.Config = "plain_keys: keep"
@@ -161,9 +159,7 @@ func TestARestartWithAOFLosesNothing(t *testing.T) {
 
 func TestAFailoverBehindOneAddressLosesNothing(t *testing.T) {
 	eachCase(t, map[string]bool{"connections are cut": true, "connections stay": false}, func(r *fixture, cut bool) {
-		if !cut {
-			rig.Soak(r)
-		}
+		rig.SoakIf(r, !cut)
 		servers, replica := r.newServers(3), r.newServer()
 		primary := servers[0]
 		replica.follow(primary)
