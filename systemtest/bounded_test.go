@@ -11,11 +11,13 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards P3 and P4 of a bounded write through a sidecar that dies right after its commit: the cache server that holds the old copy stands still
+// Guards P3 and P4 of a bounded write through a sidecar that dies right after its commit: no sidecar reaches the cache server with the old copy
 // then, so nothing has been done about that. Another sidecar reads the new row all the same, and deletes the copy when it can.
 func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 	t.Parallel()
+	paths := newNetwork(t)
 	c := own(t, func(o *localcluster.Options) {
+		o.Binary, o.Env = rig.FailingProgram(t), paths.env
 		o.Config = patient + "view_ttl: 5s\ninvalidation: off\nverify_rate: 0\n"
 	})
 	writer, other := c.Sidecars[0], dial(t, c.Sidecars[1].Redis)
@@ -44,9 +46,10 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 		return query(t, conn, "select count(*)::text from ringside.outbox where key = $1::text::bytea", key)
 	}
 
-	if err := server.Pause(); err != nil {
-		t.Fatal(err)
-	}
+	// A paused server would not do: when it resumes, it reads the writer's poison, which replaces the old copy.
+	writersPath, othersPath := paths.link(writer.Name, l.Cache), paths.link(c.Sidecars[1].Name, l.Cache)
+	writersPath.Hold(rig.ToServer)
+	othersPath.Hold(rig.ToServer)
 	ended := make(chan string, 1)
 	go func() {
 		w, err := open(writer.Redis)
@@ -65,12 +68,10 @@ func TestABoundedWriteSurvivesItsSidecar(t *testing.T) {
 	if got := <-ended; !strings.Contains(got, "EOF") && !strings.Contains(got, "reset") {
 		t.Fatalf("the write was answered: %s", got)
 	}
-	if err := server.Resume(); err != nil {
-		t.Fatal(err)
-	}
 	if got := db.Get(t.Context(), name).Val(); !strings.HasSuffix(got, old) {
-		t.Logf("the old copy is gone already: %q", got)
+		t.Fatalf("the old copy is gone already: %q", got)
 	}
+	othersPath.Heal()
 	rig.Await(t, "nothing is remembered any more", func() bool { return remembered() == "0" })
 	for range 3 {
 		other.want(t, "written", "HGET", key, "name")

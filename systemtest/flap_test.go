@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -58,6 +59,9 @@ func TestMotionOfFlappingServers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if !paused {
+			wantOldKeys(t, s.Addr())
+		}
 		hurt = ""
 	}
 	added := false
@@ -72,9 +76,9 @@ func TestMotionOfFlappingServers(t *testing.T) {
 			hurt, paused = s.Name, n < 2
 			what = fmt.Sprintf("%s dies (paused: %v)", hurt, paused)
 			if !paused { // with what it holds now, which will be old when it comes back
-				if saved := dial(t, s.Addr()).do(t, "SAVE"); saved != "OK" {
-					t.Logf("SAVE: %s", saved)
-				}
+				direct := rig.DialRedis(t, s.Addr(), 0)
+				rig.Await(t, hurt+" has rows", func() bool { return len(direct.Client.Keys(t.Context(), "rs:*:user:*").Val()) > 1 })
+				direct.Want("OK", "SAVE")
 			}
 			var err error
 			if paused {
@@ -124,6 +128,15 @@ func TestMotionOfFlappingServers(t *testing.T) {
 		t.Error(wrong)
 	}
 	w.readBack(t, c)
+}
+
+// wantOldKeys fails unless a cache server has started with more keys than ringside's marker.
+func wantOldKeys(t *testing.T, addr string) {
+	t.Helper()
+	info := rig.DialRedis(t, addr, 0).Client.InfoMap(t.Context(), "persistence")
+	if loaded, err := strconv.Atoi(info.Item("Persistence", "rdb_last_load_keys_loaded")); loaded < 2 {
+		t.Fatalf("the server has come back with %d keys, so none can be stale: %v", loaded, errors.Join(info.Err(), err))
+	}
 }
 
 // mayBeGone says that any plain key may be lost from now on.

@@ -32,7 +32,7 @@ func proofConfig(strict bool) string {
 }
 
 // proofSeeds returns the seeds to run. A seed also chooses the mode: an even one is strict, an odd one bounded with a
-// replica, and the log is followed if the remainder by 4 is 0 or 1. The short run has two fixed seeds, which between
+// replica, and the log is followed if the remainder by 4 is 0 or 1. The short run has two seeds, which between
 // them cover both values of both choices. The long run has two fresh ones: one of any mode, and one of the mode
 // that the file of init has.
 func proofSeeds(t *testing.T) []uint64 {
@@ -43,7 +43,13 @@ func proofSeeds(t *testing.T) []uint64 {
 	if os.Getenv("RINGSIDE_PROOF") != "" {
 		return []uint64{rand.Uint64N(1_000_000), 4*rand.Uint64N(250_000) + 1}
 	}
-	return []uint64{1, 2}
+	return []uint64{seedOfMode(t, 1), seedOfMode(t, 2)}
+}
+
+// seedOfMode returns a seed that chooses the same settings as mode does. Its schedule is new in each `make soak`.
+func seedOfMode(t *testing.T, mode uint64) uint64 {
+	const modes = 4 * 3 // see proofSeeds and shardedByCommand
+	return mode + modes*(max(rig.Seed(t), 1)-1)
 }
 
 // givenSeed returns RINGSIDE_SEED, if it is set.
@@ -81,14 +87,21 @@ func TestProof(t *testing.T) {
 			if i > 0 && !asked {
 				rig.Soak(t)
 			}
-			prove(t, seed, false, rig.Size(8*time.Second, 15*time.Second))
+			prove(t, seed, plainProof, rig.Size(8*time.Second, 15*time.Second))
 		})
 	}
 	t.Run("near", func(t *testing.T) {
 		if !asked {
 			rig.Soak(t)
 		}
-		prove(t, nearSeed(t), true, 10*time.Second)
+		prove(t, nearSeed(t), nearProof, 10*time.Second)
+	})
+	t.Run("serve", func(t *testing.T) {
+		if !asked {
+			rig.Soak(t)
+		}
+		// The seed is strict, since serve may return what a bounded write has left behind, and follows no log.
+		prove(t, proofSeeds(t)[0]&^3|2, servingProof, 15*time.Second)
 	})
 	t.Run("results", func(t *testing.T) { proveResults(t, false, rig.Size(4*time.Second, 15*time.Second)) })
 	t.Run("results-near", func(t *testing.T) {
@@ -99,9 +112,18 @@ func TestProof(t *testing.T) {
 	})
 }
 
+type proofKind int
+
+const (
+	plainProof proofKind = iota
+	nearProof
+	servingProof // with when_shard_unreachable: serve, the default, in place of init's refuse
+)
+
 // prove runs one proof, for the time short unless RINGSIDE_PROOF asks for another.
-func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
+func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 	rig.Busy(t)
+	near := kind == nearProof
 	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v, attached: %v)",
 		seed, seed%2 == 0, seed%4 < 2, !shardedByCommand(seed))
 	wanted := proofGoal(t, near, short)
@@ -112,6 +134,10 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 	lanes, config := slices.Concat(everyLane, migrationLanes(length)), proofConfig(seed%2 == 0)
 	if length < 10*time.Second { // a migration, and ring changes at the default view_ttl, would outlast the run
 		lanes, config = everyLane, config+quickPhases
+	}
+	if kind == servingProof {
+		lanes = servingLanes(lanes)
+		config += "when_shard_unreachable: serve\n"
 	}
 	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
 	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
@@ -150,6 +176,9 @@ func prove(t *testing.T, seed uint64, near bool, short time.Duration) {
 	if near {
 		s.turnNearOn(nearLease)
 		p.runNear()
+	}
+	if kind == servingProof {
+		p.serveThroughOutage()
 	}
 	s.firstHandover()
 	lanes = chosen(t, lanes)

@@ -55,7 +55,7 @@ func nearSeed(t *testing.T) uint64 {
 	if _, given := givenSeed(t); given || os.Getenv("RINGSIDE_PROOF") != "" {
 		return proofSeeds(t)[0]
 	}
-	return 7
+	return seedOfMode(t, 7)
 }
 
 // turnNearOn makes the rows and the prefix near while clients write them.

@@ -54,7 +54,11 @@ func settingsOfInit(t *testing.T) settings {
 	return s
 }
 
+// apply keeps a when_shard_unreachable that the test has set.
 func (s settings) apply(o *localcluster.Options) {
+	if own := regexp.MustCompile(`(?m)^when_shard_unreachable:.*\n`); own.MatchString(o.Config) {
+		s.general = own.ReplaceAllString(s.general, "")
+	}
 	o.Config += s.general
 	if o.Endpoint != nil {
 		maps.Copy(o.Endpoint.Keys, s.postgres)

@@ -46,8 +46,7 @@ func TestMigrationsBesideBusyClients(t *testing.T) {
 	} else {
 		rig.Busy(t)
 	}
-	seed := numberFromEnvironment(t, "RINGSIDE_SEED", rig.Size(1, rand.Uint64()))
-	t.Logf("RINGSIDE_SEED=%d", seed)
+	seed := rig.Seed(t)
 	c := start(t, plan{
 		sidecars: 2, shards: 2, schema: busySchema, sharded: map[string]string{"posts": "id", "replies": "id"},
 		endpoint: []string{"cached_tables: [posts, topics]"},

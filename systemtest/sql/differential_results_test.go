@@ -17,7 +17,7 @@ import (
 // RINGSIDE_SEED chooses other statements, and RINGSIDE_SQL_QUERIES the number of random changes.
 func TestCachedResultsAnswerAsOneServer(t *testing.T) {
 	t.Parallel()
-	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
+	seed := rig.Seed(t)
 	rounds := numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](15, 400))
 	// Each cluster of the short run has a part of the scripts.
 	parts := rig.Size(2, 1)

@@ -18,14 +18,15 @@ import (
 // has changed nothing. Every other schema has only features that stay within a shard key, and nothing of it is refused.
 // RINGSIDE_SEED chooses other schemas, and RINGSIDE_SQL_STEPS the number of steps in each.
 func TestGeneratedSchemasAnswerAsOneServer(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
-	rig.Busy(t)
+	if rig.Size(false, true) {
+		rig.Busy(t)
+	}
 	c := start(t, plan{shards: 3, config: "invalidation: off", settings: map[string]string{"jit": "off"}})
 	createSingleServer(c, "single")
-	seed, tally := numberFromEnvironment(t, "RINGSIDE_SEED", 1), map[string]int{}
+	seed, tally := rig.Seed(t), map[string]int{}
 	var schemas []*generatedSchema
-	for i := range 12 {
+	for i := range rig.Size(2, 12) {
 		schemas = append(schemas, newGeneratedSchema(c, i, rand.New(rand.NewPCG(seed, uint64(i))), tally))
 	}
 	names := func(tables ...string) (all []string) {
@@ -42,7 +43,7 @@ func TestGeneratedSchemasAnswerAsOneServer(t *testing.T) {
 
 	for _, g := range schemas {
 		g.fill()
-		for range numberFromEnvironment(t, "RINGSIDE_SQL_STEPS", 150) {
+		for range numberFromEnvironment(t, "RINGSIDE_SQL_STEPS", rig.Size[uint64](60, 150)) {
 			if !g.step() {
 				break
 			}

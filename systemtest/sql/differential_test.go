@@ -28,10 +28,10 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 		"max_prepared_transactions": "20", "jit": "off",
 	}})
 	loadSamples(c)
-	seed := numberFromEnvironment(t, "RINGSIDE_SEED", 1)
+	seed := rig.Seed(t)
 	t.Run("at rest", func(t *testing.T) {
 		d := newDifferential(c.handle(t), seed)
-		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](50, 2500)) {
+		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](300, 2500)) {
 			d.runInEveryForm(d.next())
 		}
 		d.finish()

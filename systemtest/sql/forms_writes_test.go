@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"ringside/internal/rig"
 )
 
 // members and posts are sharded, kinds is a reference table, and labels a home table.
@@ -104,7 +106,7 @@ func tryGeneratedWrites(c *cluster) {
 		"insert into members (email) values ('a') on conflict (email) do update set n = 1",
 		"insert into members (email, n) values ('a', (select count(*) from labels))",
 	}
-	seed := numberFromEnvironment(c, "RINGSIDE_SEED", 1)
+	seed := rig.Seed(c)
 	for i := range numberFromEnvironment(c, "RINGSIDE_SQL_WRITES", 600) {
 		statements = append(statements, expandWrite(rand.New(rand.NewPCG(seed, i)), "<statement>"))
 	}

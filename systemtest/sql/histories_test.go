@@ -17,8 +17,7 @@ import (
 func TestConcurrentHistories(t *testing.T) {
 	t.Parallel()
 	rig.Busy(t)
-	seed := numberFromEnvironment(t, "RINGSIDE_SEED", rig.Size(1, rand.Uint64()))
-	t.Logf("RINGSIDE_SEED=%d", seed)
+	seed := rig.Seed(t)
 	delayer := newCommitDelayer(seed)
 	c := startForHistories(t, delayer.tap)
 	suite := historySuite{

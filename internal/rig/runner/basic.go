@@ -26,7 +26,7 @@ var faultFiles = map[string][]string{
 	"shard/mover":      {"failover", "lost", "stall", "takeover"},
 	"shard/origin":     {"contention", "down", "failover", "overload"},
 	"sidecar/handover": {"explore", "storm"},
-	"sidecar/proxy":    {"faults", "stall", "storm", "trackingfaults", "trickle"},
+	"sidecar/proxy":    {"faults", "nearsearch", "stall", "storm", "trackingfaults", "trickle"},
 }
 
 // isBasic reports whether `make test` runs the tests of a file.
