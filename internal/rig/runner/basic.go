@@ -9,24 +9,25 @@ import (
 // cluster. None may need git's history or failpoints.
 var basicSystemFiles = map[string][]string{
 	"systemtest":      {"clients", "commands", "config", "goredis", "rows"},
-	"systemtest/keys": {"database"}, // a ring change
-	"systemtest/sql": {
-		"differential_answer", "fixture", "gate", "pgx", "prepared", "protocol", "results", "state",
-		"move_traffic", // a move
-	},
+	"systemtest/keys": {"database"},                                               // a ring change
+	"systemtest/sql":  {"differential_answer", "move_traffic", "pgx", "protocol"}, // the SQL port, and a move
 }
 
 // faultFiles has the files of package tests that only `make test-faults` runs. They inject faults, or take long.
 var faultFiles = map[string][]string{
-	"cache":            {"nearsearch", "outboxsearch", "ringchange_search", "sqlsearch", "tokensearch"},
-	"examples":         {"examples", "tutorial"},
-	"membership":       {"churn", "fifty"},
-	"shard":            {"move_search"},
-	"shard/cdc":        {"failure"},
-	"shard/mover":      {"failover", "lost", "stall", "takeover"},
-	"shard/origin":     {"contention", "down", "failover", "overload"},
-	"sidecar/handover": {"explore", "storm"},
-	"sidecar/proxy":    {"faults", "nearsearch", "stall", "storm", "trackingfaults", "trickle"},
+	"cache":                 {"nearsearch", "outboxsearch", "ringchange_search", "sqlsearch", "tokensearch"},
+	"examples":              {"examples", "tutorial"},
+	"membership":            {"churn", "fifty"},
+	"internal/sql/plan":     {"cost"},
+	"ring":                  {"naive"},
+	"shard":                 {"move_search"},
+	"shard/cdc":             {"failure"},
+	"shard/mover":           {"compare", "cutover", "failover", "indexer", "key", "lost", "stall", "takeover"},
+	"shard/origin":          {"bulkload", "contention", "down", "failover", "overload"},
+	"sidecar/handover":      {"explore", "storm"},
+	"sidecar/internal/rows": {"batch", "outbox", "ringchange"},
+	"sidecar/proxy":         {"faults", "nearsearch", "stall", "storm", "trackingfaults", "trickle"},
+	"systemtest/engine":     {"concurrent"},
 }
 
 // isBasic reports whether `make test` runs the tests of a file.

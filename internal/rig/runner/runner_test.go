@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"ringside/internal/rig"
 )
 
 func TestTiersAreReadFromTheSource(t *testing.T) {
@@ -92,6 +94,7 @@ func TestTheSummaryNamesTestsThatCouldNotRun(t *testing.T) {
 
 // The two tiers of CI together run each short form in this repository once.
 func TestCILeavesNoTestOut(t *testing.T) {
+	rig.Slow(t)
 	t.Chdir("../../..")
 	runs := map[[2]string]int{}
 	for _, each := range []tier{standard, faults} {
