@@ -21,7 +21,9 @@ func (f *Fleet) Fingerprints(ctx context.Context, name string) (byTable map[stri
 	}
 	read := func(ctx context.Context, conn *pgx.Conn) error {
 		var batch pgx.Batch
-		batch.Queue(`select pg_catalog.set_config('jit', 'off', true)`) // the planner overestimates recursive queries
+		// Planning and compiling the query would each take longer than running it.
+		batch.Queue(`select pg_catalog.set_config('jit', 'off', true),
+	pg_catalog.set_config('plan_cache_mode', 'force_generic_plan', true)`)
 		batch.Queue(fingerprintsSQL, tableNames(p.keyspaces())).QueryRow(func(row pgx.Row) error {
 			return row.Scan(&byTable)
 		})

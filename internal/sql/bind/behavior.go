@@ -25,7 +25,8 @@ type overloads struct{ builtIn, user, harmful bool }
 func newBehavior(c pgcatalog.Snapshot) behavior {
 	b := behavior{
 		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
-		functions: map[Name]overloads{}, plainExpressions: len(c.Functions) > 0, draws: newDrawIndex(c),
+		functions: make(map[Name]overloads, len(c.Functions)), plainExpressions: len(c.Functions) > 0,
+		draws: newDrawIndex(c),
 	}
 	b.setters = newSetterIndex(c, &b.draws)
 	harmless := harmlessFunctions(c)

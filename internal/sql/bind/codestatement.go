@@ -104,7 +104,7 @@ func (s *codeSearch) resolve(name Name, in *frame) *object {
 
 // withName returns the objects that have a name, in any schema unless it has one.
 func (s *codeSearch) withName(name Name) (found []*object) {
-	for _, o := range s.named[firstWord(name.Name)] {
+	for _, o := range s.named(firstWord(name.Name)) {
 		if o.name.Name == name.Name && (name.Schema == "" || o.name.Schema == name.Schema) {
 			found = append(found, o)
 		}

@@ -78,7 +78,8 @@ func newDrawIndex(c pgcatalog.Snapshot) drawIndex {
 		}
 	}
 	for i := range c.Functions {
-		if f := (&drawingFunction{Function: &c.Functions[i]}); !IsSystemSchema(f.Schema) && f.Schema != "ringside" {
+		if schema := c.Functions[i].Schema; !IsSystemSchema(schema) && schema != "ringside" {
+			f := &drawingFunction{Function: &c.Functions[i]}
 			word := longestWord(f.Name)
 			x.functions[f.OID], x.functionsNamed[word] = f, append(x.functionsNamed[word], f)
 		}

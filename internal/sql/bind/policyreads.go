@@ -19,19 +19,17 @@ type reads struct {
 // readSearch follows views and functions to the tables that a policy reads. It errs towards finding too much.
 type readSearch struct {
 	*schemaBuilder
-	named     map[string][]*object // by the first word of their names
-	operators []*object            // the functions that operators call
+	operators []*object // the functions that operators call
 	visited   map[*object]bool
 	found     reads
 }
 
 func newReadSearch(b *schemaBuilder) *readSearch {
-	s := &readSearch{schemaBuilder: b, named: map[string][]*object{}}
+	s := &readSearch{schemaBuilder: b}
 	for _, o := range b.objects {
 		if o.relation == nil && len(o.function.overloads[0].Operators) > 0 {
 			s.operators = append(s.operators, o)
 		}
-		s.named[firstWord(o.name.Name)] = append(s.named[firstWord(o.name.Name)], o)
 	}
 	return s
 }
@@ -119,7 +117,7 @@ func (s *readSearch) namedIn(source string) iter.Seq[*object] {
 			namesRelations := relationKeywords.MatchString(text)
 			var beforeLast, last string
 			for _, token := range sourceTokens.FindAllString(text, -1) {
-				for _, o := range s.named[token] {
+				for _, o := range s.named(token) {
 					qualified := last == "." && slices.Contains(slices.Collect(wordsOf(o.name.Schema)), beforeLast)
 					fits := o.relation == nil || namesRelations && (qualified || slices.Contains(beforeRelation, last))
 					if fits && !yield(o) {

@@ -59,6 +59,19 @@ type schemaBuilder struct {
 	relations map[uint32]*object
 	functions map[uint32]*object
 	mentions  map[string][]*object // the functions that have a word in their source
+	byWord    map[string][]*object // see named
+}
+
+// named returns the objects whose names begin with a word. Only a schema with code or policies pays for the index.
+func (b *schemaBuilder) named(word string) []*object {
+	if b.byWord == nil {
+		b.byWord = make(map[string][]*object, len(b.objects))
+		for _, o := range b.objects {
+			first := firstWord(o.name.Name)
+			b.byWord[first] = append(b.byWord[first], o)
+		}
+	}
+	return b.byWord[word]
 }
 
 func newSchemaBuilder(c pgcatalog.Snapshot) *schemaBuilder {
@@ -69,21 +82,21 @@ func newSchemaBuilder(c pgcatalog.Snapshot) *schemaBuilder {
 			behavior:  newBehavior(c),
 			relations: map[Name]*relation{},
 			rows:      map[uint32]*pgcatalog.Relation{},
-			functions: map[Name]function{},
+			functions: make(map[Name]function, len(c.Functions)),
 			words:     map[string]*Table{},
 
 			policiesByWord: map[string][]Policy{},
 			conducts:       map[*pgcatalog.Function]*conduct{},
 		},
 		relations: map[uint32]*object{},
-		functions: map[uint32]*object{},
+		functions: make(map[uint32]*object, len(c.Functions)),
 		mentions:  map[string][]*object{},
 	}
 	for i := range c.Relations {
 		b.relations[c.Relations[i].OID] = b.addRelation(&c.Relations[i])
 	}
-	for _, f := range c.Functions {
-		b.functions[f.OID] = b.addFunction(f)
+	for i := range c.Functions {
+		b.functions[c.Functions[i].OID] = b.addFunction(&c.Functions[i])
 	}
 	link := func(user *object, used []uint32, among map[uint32]*object) {
 		for _, oid := range used {
@@ -130,21 +143,24 @@ func (b *schemaBuilder) addRelation(row *pgcatalog.Relation) *object {
 	return o
 }
 
-func (b *schemaBuilder) addFunction(f pgcatalog.Function) *object {
+func (b *schemaBuilder) addFunction(f *pgcatalog.Function) *object {
 	builtIn := IsSystemSchema(f.Schema)
 	o := &object{
 		name:      Name{f.Schema, f.Name},
-		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*pgcatalog.Function{&f}},
+		function:  function{builtIn: builtIn, user: !builtIn, overloads: []*pgcatalog.Function{f}},
 		immutable: f.Immutable,
 		source:    f.Source,
 		runsAs:    f.RunsAs,
+	}
+	b.objects = append(b.objects, o)
+	if f.Source == "" { // as for the thousands of built-in ones
+		return o
 	}
 	for word := range wordsOf(f.Source) {
 		if others := b.mentions[word]; len(others) == 0 || others[len(others)-1] != o {
 			b.mentions[word] = append(others, o)
 		}
 	}
-	b.objects = append(b.objects, o)
 	return o
 }
 

@@ -103,7 +103,8 @@ func (g useGraph) linkAll(user objectUse, uses pgcatalog.Uses, ofRelations useKi
 }
 
 func newSetterIndex(c pgcatalog.Snapshot, objects *drawIndex) setterIndex {
-	x := setterIndex{changes: map[objectUse]SettingChanges{}, known: map[objectUse]bool{}}
+	x := setterIndex{changes: map[objectUse]SettingChanges{}}
+	x.known = make(map[objectUse]bool, len(c.Relations)+len(c.Functions))
 	g := newUseGraph(objects)
 	for i := range c.Relations {
 		x.known[objectUse{readUse, c.Relations[i].Name}] = true

@@ -3,9 +3,10 @@
 
 -- shard_keys() gives the shard key of each table that has the guard, by its OID, as JSON in UTF-8.
 create or replace function ringside.shard_keys() returns bytea
-language sql stable security definer set search_path = pg_catalog, pg_temp as $$
-	select convert_to(coalesce(json_object_agg(s.tbl::oid, s.shard_by), '{}')::text, 'UTF8') from ringside.sharded_table s
-$$;
+language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	return convert_to(coalesce(json_object_agg(s.tbl::oid, s.shard_by), '{}')::text, 'UTF8') from ringside.sharded_table s;
+end $$;
 
 -- owns_key(key) says that this shard owns a shard key.
 create or replace function ringside.owns_key(key text) returns boolean
