@@ -2,13 +2,10 @@ package origin
 
 import (
 	"context"
-	"fmt"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/each"
-	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
 )
@@ -37,9 +34,7 @@ type TableFacts struct {
 func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]TableFacts, error) {
 	var all []TableFacts
 	err := inspect(ctx, dsn, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		if all, err = inspectTables(ctx, conn, queries); code(err) == codeNotPermitted {
-			err = fmt.Errorf("%w: grant the role of the table's owner to the role of the dsn", err)
-		}
+		all, err = inspectTables(ctx, conn, queries)
 		return err
 	})
 	return all, err
@@ -65,45 +60,10 @@ func inspect(ctx context.Context, dsn string, read func(context.Context, *pgx.Co
 }
 
 func inspectTables(ctx context.Context, conn *pgx.Conn, queries []TableQuery) ([]TableFacts, error) {
-	names := each.Map(queries, func(q TableQuery) string { return q.Table })
-	db, err := fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, Only: names})
+	db, err := fetch.Definitions(ctx, conn, fetch.Parts{})
 	if err != nil {
 		return nil, err
 	}
-	var tables []*pgcatalog.Table
-	var columns []string
-	for _, q := range queries {
-		tables, columns = append(tables, db.Find(q.Table)), append(columns, q.Sample)
-	}
-	samples, err := fetch.Samples(ctx, conn, tables, columns)
-	if err != nil {
-		return nil, err
-	}
-	all := make([]TableFacts, len(queries))
-	for i, t := range tables {
-		if t != nil {
-			all[i] = tableFacts(db, t, samples[i])
-		}
-	}
-	return all, nil
-}
-
-// tableFacts is pure.
-func tableFacts(db *pgcatalog.Definitions, t *pgcatalog.Table, sample fetch.Sample) TableFacts {
-	f := TableFacts{
-		Name: t.Plain(), Visible: db.Visible(t), Root: t.Root().Plain(), Estimate: t.Rows(),
-		HasRows: sample.HasRows, Sample: sample.Values,
-	}
-	if g := t.Root().Guard; g != nil {
-		f.GuardedBy = g.Column
-	}
-	for _, c := range t.Columns {
-		f.Columns = append(f.Columns, c.Name)
-	}
-	for _, k := range slices.Concat(t.ForeignKeys, t.Referrers) {
-		f.ForeignKeys = append(f.ForeignKeys, k.Name)
-	}
-	slices.Sort(f.ForeignKeys)
-	f.ForeignKeys = slices.Compact(f.ForeignKeys)
-	return f
+	facts, err := fetch.Facts(ctx, conn, db, each.Map(queries, func(q TableQuery) fetch.TableQuery { return fetch.TableQuery(q) }))
+	return each.Map(facts, func(f fetch.TableFacts) TableFacts { return TableFacts(f) }), err
 }
