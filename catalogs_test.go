@@ -27,8 +27,6 @@ func TestFewPackagesQueryTheSystemCatalogs(t *testing.T) {
 		"sidecar/pgwire/internal/ddl":      "a migration must read its own session",
 		"cmd/ringside/internal/uninstall":  "it finds what any release has installed, without a sidecar",
 		"cmd/ringside/internal/schemacopy": "it compares two servers before one of them is a shard",
-		"sidecar/pgwire/internal/results":  "it reads the roles of a client's own session",
-		"shard/internal/pollsql":           "the poll asks whether the publication exists",
 	}
 	// These files have the text of such a query, and ringside reads no answer to it.
 	maps.Copy(allowed, map[string]string{

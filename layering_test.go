@@ -27,7 +27,7 @@ func together() map[string][]string {
 
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
 func common() []string {
-	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display"}
+	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display", "internal/each"}
 }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
@@ -62,14 +62,14 @@ func floors() map[string]place {
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "sidecar/internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
-		"internal/rehearsal", "internal/durability", "internal/movepause",
+		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema",
 	}
 	return map[string]place{
 		".":                           {0, nil, "the root is a map, not a package to use"},
 		"ring":                        {0, nil, pure},
 		"ring/simulate":               {2, []string{"ring"}, single + "; it works on paper"},
 		"resp":                        {0, nil, pure},
-		"shard/internal/pollsql":      {0, nil, pure},
+		"shard/internal/pollsql":      {1, nil, pure},
 		"shard":                       {0, nil, pure},
 		"shard/keyspace":              {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":             {1, nil, "the event loop knows no Redis and no ring"},
@@ -79,7 +79,7 @@ func floors() map[string]place {
 		"cache":                       {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":                  {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":               {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
-		"shard/origin":                {2, []string{"shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
+		"shard/origin":                {2, []string{"internal/schema", "internal/sql/cacheable", "shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":                   {2, []string{"shard/internal/pollsql", "internal/tabletoken", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/durability":         {1, nil, "it asks a Redis server what it keeps, and decides nothing"},
 		"internal/sentinel":           {1, nil, "it asks Sentinels, and decides nothing"},
@@ -95,12 +95,14 @@ func floors() map[string]place {
 		"internal/pgpool":             {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"sidecar/internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "sidecar/internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
+		"internal/schema":        {1, nil, "it publishes snapshots, and knows none of its subscribers"},
+		"internal/each":          {0, nil, pure},
 		"internal/sql/syntax":    {0, nil, "it scans, parses and prints, and knows no schema"},
 		"internal/sql/bind":      {1, []string{"ring", "internal/sql/syntax"}, "it is pure: names and values in, what they stand for out"},
 		"internal/sql/cacheable": {1, []string{"internal/sql/syntax"}, "it is pure: a statement and a catalog in, a verdict out"},
 		"internal/resultcache":   {1, []string{"shard/keyspace"}, "both front ends use it, without importing each other"},
 		"sidecar/pgwire/internal/results": {5, []string{
-			"sidecar/topology", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/task", "internal/evloop", "internal/panics",
+			"internal/schema", "sidecar/topology", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/task", "internal/evloop", "internal/panics",
 			"internal/resultcache", "internal/tabletoken", "internal/sql/cacheable", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire",
 		}, "it knows statements and tokens, and no transaction"},
 		"internal/sql/plan":         {2, append([]string{"internal/sql/cacheable"}, bound...), "it is pure: a statement in, its effects and its route out"},
@@ -122,7 +124,7 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/sqlpool": {3, []string{"shard", "internal/evloop", "internal/pgpool"},
 			"it hands out sessions and knows no statement"},
 		"sidecar/pgwire/internal/deadlock": {3, []string{"shard/origin", "internal/pgpool"}, "it knows waits, and no statement"},
-		"sidecar/pgwire/internal/schemas":  {3, []string{"internal/panics", "internal/sql/bind", "sidecar/topology"}, narrow},
+		"sidecar/pgwire/internal/schemas":  {3, []string{"internal/schema", "internal/panics", "internal/sql/bind", "sidecar/topology"}, narrow},
 		"internal/sql/sqlerr":              {1, []string{"shard", "internal/sql/syntax"}, "it is pure: an error in, a SQLSTATE out"},
 		"internal/sql/memory":              {2, []string{"internal/sql/sqlerr"}, "it counts bytes, and knows no statement"},
 		"internal/sql/wire":                {2, []string{"internal/sql/bind", "internal/sql/sqlerr"}, "it knows messages, and no socket"},
@@ -158,7 +160,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/schemas", "sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task",
 		}, bound...), "it knows statements and sessions, and no message of a client"},
 		"sidecar/pgwire": {8, append([]string{
-			"internal/resultcache", "sidecar/pgwire/internal/results", "internal/movepause",
+			"internal/schema", "internal/resultcache", "sidecar/pgwire/internal/results", "internal/movepause",
 			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "sidecar/internal/rowroute",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",
@@ -173,7 +175,7 @@ func floors() map[string]place {
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
 			"internal/panics", "internal/tabletoken", "internal/unique",
-			"ring", "cache", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc", "sidecar/topology",
+			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "shard/cdc", "sidecar/topology",
 			"internal/failpoint", "sidecar/internal/heat", "internal/nearcache", "sidecar/internal/rowroute", "sidecar/internal/feed", "sidecar/internal/shardload",
 			"internal/pgpool",
 		}, "every front end calls the row service, so it imports none of them"},

@@ -24,8 +24,6 @@ func TestThereIsOneWayToUpdateTheTopology(t *testing.T) {
 		"sidecar/internal/reconcile/caches.go Commit":      "votes and prepared servers count for one topology",
 		"sidecar/internal/reconcile/addresses.go Commit":   "an address is checked against one topology",
 		"sidecar/internal/databases/placer.go Commit":      "a placement must follow the very topology that all sidecars have",
-		"sidecar/internal/tables/backoff.go Commit":        "the next round decides anew",
-		"sidecar/wire.go Commit":                           "for tables.Backoff",
 		"sidecar/internal/reconcile/restore.go Replace":    "a restored catalog is behind this sidecar",
 		"sidecar/internal/reconcile/restore.go UpdateWith": "it commits by Replace",
 		"sidecar/internal/bootstrap/start.go Publish":      "the first topology",

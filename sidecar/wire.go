@@ -17,6 +17,7 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/ids"
 	"ringside/internal/nearcache"
+	"ringside/internal/schema"
 	"ringside/internal/sentinel"
 	"ringside/internal/tabletoken"
 	"ringside/internal/unique"
@@ -112,8 +113,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
-	originCfg.Layout = rows.Layout{Topologies: held}
+	catalogs := schema.Shared{Watcher: &schema.Watcher{}}
+	originCfg.Layout = struct {
+		rows.Layout
+		schema.Shared
+	}{rows.Layout{Topologies: held}, catalogs}
 	s.fleet = origin.New(originCfg, reg, log)
+	catalogs.Watcher.Shards = s.fleet
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
 	s.fleet.GuardOwner(identity.OwnsShard)
 	s.fleet.OnView(inbox.OnView)
@@ -272,11 +278,15 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			Registry: registry, ReadCatalogs: s.fleet.ReadCatalogs, AllHave: s.peers.AllHave,
 			KeyspacesDiffer: s.peers.KeyspacesDiffer,
 		}
+		shards := struct {
+			*origin.Fleet
+			schema.Shared
+		}{s.fleet, catalogs}
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
-			Topology: held, Shards: s.fleet, Rows: service, IDs: sequences, Descriptors: s.proxy,
+			Topology: held, Shards: shards, Rows: service, IDs: sequences, Descriptors: s.proxy,
 			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
 			Results: &pgwire.ResultServices{
-				Shards: s.fleet, Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage,
+				Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage, HasOlderPeer: s.peers.HasOlderSQL,
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
 			Down: s.fleet.Down, Load: heat, SlowLog: s.proxy,
@@ -315,7 +325,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	s.supplier = tables.NewSupplier(tables.SupplierDeps{
 		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.SQLRank,
 		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, TokenNeeds: s.fleet.TokenNeeds,
-		UniqueNeeds: uniques.Needs, Supply: s.shards.Supply, Log: log,
+		UniqueNeeds: uniques.Needs, Stamp: catalogs.Watcher.SetUpStamp, Supply: s.shards.Supply, Log: log,
 	})
 	if s.postgres != nil {
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }
@@ -323,7 +333,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	counts := peers.NewQuery(s.peers, peers.TopicUsage, func(struct{}) tables.Usage {
 		return tables.Usage{Boot: boot, Totals: usage.Totals()}
 	})
-	s.backoff = &tables.Backoff{Topology: held, Ask: counts.Ask, Commit: s.feed.Commit, Rank: s.peers.Rank, Log: log}
+	s.backoff = &tables.Backoff{Topology: held, Ask: counts.Ask, Update: s.feed.Update, Rank: s.peers.Rank, Log: log}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,

@@ -95,7 +95,8 @@ piece (rel, classid, objid, kind, name, events, more) as (
 	select k.conrelid, k.tableoid, k.oid, 'constraint', k.conname, 20, null
 	from pg_constraint k where k.oid >= 16384 and k.contype = 'c' and k.conrelid <> 0
 	union all
-	select x.indrelid, c.tableoid, c.oid, 'index', c.relname, 20, null from pg_index x join pg_class c on c.oid = x.indexrelid
+	select x.indrelid, c.tableoid, c.oid, 'index', c.relname, 20, null from pg_index x,
+		lateral (select i.tableoid, i.oid, i.relname from pg_class i where i.oid = x.indexrelid offset 0) c
 	where (x.indexprs is not null or x.indpred is not null) and c.relname !~ '_ringside_idx[0-9]*$'
 ),
 code (rel, list) as materialized (

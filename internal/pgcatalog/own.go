@@ -34,7 +34,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	guard_passes() kept_since(bigint) same_key(anyelement,boolean) serves_share(varbit,bytea[],bytea[],boolean)
 	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
 	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
-	token_of(oid)
+	token_of(oid) keeps_definitions() keeps_relations()
 	failover_state() sequences_raised() overdue() describe_table(text,text[])
 	sight(text,text,text,text,text,text,boolean)
 	await_prepared(int) close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
@@ -71,7 +71,8 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 
 // IsOwnFunction reports whether one of OwnFunctions has this name.
 func IsOwnFunction(name string) bool {
-	return slices.ContainsFunc(OwnFunctions, func(signature string) bool { return strings.HasPrefix(signature, name+"(") })
+	prefix := name + "("
+	return slices.ContainsFunc(OwnFunctions, func(signature string) bool { return strings.HasPrefix(signature, prefix) })
 }
 
 // IsOwnRelation reports whether ringside has a table or a view of this name.
@@ -80,3 +81,6 @@ func IsOwnRelation(name string) bool {
 	list, _, _ = strings.Cut(list, "}")
 	return slices.Contains(strings.Split(list, ","), name)
 }
+
+// PublishedSQL is the condition that ringside's publication exists.
+const PublishedSQL = `exists (select from pg_catalog.pg_publication where pubname = 'ringside')`

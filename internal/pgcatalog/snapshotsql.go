@@ -8,40 +8,6 @@ const userRelationsSQL = `select c.xmin as version, c.* from pg_class c
 const vouchedSQL = `select d.xmin, d.classoid, d.objoid from pg_description d
 	where d.objoid >= 16384 and d.description ~ 'ringside: local([^a-z]|$)'`
 
-// RoleDefaultsSQL are the row versions of the default settings that apply in this database.
-const RoleDefaultsSQL = `select s.xmin from pg_db_role_setting s
-	where s.setdatabase in (0, (select d.oid from pg_database d where d.datname = current_database()))`
-
-// StampSQL sums up the row versions of all that ShardSQL and the catalog of cached results read, and of the rights
-// and types that shape a result. DDL that changes pg_depend or pg_index in a way that matters changes one of these too.
-const StampSQL = `with relation as (select r.version, r.oid, r.relkind from (` + userRelationsSQL + `) r),
-schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')
-select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
-	select r.version from relation r
-	union all select a.xmin from relation r join pg_attribute a on a.attrelid = r.oid and a.attnum > 0
-		where r.relkind in ('r', 'p', 'v', 'm', 'f')
-	union all select f.xmin from relation r join pg_attrdef f on f.adrelid = r.oid
-	union all select w.xmin from relation r join pg_rewrite w on w.ev_class = r.oid
-	union all select p.xmin from relation r join pg_policy p on p.polrelid = r.oid
-	union all select h.xmin from relation r join pg_inherits h on h.inhrelid = r.oid
-	union all select t.xmin from relation r join pg_trigger t on t.tgrelid = r.oid and not t.tgisinternal
-	union all select p.xmin from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
-	union all select k.xmin from pg_constraint k
-		where k.oid >= 16384 and (k.contype = 'f' or k.contypid <> 0)
-			and (k.connamespace in (select oid from schema)) is true
-	union all select c.xmin from pg_cast c where c.oid >= 16384
-	union all select o.xmin from pg_operator o where o.oid >= 16384
-	union all select s.xmin from schema s
-	union all select y.xmin from pg_type y where y.oid >= 16384 and y.typrelid = 0 and y.typelem = 0
-		and (y.typnamespace in (select oid from schema)) is true
-	union all select a.xmin from pg_class c join pg_attribute a on a.attrelid = c.oid where c.oid >= 16384 and c.relkind = 'c'
-	union all select e.xmin from pg_enum e
-	union all select p.xmin from pg_proc p where p.oid < 16384 and p.proacl is not null
-	union all select r.xmin from pg_subscription_rel r
-	union all ` + RoleDefaultsSQL + `
-	union all select d.xmin from (` + vouchedSQL + `) d
-) versions`
-
 // onlyNextval matches the stored tree of a default that is nextval (1574) of a constant, converted at most to int4
 // (480), int2 (714) or numeric (1781), and to a domain. pg_get_expr would be plainer, but it locks the table.
 const onlyNextval = `^(\{COERCETODOMAIN :arg )?(\{FUNCEXPR :funcid (480|714|1781) [^{]*)?` +
@@ -100,18 +66,52 @@ const columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type',
 	left join base_type d on d.oid = a.atttypid
 	where r.relkind in ('r', 'p', 'v', 'm', 'f') and a.attrelid = r.oid and a.attnum > 0 and not a.attisdropped`
 
-// ShardSQL describes the relations and functions as JSON. It avoids their locks, so no migration holds it up.
-const ShardSQL = `with recursive guarded as (select tbl, shard_by from ringside.sharded_table),
-identifiers (described) as (` + identifiersSQL + `), ` + describeSQL
+// These statements describe the relations and functions as the JSON of a Snapshot. They avoid the objects' locks, so no
+// migration holds them up. They need pg_catalog alone in the search path.
+var (
+	// ShardSQL gives the stamp and the whole description.
+	ShardSQL = shardSQL(true, resultsSQL)
+	// ShardChangesSQL gives both as one text, with a space between, and without the fixed objects. RoutingChangesSQL
+	// leaves out Results too.
+	ShardChangesSQL   = joinedSQL(shardSQL(false, resultsSQL))
+	RoutingChangesSQL = joinedSQL(shardSQL(false, `null::json`))
 
-// ClientSQL gives the description of ShardSQL as a bytea in UTF-8, without the guards and the identifiers. Any role
-// may run it, with pg_catalog alone in its search path.
-const ClientSQL = `select convert_to(described::text, 'UTF8') from (
-	with recursive guarded (tbl, shard_by) as (select 0::oid, ''), identifiers (described) as (select null::json),
-	` + describeSQL + `) c (stamp, described)`
+	// ClientSQL gives the description as a bytea in UTF-8, without guards, Identifiers and Results. Any role may run it.
+	// ClientChangesSQL leaves out the fixed objects too.
+	ClientSQL        = clientSQL(true)
+	ClientChangesSQL = clientSQL(false)
+)
 
-// describeSQL continues a WITH clause that defines guarded and identifiers.
-const describeSQL = `relation as (` + userRelationsSQL + `),
+func shardSQL(withFixed bool, results string) string {
+	return `with recursive guarded as (select tbl, shard_by from ringside.sharded_table),
+	parts (identifiers, results, fixed) as (select (` + identifiersSQL + `), (` + results + `), (` + fixedStampSQL + `)),
+	` + scopeSQL(withFixed) + describeSQL
+}
+
+func joinedSQL(query string) string {
+	return `select stamp || ' ' || described::text from (` + query + `) c (stamp, described)`
+}
+
+func clientSQL(withFixed bool) string {
+	return `select convert_to(described::text, 'UTF8') from (
+	with recursive guarded (tbl, shard_by) as (select 0::oid, ''),
+	parts (identifiers, results, fixed) as (select null::json, null::json, null::text),
+	` + scopeSQL(withFixed) + describeSQL + `) c (stamp, described)`
+}
+
+// The values of Function.OfValue and Function.OfRow, for the function p.
+const (
+	ofValueSQL = `p.pronargs > 0 and p.pronargs - p.pronargdefaults <= 1`
+	ofRowSQL   = `p.pronargs - p.pronargdefaults <= 1 and (p.provariadic <> 0 or p.proargtypes[0] = any (
+		'{record,\"any\",anyelement,anynonarray,anycompatible,anycompatiblenonarray}'::regtype[])
+		or p.oid >= 16384 and (select y.typcategory = 'C' from pg_type y where y.oid = p.proargtypes[0]))`
+)
+
+// describeSQL continues a WITH clause that defines guarded and parts, and has scopeSQL.
+const describeSQL = `relation as (` + userRelationsSQL + `
+	and ((table with_fixed) or c.oid <> all (array(table own_relation)))),
+routine as materialized (select p.tableoid, p.* from pg_proc p
+	where p.oid >= 16384 and ((table with_fixed) or p.oid not in (select oid from own_function))),
 vouched as (` + vouchedSQL + `),
 policies as materialized (` + policiesSQL + `),
 ` + codeSQL + `,
@@ -130,11 +130,12 @@ uses as materialized (
 		'functions', json_agg(distinct coalesce(x.oprcode::oid, d.refobjid)::int8)
 			filter (where d.refclassid in ('pg_proc'::regclass, x.tableoid))) as used
 	from (
-		select true, w.ev_class, w.tableoid, w.oid from pg_rewrite w where w.oid >= 16384
+		select true, w.ev_class, w.tableoid, w.oid from pg_rewrite w
+			where w.oid >= 16384 and (w.ev_class in (select oid from relation)) is true
 		union all select true, p.polrelid, p.tableoid, p.oid from pg_policy p
-		union all select false, p.oid, p.tableoid, p.oid from pg_proc p where p.oid >= 16384
+		union all select false, p.oid, p.tableoid, p.oid from routine p
 	) o (of_relation, owner, classid, objid)
-	join pg_depend d on (d.classid, d.objid) = (o.classid, o.objid)
+	cross join lateral (select * from pg_depend e where (e.classid, e.objid) = (o.classid, o.objid) offset 0) d
 	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid) group by 1, 2
 )
 select (` + StampSQL + `), json_build_object('relations', (select json_agg(described) from (
@@ -170,7 +171,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 	union all
 	select json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.relname, 'kind', c.relkind)
 	from pg_class c join pg_namespace n on n.oid = c.relnamespace
-	where c.oid < 16384 and n.nspname in ('pg_catalog', 'information_schema')
+	where (table with_fixed) and c.oid < 16384 and n.nspname in ('pg_catalog', 'information_schema')
 ) relations (described)), 'functions', (select json_agg(described) from (
 	select json_build_object('oid', p.oid::int8, 'schema', n.nspname, 'name', p.proname, 'uses', u.used,
 		'immutable', p.provolatile = 'i', 'kind', p.prokind, 'volatility', p.provolatile, 'returns_set', p.proretset,
@@ -180,6 +181,7 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'language', l.lanname, 'converts', p.oid in (select function from converter),
 		'on_ddl', p.prorettype = 'pg_catalog.event_trigger'::regtype,
 		'may_query', ` + mayQuerySQL + `,
+		'trusted', ` + trustedSQL + `, 'of_value', ` + ofValueSQL + `, 'of_row', ` + ofRowSQL + `,
 		'aliases', (` + aliasesSQL + `),
 		'arguments', case when (l.lanname in ('sql', 'plpgsql') or ` + takesDomainSQL + `) and n.nspname <> 'ringside'
 			then (` + argumentsSQL + `) end,
@@ -187,13 +189,16 @@ select (` + StampSQL + `), json_build_object('relations', (select json_agg(descr
 		'calls', case when p.prokind = 'a' or concat(p.prosqlbody, p.proargdefaults) collate "C" ~ '(funcid|fnoid) '
 			then (` + builtInCallsSQL + `) end,
 		'source', case when l.lanname not in ('c', 'internal') and n.nspname <> 'ringside' then p.prosrc end)
-	from pg_proc p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
+	from routine p join pg_namespace n on n.oid = p.pronamespace join pg_language l on l.oid = p.prolang
 	left join uses u on not u.of_relation and u.owner = p.oid
 	left join (select oprcode::oid, json_agg(oprname) from pg_operator where oid >= 16384 group by 1) x (code, names)
 		on x.code = p.oid
-	where p.oid >= 16384 and n.nspname !~ '^pg_temp_'
+	where n.nspname !~ '^pg_temp_'
 	union all
 	select json_build_object('oid', min(p.oid::int8), 'schema', n.nspname, 'name', p.proname,
-		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset))
-	from pg_proc p join pg_namespace n on n.oid = p.pronamespace where p.oid < 16384 group by n.nspname, p.proname
-) functions (described)), 'setters', (` + settersSQL + `), 'identifiers', (select described from identifiers))`
+		'kind', min(p.prokind::text), 'volatility', max(p.provolatile::text), 'returns_set', bool_or(p.proretset),
+		'of_value', bool_or(` + ofValueSQL + `), 'of_row', bool_or(` + ofRowSQL + `))
+	from pg_proc p join pg_namespace n on n.oid = p.pronamespace
+	where (table with_fixed) and p.oid < 16384 group by n.nspname, p.proname
+) functions (described)), 'setters', (` + settersSQL + `),
+	'identifiers', parts.identifiers, 'results', parts.results, 'fixed', parts.fixed) from parts`

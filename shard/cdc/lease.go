@@ -6,6 +6,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"ringside/internal/pgcatalog"
 )
 
 // report is what the holder of the lease tells the other sidecars, in ringside.watcher.
@@ -37,7 +39,8 @@ type lease struct {
 }
 
 const renewSQL = `update ringside.watcher set renewed_at = pg_catalog.clock_timestamp(),
-	expires_at = pg_catalog.clock_timestamp() + $2::float8 * interval '1 s', sender = $3::int, report = $4::text::jsonb,
+	expires_at = pg_catalog.clock_timestamp() + $2::float8 * interval '1 s', sender = $3::int,
+	report = $4::text::jsonb` + pgcatalog.CountedReportSQL + `,
 	yields_at = case when $5::float8 >= 0
 		then coalesce(yields_at, pg_catalog.clock_timestamp() + $5::float8 * interval '1 s') end
 where token = $1`

@@ -30,7 +30,9 @@ type publisher struct {
 
 	mu       sync.Mutex // held from a survey until its outcome has been passed on
 	refusals map[string]refusal
-	waited   bool // for autovacuumWait
+	waited   bool   // for autovacuumWait
+	last     survey // of inspect, which repeats it while the shard is idle
+	activity string // of the shard, before last
 }
 
 type refusal struct {
@@ -52,11 +54,14 @@ func (p *publisher) inspect(ctx context.Context, upTo purpose, then func(outcome
 		return nil
 	}
 	defer p.mu.Unlock()
-	v, err := p.site.survey(ctx, p.keyspaces)
-	if err != nil {
-		return err
+	if activity := p.site.activity(ctx); activity == "" || activity != p.activity {
+		v, err := p.site.survey(ctx, p.keyspaces)
+		if err != nil {
+			return err
+		}
+		p.last, p.activity = v, activity
 	}
-	o, err := p.alter(ctx, v, upTo, false)
+	o, err := p.alter(ctx, p.last, upTo, false)
 	if err == nil {
 		then(o)
 	}

@@ -186,7 +186,7 @@ func (s *site) mark(ctx context.Context, content string) (time.Time, error) {
 	defer done()
 	var at time.Time
 	// The time is taken in a row that is made before the message is.
-	err := s.conn.QueryRow(ctx, `select t.at, pg_catalog.pg_logical_emit_message(true, $1, $2)::text
+	err := s.conn.QueryRow(ctx, countedSQL+`select t.at, pg_catalog.pg_logical_emit_message(true, $1, $2)::text
 from (select clock_timestamp() as at offset 0) t`, heartbeatPrefix, content).Scan(&at, nil)
 	return at, err
 }
@@ -194,7 +194,7 @@ from (select clock_timestamp() as at offset 0) t`, heartbeatPrefix, content).Sca
 // passed writes down that all changes which were visible at that time have been handed out. What was written down before stays if it is later, but not if
 // it is still to come: then the server's clock has been set back.
 func (s *site) passed(ctx context.Context, at time.Time, acked LSN) error {
-	return s.exec(ctx, `update ringside.cdc set beat = case when beat <= clock_timestamp() then greatest(beat, $1) else $1 end, lsn = $2::text::pg_lsn`, at, acked.String())
+	return s.exec(ctx, countedSQL+`update ringside.cdc set beat = case when beat <= clock_timestamp() then greatest(beat, $1) else $1 end, lsn = $2::text::pg_lsn`, at, acked.String())
 }
 
 func (s *site) snapshot(ctx context.Context) (snapshot, error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -89,6 +90,17 @@ func (s *site) survey(ctx context.Context, keyspaces []*keyspace.Keyspace) (surv
 		v.fingerprints[allKeyspaces] = s.timeline
 	}
 	return v, nil
+}
+
+// countedSQL begins the statements of a heartbeat, so that they do not show in pgcatalog.ActivitySQL.
+const countedSQL = `with counted as (update ringside.watcher set report = report` + pgcatalog.CountedReportSQL + `) `
+
+// activity returns the value of pgcatalog.ActivitySQL, or "" if the shard does not tell.
+func (s *site) activity(ctx context.Context) (value string) {
+	ctx, done := s.bounded(ctx)
+	defer done()
+	_ = s.conn.QueryRow(ctx, pgcatalog.ActivitySQL).Scan(&value) // the survey that follows reports a broken session
+	return value
 }
 
 // scan reads the rows of publicationSQL.

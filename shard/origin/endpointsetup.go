@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -106,14 +105,11 @@ func (f *Fleet) EndpointNeeds(
 				p.summary.heard(wanted)
 				return err
 			})
-		state := p.quietState(0)
-		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates || !p.generated.due(state, time.Now()) {
+		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates {
 			return err
 		}
 		if _, err := conn.Exec(ctx, generateSQL); err != nil { // it only saves time
 			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
-		} else {
-			p.generated.pass(state, time.Now())
 		}
 		return nil
 	})

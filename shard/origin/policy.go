@@ -3,13 +3,12 @@ package origin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgcatalog"
+	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/shard/keyspace"
 )
@@ -20,21 +19,10 @@ const layoutSQL = `select (select count(*) < 65536 from ringside.owner where sta
 	join pg_class c on c.oid = t.tgrelid join pg_namespace n on n.oid = c.relnamespace
 	where t.tgname = 'ringside_reference')`
 
-// shardSchema is a shard's last description. The checks of all tables share it, since the catalogs are dear to read.
+// shardSchema is a shard's snapshot, bound by the shard's own triggers. The checks of all tables share it.
 type shardSchema struct {
-	stamp   string
-	catalog pgcatalog.Snapshot
+	snapshot *schema.Snapshot
 	*bind.Schema
-}
-
-// schemaCache holds a pool's shardSchema. It is safe for concurrent use.
-type schemaCache struct {
-	turn chan struct{} // held during a reading, so that all requests after a migration cost the shard one
-	last *shardSchema  // guarded by turn
-}
-
-func newSchemaCache() *schemaCache {
-	return &schemaCache{turn: make(chan struct{}, 1), last: &shardSchema{}}
 }
 
 // checkPolicies returns why loads and writes of a table are refused: a policy that applies to the role of the dsn needs
@@ -125,40 +113,15 @@ func (p *pool) spreadSchema(ctx context.Context, conn *pgx.Conn) (*shardSchema, 
 	if err := p.queryCatalogs(ctx, conn, layoutSQL, &spread, &references); err != nil || !spread {
 		return nil, err
 	}
-	schema, err := p.readSchema(ctx, conn, references)
+	snapshot, err := p.watcher.RefreshIn(ctx, p.name, heldSession{p, conn})
 	if err != nil {
-		return nil, fmt.Errorf("reading the policies and triggers: %w", err)
-	}
-	return schema, nil
-}
-
-func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []string) (*shardSchema, error) {
-	next := &shardSchema{}
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.StampSQL, &next.stamp); err != nil {
 		return nil, err
 	}
-	select {
-	case p.schema.turn <- struct{}{}:
-		defer func() { <-p.schema.turn }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	last := p.schema.last
-	if next.stamp == last.stamp {
+	if last := p.schema.Load(); last != nil && last.snapshot == snapshot {
 		return last, nil
 	}
-	var encoded []byte
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.ShardSQL, &next.stamp, &encoded); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(encoded, &next.catalog); err != nil {
-		return nil, err
-	}
-	if !next.catalog.KeepConditions(last.catalog) {
-		next.stamp = ""
-	}
 	var sharded []bind.ShardedTable
-	for _, r := range next.catalog.Relations {
+	for _, r := range snapshot.Relations {
 		if r.GuardedBy != "" {
 			sharded = append(sharded, bind.ShardedTable{Name: r.Schema + "." + r.Name, Column: r.GuardedBy})
 		}
@@ -167,7 +130,7 @@ func (p *pool) readSchema(ctx context.Context, conn *pgx.Conn, references []stri
 	for i, name := range references {
 		copied[i] = bind.ReferenceTable{Name: name, Complete: true}
 	}
-	next.Schema = bind.NewSchema(next.catalog, sharded, copied...)
-	p.schema.last = next
+	next := &shardSchema{snapshot, bind.NewSchema(snapshot.Snapshot, sharded, copied...)}
+	p.schema.Store(next)
 	return next, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
+	"ringside/internal/schema"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -58,11 +59,10 @@ type pool struct {
 	}
 	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
 
-	lastStamp                 atomic.Pointer[string] // of the catalogs, by any caller
-	schema                    *schemaCache
-	generated, tokensReported quietCheck
-	uniques                   uniqueState
-	copies                    *sequenceCopies
+	watcher *schema.Watcher
+	schema  atomic.Pointer[shardSchema]
+	uniques uniqueState
+	copies  *sequenceCopies
 
 	batchers  batchers
 	rowQueues rowQueues
@@ -80,8 +80,8 @@ type pool struct {
 func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimings, door Door, owns func([]byte) error,
 	log *slog.Logger) (*pool, error) {
 	p := &pool{
-		schema: newSchemaCache(),
-		name:   conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
+		watcher: schema.WatcherOf(cfg.Layout, nil), // the pool lends it sessions
+		name:    conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
 		poke: make(chan struct{}, 1),
 		stop: make(chan struct{}),
 	}

@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
+	"ringside/internal/schema"
 	"ringside/shard/keyspace"
 )
 
@@ -106,7 +107,7 @@ func guardedBy(read func() (*pgcatalog.Definitions, error), oid uint32) (string,
 // reviewer returns a pool without sessions, which can describe tables over a connection of the caller's.
 func reviewer(shardName string, set *keyspace.Set) *pool {
 	p := &pool{name: shardName, cfg: Config{Keyspaces: set}, word: &word{}, log: slog.New(slog.DiscardHandler)}
-	p.schema = newSchemaCache()
+	p.watcher = &schema.Watcher{}
 	p.tables.byName = map[string]*table{}
 	return p
 }

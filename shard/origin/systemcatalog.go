@@ -2,8 +2,10 @@ package origin
 
 import (
 	"context"
+	"encoding/json"
 
 	"ringside/internal/pgcatalog"
+	"ringside/internal/sql/cacheable"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -11,13 +13,13 @@ import (
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
 // pgcatalog.Snapshot. The stamp is what CatalogStamp returns for as long as that description holds.
 func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
-	err = readStamped(ctx, f, name, pgcatalog.ShardSQL, &stamp, &catalog)
+	err = f.readCatalogs(ctx, name, pgcatalog.ShardSQL, &stamp, &catalog)
 	return stamp, catalog, err
 }
 
 // CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
 func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
-	err = readStamped(ctx, f, name, pgcatalog.StampSQL, &stamp)
+	err = f.readCatalogs(ctx, name, pgcatalog.StampSQL, &stamp)
 	return stamp, err
 }
 
@@ -27,16 +29,30 @@ func (f *Fleet) ReadCatalogs(ctx context.Context, name, sql string) (value []byt
 	return value, err
 }
 
-// readStamped is readCatalogs for a query whose first column is the stamp, which it notes for the quietChecks.
-func readStamped(ctx context.Context, f *Fleet, name, sql string, stamp *string, more ...any) error {
-	p, err := f.pool(name)
-	if err == nil {
-		err = f.readCatalogs(ctx, name, sql, append([]any{stamp}, more...)...)
+// ResultCatalog describes a shard's database as the JSON of a cacheable.Catalog. The stamp is as for SystemCatalog.
+func (f *Fleet) ResultCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
+	var snapshot pgcatalog.Snapshot
+	if err := f.readCatalogs(ctx, name, pgcatalog.ShardSQL, &stamp, &snapshot); err != nil {
+		return "", nil, err
 	}
-	if err == nil {
-		p.lastStamp.Store(new(*stamp))
-	}
-	return err
+	catalog, err = json.Marshal(cacheable.CatalogOf(snapshot))
+	return stamp, catalog, err
+}
+
+// heldSession is a schema.Shards that reads in a session which its caller holds.
+type heldSession struct {
+	pool *pool
+	conn *pgx.Conn
+}
+
+func (s heldSession) CatalogStamp(ctx context.Context, _ string) (stamp string, err error) {
+	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.StampSQL, &stamp)
+	return stamp, err
+}
+
+func (s heldSession) SystemCatalog(ctx context.Context, _ string) (stamp string, catalog []byte, err error) {
+	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.ShardSQL, &stamp, &catalog)
+	return stamp, catalog, err
 }
 
 func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {

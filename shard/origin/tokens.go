@@ -3,7 +3,6 @@ package origin
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -58,27 +57,19 @@ from need d join pg_catalog.pg_class c on c.oid = d.tbl and c.relpersistence <> 
 where t.name is not null`
 
 // TokenNeeds is EndpointNeeds for cached results: these tables, named as schema.table, must report their changes, and
-// no others. epoch is that of the topology which says so. While neither that nor the catalogs are known to
-// have changed, it asks the shard only every quietFor.
+// no others. epoch is that of the topology which says so.
 func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, epoch uint64) (needs []EndpointNeed, err error) {
 	p, err := f.pool(name)
 	if err != nil {
 		return nil, err
 	}
-	state := p.quietState(epoch)
-	if !p.tokensReported.due(state, time.Now()) {
-		return nil, nil
-	}
 	ids := make([]string, len(tables))
 	for i, table := range tables {
 		ids[i] = string(tabletoken.Of(table))
 	}
-	var atEpoch bool // otherwise no removal is listed yet
 	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		var batch pgx.Batch
 		batch.Queue(`select pg_catalog.set_config('jit', 'off', true)`) // the planner overestimates recursive queries
-		batch.Queue(`select exists (select from ringside.view v where v.epoch = $1)`, int64(epoch)).
-			QueryRow(func(row pgx.Row) error { return row.Scan(&atEpoch) })
 		batch.Queue(tokenNeedsSQL, tables, ids, int64(epoch)).Query(func(rows pgx.Rows) (err error) {
 			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
 			return err
@@ -94,9 +85,6 @@ func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, ep
 		}
 		return err
 	})
-	if err == nil && len(needs) == 0 && atEpoch {
-		p.tokensReported.pass(state, time.Now())
-	}
 	return needs, err
 }
 

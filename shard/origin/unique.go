@@ -57,7 +57,6 @@ type UniqueWatch struct {
 // uniqueState is what a pool has learnt of its shard for this file.
 type uniqueState struct {
 	ready sync.Map // by table: the epoch under which it was last found to have its trigger, or to need none
-	needs quietCheck
 
 	mu     sync.Mutex
 	bounds map[uint32]int64 // by sequence: see UniqueShards.IDBound
@@ -182,28 +181,16 @@ from ringside.unique_needs($1::text::jsonb) n,
 where t.name is not null`
 
 // Needs is EndpointNeeds for the constraints that cross shards, but for the indexes and tables in the JSON array
-// except. epoch is that of the caller's topology.
-func (u UniqueShards) Needs(ctx context.Context, name string, except []byte, epoch uint64) (needs []EndpointNeed, err error) {
+// except.
+func (u UniqueShards) Needs(ctx context.Context, name string, except []byte, _ uint64) (needs []EndpointNeed, err error) {
 	p, err := u.Fleet.pool(name)
 	if err != nil {
 		return nil, err
 	}
 	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-		state := quietState{epoch: epoch}
-		if err := conn.QueryRow(ctx, uniqueStampSQL).Scan(&state.stamp); err != nil || !p.uniques.needs.due(state, time.Now()) {
-			return err
-		}
 		rows, _ := conn.Query(ctx, uniqueNeedsSQL, string(except)) // CollectRows returns the error
-		if needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed]); err == nil && len(needs) == 0 {
-			p.uniques.needs.pass(state, time.Now())
-		}
+		needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
 		return err
 	})
 	return needs, err
 }
-
-// uniqueStampSQL changes with the triggers and the unique indexes, which is all that can leave a table without its
-// trigger. A right that is revoked shows after quietFor.
-const uniqueStampSQL = `select concat(count(*), '/', sum(hashtext(v.xmin::text))) from (
-	select t.xmin from pg_catalog.pg_trigger t where not t.tgisinternal
-	union all select x.xmin from pg_catalog.pg_index x where x.indexrelid >= 16384 and (x.indisunique or x.indisexclusion)) v`

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/ids"
 	"ringside/internal/resultcache"
+	"ringside/internal/schema"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -155,7 +156,7 @@ type ResultServices = results.Services
 // Shards is what the endpoint needs of *origin.Fleet.
 type Shards interface {
 	sqlpool.Shards
-	schemas.Shards
+	schema.Shards
 	Confirmation(name string) *shard.Confirmation
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
 }

@@ -87,7 +87,8 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 			TTL: cfg.ResultTTL, VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
 		}, results.Deps{
 			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
-			Budget: all.storing, RenewSessions: e.txns.Pools.Renew, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
+			Budget: all.storing, Catalogs: all.catalogs, RenewSessions: e.txns.Pools.Renew,
+			Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		})
 	}
 	return e

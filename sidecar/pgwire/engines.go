@@ -14,8 +14,10 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/panics"
 	"ringside/internal/resultcache"
+	"ringside/internal/schema"
 	"ringside/internal/sql/memory"
 	"ringside/sidecar/pgwire/internal/deadlock"
+	"ringside/sidecar/pgwire/internal/results"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/txn"
 )
@@ -37,6 +39,7 @@ type engines struct {
 	each []*engine
 
 	schemas     *schemas.Source
+	catalogs    *results.Catalogs
 	deadlocks   *deadlock.Detector
 	memory      *memory.Budget
 	storing     *resultcache.Budget
@@ -51,7 +54,9 @@ func newEngines(cfg Config, deps Deps) (*engines, error) {
 		storing: &resultcache.Budget{Rate: cfg.ResultRate},
 		panics:  panics.NewReporter(deps.Registerer, deps.Log),
 	}
-	all.schemas = schemas.New(deps.Topology, deps.Shards, deps.HomeCatalog, all.panics)
+	watcher := schema.WatcherOf(deps.Shards, deps.Shards)
+	all.catalogs = &results.Catalogs{Watcher: watcher}
+	all.schemas = schemas.New(deps.Topology, watcher, deps.HomeCatalog, all.panics)
 	if deps.Broadcast == nil {
 		deps.Broadcast = func(_ context.Context, message []byte) { all.receive(message) }
 	}

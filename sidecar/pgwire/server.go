@@ -95,9 +95,9 @@ func (s *Server) Run(ctx context.Context) error {
 		s.engines.abandon()
 		return err
 	}
-	watcher := &schemas.Watcher{Source: s.engines.schemas, Rank: s.deps.Rank, Log: s.deps.Log}
+	follower := &schemas.Follower{Source: s.engines.schemas, Rank: s.deps.Rank, Log: s.deps.Log}
 	first := s.engines.each[0].runner
-	first.Go(watcher.Run)
+	first.Go(follower.Run)
 	first.Go(s.engines.deadlocks.Run)
 	first.Go(s.sampleCounts)
 	close(s.ready)

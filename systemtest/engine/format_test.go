@@ -35,7 +35,7 @@ type mask struct {
 func newFormatter(t *testing.T) formatter {
 	f := formatter{types: pgtype.NewMap()}
 	pairs := []string{
-		strings.Join(strings.Fields(pgcatalog.ClientSQL), " "), "<CATALOG>",
+		strings.Join(strings.Fields(pgcatalog.ClientChangesSQL), " "), "<CATALOG>",
 		strings.Join(strings.Fields(pgcatalog.DefinitionsSQL), " "), "<DEFINITIONS>",
 	}
 	readEntries(t, "testdata/legend.txt", func(name, text string) { pairs = append(pairs, text, name) })

@@ -1,33 +1,28 @@
 package cacheable
 
-// Catalog is what a shard says of its database, as origin.Fleet.ResultCatalog encodes it.
+import (
+	"maps"
+	"slices"
+
+	"ringside/internal/pgcatalog"
+)
+
+// Catalog is what a snapshot of a shard says of cached results. origin.Fleet.ResultCatalog gives its JSON.
 type Catalog struct {
+	pgcatalog.ResultFacts
 	Relations []Relation
 	Functions []Function
-	// Operators are the names of the users' operators whose functions are not known to be immutable.
-	Operators []string
-	// Types are the users' types, by name. False: a cast to it may run a user's code or read the clock.
-	Types map[string]bool
-	// Hooks names a cast or a comparison of built-in types that runs a user's code, which any statement may call.
-	Hooks string
-	// Defaults changes with the default settings of the database and its roles.
-	Defaults string
 }
 
 // Relation is a table, view, sequence or the like of a user.
 type Relation struct {
+	pgcatalog.ResultRelation
 	OID          uint32
 	Schema, Name string
 	Kind         string // pg_class.relkind
 	Parents      []uint32
-	Partition    bool
-	Unlogged     bool
 	RowSecurity  bool
-	Subscribed   bool   // logical replication writes it, and fires no statement trigger
-	Token        string // the id that it reports; empty: its trigger is missing or does not work
-	Hooked       bool   // a user's code casts or compares it, or one of its columns
 	Columns      map[string]Class
-	View         *View
 }
 
 // Class is what matters of a column's type.
@@ -39,15 +34,6 @@ const (
 	ZoneTime Class = "timetz" // whose input depends on today's offset of the time zone
 )
 
-// View is what the stored query of a view uses.
-type View struct {
-	Relations []uint32
-	Functions []string // also those behind casts, and behind the users' operators
-	// Unfit says that it locks or samples rows, reads a system column or the clock, or casts text to a time or domain.
-	Unfit    bool
-	ZoneTime bool
-}
-
 // Function stands for all functions of one name.
 type Function struct {
 	Name string
@@ -56,4 +42,47 @@ type Function struct {
 	Volatility string
 	OfValue    bool // one of them can be called with one argument, and so as a field
 	OfRow      bool // and takes a row
+}
+
+// CatalogOf derives the Catalog of a snapshot that has Results.
+func CatalogOf(s pgcatalog.Snapshot) *Catalog {
+	c := &Catalog{ResultFacts: *s.Results}
+	for _, r := range s.Relations {
+		// ringside's own have no facts, and count because they can hide a cached table.
+		facts, readable := s.Results.Relations[r.OID]
+		if readable || r.Schema == "ringside" {
+			c.Relations = append(c.Relations, Relation{
+				ResultRelation: facts, OID: r.OID, Schema: r.Schema, Name: r.Name, Kind: r.Kind, Parents: r.Parents,
+				RowSecurity: r.RowSecurity, Columns: classesOf(r.Columns, facts.Times),
+			})
+		}
+	}
+	byName := make(map[string]Function, len(s.Functions))
+	for _, f := range s.Functions {
+		if f.OID >= pgcatalog.FirstUserOID && !f.Trusted {
+			f.Volatility = "v"
+		}
+		all := byName[f.Name]
+		byName[f.Name] = Function{
+			Name: f.Name, Volatility: max(all.Volatility, f.Volatility),
+			OfValue: all.OfValue || f.OfValue, OfRow: all.OfRow || f.OfRow,
+		}
+	}
+	c.Functions = slices.Collect(maps.Values(byName))
+	return c
+}
+
+func classesOf(columns []pgcatalog.Column, times map[string]bool) map[string]Class {
+	classes := make(map[string]Class, len(columns))
+	for _, column := range columns {
+		switch zoned, isTime := times[column.Name]; {
+		case zoned:
+			classes[column.Name] = ZoneTime
+		case isTime:
+			classes[column.Name] = Time
+		default:
+			classes[column.Name] = ""
+		}
+	}
+	return classes
 }

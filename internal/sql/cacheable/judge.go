@@ -20,6 +20,8 @@ type Session struct {
 type Verdict struct {
 	Refusal string // why it is not; it has names, but no value of the statement
 	Tables  []int  // if it is: those that it reads, as indexes of the enrolled tables, ascending
+	// Version changes with the definitions and rights of the relations that it reads.
+	Version int64
 	// Pure says that it does nothing but read tables, whether or not these are cached. So it takes no lock that the
 	// client could rely on, and changes no setting.
 	Pure bool
@@ -65,6 +67,7 @@ func (j *judge) verdict() *Verdict {
 	}
 	v := &Verdict{Pure: true}
 	for _, r := range j.reached {
+		v.Version += r.version
 		if r.View == nil {
 			v.Refusal, v.Pure = cmp.Or(v.Refusal, r.obstacle), v.Pure && !r.impure
 			v.Tables = append(v.Tables, r.enrolled)
@@ -101,7 +104,7 @@ func (j *judge) resolve() string {
 			continue
 		}
 		if view.View.Unfit {
-			return "the view " + view.qualified() + " has a lock, a sample, a system column, the time, or a cast of text"
+			return "the view " + view.qualified() + " has a lock, a sample, a system column, a regclass, the time, or a cast of text"
 		}
 		j.zoneTime = j.zoneTime || view.View.ZoneTime
 		for _, function := range view.View.Functions {

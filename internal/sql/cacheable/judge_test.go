@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
 
@@ -23,6 +24,8 @@ func selectOf(t *testing.T, sql string) (*Select, *syntax.Scanned) {
 	return Of(tree, &text), &text
 }
 
+type facts = pgcatalog.ResultRelation
+
 // testCatalog has the tables a, b, other.a and p, which are enrolled in that order, and one for each obstacle.
 func testCatalog() (*Catalog, []Enrolled) {
 	c := &Catalog{
@@ -32,8 +35,7 @@ func testCatalog() (*Catalog, []Enrolled) {
 			{Name: "timezone", Volatility: "s"}, {Name: "pg_size_pretty", Volatility: "i"},
 			{Name: "score", Volatility: "v", OfValue: true, OfRow: true}, {Name: "said", Volatility: "v", OfValue: true},
 		},
-		Operators: []string{"@@@"},
-		Types:     map[string]bool{"mood": true, "checked": false},
+		ResultFacts: pgcatalog.ResultFacts{Operators: []string{"@@@"}, Types: map[string]bool{"mood": true, "checked": false}},
 	}
 	var enrolled []Enrolled
 	add := func(r Relation, record *Enrolled) {
@@ -51,29 +53,31 @@ func testCatalog() (*Catalog, []Enrolled) {
 		c.Relations = append(c.Relations, r)
 	}
 	sound := func(r Relation) { r.Token = "t"; add(r, &Enrolled{Token: "t"}) }
-	view := func(name string, v View) { add(Relation{Name: name, Kind: "v", View: &v}, nil) }
+	view := func(name string, v pgcatalog.View) {
+		add(Relation{Name: name, Kind: "v", ResultRelation: facts{View: &v}}, nil)
+	}
 	sound(Relation{Name: "a", Columns: map[string]Class{"id": "", "said": "", "at": Time}})
 	sound(Relation{Name: "b"})
 	sound(Relation{Schema: "other", Name: "a"})
 	sound(Relation{Name: "p", Kind: "p"})
-	add(Relation{Name: "p1", Partition: true, Parents: []uint32{4}, Token: "t"}, nil)
-	view("ab", View{Relations: []uint32{1, 2}, Functions: []string{"count"}})
-	view("abp", View{Relations: []uint32{6, 5}})
-	view("timed", View{Relations: []uint32{1}, Functions: []string{"now"}})
-	view("nested", View{Relations: []uint32{8}})
-	view("system", View{Relations: []uint32{1259}})
-	view("locking", View{Relations: []uint32{1}, Unfit: true})
+	add(Relation{Name: "p1", Parents: []uint32{4}, ResultRelation: facts{Partition: true, Token: "t"}}, nil)
+	view("ab", pgcatalog.View{Relations: []uint32{1, 2}, Functions: []string{"count"}})
+	view("abp", pgcatalog.View{Relations: []uint32{6, 5}})
+	view("timed", pgcatalog.View{Relations: []uint32{1}, Functions: []string{"now"}})
+	view("nested", pgcatalog.View{Relations: []uint32{8}})
+	view("system", pgcatalog.View{Relations: []uint32{1259}})
+	view("locking", pgcatalog.View{Relations: []uint32{1}, Unfit: true})
 	sound(Relation{Name: "parent"})
 	sound(Relation{Name: "child", Parents: []uint32{12}})
 	sound(Relation{Name: "young", Kind: "p"})
-	add(Relation{Name: "young1", Partition: true, Parents: []uint32{14}}, nil)
+	add(Relation{Name: "young1", Parents: []uint32{14}, ResultRelation: facts{Partition: true}}, nil)
 	sound(Relation{Name: "secret", RowSecurity: true})
-	sound(Relation{Name: "scratch", Unlogged: true})
-	sound(Relation{Name: "fed", Subscribed: true})
-	sound(Relation{Name: "hooked", Hooked: true})
+	sound(Relation{Name: "scratch", ResultRelation: facts{Unlogged: true}})
+	sound(Relation{Name: "fed", ResultRelation: facts{Subscribed: true}})
+	sound(Relation{Name: "hooked", ResultRelation: facts{Hooked: true}})
 	sound(Relation{Name: "shifts", Columns: map[string]Class{"starts": ZoneTime}})
-	add(Relation{Name: "renamed", Token: "another"}, &Enrolled{Token: "t"})
-	add(Relation{Name: "paused", Token: "t"}, &Enrolled{Token: "t", Obstacle: "is paused"})
+	add(Relation{Name: "renamed", ResultRelation: facts{Token: "another"}}, &Enrolled{Token: "t"})
+	add(Relation{Name: "paused", ResultRelation: facts{Token: "t"}}, &Enrolled{Token: "t", Obstacle: "is paused"})
 	add(Relation{Name: "unlisted"}, nil)
 	add(Relation{Name: "totals", Kind: "m"}, nil)
 	add(Relation{Name: "remote", Kind: "f"}, nil)

@@ -30,6 +30,7 @@ type relation struct {
 	children []*relation
 	enrolled int    // the index of the record of its tree's root
 	obstacle string // why a statement that reads it is not cached
+	version  int64  // the sum of those of its tree, on all shards
 	impure   bool   // reading it may run code, or change the session
 }
 
@@ -49,7 +50,12 @@ func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 		there := index(c, enrolled)
 		for _, r := range s.byOID {
 			root := s.root(r)
-			if other := there.byName[name{root.Schema, root.Name}]; other != nil && r.obstacle == "" && r.View == nil {
+			other := there.byName[name{root.Schema, root.Name}]
+			if other == nil {
+				continue
+			}
+			r.version += other.version
+			if r.obstacle == "" && r.View == nil {
 				r.obstacle = other.obstacle
 			}
 		}
@@ -60,7 +66,7 @@ func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 func index(c *Catalog, enrolled []Enrolled) *Schema {
 	s := &Schema{byName: map[name]*relation{}, byOID: map[uint32]*relation{}}
 	for i := range c.Relations {
-		r := &relation{Relation: &c.Relations[i]}
+		r := &relation{Relation: &c.Relations[i], version: c.Relations[i].Version}
 		s.byName[name{r.Schema, r.Name}], s.byOID[r.OID] = r, r
 	}
 	for _, r := range s.byOID {
@@ -83,8 +89,11 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 			}
 			tree := root.tree()
 			obstacle, impure := judgeTree(tree, record)
+			for _, partition := range tree[1:] {
+				root.version += partition.Version
+			}
 			for _, r := range tree {
-				r.enrolled, r.obstacle, r.impure = at, obstacle, impure
+				r.enrolled, r.obstacle, r.impure, r.version = at, obstacle, impure, root.version
 			}
 		}
 	}
@@ -127,6 +136,7 @@ func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool
 			return !r.Partition && len(r.Parents) > 0 || r.Kind != "p" && len(r.children) > 0
 		}},
 		{"is a materialized view or a sequence", false, func(r *relation) bool { return r.Kind != "r" && r.Kind != "p" }},
+		{"has a column of regclass or regtype", false, func(r *relation) bool { return r.NamesRelations }},
 		{"is unlogged", false, func(r *relation) bool { return r.Unlogged }},
 		{"is written by a subscription", false, func(r *relation) bool { return r.Subscribed }},
 	} {

@@ -13,8 +13,13 @@ import (
 // queries in it are stored rather than run, so its functions do not count.
 func (a *analyzer) definition(tree *ast.Node) {
 	a.Kind, a.Effects = DDL, bind.Alters
+	a.Maintains = maintains(tree)
+	a.DefinesNoCode = true
 	syntax.Walk(tree, func(node syntax.Message) bool {
 		a.noteObjects(node)
+		if definesCode(node) {
+			a.DefinesNoCode = false
+		}
 		if needsNoTransaction(node) {
 			a.Effects |= bind.NoTransaction
 		}
@@ -165,6 +170,28 @@ func homeOnly(node syntax.Message) string {
 		return bind.HomeLargeObjects
 	}
 	return ""
+}
+
+// maintains gives Statement.Maintains.
+func maintains(tree *ast.Node) bool {
+	switch n := tree.Node.(type) {
+	case *ast.Node_VacuumStmt, *ast.Node_ReindexStmt, *ast.Node_ClusterStmt, *ast.Node_IndexStmt:
+		return true
+	case *ast.Node_DropStmt:
+		return n.DropStmt.RemoveType == ast.ObjectType_OBJECT_INDEX
+	}
+	return false
+}
+
+// definesCode reports whether a definition that contains node may add code that changes a setting.
+func definesCode(node syntax.Message) bool {
+	switch n := node.(type) {
+	case *ast.CreateFunctionStmt, *ast.CreateExtensionStmt, *ast.AlterExtensionStmt, *ast.ObjectWithArgs:
+		return true
+	case *ast.FuncCall:
+		return bind.QualifiedName(n.Funcname).Name == "set_config"
+	}
+	return false
 }
 
 // needsNoTransaction reports whether a definition that contains node may refuse to run in a transaction block. For

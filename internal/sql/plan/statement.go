@@ -68,7 +68,11 @@ type Statement struct {
 	BlocksWriters bool
 
 	Alteration Alteration // of DDL
-	Own        OwnObjects
+	// Maintains says that it is DDL of nothing but storage, statistics and indexes.
+	Maintains bool
+	// DefinesNoCode says that it is DDL which adds or changes no function, and stores no call of set_config.
+	DefinesNoCode bool
+	Own           OwnObjects
 
 	names        bind.Names
 	unread       string         // the part of names.Body whose names are not among the others

@@ -1,5 +1,7 @@
 package pollsql
 
+import "ringside/internal/pgcatalog"
+
 // The scalar expressions of type text. Their parameters are texts too: the slot, the shard, and the arguments of
 // ringside.claim_watch. The measured ones tell how many bytes the slot retains, which not every server allows.
 const (
@@ -31,7 +33,7 @@ select v.shard, pg_catalog.current_database() as database,
 	pg_catalog.to_json(s) as slot, `
 
 const sightAfter = ` as retained,
-	exists (select from pg_catalog.pg_publication where pubname = 'ringside') as published,
+	` + pgcatalog.PublishedSQL + ` as published,
 	pg_catalog.current_setting('wal_level') as level, pg_catalog.current_setting('max_slot_wal_keep_size') as keep,
 	(select w.report from ringside.watcher w) as report, pg_catalog.to_regproc('ringside.sight') is not null as stored,
 	case when $3::text <> '' and v.shard = $2::text

@@ -191,8 +191,8 @@ end $$;
 -- prepare_commit(ids, schemas, tables, altered, limit) is the last statement before COMMIT, after the deferred
 -- triggers have fired. The arrays describe the keyspaces' tables; the names are UTF-8 in hexadecimal, so that the
 -- client's encoding does not matter. altered says that the transaction has run DDL. DDL in a function, which the
--- sidecar has not seen, gives the notice ringside_altered. It has the form of a report of no keys, which older sidecars
--- ignore.
+-- sidecar has not seen, gives the notice ringside_altered. DDL of either kind that leaves all cached results valid gives
+-- ringside_results. Both have the form of a report of no keys, which older sidecars ignore.
 --
 -- It returns the view, if rows were reported, and after that each id whose keyspaces must be flushed, all separated by
 -- spaces. An id is followed by ? if the sidecar may compare fingerprints instead; older sidecars take that for the id
@@ -210,6 +210,9 @@ declare
 	flush text;
 begin
 	if pg_current_xact_id_if_assigned() is null then
+		if altered then
+			raise info using errcode = 'RS101', message = 'ringside_results';
+		end if;
 		return null; -- it has written nothing
 	end if;
 	time_limit := set_config('statement_timeout', time_limit, true);
@@ -220,6 +223,9 @@ begin
 	if not altered and ringside.may_have_altered() then
 		raise info using errcode = 'RS101', message = 'ringside_altered';
 		migrated := true;
+	end if;
+	if migrated and ringside.keeps_definitions() then
+		raise info using errcode = 'RS101', message = 'ringside_results';
 	end if;
 	if reporting and not migrated and ids <> '{}' then
 		sound := ringside.sound_tables();

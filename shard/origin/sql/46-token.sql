@@ -34,29 +34,99 @@ begin
 	return null;
 end $$;
 
--- report_definitions() ends the token of the catalogs if this transaction may have run DDL, as a function can without
--- the sidecar's knowledge. The counters include the session's last transactions, which costs only some misses. They
--- include its temporary tables too, so for relations and columns the rows' versions decide.
+-- keeps_relations() says that no cached result depends on what this transaction has done to relations and columns. A
+-- dropped relation leaves no row; if results have read it, keeps_definitions sees its trigger or its rule go.
+create or replace function ringside.keeps_relations() returns boolean
+language plpgsql volatile set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
+declare
+	changed oid[] := array(select c.oid from pg_class c
+		where age(c.xmin) <= 0 and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace
+			and ringside.is_own(c.xmin));
+	dropped_constraint boolean := pg_stat_get_xact_tuples_deleted('pg_constraint'::regclass) > 0;
+	locked oid[];
+	exclusive oid[];
+begin
+	if pg_stat_get_xact_tuples_updated('pg_attribute'::regclass) > 0 then
+		changed := changed || array(select a.attrelid from pg_attribute a
+			where a.attnum > 0 and age(a.xmin) <= 0 and a.attrelid <> all (changed) and ringside.is_own(a.xmin));
+	end if;
+	if changed = '{}' and not dropped_constraint then
+		return true;
+	end if;
+	select array_agg(l.relation), array_agg(l.relation) filter (where l.mode = 'AccessExclusiveLock')
+	into locked, exclusive from pg_locks l
+	where l.pid = pg_backend_pid() and l.locktype = 'relation' and l.mode not in ('AccessShareLock', 'RowShareLock');
+	if dropped_constraint then -- GROUP BY may have relied on a primary key
+		changed := changed || exclusive;
+	end if;
+	return not exists (
+		select from pg_class c, lateral (select
+			(select true from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and age(a.xmin) <= 0 limit 1),
+			(select age(y.xmin) <= 0 from pg_type y where y.oid = c.reltype),
+			(select left(encode(t.tgargs, 'escape'), 16) from pg_trigger t
+				where t.tgrelid = c.oid and t.tgname = 'ringside_report_any_change') offset 0) f (new_columns, new_name, token)
+		where c.oid = any (changed) and c.relpersistence <> 't' and case
+			when c.relkind in ('v', 'c', 'f') then true
+			-- Without a lock, as after REVOKE, the table may get its trigger before the commit. An old snapshot may hide it.
+			when (c.oid = any (locked)) is not true then true
+			when f.token is null and ringside.has_snapshot() and (c.relhastriggers or age(c.xmin) > 0) then true
+			-- TRUNCATE ends the table's own token, which is enough while its results stay cacheable.
+			when f.token is not null then f.new_columns or f.new_name or c.relrowsecurity or c.relpersistence <> 'p'
+				or dropped_constraint or (strpos(current_setting('ringside.ended', true), f.token) > 0) is not true
+			-- Another object may use its row type, or be hidden by its name.
+			else f.new_columns and exists (select from pg_type y join pg_depend d on d.refclassid = y.tableoid
+					and d.refobjid in (y.oid, y.typarray) and d.deptype = 'n' where y.oid = c.reltype offset 0)
+				or f.new_name is not false and exists (select from pg_type y where y.typname = c.relname
+					and y.oid <> c.reltype and not pg_is_other_temp_schema(y.typnamespace) offset 0) end);
+end $$;
+
+-- keeps_definitions() says that this transaction has changed no definition or right on which a cached result can
+-- depend. So it is true after maintenance, and after work on temporary and uncached tables.
+--
+-- The counters include the session's last transactions until the server flushes them, which costs only some misses.
+create or replace function ringside.keeps_definitions() returns boolean
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+begin
+	if has_function_privilege(to_regproc('pg_catalog.pg_stat_force_next_flush'), 'execute') then
+		perform pg_stat_force_next_flush();
+	end if;
+	if not current_setting('track_counts')::boolean or exists (
+		select from unnest('{pg_authid,pg_auth_members,pg_database,pg_db_role_setting,pg_enum,pg_operator,pg_cast,
+			pg_collation,pg_conversion,pg_opclass,pg_amop,pg_amproc,pg_ts_config,pg_ts_config_map,pg_ts_dict,pg_inherits,
+			pg_policy,pg_subscription_rel,pg_extension}'::regclass[]) c
+		where pg_stat_get_xact_tuples_inserted(c) + pg_stat_get_xact_tuples_updated(c) + pg_stat_get_xact_tuples_deleted(c) > 0
+		union all
+		select from unnest('{pg_namespace,pg_proc,pg_rewrite,pg_trigger}'::regclass[]) c
+		where pg_stat_get_xact_tuples_updated(c) + pg_stat_get_xact_tuples_deleted(c) > 0
+		union all
+		select from pg_proc p where (select pg_stat_get_xact_tuples_inserted('pg_proc'::regclass) > 0)
+			and p.oid >= 16384 and age(p.xmin) <= 0 and p.pronamespace <> pg_my_temp_schema()
+		union all
+		select from pg_type y where (select pg_stat_get_xact_tuples_inserted('pg_type'::regclass)
+				+ pg_stat_get_xact_tuples_updated('pg_type'::regclass) > 0)
+			and y.oid >= 16384 and y.typrelid = 0 and y.typelem = 0 and age(y.xmin) <= 0) then
+		return false;
+	end if;
+	return ringside.keeps_relations();
+end $$;
+
+-- report_definitions() ends the token of the catalogs if this transaction may have run DDL that concerns results, as a
+-- function can without the sidecar's knowledge. Every commit calls it, so it begins with a few counters.
 create or replace function ringside.report_definitions() returns void
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
-declare
-	others bigint := pg_stat_get_xact_tuples_updated('pg_namespace'::regclass)
+begin
+	if pg_stat_get_xact_tuples_inserted('pg_depend'::regclass) + pg_stat_get_xact_tuples_deleted('pg_depend'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_class'::regclass) + pg_stat_get_xact_tuples_updated('pg_attribute'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_namespace'::regclass) + pg_stat_get_xact_tuples_updated('pg_type'::regclass)
 		+ pg_stat_get_xact_tuples_updated('pg_authid'::regclass) + pg_stat_get_xact_tuples_updated('pg_enum'::regclass)
 		+ pg_stat_get_xact_tuples_updated('pg_auth_members'::regclass)
 		+ pg_stat_get_xact_tuples_deleted('pg_auth_members'::regclass)
-		+ pg_stat_get_xact_tuples_inserted('pg_proc'::regclass) + pg_stat_get_xact_tuples_updated('pg_proc'::regclass)
-		+ pg_stat_get_xact_tuples_updated('pg_trigger'::regclass) + pg_stat_get_xact_tuples_deleted('pg_trigger'::regclass)
-		+ pg_stat_get_xact_tuples_updated('pg_rewrite'::regclass) + pg_stat_get_xact_tuples_deleted('pg_rewrite'::regclass)
-		+ pg_stat_get_xact_tuples_inserted('pg_operator'::regclass) + pg_stat_get_xact_tuples_inserted('pg_cast'::regclass);
-begin
-	if others + pg_stat_get_xact_tuples_inserted('pg_class'::regclass) + pg_stat_get_xact_tuples_updated('pg_class'::regclass)
-		+ pg_stat_get_xact_tuples_updated('pg_attribute'::regclass) = 0 then
+		+ pg_stat_get_xact_tuples_updated('pg_proc'::regclass) + pg_stat_get_xact_tuples_updated('pg_trigger'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_rewrite'::regclass) + pg_stat_get_xact_tuples_inserted('pg_cast'::regclass)
+		= 0 then
 		return;
 	end if;
-	if exists (select from pg_trigger t where t.tgname = 'ringside_report_any_change')
-		and (others > 0 or exists (select from pg_class c
-			where c.oid >= 16384 and c.relpersistence <> 't' and c.relkind in ('r', 'p', 'v', 'm', 'f')
-				and (age(c.xmin) <= 0 or exists (select from pg_attribute a where a.attrelid = c.oid and age(a.xmin) <= 0))))
+	if exists (select from pg_trigger t where t.tgname = 'ringside_report_any_change') and not ringside.keeps_definitions()
 	then
 		perform ringside.end_token('system_catalogs_');
 	end if;

@@ -11,6 +11,13 @@ import (
 // mayHaveSQL reports whether a sidecar has the SQL port, or is of a build that does not tell.
 func mayHaveSQL(m membership.Member) bool { return m.Meta.SQL || m.Meta.Revision == 0 }
 
+// HasOlderSQL reports whether a live sidecar of revision 1 has the SQL port.
+func (p *Peers) HasOlderSQL() bool {
+	return slices.ContainsFunc(p.Members(), func(m membership.Member) bool {
+		return m.State == membership.Alive && m.Meta.SQL && m.Meta.Revision == 1
+	})
+}
+
 // SQLRank is Rank for the work that only present builds do, above all those with the SQL port, which come first.
 func (p *Peers) SQLRank() int { return sqlRank(p.Members()) }
 

@@ -7,6 +7,7 @@ import (
 
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -33,7 +34,7 @@ type Backoff struct {
 	Topology *topology.Holder
 	// Ask returns the answers of all live sidecars by name, and the names of those that gave none.
 	Ask    func(ctx context.Context, _ struct{}) (answers map[string]Usage, silent []string)
-	Commit func(ctx context.Context, from, next *topology.Topology) error
+	Update func(context.Context, feed.Change) (*topology.Topology, error)
 	Rank   func() int // this sidecar's position among the live ones, from 0
 	Log    *slog.Logger
 }
@@ -52,10 +53,9 @@ func (b *Backoff) Run(ctx context.Context) error {
 		if seen, due = seen.after(t.Results().Tables, answers, len(silent) > 0, now); len(due) == 0 {
 			continue
 		}
-		next, err := topology.PauseTables(t, now, pauseLength, due...)
-		if err == nil {
-			err = b.Commit(ctx, t, next)
-		}
+		next, err := b.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
+			return topology.PauseTables(t, now, pauseLength, due...)
+		})
 		if err != nil { // the next round tries again
 			b.Log.Debug("tables that are written more than read are not paused yet", "tables", due, "error", err)
 			continue

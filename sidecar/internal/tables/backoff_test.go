@@ -10,6 +10,7 @@ import (
 
 	"ringside/internal/rig/bubble"
 	"ringside/internal/tabletoken"
+	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
 
@@ -95,7 +96,11 @@ func TestOnlyTheFirstSidecarAsksAndOnlyWhileTablesAreCached(t *testing.T) {
 			held.Publish(top)
 			b := &Backoff{
 				Topology: held, Rank: func() int { return test.rank }, Log: slog.New(slog.DiscardHandler),
-				Commit: func(_ context.Context, _, next *topology.Topology) error { held.Publish(next); return nil },
+				Update: func(_ context.Context, change feed.Change) (*topology.Topology, error) {
+					next, err := change(held.Current())
+					held.Publish(next)
+					return next, err
+				},
 				Ask: func(context.Context, struct{}) (map[string]Usage, []string) {
 					asked++
 					totals := map[tabletoken.ID]tabletoken.Counts{id: {Commits: 1000 * uint64(asked)}}

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -30,6 +31,10 @@ const (
 	// awaitedRoundLimit bounds a round that the start or a reload waits for, and roundLimit any other.
 	awaitedRoundLimit = 5 * time.Second
 	roundLimit        = time.Minute
+	// recheckAfter bounds how late a need shows that the stamp lacks, such as a revoked function. recheckRefusedAfter
+	// does so for the fix of an operator.
+	recheckAfter        = 5 * time.Minute
+	recheckRefusedAfter = 3 * time.Second
 	// warnAfter is the number of failures in a row that earns a warning. A table in use explains the first ones.
 	warnAfter = 5
 )
@@ -41,6 +46,8 @@ type SupplierDeps struct {
 	Keyspaces *keyspace.Set
 	Users     func() []string // of the endpoint; nil if there is none
 	Rank      func() int      // this sidecar's position among the live ones, from 0
+	// Stamp is schema.Watcher.SetUpStamp.
+	Stamp func(ctx context.Context, shard string) (string, error)
 	// Needs and Supply are origin.Fleet.EndpointNeeds and mover.Mover.Supply.
 	Needs  func(ctx context.Context, shard string, users []string, of []*keyspace.Keyspace) ([]origin.EndpointNeed, error)
 	Supply func(ctx context.Context, shard string, needs []origin.EndpointNeed) []error
@@ -58,9 +65,19 @@ type SupplierDeps struct {
 // Safe for concurrent use.
 type Supplier struct {
 	SupplierDeps
-	working  chan struct{}       // holds a value during a round
-	failures map[string]failures // by shard; guarded by working
-	retries  atomic.Bool         // the last round has left something to try again
+	working  chan struct{}        // holds a value during a round
+	shards   map[string]*supplied // by name; guarded by working
+	reloaded atomic.Bool          // the users or the keyspaces may have changed since the last round
+	retries  atomic.Bool          // the last round has left something to try again
+}
+
+// supplied is what a Supplier knows of one shard.
+type supplied struct {
+	failed failures
+	// The shard had nothing to be added at this stamp and epoch. While both stay, it is not asked before recheck.
+	stamp   string
+	epoch   uint64
+	recheck time.Time
 }
 
 // NewSupplier does no I/O.
@@ -69,7 +86,10 @@ func NewSupplier(deps SupplierDeps) *Supplier {
 }
 
 // Now makes a round at once, so that the endpoint's next statement finds everything whose locks were free.
-func (s *Supplier) Now(ctx context.Context) { s.round(ctx, awaitedRoundLimit) }
+func (s *Supplier) Now(ctx context.Context) {
+	s.reloaded.Store(true)
+	s.round(ctx, awaitedRoundLimit)
+}
 
 // Run works until ctx ends.
 func (s *Supplier) Run(ctx context.Context) error {
@@ -78,16 +98,16 @@ func (s *Supplier) Run(ctx context.Context) error {
 		s.round(ctx, roundLimit)
 	}
 	for {
-		rank := time.Duration(s.Rank())
-		pause := min(supplyPause<<min(2*rank, 8), longestSupplyPause)
+		rank := s.Rank()
+		pause := wait.Turns{First: supplyPause, Factor: 4, Limit: longestSupplyPause}.Delay(rank)
 		if s.Users == nil && !s.retries.Load() {
 			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
-			if rank >= keepers {
+			if rank >= wait.Pollers {
 				pause = rareSupplyPause
 			}
 		}
 		if feed.Await(ctx, changed, pause) {
-			_ = wait.Sleep(ctx, min(rank*supplyStagger, longestSupplyPause))
+			wait.Turns{Step: supplyStagger, Limit: longestSupplyPause}.Wait(ctx, rank)
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -111,18 +131,19 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 		return
 	}
 	s.retries.Store(false)
-	next := map[string]failures{}
+	reloaded := s.reloaded.Swap(false)
+	next := map[string]*supplied{}
 	var shards sync.WaitGroup
 	for _, sh := range t.Shards {
-		failed := s.failures[sh.Name]
-		if failed == nil {
-			failed = failures{}
+		known := cmp.Or(s.shards[sh.Name], &supplied{failed: failures{}})
+		if reloaded {
+			known.recheck = time.Time{}
 		}
-		next[sh.Name] = failed
-		shards.Go(func() { s.supplyShard(ctx, t, sh.Name, failed) })
+		next[sh.Name] = known
+		shards.Go(func() { s.supplyShard(ctx, t, sh.Name, known) })
 	}
 	shards.Wait()
-	s.failures = next
+	s.shards = next
 }
 
 func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
@@ -157,11 +178,24 @@ func (s *Supplier) rowNeeds(ctx context.Context, t *topology.Topology, name stri
 	return s.Needs(ctx, name, s.Users(), s.Keyspaces.Keyspaces())
 }
 
-func (s *Supplier) supplyShard(ctx context.Context, t *topology.Topology, name string, failed failures) {
+func (s *Supplier) supplyShard(ctx context.Context, t *topology.Topology, name string, known *supplied) {
 	const listing = "" // the key in failed of the question itself
+	stamp, err := s.Stamp(ctx, name)
+	unchanged := err == nil && stamp == known.stamp && t.Epoch == known.epoch
+	if unchanged && time.Now().Before(known.recheck) {
+		return
+	}
 	needs, err := s.needs(ctx, t, name)
-	if slices.ContainsFunc(needs, func(n origin.EndpointNeed) bool { return n.Cure == "" }) {
+	failed := known.failed
+	*known = supplied{failed: failed, stamp: stamp, epoch: t.Epoch}
+	switch {
+	case slices.ContainsFunc(needs, func(n origin.EndpointNeed) bool { return n.Cure == "" }):
 		s.retries.Store(true)
+	case err != nil:
+	case len(needs) > 0:
+		known.recheck = time.Now().Add(recheckRefusedAfter)
+	default:
+		known.recheck = time.Now().Add(recheckAfter)
 	}
 	if err != nil {
 		_, down := errors.AsType[*shard.DownError](err)

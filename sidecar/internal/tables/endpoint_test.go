@@ -40,7 +40,7 @@ func (l *lackingShard) supplier(t *testing.T, of *topology.Topology, err error) 
 			defer l.mu.Unlock()
 			return slices.Clone(l.needs), nil
 		},
-		Supply: l.supply,
+		Stamp: func(context.Context, string) (string, error) { return "", nil }, Supply: l.supply,
 	})
 }
 
@@ -85,6 +85,37 @@ func TestTheSupplierRepeatsAndWarnsOnce(t *testing.T) {
 		log := l.log.String()
 		if strings.Count(log, "WARN") != 2 || !strings.Contains(log, "grant it") || !strings.Contains(log, "process 7") {
 			t.Errorf("want one warning with the cure and one with the process:\n%s", log)
+		}
+	})
+}
+
+func TestASuppliedShardIsAskedAgainOnlyAfterAChange(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		of, err := topology.Found(topology.NewID(), nil, oneShard, false)
+		s := new(lackingShard).supplier(t, of, err)
+		stamp, asked := "first", 0
+		s.Stamp = func(context.Context, string) (string, error) { return stamp, nil }
+		s.Needs = func(context.Context, string, []string, []*keyspace.Keyspace) ([]origin.EndpointNeed, error) {
+			asked++
+			return nil, nil
+		}
+		for _, step := range []struct {
+			name   string
+			change func()
+			want   int
+		}{
+			{"the start", func() {}, 1},
+			{"nothing", func() { time.Sleep(recheckAfter - 1) }, 0},
+			{"a long time", func() { time.Sleep(1) }, 1},
+			{"a migration", func() { stamp = "second" }, 1},
+			{"a reload", func() { s.Now(t.Context()) }, 1},
+		} {
+			asked = 0
+			step.change()
+			s.round(t.Context(), roundLimit)
+			if asked != step.want {
+				t.Errorf("after %s the shard was asked %d times, want %d", step.name, asked, step.want)
+			}
 		}
 	})
 }

@@ -138,16 +138,13 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 	return each(group, following), work.Release(ctx, names(group))
 }
 
-// keepers is how many sidecars keep looking at the shards. A look at the copies opens sessions beside their budgets.
-const keepers = wait.Pollers
-
 // KeepCopies gives the shards what they lack of the reference tables, until ctx ends.
 func (r *Reconciler) KeepCopies(ctx context.Context) error {
 	for failures := 0; ctx.Err() == nil; {
 		changed, rank := r.Feed.Inbox.Changed(), r.Rank()
 		pause := copyPollTurns.Delay(rank)
 		var err error
-		if rank < keepers {
+		if rank < wait.Pollers { // a look at the copies opens sessions beside the budget
 			err = r.Mover.KeepCopies(ctx)
 		}
 		r.noteCopies(err)

@@ -6,13 +6,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
 
-// This file invalidates the cached rows and results that DDL has changed.
+// This file invalidates the cached rows that DDL has changed.
 
 // migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
 // from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
@@ -89,34 +88,4 @@ func (m migration) flush(ctx context.Context, deps *Deps) error {
 func (c *Change) finishMigration(env Env) (err error) {
 	env.Task.Offload(func(ctx context.Context) { err = c.migration.flush(ctx, env.Deps) })
 	return err
-}
-
-// PoisonCatalog precedes the commit of DDL, so that no result is served or stored until endCatalog. Otherwise:
-//
-//  1. The DDL makes a view read table B, and commits.
-//  2. A reader that has judged the old view gets B's rows, and stores them without B's token.
-//  3. Another client's write of B is acknowledged, and the next reader is given those rows.
-//
-// If the poison fails, the DDL counts as made outside ringside until it is acknowledged.
-func (c *Change) PoisonCatalog(env Env) {
-	t, poison := env.Topology.Current(), env.Poison
-	if !c.possible || c.lift != nil || poison == nil || !t.CachesResults() {
-		return
-	}
-	var report origin.Report
-	report.EndToken(tabletoken.Catalog)
-	env.Task.Offload(func(ctx context.Context) { c.lift = poison(ctx, t.Home(), &report) })
-}
-
-// endCatalog follows DDL. From the acknowledgement on, no sidecar serves a result from before it.
-func (c *Change) endCatalog(env Env) (report origin.Report, err error) {
-	if end := env.EndCatalog; end != nil {
-		env.Task.Offload(func(ctx context.Context) {
-			if c.lift != nil {
-				c.lift()
-			}
-			err = end(ctx, &report)
-		})
-	}
-	return report, err
 }

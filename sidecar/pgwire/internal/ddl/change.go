@@ -27,12 +27,13 @@ type Change struct {
 
 	possible bool         // the transaction has run DDL that may change how statements are routed
 	fence    string       // the ID of the one that it has set; empty: none
-	lift     func()       // takes away its poison of the catalogs' token; nil: it has put none
+	code     bool         // some of it may have added code that changes a setting
 	own      *bind.Schema // as the home shard's session has shown it since the last DDL; nil: it has not been asked
 
 	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
 	hidden     bool // some of it was inside code
 	catches    bool // which may handle a unique violation
+	results    resultToken
 	review     review
 	types      newTypes
 	migration  migration // nil unless DDL is about to commit, or has
@@ -61,9 +62,12 @@ func (c *Change) NoteStatement(namesSharded, everywhere bool) {
 }
 
 // NoteAtCommit says that a shard has told of DDL during the commit.
-func (c *Change) NoteAtCommit() { c.possible = true }
+func (c *Change) NoteAtCommit() { c.possible, c.code = true, true }
 
-var catalogStatement = wire.Own(pgcatalog.ClientSQL)
+// DefinesCode reports whether the DDL may have added code that changes a setting.
+func (c *Change) DefinesCode() bool { return c.code }
+
+var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
 // Follow gives a statement that is about to run the policies and the code as the transaction has them. It notes DDL.
 func (c *Change) Follow(
@@ -73,6 +77,8 @@ func (c *Change) Follow(
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
 			defer func() { c.possible, c.own = true, nil }()
+			c.code = c.code || !st.Plan.DefinesNoCode
+			c.results.noteStatement(st.Plan)
 		}
 	}
 	t := env.Topology.Current()
@@ -113,6 +119,7 @@ func (c *Change) JudgeUnknown(
 // noteHidden follows DDL that code has run. catches is as in bind.CodeRun.
 func (c *Change) noteHidden(catches bool) {
 	c.ran, c.possible, c.everywhere, c.hidden = true, true, true, true
+	c.code = true
 	c.catches = c.catches || catches
 	c.own = nil
 }
@@ -160,10 +167,14 @@ func (c *Change) BeforeCommit(env Env) error {
 // keepsSchema says that the sidecar has a use for its schema. The report says when the client may be told. The error
 // wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
-	if c.possible {
-		report, err = c.endCatalog(env)
-	}
-	if (c.ran || c.possible) && keepsSchema {
+	report, err = c.results.end(env)
+	switch {
+	case !keepsSchema, !c.ran && !c.possible:
+	case !c.code && c.fence == "" && env.Schemas.Dispensable(env.Topology.Current()) != nil:
+		if c.possible {
+			env.Schemas.Defer()
+		}
+	default:
 		_ = env.Client.ReloadSchema() // a later statement that finds a name unknown tries again
 		c.followTables(env)
 		c.publish(env)

@@ -11,7 +11,7 @@
 //   - In a transaction, DDL that fails on one shard changes none. Outside one, the error names the changed shards.
 //   - A migration commits only if its result breaks no rule of package check that the tables kept before.
 //   - No statement that was routed by the old schema runs under DDL that changes its route.
-//   - P3: DDL is acknowledged only when no sidecar serves a row or a result from before it (cache.go).
+//   - P3: DDL is acknowledged only when no sidecar serves a row or a result from before it (cache.go, results.go).
 //
 // Everything belongs to the event loop, and is called by the client's task unless noted.
 package ddl

@@ -37,6 +37,8 @@ type Deps struct {
 // Schemas is what a Change needs of *schemas.Source.
 type Schemas interface {
 	Current(*topology.Topology) *bind.Schema
+	Dispensable(*topology.Topology) *bind.Schema
+	Defer()
 	Uncommitted(t *topology.Topology, encoded, shardKeys []byte) (*bind.Schema, error)
 }
 

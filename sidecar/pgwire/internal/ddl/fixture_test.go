@@ -91,7 +91,7 @@ func answer(scripts []script, shard, sql string) scripted.Reply {
 		}
 	}
 	switch sql {
-	case pgcatalog.ClientSQL, pgcatalog.DefinitionsSQL, sharedDefinitionsSQL, string(shardKeysStatement.SQL):
+	case pgcatalog.ClientChangesSQL, pgcatalog.DefinitionsSQL, sharedDefinitionsSQL, string(shardKeysStatement.SQL):
 		return scripted.Row("{}")
 	case origin.EndDefinitionSQL:
 		return scripted.Row("kinds", "a digest")
@@ -139,6 +139,9 @@ func (f *fixture) JoinQuietly(shard string, _ bind.Effects) (*backend.Backend, f
 	f.quiet++
 	return f.sessions[shard].Backend, func() { f.quiet-- }, nil
 }
+
+func (f *fixture) Dispensable(*topology.Topology) *bind.Schema { return nil }
+func (f *fixture) Defer()                                      { f.t.Error("a schema that decides routes was deferred") }
 
 func (f *fixture) ReloadSchema() error {
 	f.events = append(f.events, "reload")

@@ -23,11 +23,13 @@ type Config struct {
 
 // Services are the parts of the sidecar that cached results use. Any goroutine may call them.
 type Services struct {
-	Shards Shards
+	Shards Shards // not used: Catalogs has the sidecar's watcher
 	// Degraded reports whether direct writes on a shard may be noticed late.
 	Degraded func(shard string) bool
 	// Memory returns the bytes that a cache server uses, and its maxmemory.
 	Memory func(server string) (used, limit int64)
+	// HasOlderPeer reports whether a sidecar of a released build has the SQL port. It may be nil.
+	HasOlderPeer func() bool
 	// EndCatalog ends the token of the catalogs.
 	EndCatalog func(ctx context.Context) error
 	Usage      *tabletoken.Usage
@@ -46,6 +48,7 @@ type Deps struct {
 	Topology *topology.Holder
 	NewLink  func(*resultcache.Lookup, func()) resultcache.Link
 	Budget   *resultcache.Budget // of all event loops
+	Catalogs *Catalogs           // likewise
 	// RenewSessions has each session replaced as soon as no client uses it.
 	RenewSessions func()
 	Counts        *sqlstats.Counts
@@ -59,6 +62,7 @@ type Cache struct {
 	deps Deps
 
 	snapshots snapshots
+	asking    map[*profileEntry]*shared // the profiles that a client of this loop is reading
 	verifier  verifier
 
 	degraded     bool
@@ -67,7 +71,7 @@ type Cache struct {
 
 // New returns a Cache that has read nothing. It asks no server before the first lookup.
 func New(cfg Config, deps Deps) *Cache {
-	c := &Cache{cfg: cfg, deps: deps}
+	c := &Cache{cfg: cfg, deps: deps, asking: map[*profileEntry]*shared{}}
 	c.snapshots.deps, c.verifier.cache = &c.deps, c
 	return c
 }

@@ -1,6 +1,6 @@
 // Package results answers SELECTs from cached results, and fills the cache (promise P3).
 //
-// Cache is what all clients share: a snapshot of the catalogs, by which package cacheable judges statements, and a
+// Catalogs has what all clients share: a snapshot of the catalogs, by which package cacheable judges statements, and a
 // profile of each role under its settings. Read is one worker's lookup:
 //
 //  1. It fetches the tokens of the statement's tables, that of the catalogs, and the result, in one round.
@@ -11,9 +11,9 @@
 //
 //   - A result is stored only with tokens that were fetched before its statement was sent, none of them poison.
 //   - A snapshot is read after the token of the catalogs, and judges only for readers that find that token unchanged.
-//   - A key has all else that the answer depends on: text, values, formats, role, settings, the snapshot's stamp, and
-//     the last flush. So only a role's own success can give it a result.
+//   - A key has all else that the answer depends on: text, values, formats, role, settings, the last flush, and the
+//     versions of the definitions that it uses. So only a role's own success can give it a result.
 //   - Any failure of the cache sends the statement to its shards.
 //
-// Everything belongs to the event loop.
+// Cache and Read belong to one event loop.
 package results

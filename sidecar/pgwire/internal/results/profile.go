@@ -8,10 +8,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
+	"ringside/internal/schema"
 	"ringside/internal/sql/cacheable"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
@@ -20,28 +24,7 @@ import (
 // maxProfiles bounds the profiles of a snapshot.
 const maxProfiles = 1024
 
-// profileStatement describes a client's session. The digest has what no catalog of the database tells: the settings
-// that shape an answer, wherever they come from, and the memberships of the roles whose rights a query uses.
-var profileStatement = wire.Own(`with recursive used (oid) as (
-	select r.oid from pg_catalog.pg_roles r where r.rolname in (current_user, session_user)
-	union select c.relowner from pg_catalog.pg_class c where c.oid >= 16384 and c.relkind = 'v'
-	union select m.roleid from used u join pg_catalog.pg_auth_members m on m.member = u.oid
-)
-select pg_catalog.convert_to(pg_catalog.json_build_object('path', pg_catalog.current_schemas(false),
-	'isolation', pg_catalog.current_setting('default_transaction_isolation'),
-	'zone', pg_catalog.current_setting('TimeZone'),
-	'timeouts', array[pg_catalog.current_setting('statement_timeout'), pg_catalog.current_setting('lock_timeout')],
-	'digest', pg_catalog.concat(current_user, array(select pg_catalog.current_setting(name) from pg_catalog.unnest(
-		'{DateStyle,IntervalStyle,timezone_abbreviations,extra_float_digits,bytea_output,xmlbinary,xmloption,
-		client_encoding,lc_monetary,lc_numeric,lc_time,default_text_search_config,standard_conforming_strings,
-		backslash_quote,escape_string_warning,client_min_messages,array_nulls,transform_null_equals,
-		quote_all_identifiers}'::pg_catalog.text[]) name),
-		array(select (r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_catalog.pg_roles r
-			where r.oid in (select oid from used) order by r.oid),
-		array(select m.xmin from pg_catalog.pg_auth_members m where m.member in (select oid from used)
-			order by m.roleid, m.member, m.grantor),
-		(select d.datdba from pg_catalog.pg_database d where d.datname = pg_catalog.current_database()))
-)::pg_catalog.text, 'UTF8')`)
+var profileStatement = wire.Own(pgcatalog.ProfileSQL)
 
 // profileKey names the clients that have the same profile.
 type profileKey struct{ user, settings string }
@@ -51,14 +34,43 @@ type profile struct {
 	session       cacheable.Session
 	readCommitted bool          // by default
 	patience      time.Duration // how long a statement may wait for another's execution
-	digest        [32]byte      // of all this, the key and the snapshot's stamps
+	digest        [32]byte      // of all this, the key and the snapshot's versions
 }
 
-// profileEntry has the last profile, which is nil before the first.
+// profiles are those of a snapshot. All event loops share them.
+type profiles struct {
+	mu    sync.RWMutex
+	byKey map[profileKey]*profileEntry
+}
+
+// profileEntry has the last profile of one key.
 type profileEntry struct {
+	last    atomic.Pointer[datedProfile] // its profile is nil before the first
+	readers atomic.Int32                 // the clients that are reading the next one
+}
+
+type datedProfile struct {
 	*profile
-	freshness
-	load shared
+	schema.Freshness
+}
+
+func (p *profiles) entry(key profileKey) *profileEntry {
+	p.mu.RLock()
+	entry := p.byKey[key]
+	p.mu.RUnlock()
+	if entry != nil {
+		return entry
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byKey == nil || len(p.byKey) >= maxProfiles {
+		p.byKey = map[profileKey]*profileEntry{}
+	}
+	if p.byKey[key] == nil {
+		p.byKey[key] = &profileEntry{}
+		p.byKey[key].last.Store(&datedProfile{})
+	}
+	return p.byKey[key]
 }
 
 // longestPatience bounds the wait for another reader's execution.
@@ -70,33 +82,35 @@ const noProfile = "its role's settings are being read"
 // statement would if that is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot) (*profile, string, error) {
 	key := profileKey{client.Role(), client.Parsing()}
-	entry := snap.profiles[key]
-	if entry == nil {
-		if len(snap.profiles) >= maxProfiles {
-			clear(snap.profiles)
-		}
-		entry = &profileEntry{}
-		snap.profiles[key] = entry
-	}
-	now := c.deps.Runner.Now()
+	entry, now := snap.profiles.entry(key), c.deps.Runner.Now()
+	last := entry.last.Load()
+	leftToOthers := last.Valid(now) && entry.readers.Load() > 0
 	switch {
-	case entry.due(now) && !entry.load.running() && client.MayAsk():
+	case !last.Due(now), leftToOthers:
+	case c.asking[entry] != nil: // a task can wait only for a client of its own loop
+		c.asking[entry].await(client.Task(), now)
+	case client.MayAsk():
 		if err := c.askProfile(client, snap, key, entry); err != nil {
 			return nil, "", err
 		}
-	case !entry.valid(now):
-		entry.load.await(client.Task(), now)
 	}
-	if !entry.valid(now) {
+	last = entry.last.Load()
+	if !last.Valid(now) {
 		return nil, noProfile, nil
 	}
-	return entry.profile, "", nil
+	return last.profile, "", nil
 }
 
 func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry *profileEntry) error {
 	now := c.deps.Runner.Now()
-	entry.load.began = now
-	defer entry.load.end()
+	load := &shared{began: now}
+	c.asking[entry] = load
+	entry.readers.Add(1)
+	defer func() {
+		entry.readers.Add(-1)
+		delete(c.asking, entry)
+		load.end()
+	}()
 	answer, err := client.AskHome(profileStatement)
 	if pg, rejected := errors.AsType[*pgconn.PgError](err); rejected && pg.Routine != "" && pg.Code != sqlerr.Cancelled {
 		return nil // by the server, which may still take the statement
@@ -105,24 +119,24 @@ func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry 
 	} else if err != nil {
 		return err
 	}
-	stamps := snap.stamps
+	versions := snap.versions
 	if c.cfg.ConsistentReads {
-		stamps = append(slices.Clip(stamps), "consistent reads")
+		versions = append(slices.Clip(versions), "consistent reads")
 	}
-	next, err := newProfile(answer, key, stamps)
+	next, err := newProfile(answer, key, versions)
 	if err != nil {
 		return err
 	}
-	if last := entry.profile; last != nil && last.digest == next.digest {
+	if last := entry.last.Load().profile; last != nil && last.digest == next.digest {
 		next = last // by which the verdicts are kept
 	} else if last != nil {
-		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in snapshots.gotToken
+		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in Catalogs.after
 	}
-	entry.profile, entry.freshness = next, freshnessOf(now, c.deps.Runner.Now(), checkEvery)
+	entry.last.Store(&datedProfile{next, schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)})
 	return nil
 }
 
-func newProfile(answer []byte, key profileKey, stamps []string) (*profile, error) {
+func newProfile(answer []byte, key profileKey, versions []string) (*profile, error) {
 	var said struct {
 		Path, Timeouts  []string
 		Isolation, Zone string
@@ -136,7 +150,7 @@ func newProfile(answer []byte, key profileKey, stamps []string) (*profile, error
 		},
 		readCommitted: said.Isolation == "read committed" || said.Isolation == "read uncommitted",
 		patience:      longestPatience,
-		digest:        sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", key.user, key.settings, stamps, answer)),
+		digest:        sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", key.user, key.settings, versions, answer)),
 	}
 	for _, timeout := range said.Timeouts {
 		if d := durationOf(timeout); d > 0 {

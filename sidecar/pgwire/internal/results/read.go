@@ -226,8 +226,7 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 		for _, i := range p.verdict.Tables {
 			l.Tokens = append(l.Tokens, &snap.tables[i].token)
 		}
-		binary.BigEndian.PutUint64(r.scratch[copy(r.scratch, p.profile.digest[:]):], l.Flush)
-		l.Key = sha256.Sum256(r.scratch)
+		l.Key = r.key(p, l.Flush)
 		if r.call(c.Task(), resultcache.Link.Find); l.Outcome == resultcache.Bypass {
 			q.Statement.Plan.Select.History.Miss()
 			return p, a, nil
@@ -240,8 +239,19 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	return p, Answer{Bypass: beingRead}, nil
 }
 
-// keyHead is the room before a request, for the profile's digest and the flush.
-const keyHead = sha256.Size + 8
+// keyHead is the room before a request, for the verdict's version, the profile's digest and the flush.
+const keyHead = 8 + sha256.Size + 8
+
+// key returns that of the request in r.scratch.
+func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
+	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(p.verdict.Version))
+	head = append(head, p.profile.digest[:]...)
+	binary.BigEndian.PutUint64(r.scratch[len(head):], flush)
+	if p.snapshot.byStamps {
+		return sha256.Sum256(r.scratch[8:])
+	}
+	return sha256.Sum256(r.scratch)
+}
 
 // append appends all that the answer depends on, besides the client and the database. It leaves out comments.
 func (q Request) append(dst []byte) []byte {

@@ -1,4 +1,4 @@
-// Package schemas keeps the bind.Schema by which the SQL endpoint routes: the home shard's system catalogs, joined
+// Package schemas keeps the bind.Schema by which the SQL endpoint routes: the watcher's snapshot of the home shard, joined
 // with the topology's records of tables.
 //
 // # Invariants
@@ -6,12 +6,12 @@
 //   - A schema is handed out only for a topology with the records that it was built from. So the endpoint routes a
 //     table exactly as the topology says, from the moment that it is published.
 //   - The catalogs may be about two seconds old. A name that they lack is reported as unknown, and the caller reloads.
-//     They are never from before the last Expire.
+//     They are never from before the last Expire or Defer.
 //   - While the home shard is down, the last schema stays. A sidecar that has none yet takes the copy that another
-//     shard keeps of it, unless that shard has been migrated since (watcher.go).
+//     shard keeps of it, unless that shard has been migrated since (follower.go).
 //   - A table that has the guard but no record is sharded, because moves take its rows along. That is a table that was
 //     attached by SQL, or renamed.
 //   - A cluster with one shard and no sharded table costs no query.
 //
-// It may import internal/sql/bind and sidecar/topology.
+// It may import internal/schema, internal/sql/bind and sidecar/topology.
 package schemas

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -11,68 +12,54 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
+	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
 )
 
-// Shards reads the system catalogs of a shard. *origin.Fleet is one.
-type Shards interface {
-	CatalogStamp(ctx context.Context, shard string) (string, error)
-	SystemCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
-}
-
 // Source hands out the current schema. It is safe for concurrent use.
 type Source struct {
 	topologies *topology.Holder
-	shards     Shards
+	watcher    *schema.Watcher
 	board      Board
 	panics     *panics.Reporter
 
 	unsharded *bind.Schema
 	loaded    atomic.Pointer[loaded]
 
+	loads    *schema.Flight
 	wanted   atomic.Bool   // see Want
 	outdated atomic.Uint64 // the loads that had begun at the last Expire
+	deferred atomic.Uint64 // likewise, at the last Defer
+	defers   atomic.Uint64 // how often that was called
 	verified atomic.Uint64 // the last load that succeeded
-
-	begun atomic.Uint64 // loads
-	turn  chan struct{} // held during a load; guards the fields below
-	ended uint64        // the last load that its caller did not cancel
-	err   error         // of that load
 }
 
 // loaded is a schema with what it was built from.
 type loaded struct {
-	schema *bind.Schema
-	description
+	schema   *bind.Schema
+	snapshot *schema.Snapshot
+	copied   bool                              // that comes from another shard, and has no stamp
 	topology atomic.Pointer[topology.Topology] // the last one found to have its records
 }
 
-// description is that of the home shard's catalogs.
-type description struct {
-	stamp      string
-	catalog    pgcatalog.Snapshot
-	described  []byte // as the shard has given it
-	incomplete bool   // a migration has hidden the conditions of a policy
-	copied     bool   // it comes from another shard, and has no stamp
-}
-
 // New returns a Source that has loaded nothing. Without a board, each sidecar looks for migrations by itself.
-func New(topologies *topology.Holder, shards Shards, board Board, reporter *panics.Reporter) *Source {
+func New(topologies *topology.Holder, watcher *schema.Watcher, board Board, reporter *panics.Reporter) *Source {
 	return &Source{
 		topologies: topologies,
-		shards:     shards,
+		watcher:    watcher,
 		board:      board,
 		panics:     reporter,
 		unsharded:  bind.NewSchema(pgcatalog.Snapshot{}, nil),
-		turn:       make(chan struct{}, 1),
+		loads:      schema.NewFlight(),
 	}
 }
 
 // Current returns the schema for a topology, or nil if none is loaded for its tables or since Expire: then call
 // Reload, and ask again with the topology that is current by then. It neither blocks nor allocates.
 func (s *Source) Current(t *topology.Topology) *bind.Schema {
-	fresh := s.verified.Load() > s.outdated.Load() // first, since a load stores its schema before its number
+	// The numbers come first, since a load stores its schema before its number.
+	fresh := s.verified.Load() > max(s.outdated.Load(), s.deferred.Load())
 	if l := s.loaded.Load(); fresh && l != nil && (needsCatalog(t) || s.Wanted()) && l.fits(t) {
 		return l.schema
 	}
@@ -90,12 +77,31 @@ func (s *Source) Want() { s.wanted.Store(true) }
 func (s *Source) Wanted() bool { return s.wanted.Load() }
 
 // Expire withholds the schema until a load that begins after the call has succeeded. It does not block.
-func (s *Source) Expire() {
+func (s *Source) Expire() { s.noteBegun(&s.outdated) }
+
+func (s *Source) noteBegun(in *atomic.Uint64) {
 	for {
-		if last := s.outdated.Load(); s.outdated.CompareAndSwap(last, s.begun.Load()) {
+		if last := in.Load(); in.CompareAndSwap(last, s.loads.Begun()) {
 			return
 		}
 	}
+}
+
+// Dispensable returns the last schema if no statement needs its successor: no name decides a route, and no code changes
+// a setting. It is nil otherwise. Defer does not withhold it.
+func (s *Source) Dispensable(t *topology.Topology) *bind.Schema {
+	fresh := s.verified.Load() > s.outdated.Load()
+	l := s.loaded.Load()
+	if !fresh || l == nil || needsCatalog(t) || l.schema.AllSettingChanges().Any() {
+		return nil
+	}
+	return l.schema
+}
+
+// Defer follows DDL that has left the schema Dispensable. It is Expire, and the Follower loads once the DDL pauses.
+func (s *Source) Defer() {
+	s.noteBegun(&s.deferred)
+	s.defers.Add(1)
 }
 
 // renewWait is well below the time for which the sidecar of a migration waits for the others.
@@ -110,21 +116,23 @@ func (s *Source) Renew(ctx context.Context) {
 	}
 }
 
-// Uncommitted returns the schema of a catalog that a transaction has read in its own session, after its DDL. shardKeys
-// has the columns of the guards, by the OIDs of their tables.
+// Uncommitted returns the schema that a transaction has read in its own session, by pgcatalog.ClientChangesSQL.
+// shardKeys has the columns of the guards, by the OIDs of their tables.
 func (s *Source) Uncommitted(t *topology.Topology, encoded, shardKeys []byte) (*bind.Schema, error) {
-	var own, committed pgcatalog.Snapshot
+	var own pgcatalog.Snapshot
 	var keys map[uint32]string
+	l := s.loaded.Load()
+	if l == nil {
+		return nil, errors.New("the home shard's system catalogs have not been read")
+	}
 	if err := cmp.Or(json.Unmarshal(encoded, &own), json.Unmarshal(shardKeys, &keys)); err != nil {
 		return nil, fmt.Errorf("reading the transaction's system catalogs: %w", err)
 	}
 	for i := range own.Relations {
 		own.Relations[i].GuardedBy = keys[own.Relations[i].OID]
 	}
-	if l := s.loaded.Load(); l != nil {
-		committed = l.catalog
-	}
-	own.KeepConditions(committed)
+	own.KeepConditions(l.snapshot.Snapshot)
+	own.AddFixed(l.snapshot.Snapshot)
 	return bind.NewSchema(own, shardedTables(t, own), referenceTables(t)...), nil
 }
 
@@ -158,28 +166,15 @@ func shardedTable(t topology.Table) bind.ShardedTable {
 // Reload returns once a load that began after the call has ended. Concurrent calls share one. If the catalogs have not
 // changed, it costs the home shard one small query.
 func (s *Source) Reload(ctx context.Context) error {
-	earlier := s.begun.Load()
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if s.ended > earlier {
-		return s.err
-	}
-	number := s.begun.Add(1)
-	var err error
-	if p := s.panics.Run(func() { err = s.load(ctx) }); p != nil { // clients write the definitions that it reads
-		err = p
-	}
-	if err == nil {
-		s.verified.Store(number)
-	}
-	if ctx.Err() == nil {
-		s.ended, s.err = number, err
-	}
-	return err
+	return s.loads.Do(ctx, func() (err error) {
+		if p := s.panics.Run(func() { err = s.load(ctx) }); p != nil { // clients write the definitions that it reads
+			return p
+		}
+		if err == nil {
+			s.verified.Store(s.loads.Begun())
+		}
+		return err
+	})
 }
 
 func (s *Source) load(ctx context.Context) error {
@@ -189,56 +184,39 @@ func (s *Source) load(ctx context.Context) error {
 		return nil
 	}
 	last := s.loaded.Load()
-	d, err := s.read(ctx, t.Home(), last)
+	snapshot, err := s.watcher.Refresh(ctx, t.Home())
 	// An Expire says that the catalogs have changed, which a copy may not have followed.
-	if err != nil && last == nil && s.board != nil && s.outdated.Load() == 0 && ctx.Err() == nil {
-		if copied, ok := s.readCopy(ctx, t); ok {
-			d, err = copied, nil
-		}
+	copied := err != nil && last == nil && s.board != nil && s.outdated.Load() == 0 && ctx.Err() == nil
+	if copied {
+		snapshot = s.readCopy(ctx, t)
 	}
-	if err != nil {
-		return fmt.Errorf("reading the system catalogs of shard %s: %w", t.Home(), err)
+	if snapshot == nil {
+		return err
 	}
-	if last != nil && last.stamp == d.stamp && last.fits(t) {
+	if last != nil && last.snapshot.Stamp == snapshot.Stamp && last.fits(t) {
 		return nil
 	}
-	next := &loaded{schema: bind.NewSchema(d.catalog, shardedTables(t, d.catalog), referenceTables(t)...), description: d}
+	next := &loaded{snapshot: snapshot, copied: copied}
+	next.schema = bind.NewSchema(snapshot.Snapshot, shardedTables(t, snapshot.Snapshot), referenceTables(t)...)
 	next.topology.Store(t)
 	s.loaded.Store(next)
 	return nil
 }
 
-// read returns the description of a shard, which is that of last if it has not changed.
-func (s *Source) read(ctx context.Context, shard string, last *loaded) (d description, err error) {
-	var earlier pgcatalog.Snapshot
-	if last != nil {
-		if d.stamp, err = s.shards.CatalogStamp(ctx, shard); err != nil || d.stamp == last.stamp {
-			return last.description, err
-		}
-		earlier = last.catalog
-	}
-	if d.stamp, d.described, err = s.shards.SystemCatalog(ctx, shard); err == nil {
-		err = json.Unmarshal(d.described, &d.catalog)
-	}
-	if d.incomplete = !d.catalog.KeepConditions(earlier); d.incomplete {
-		d.stamp += "/incomplete" // so that the next load reads it again
-	}
-	return d, err
-}
-
 // readCopy returns what the sidecars that run have last read of the home shard, from the first other shard to answer.
-func (s *Source) readCopy(ctx context.Context, t *topology.Topology) (d description, ok bool) {
+// It returns nil if none does.
+func (s *Source) readCopy(ctx context.Context, t *topology.Topology) *schema.Snapshot {
 	for _, sh := range t.Shards {
 		if sh.Name == t.Home() {
 			continue
 		}
-		d = description{copied: true}
-		if described, err := s.board.Copy(ctx, sh.Name); err == nil && json.Unmarshal(described, &d.catalog) == nil {
-			d.catalog.KeepConditions(pgcatalog.Snapshot{})
-			return d, true
+		var copied schema.Snapshot
+		if described, err := s.board.Copy(ctx, sh.Name); err == nil && json.Unmarshal(described, &copied.Snapshot) == nil {
+			copied.KeepConditions(pgcatalog.Snapshot{})
+			return &copied
 		}
 	}
-	return d, false
+	return nil
 }
 
 // shardedTables lists the tables that are recorded as sharded, and those that have the guard and no record. The guard

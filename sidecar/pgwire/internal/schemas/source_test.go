@@ -14,6 +14,7 @@ import (
 	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/rig/bubble"
+	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
 )
@@ -62,11 +63,11 @@ func oneShard(t *testing.T, tables ...topology.Table) *topology.Topology {
 	return top
 }
 
-func newSource(t *testing.T, top *topology.Topology, shards Shards) *Source {
+func newSource(t *testing.T, top *topology.Topology, shards schema.Shards) *Source {
 	holder := new(topology.Holder)
 	holder.Publish(top)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	return New(holder, shards, nil, panics.NewReporter(nil, log))
+	return New(holder, &schema.Watcher{Shards: shards}, nil, panics.NewReporter(nil, log))
 }
 
 func reload(t *testing.T, s *Source) *bind.Schema {
@@ -119,7 +120,7 @@ func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 		synctest.Wait()
 		for range 10 {
 			callers.Go(func() {
-				if reload(t, s); s.loaded.Load().stamp != "migrated" {
+				if reload(t, s); s.loaded.Load().snapshot.Stamp != "migrated" {
 					t.Error("Reload has returned with the catalog from before the call")
 				}
 			})
@@ -137,7 +138,7 @@ func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 		s := newSource(t, top, &shards)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { (&Watcher{Source: s, Log: slog.New(slog.DiscardHandler)}).Run(ctx) })
+		running.Go(func() { (&Follower{Source: s, Log: slog.New(slog.DiscardHandler)}).Run(ctx) })
 		defer running.Wait()
 		defer cancel()
 		time.Sleep(5 * time.Second)

@@ -7,6 +7,7 @@ import (
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/ddl"
@@ -60,13 +61,36 @@ const (
 	reloadPause = time.Second
 )
 
-// refresh loads the schema if it may lack code that the transaction has run in s. It reports false if that fails.
-func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
-	stamp := ""
+// functions returns the stamp that s has given, if any, and whether the transaction may have called a function that
+// the schema lacks.
+func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, changed bool) {
 	if tx.survey.answers(s, tx.survey.functions) {
 		stamp = string(tx.survey.functions.Rows[0][0])
 	}
-	newFunctions := tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
+	return stamp, tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
+}
+
+// setsNothing reports whether the schema from before a migration proves that no code has changed a setting. Neither
+// the migration nor the other clients then wait for the catalogs.
+func (v *codeVersions) setsNothing(tx *Transaction, s *Session) bool {
+	if !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
+		return false // refresh has nothing to wait for
+	}
+	last := tx.m.Schemas.Dispensable(tx.m.topology())
+	_, newFunctions := v.functions(tx, s)
+	if last == nil || newFunctions || tx.ddl.DefinesCode() || tx.routed.Overflowed() {
+		return false
+	}
+	isNew := func(name string) bool { return slices.Contains(tx.settings.missing, name) }
+	return !slices.ContainsFunc(tx.routed.Statements(), func(st *plan.Statement) bool {
+		_, missing := st.SettingChanges(last)
+		return slices.ContainsFunc(missing, isNew)
+	})
+}
+
+// refresh loads the schema if it may lack code that the transaction has run in s. It reports false if that fails.
+func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
+	stamp, newFunctions := v.functions(tx, s)
 	if !newFunctions && !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
 		return true
 	}
@@ -93,8 +117,12 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 //  3. The session goes to another client, and the tenant is lost.
 func (tx *Transaction) reviewCode(s *Session) {
 	versions := &tx.m.code
+	if versions.setsNothing(tx, s) {
+		return
+	}
 	loaded := versions.refresh(tx, s)
-	schema := tx.m.Schemas.Current(tx.m.topology())
+	t := tx.m.topology()
+	schema := cmp.Or(tx.m.Schemas.Dispensable(t), tx.m.Schemas.Current(t)) // more DDL may have deferred it again
 	hadMissing := len(tx.settings.missing) > 0
 	if !loaded || schema == nil {
 		if hadMissing && tx.effects.Has(bind.Opaque) {

@@ -203,7 +203,9 @@ func (c commitChecks) WithoutGate(shard string, undo *string) error {
 }
 
 func (c commitChecks) BeforeCommit(shard string) error {
-	return c.tx.ddl.WatchMigration(c.tx.ddlEnv(), shard)
+	env := c.tx.ddlEnv()
+	c.tx.ddl.PoisonCatalog(env, shard)
+	return c.tx.ddl.WatchMigration(env, shard)
 }
 
 // commitSession implements commit.Session.

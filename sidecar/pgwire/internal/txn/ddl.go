@@ -142,7 +142,6 @@ func (tx *Transaction) reviewDDL() error {
 			return tx.explainRefusal(tx.current, err)
 		}
 	}
-	tx.ddl.PoisonCatalog(env)
 	return nil
 }
 

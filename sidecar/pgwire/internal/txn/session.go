@@ -18,6 +18,7 @@ import (
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
+	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
@@ -220,6 +221,10 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 	if tx != nil && tx.committing && string(text) == commit.AlteredNotice {
 		tx.effects |= bind.Alters
 		tx.ddl.NoteAtCommit()
+	}
+	if tx != nil && tx.committing && string(text) == ddl.KeepsResultsNotice {
+		tx.ddl.NoteKeepsResults(l.Shard())
+		return true
 	}
 	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
 	if l.TakeNotice(state, text, detail, routine) {

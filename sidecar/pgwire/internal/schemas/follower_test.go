@@ -69,8 +69,8 @@ func (w *watched) start(rank int) (s *Source, stop func()) {
 	s.board = &w.board
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var running sync.WaitGroup
-	watcher := &Watcher{Source: s, Rank: func() int { return rank }, Log: slog.New(slog.DiscardHandler)}
-	running.Go(func() { watcher.Run(ctx) })
+	follower := &Follower{Source: s, Rank: func() int { return rank }, Log: slog.New(slog.DiscardHandler)}
+	running.Go(func() { follower.Run(ctx) })
 	w.t.Cleanup(running.Wait)
 	return s, cancel
 }
@@ -89,7 +89,7 @@ func TestOneSidecarLooksForAll(t *testing.T) {
 		}
 		migrate := func(stamp string, within time.Duration) {
 			w.shards.stamp.Store(stamp)
-			if time.Sleep(within); last.loaded.Load().stamp != stamp {
+			if time.Sleep(within); last.loaded.Load().snapshot.Stamp != stamp {
 				w.t.Errorf("the last sidecar has not seen %q within %v", stamp, within)
 			}
 		}

@@ -2,6 +2,7 @@ package schemas
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -36,8 +37,8 @@ type Board interface {
 	Copy(ctx context.Context, shard string) (described []byte, err error)
 }
 
-// Watcher keeps a Source up to date.
-type Watcher struct {
+// Follower keeps a Source up to date.
+type Follower struct {
 	Source *Source
 	// Rank is this sidecar's position among those with the SQL port, from 0.
 	Rank func() int
@@ -46,6 +47,7 @@ type Watcher struct {
 	lookedAt time.Time
 	rest     time.Duration // after that, for the first sidecar
 	failing  bool
+	defers   uint64 // Source.defers at the last tick
 	followed string // the published stamp for which the catalogs were last read
 
 	copying   sync.Mutex // held by the goroutine that writes the copies; guards the following
@@ -56,100 +58,109 @@ type Watcher struct {
 }
 
 // Run works until ctx ends. While the home shard cannot be read, the last schema stays.
-func (w *Watcher) Run(ctx context.Context) {
+func (f *Follower) Run(ctx context.Context) {
 	var copiers sync.WaitGroup
 	defer copiers.Wait()
 	for ok := true; ok; ok = wait.Rest(ctx, watchTick) == nil {
-		t := w.Source.topologies.Current()
+		t := f.Source.topologies.Current()
 		var published string
 		var shared bool
-		if t != nil && needsCatalog(t) && w.Source.board != nil {
-			published, shared = w.Source.board.Published(t.Home())
+		if t != nil && needsCatalog(t) && f.Source.board != nil {
+			published, shared = f.Source.board.Published(t.Home())
 		}
-		since := time.Since(w.lookedAt.Add(-watchTick / 2))
-		due := since >= minInterval && since >= w.pause(t, shared)
-		if l := w.Source.loaded.Load(); !due && (published == w.followed || l != nil && published == l.stamp) {
+		since := time.Since(f.lookedAt.Add(-watchTick / 2))
+		due := f.migrationPaused() || since >= max(minInterval, f.pause(t, shared))
+		if l := f.Source.loaded.Load(); !due && (published == f.followed || l != nil && published == l.snapshot.Stamp) {
 			continue
 		}
-		if w.followed = published; !w.look(ctx) || !due || !shared {
+		f.followed = published
+		if !f.look(ctx) || !due || !shared {
 			continue
 		}
-		l := w.Source.loaded.Load()
+		l := f.Source.loaded.Load()
 		if l == nil {
 			continue
 		}
-		if l.stamp != published {
-			w.note(t.Home(), w.Source.board.Publish(ctx, t.Home(), l.stamp, nil))
+		if l.snapshot.Stamp != published {
+			f.note(t.Home(), f.Source.board.Publish(ctx, t.Home(), l.snapshot.Stamp, nil))
 		}
-		if w.copying.TryLock() { // a shard that is slow must not delay the next look
+		if f.copying.TryLock() { // a shard that is slow must not delay the next look
 			copiers.Go(func() {
-				defer w.copying.Unlock()
-				w.keepCopies(ctx, t, l)
+				defer f.copying.Unlock()
+				f.keepCopies(ctx, t, l)
 			})
 		}
 	}
 }
 
+// migrationPaused reports whether the schema is deferred, and no DDL has come since the last tick.
+func (f *Follower) migrationPaused() bool {
+	s, before := f.Source, f.defers
+	f.defers = s.defers.Load()
+	deferred := f.defers > 0 && s.verified.Load() <= s.deferred.Load()
+	return deferred && f.defers == before && !f.failing
+}
+
 // pause returns the time between two looks at the catalogs. shared says that the stamp can be published.
-func (w *Watcher) pause(t *topology.Topology, shared bool) time.Duration {
-	l := w.Source.loaded.Load()
+func (f *Follower) pause(t *topology.Topology, shared bool) time.Duration {
+	l := f.Source.loaded.Load()
 	switch {
-	case w.failing:
+	case f.failing:
 		return minInterval
 	case l != nil && !needsCatalog(t):
 		return maxInterval
-	case !shared || l == nil || l.incomplete:
-		return w.rest
+	case !shared || l == nil || l.snapshot.Incomplete:
+		return f.rest
 	}
-	pause := w.rest
-	for rank := w.Rank(); rank > 0 && pause < rarely; rank-- {
-		pause *= rankFactor
-	}
-	return min(pause, rarely)
+	return wait.Turns{First: f.rest, Factor: rankFactor, Limit: rarely}.Delay(f.Rank())
 }
 
 // look reports whether the home shard's catalogs could be read.
-func (w *Watcher) look(ctx context.Context) bool {
+func (f *Follower) look(ctx context.Context) bool {
 	start := time.Now()
-	err := w.Source.Reload(ctx)
-	w.lookedAt = time.Now()
-	l := w.Source.loaded.Load()
+	err := f.Source.Reload(ctx)
+	f.lookedAt = time.Now()
+	l := f.Source.loaded.Load()
 	switch {
 	case err == nil:
-		w.rest = min(max(restFactor*w.lookedAt.Sub(start), minInterval), maxInterval)
-	case !w.failing && l != nil && ctx.Err() == nil: // at the start, the shard may not be installed yet
-		w.Log.Warn("the SQL port cannot notice migrations for now", "error", err)
+		f.rest = min(max(restFactor*f.lookedAt.Sub(start), minInterval), maxInterval)
+	case !f.failing && l != nil && ctx.Err() == nil: // at the start, the shard may not be installed yet
+		f.Log.Warn("the SQL port cannot notice migrations for now", "error", err)
 	}
-	w.failing = err != nil || l != nil && l.copied
-	return !w.failing
+	f.failing = err != nil || l != nil && l.copied
+	return !f.failing
 }
 
 // keepCopies gives the other shards a description that has just been found current.
-func (w *Watcher) keepCopies(ctx context.Context, t *topology.Topology, l *loaded) {
-	board, now := w.Source.board, time.Now()
-	if l.stamp != w.copied || t.Epoch != w.epoch {
-		w.copied, w.epoch, w.changedAt = l.stamp, t.Epoch, now
+func (f *Follower) keepCopies(ctx context.Context, t *topology.Topology, l *loaded) {
+	board, now := f.Source.board, time.Now()
+	if l.snapshot.Stamp != f.copied || t.Epoch != f.epoch {
+		f.copied, f.epoch, f.changedAt = l.snapshot.Stamp, t.Epoch, now
 	}
-	confirm := now.Sub(w.changedAt) < confirmEvery || now.Sub(w.confirmed) >= confirmEvery
+	confirm := now.Sub(f.changedAt) < confirmEvery || now.Sub(f.confirmed) >= confirmEvery
 	if confirm {
-		w.confirmed = now
+		f.confirmed = now
 	}
+	described := sync.OnceValue(func() []byte {
+		encoded, _ := json.Marshal(l.snapshot.Snapshot) // it was decoded from JSON
+		return encoded
+	})
 	var shards sync.WaitGroup
 	defer shards.Wait()
 	for _, sh := range t.Shards {
 		switch stamp, ok := board.Published(sh.Name); {
 		case !ok || sh.Name == t.Home():
-		case stamp != l.stamp:
-			shards.Go(func() { w.note(sh.Name, board.Publish(ctx, sh.Name, l.stamp, l.described)) })
+		case stamp != l.snapshot.Stamp:
+			shards.Go(func() { f.note(sh.Name, board.Publish(ctx, sh.Name, l.snapshot.Stamp, described())) })
 		case confirm:
-			shards.Go(func() { w.note(sh.Name, board.Confirm(ctx, sh.Name, l.stamp)) })
+			shards.Go(func() { f.note(sh.Name, board.Confirm(ctx, sh.Name, l.snapshot.Stamp)) })
 		}
 	}
 }
 
 // note logs a failure to publish. The next round tries again, and the polls report a shard that is down.
-func (w *Watcher) note(shard string, err error) {
+func (f *Follower) note(shard string, err error) {
 	if err != nil {
-		w.Log.Debug("publishing the home shard's catalogs", "shard", shard, "error", err)
+		f.Log.Debug("publishing the home shard's catalogs", "shard", shard, "error", err)
 	}
 }

@@ -1,0 +1,108 @@
+package schema
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+	"sync/atomic"
+
+	"ringside/internal/pgcatalog"
+)
+
+// Shards reads the system catalogs of a shard. *origin.Fleet is one.
+type Shards interface {
+	CatalogStamp(ctx context.Context, shard string) (string, error)
+	SystemCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
+}
+
+// querier is what the released interface of Shards lacks. Without it a reading has only steps 2 and 4.
+type querier interface {
+	ReadCatalogs(ctx context.Context, shard, sql string) ([]byte, error)
+}
+
+// reader runs the steps of a reading on one shard.
+type reader struct {
+	Shards
+	shard   string
+	results bool // the snapshot needs its Results
+}
+
+// text returns the one value of a query.
+func (r reader) text(ctx context.Context, sql string) (string, error) {
+	q, ok := r.Shards.(querier)
+	if !ok {
+		return "", errors.ErrUnsupported
+	}
+	value, err := q.ReadCatalogs(ctx, r.shard, sql)
+	return string(value), err
+}
+
+// describe reads the catalogs. It takes the fixed objects from last, if they are still the same.
+func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error) {
+	if q, ok := r.Shards.(querier); ok && last.Fixed != "" {
+		sql := pgcatalog.RoutingChangesSQL
+		if r.results {
+			sql = pgcatalog.ShardChangesSQL
+		}
+		answer, err := q.ReadCatalogs(ctx, r.shard, sql)
+		if err != nil {
+			return nil, err
+		}
+		stamp, described, _ := bytes.Cut(answer, []byte(" "))
+		next, err := decode(string(stamp), described, last)
+		if err != nil {
+			return nil, err
+		}
+		if next.Fixed == last.Fixed {
+			next.AddFixed(last.Snapshot)
+			return next, nil
+		}
+	}
+	stamp, described, err := r.SystemCatalog(ctx, r.shard)
+	if err != nil {
+		return nil, err
+	}
+	return decode(stamp, described, last)
+}
+
+func decode(stamp string, described []byte, last *Snapshot) (*Snapshot, error) {
+	next := &Snapshot{Stamp: stamp}
+	if err := json.Unmarshal(described, &next.Snapshot); err != nil {
+		return nil, err
+	}
+	next.Incomplete = !next.KeepConditions(last.Snapshot)
+	if next.Incomplete {
+		next.Stamp += "/incomplete"
+	}
+	return next, nil
+}
+
+// lastStamp spares an idle shard the query of a stamp. It is safe for concurrent use.
+type lastStamp struct{ last atomic.Pointer[takenStamp] }
+
+type takenStamp struct {
+	activity string // read before the value, so that a commit in between shows the next time
+	value    string
+}
+
+// renew returns the present value, and calls take for it unless the shard has been idle.
+func (l *lastStamp) renew(ctx context.Context, r reader, take func() (string, error)) (string, error) {
+	activity, err := r.text(ctx, pgcatalog.ActivitySQL)
+	withheld := strings.HasPrefix(pgcatalog.SQLState(err), "42") // a right or an object is missing
+	if withheld || errors.Is(err, errors.ErrUnsupported) {
+		return take()
+	}
+	if err != nil {
+		return "", err
+	}
+	if last := l.last.Load(); last != nil && last.activity == activity {
+		return last.value, nil
+	}
+	value, err := take()
+	if err == nil {
+		l.last.Store(&takenStamp{activity, value})
+	}
+	return value, err
+}

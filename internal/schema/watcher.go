@@ -1,0 +1,134 @@
+package schema
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"ringside/internal/pgcatalog"
+)
+
+// Snapshot is a shard's catalogs at one moment. It is immutable.
+type Snapshot struct {
+	pgcatalog.Snapshot
+	Stamp string
+	// Incomplete says that a migration's lock has hidden the conditions of a policy. The next reading tries again.
+	Incomplete bool
+}
+
+// Watcher has the snapshots of all shards. It is safe for concurrent use, once Shards is set.
+type Watcher struct {
+	Shards Shards
+
+	mu     sync.Mutex
+	byName map[string]*watched
+}
+
+// Shared lends the sidecar's Watcher to a component whose released configuration has no field for it. The wiring embeds
+// it in a value that the component is given.
+type Shared struct{ Watcher *Watcher }
+
+func (s Shared) watcher() *Watcher { return s.Watcher }
+
+// WatcherOf returns the Watcher of a value that embeds Shared, and otherwise a new one for shards.
+func WatcherOf[T any](value T, shards Shards) *Watcher {
+	if shared, ok := any(value).(interface{ watcher() *Watcher }); ok {
+		return shared.watcher()
+	}
+	return &Watcher{Shards: shards}
+}
+
+// watched is the state of one shard.
+type watched struct {
+	// Callers that hold a session have a flight of their own, since the other may be waiting for that very session.
+	pooled, inSession *Flight
+	stamp, setUp      lastStamp
+	results           atomic.Bool // a subscriber has asked for Results
+
+	readings atomic.Uint64 // that have begun, in both flights
+	mu       sync.Mutex
+	latest   *Snapshot
+	number   uint64 // of the reading that has given latest
+}
+
+func (w *Watcher) shard(name string) *watched {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.byName == nil {
+		w.byName = map[string]*watched{}
+	}
+	if w.byName[name] == nil {
+		w.byName[name] = &watched{pooled: NewFlight(), inSession: NewFlight()}
+	}
+	return w.byName[name]
+}
+
+// Refresh returns the present snapshot of a shard.
+func (w *Watcher) Refresh(ctx context.Context, shard string) (*Snapshot, error) {
+	s := w.shard(shard)
+	return s.refresh(ctx, s.pooled, reader{Shards: w.Shards, shard: shard})
+}
+
+// RefreshWithResults is Refresh for a caller that needs Snapshot.Results. From then on all snapshots have them.
+func (w *Watcher) RefreshWithResults(ctx context.Context, shard string) (*Snapshot, error) {
+	w.shard(shard).results.Store(true)
+	return w.Refresh(ctx, shard)
+}
+
+// RefreshIn is Refresh for a caller that holds one of the shard's sessions, and must not wait for a second.
+func (w *Watcher) RefreshIn(ctx context.Context, shard string, session Shards) (*Snapshot, error) {
+	s := w.shard(shard)
+	return s.refresh(ctx, s.inSession, reader{Shards: session, shard: shard})
+}
+
+// SetUpStamp returns the present value of pgcatalog.SetUpStampSQL.
+func (w *Watcher) SetUpStamp(ctx context.Context, shard string) (string, error) {
+	r := reader{Shards: w.Shards, shard: shard}
+	return w.shard(shard).setUp.renew(ctx, r, func() (string, error) { return r.text(ctx, pgcatalog.SetUpStampSQL) })
+}
+
+func (s *watched) refresh(ctx context.Context, flight *Flight, r reader) (*Snapshot, error) {
+	err := flight.Do(ctx, func() error {
+		number := s.readings.Add(1)
+		next, err := s.read(ctx, r)
+		if err == nil {
+			s.publish(next, number)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the system catalogs of shard %s: %w", r.shard, err)
+	}
+	return s.current(), nil
+}
+
+func (s *watched) read(ctx context.Context, r reader) (*Snapshot, error) {
+	last := s.current()
+	if last == nil {
+		return r.describe(ctx, &Snapshot{})
+	}
+	r.results = s.results.Load()
+	if r.results && last.Results == nil {
+		return r.describe(ctx, last)
+	}
+	stamp, err := s.stamp.renew(ctx, r, func() (string, error) { return r.CatalogStamp(ctx, r.shard) })
+	if err != nil || stamp == last.Stamp {
+		return last, err
+	}
+	return r.describe(ctx, last)
+}
+
+func (s *watched) current() *Snapshot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest
+}
+
+func (s *watched) publish(next *Snapshot, number uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if number > s.number {
+		s.latest, s.number = next, number
+	}
+}
