@@ -7,103 +7,110 @@
 //
 // The packages stand on floors, and imports lead only downward:
 //
-//	11 cmd/ringside                flags and output, one file per subcommand
-//	   loadtest, examples          load over the wire, checked and reported; programs to read and run
-//	10 sidecar                     wiring: it builds, starts and stops everything below
-//	9  sidecar/internal/bootstrap  the first topology and the set-up of the shards
-//	   sidecar/internal/operator   what operators ask for
-//	8  sidecar/pgwire              the PostgreSQL front end: messages, portals, prepared statements
-//	7  sidecar/pgwire/internal/txn transactions of SQL clients: sessions, settings, routing, checks
-//	6  sidecar/pgwire/internal/commit   commits that invalidate, on one shard or on several
-//	   sidecar/pgwire/internal/listen   LISTEN: sessions that many clients share
-//	   sidecar/pgwire/internal/sequences ids for new rows; currval and lastval
-//	   sidecar/pgwire/internal/ddl      DDL on all shards: review, fences, audit
-//	5  sidecar/internal/rows       the row service: Read, Write, Invalidate
-//	   sidecar/internal/restorepoint one consistent restore point on all servers
-//	   sidecar/internal/reconcile  health of cache servers, phases of a ring change
-//	   sidecar/internal/tables     the records of tables; sharding and detaching them
-//	   sidecar/internal/databases  the servers of whole databases
-//	   sidecar/internal/balancer   moves that even out the load of the shards
-//	   cmd/ringside/internal/doctor             what would go wrong with a configuration's servers, and the cures
-//	   cmd/ringside/internal/top                the terminal view
-//	   sidecar/pgwire/internal/backend  one session on a shard, and the replies that it owes
-//	   sidecar/pgwire/internal/results  SELECTs answered from cached results
-//	4  sidecar/proxy               the Redis front end: one command table, one route(key)
-//	   internal/sql/exec           a statement, run on several shards
-//	   sidecar/internal/feed       where topologies come from
-//	   sidecar/internal/fitness    the rules of check, applied to the cluster and to its changes
-//	   sidecar/internal/shardload  requests by vnode, counted on each sidecar and summed
-//	   cmd/ringside/internal/fork               a copy of the databases made a cluster of its own
-//	   cmd/ringside/internal/propose            a configuration for the servers that a user has
-//	   cmd/ringside/internal/uninstall          ringside taken out of databases and cache servers
-//	   cmd/ringside/internal/schemacopy         the home shard's definitions, given to a new shard
-//	   cmd/ringside/internal/adminclient        the client of the admin API
-//	3  sidecar/internal/rowroute           where a row's copy is, and whether it may be served
-//	   sidecar/internal/peers      the other sidecars
-//	   internal/deployment         a configuration's servers, reached as a sidecar reaches them
-//	   sidecar/handover            plain keys moved from a former owner to the new one
-//	   sidecar/admin               HTTP: the ring page, JSON, metrics, changes
-//	   sidecar/pgwire/internal/sqlpool  the sessions and queues of SQL clients
-//	   sidecar/pgwire/internal/schemas  the home shard's catalogs, kept for routing
-//	   sidecar/pgwire/internal/deadlock  cycles of lock waits across shards
-//	   internal/ids                ids that are unique in the cluster, drawn in blocks
-//	   internal/unique             unique and exclusion constraints across shards
-//	   sidecar/internal/failover           raises sequences and records timelines after a shard's recovery
-//	   shard/mover                 online moves of rows between shards
-//	2  sidecar/topology            the immutable topology and the one pointer that publishes it
-//	   sidecar/config              the configuration file
-//	   cache                       the coherence protocol over Redis
-//	   membership                  gossip, votes, hints
-//	   shard/catalog               the authoritative topology, in PostgreSQL
-//	   shard/origin                the shards: row statements, views, fence, schema
-//	   shard/cdc                   changes read from the write-ahead log
-//	   sidecar/pgwire/internal/console  PgBouncer's SHOW commands
-//	   internal/sql/plan           a statement in, its effects and its route out
-//	   internal/sql/plan/scatter    a query, split into parts for the shards and a last step
-//	   internal/sql/plan/insert     an INSERT, split by the keys of its rows
-//	   internal/sql/plan/point      a SELECT by key, answered from a cached row
-//	   internal/sql/plan/copying   the data of COPY, split into rows
-//	   internal/sql/memory         the SQL port's budget of memory
-//	   internal/sql/wire           the messages of PostgreSQL's protocol
-//	   sidecar/pgwire/internal/task     coroutines on the event loop
-//	   sidecar/internal/keycopy            one key copied by value between two Redis servers
-//	   shard/internal/standby            whether all standbys of a server have its WAL
-//	   internal/check              the rules that a shard's tables and server must meet
-//	1  internal/pgpool             PostgreSQL sessions: set-up, admission, budget
-//	   internal/pgcatalog/fetch    the statements of pgcatalog, run on a connection
-//	   shard/internal/ownership          what the shards serve, compared with the shard map
-//	   internal/sql/bind           what the names and values of a statement stand for
-//	   internal/sql/sqlerr         the errors of the SQL port
-//	   sidecar/internal/sqlstats   snapshots, statement shapes and metrics of the SQL endpoint
-//	   sidecar/pgwire/internal/login    start-up, TLS and SCRAM
-//	   sidecar/internal/fleetinfo          INFO and CONFIG GET of many cache servers, combined
-//	   internal/evloop             sockets, timers and tasks of one event loop; it knows no Redis
-//	   internal/sql/cacheable      whether a SELECT's result may be cached, and which tables it reads
-//	   internal/resultcache        lookups, entries and the budget of cached results
-//	   internal/tabletoken         the version tokens on which cached results depend
-//	   internal/durability         what a Redis server keeps beyond its process: snapshots, replicas
-//	   sidecar/internal/vnodetable         packed tables by vnode
-//	0  ring                        hash, vnodes, placement of cache servers, plan for shards
-//	   resp                        the Redis protocol and its command table, without sockets
-//	   shard                       epochs, phases, the errors by which a shard refuses
-//	   shard/keyspace              which keys are rows, and of which table
-//	   internal/panics             recovers, logs and counts the panics that clients meet
-//	   internal/failpoint          named points at which tests make a program fail; empty in the product
-//	   internal/display            tables and quoting for terminals
-//	   internal/pgcatalog          a database, as its system catalogs describe it
-//	   internal/sql/syntax         SQL scanned, parsed, walked and printed
-//	   internal/wait               pauses, backoff, and a peer's silence
-//	   internal/dial               connections to servers: names, lost packets, vanished peers
-//	   internal/redisinfo          the replies of INFO and CLIENT LIST
-//	   internal/nearcache          settings, store and lease of the near cache
-//	   sidecar/internal/heat               what is used most, from samples, in bounded memory
+//	11 cmd/ringside                       flags and output, one file per subcommand
+//	   loadtest, examples                 load over the wire, checked and reported; programs to read and run
+//	10 sidecar                            wiring: it builds, starts and stops everything below
+//	9  sidecar/internal/bootstrap         the first topology and the set-up of the shards
+//	   sidecar/internal/operator          what operators ask for
+//	8  sidecar/pgwire                     the PostgreSQL front end: messages, portals, prepared statements
+//	7  sidecar/pgwire/internal/txn        transactions of SQL clients: sessions, settings, routing, checks
+//	6  cmd/ringside/internal/doctor       what would go wrong with a configuration's servers, and the cures
+//	   sidecar/pgwire/internal/commit     commits that invalidate, on one shard or on several
+//	   sidecar/pgwire/internal/ddl        DDL on all shards: review, fences, audit
+//	   sidecar/pgwire/internal/listen     LISTEN: sessions that many clients share
+//	   sidecar/pgwire/internal/sequences  ids for new rows; currval and lastval
+//	5  cmd/ringside/internal/top          the terminal view
+//	   internal/rehearsal                 recorded statements, routed on a proposed layout
+//	   sidecar/internal/balancer          moves that even out the load of the shards
+//	   sidecar/internal/databases         the servers of whole databases
+//	   sidecar/internal/reconcile         health of cache servers, phases of a ring change
+//	   sidecar/internal/restorepoint      one consistent restore point on all servers
+//	   sidecar/internal/rows              the row service: Read, Write, Invalidate
+//	   sidecar/internal/tables            the records of tables; sharding and detaching them
+//	   sidecar/pgwire/internal/backend    one session on a shard, and the replies that it owes
+//	   sidecar/pgwire/internal/results    SELECTs answered from cached results
+//	4  cmd/ringside/internal/adminclient  the client of the admin API
+//	   cmd/ringside/internal/fork         a copy of the databases made a cluster of its own
+//	   cmd/ringside/internal/propose      a configuration for the servers that a user has
+//	   cmd/ringside/internal/schemacopy   the home shard's definitions, given to a new shard
+//	   cmd/ringside/internal/uninstall    ringside taken out of databases and cache servers
+//	   internal/sql/exec                  a statement, run on several shards
+//	   sidecar/internal/feed              where topologies come from, and the one way to update them
+//	   sidecar/internal/fitness           the rules of check, applied to the cluster and to its changes
+//	   sidecar/internal/shardload         requests by vnode, counted on each sidecar and summed
+//	   sidecar/proxy                      the Redis front end: one command table, one route(key)
+//	3  internal/deployment                a configuration's servers, reached as a sidecar reaches them
+//	   internal/ids                       ids that are unique in the cluster, drawn in blocks
+//	   internal/unique                    unique and exclusion constraints across shards
+//	   shard/mover                        online moves of rows between shards
+//	   sidecar/admin                      HTTP: the ring page, JSON, metrics, changes
+//	   sidecar/handover                   plain keys moved from a former owner to the new one
+//	   sidecar/internal/failover          raises sequences and records timelines after a shard's recovery
+//	   sidecar/internal/peers             the other sidecars
+//	   sidecar/internal/rowroute          where a row's copy is, and whether it may be served
+//	   sidecar/pgwire/internal/deadlock   cycles of lock waits across shards
+//	   sidecar/pgwire/internal/schemas    the watcher's snapshot, bound for routing
+//	   sidecar/pgwire/internal/sqlpool    the sessions and queues of SQL clients
+//	2  cache                              the coherence protocol over Redis
+//	   internal/check                     the rules that a shard's tables and server must meet
+//	   internal/sql/memory                the SQL port's budget of memory
+//	   internal/sql/plan                  a statement in, its effects and its route out
+//	   internal/sql/plan/copying          the data of COPY, split into rows
+//	   internal/sql/plan/insert           an INSERT, split by the keys of its rows
+//	   internal/sql/plan/point            a SELECT by key, answered from a cached row
+//	   internal/sql/plan/scatter          a query, split into parts for the shards and a last step
+//	   internal/sql/wire                  the messages of PostgreSQL's protocol
+//	   membership                         gossip, votes, hints
+//	   ring/simulate                      ring changes, worked out without servers
+//	   shard/catalog                      the authoritative topology, in PostgreSQL
+//	   shard/cdc                          changes read from the write-ahead log
+//	   shard/internal/standby             whether all standbys of a server have its WAL
+//	   shard/origin                       the shards: row statements, views, fence, schema
+//	   sidecar/config                     the configuration file
+//	   sidecar/internal/keycopy           one key copied by value between two Redis servers
+//	   sidecar/pgwire/internal/console    PgBouncer's SHOW commands
+//	   sidecar/pgwire/internal/task       coroutines on the event loop
+//	   sidecar/topology                   the immutable topology and the one pointer that publishes it
+//	1  internal/durability                what a Redis server keeps beyond its process: snapshots, replicas
+//	   internal/evloop                    sockets, timers and tasks of one event loop; it knows no Redis
+//	   internal/movepause                 holds new transactions back for a cut-over
+//	   internal/pgcatalog/fetch           the statements of pgcatalog, run on a connection
+//	   internal/pgpool                    PostgreSQL sessions: set-up, admission, budget
+//	   internal/resultcache               lookups, entries and the budget of cached results
+//	   internal/schema                    the one watcher of the shards' system catalogs
+//	   internal/sentinel                  what Redis Sentinels say
+//	   internal/sql/bind                  what the names and values of a statement stand for
+//	   internal/sql/cacheable             whether a SELECT's result may be cached, and which tables it reads
+//	   internal/sql/sqlerr                the errors of the SQL port
+//	   internal/tabletoken                the version tokens on which cached results depend
+//	   shard/internal/ownership           what the shards serve, compared with the shard map
+//	   shard/internal/pollsql             the part of a poll that tells of the WAL reader
+//	   sidecar/internal/fleetinfo         INFO and CONFIG GET of many cache servers, combined
+//	   sidecar/internal/sqlstats          snapshots, statement shapes and metrics of the SQL endpoint
+//	   sidecar/internal/vnodetable        packed tables by vnode
+//	   sidecar/pgwire/internal/login      start-up, TLS and SCRAM
+//	0  internal/dial                      connections to servers: names, lost packets, vanished peers
+//	   internal/display                   tables and quoting for terminals
+//	   internal/each                      loops over slices: map, filter, in parallel
+//	   internal/failpoint                 named points at which tests make a program fail; empty in the product
+//	   internal/nearcache                 settings, store and lease of the near cache
+//	   internal/panics                    recovers, logs and counts the panics that clients meet
+//	   internal/pgcatalog                 a database, as its system catalogs describe it
+//	   internal/redisinfo                 the replies of INFO and CLIENT LIST
+//	   internal/sql/syntax                SQL scanned, parsed, walked and printed
+//	   internal/wait                      pauses, backoff, turns by rank, and a peer's silence
+//	   resp                               the Redis protocol and its command table, without sockets
+//	   ring                               hash, vnodes, placement of cache servers, plan for shards
+//	   shard                              epochs, phases, the errors by which a shard refuses
+//	   shard/keyspace                     which keys are rows, and of which table
+//	   sidecar/internal/heat              what is used most, from samples, in bounded memory
 //
 // Packages of one floor do not import each other, except that shard/keyspace uses ring and shard, and pgcatalog uses
 // shard. The packages of floor 0, but for wait and dial, are pure: no socket, no clock, no file.
 //
-// Beside the floors stands what runs servers for tests and the demo, which no package that serves imports:
-// internal/local/realredis, realpg, realpgbouncer, realbrowser, twemproxy, localcluster and childproc. Tests use them through
-// internal/rig.
+// A package lies under the internal folder of its only user: cmd/ringside, shard, sidecar or sidecar/pgwire. The top
+// one has what several of them share. Beside the floors stands internal/local, which runs servers for tests and the
+// demo, and which no package that serves imports. Tests use it through internal/rig.
 //
 // layering_test.go has the same as a table, with the reason for each rule, and fails on an import that breaks it.
 package ringside
