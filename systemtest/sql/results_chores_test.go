@@ -86,6 +86,7 @@ func choresLoseNothing(t *testing.T, c *cluster) {
 func changesShowAtOnce(t *testing.T, c *cluster) {
 	owner, r := connect(t, c.endpoint()), newResultReader(t, c.First(), "app")
 	owner.exec("create schema app; insert into spare values (1, row(2)); insert into audit values ('x')")
+	owner.exec("revoke select on elsewhere.labels from app; grant select (label) on elsewhere.labels to app")
 	for _, step := range []struct{ read, before, change, after string }{
 		{"select p::text from spare", "(2)", "alter table pair add b int", "(2,)"},
 		{"select count(*) from audit", "1", "create table app.audit ()", "0"},
@@ -96,6 +97,9 @@ func changesShowAtOnce(t *testing.T, c *cluster) {
 		{"select f from assorted", "0.1", "create temp table t (); alter table assorted rename f to g; drop table t", "42703"},
 		{"select count(*) from labelled", "0", "do $$ begin drop view labelled; end $$", "42P01"},
 		{"select n from spare", "1", "truncate spare; revoke select on spare from app", "42501"},
+		{"select label from elsewhere.labels", "",
+			"alter table unlisted add m int; revoke select (label) on elsewhere.labels from app", "42501"},
+		{"select count(*) from notes", "0", "alter table unlisted drop m; revoke select on notes from app", "42501"},
 		{"select what from public.audit", "x", "drop table public.audit", "42P01"},
 	} {
 		r.hit(step.before, step.read)

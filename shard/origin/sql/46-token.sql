@@ -37,25 +37,35 @@ end $$;
 -- keeps_relations() says that no cached result depends on what this transaction has done to relations and columns. A
 -- dropped relation leaves no row; if results have read it, keeps_definitions sees its trigger or its rule go.
 create or replace function ringside.keeps_relations() returns boolean
-language plpgsql volatile set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
+language plpgsql volatile set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan
+	set jit = off as $$
 declare
-	changed oid[] := array(select c.oid from pg_class c
-		where age(c.xmin) <= 0 and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace
-			and ringside.is_own(c.xmin));
 	dropped_constraint boolean := pg_stat_get_xact_tuples_deleted('pg_constraint'::regclass) > 0;
+	class_updates bigint := pg_stat_get_xact_tuples_updated('pg_class'::regclass);
+	column_updates bigint := pg_stat_get_xact_tuples_updated('pg_attribute'::regclass);
 	locked oid[];
 	exclusive oid[];
+	changed oid[];
+	columns oid[]; -- by their relations
 begin
-	if pg_stat_get_xact_tuples_updated('pg_attribute'::regclass) > 0 then
-		changed := changed || array(select a.attrelid from pg_attribute a
-			where a.attnum > 0 and age(a.xmin) <= 0 and a.attrelid <> all (changed) and ringside.is_own(a.xmin));
-	end if;
-	if changed = '{}' and not dropped_constraint then
-		return true;
-	end if;
-	select array_agg(l.relation), array_agg(l.relation) filter (where l.mode = 'AccessExclusiveLock')
+	select coalesce(array_agg(l.relation), '{}'), array_agg(l.relation) filter (where l.mode = 'AccessExclusiveLock')
 	into locked, exclusive from pg_locks l
 	where l.pid = pg_backend_pid() and l.locktype = 'relation' and l.mode not in ('AccessShareLock', 'RowShareLock');
+	changed := array(select c.oid from pg_class c where c.oid = any (locked) and age(c.xmin) <= 0 and ringside.is_own(c.xmin));
+	if column_updates > 0 then
+		columns := array(select a.attrelid from pg_attribute a
+			where a.attrelid = any (locked) and a.attnum > 0 and age(a.xmin) <= 0 and ringside.is_own(a.xmin));
+	end if;
+	-- REVOKE takes no lock. Only a scan finds its row, which is needless if the locked ones account for every change.
+	if class_updates > 0 and cardinality(changed) < class_updates + pg_stat_get_xact_tuples_inserted('pg_class'::regclass) then
+		changed := changed || array(select c.oid from pg_class c
+			where age(c.xmin) <= 0 and c.oid <> all (locked) and ringside.is_own(c.xmin));
+	end if;
+	if cardinality(columns) < column_updates + pg_stat_get_xact_tuples_inserted('pg_attribute'::regclass) then
+		changed := changed || array(select a.attrelid from pg_attribute a where a.attrelid >= 16384 and a.attnum > 0
+			and age(a.xmin) <= 0 and a.attrelid <> all (locked) and ringside.is_own(a.xmin));
+	end if;
+	changed := changed || columns;
 	if dropped_constraint then -- GROUP BY may have relied on a primary key
 		changed := changed || exclusive;
 	end if;
@@ -65,10 +75,10 @@ begin
 			(select age(y.xmin) <= 0 from pg_type y where y.oid = c.reltype),
 			(select left(encode(t.tgargs, 'escape'), 16) from pg_trigger t
 				where t.tgrelid = c.oid and t.tgname = 'ringside_report_any_change') offset 0) f (new_columns, new_name, token)
-		where c.oid = any (changed) and c.relpersistence <> 't' and case
+		where c.oid = any (changed) and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace and case
 			when c.relkind in ('v', 'c', 'f') then true
 			-- Without a lock, as after REVOKE, the table may get its trigger before the commit. An old snapshot may hide it.
-			when (c.oid = any (locked)) is not true then true
+			when c.oid <> all (locked) then true
 			when f.token is null and ringside.has_snapshot() and (c.relhastriggers or age(c.xmin) > 0) then true
 			-- TRUNCATE ends the table's own token, which is enough while its results stay cacheable.
 			when f.token is not null then f.new_columns or f.new_name or c.relrowsecurity or c.relpersistence <> 'p'
