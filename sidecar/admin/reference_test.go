@@ -141,7 +141,8 @@ var getRoutes = map[string]struct{ fields, text string }{
 	"/balancer": {refpage.Fields[BalancerStatus](),
 		"The state of the [balancer](cli.md#balancer), with the load that all sidecars report."},
 	"/tables": {refpage.Fields[TableList](),
-		"The home shard, and each table's kind and [state](cli.md#table-list)."},
+		"The home shard, and each table's kind and [state](cli.md#table-list). " +
+			"With `wait`, it answers once no table is being changed, or after 5 s."},
 	"/statements": {refpage.Fields[Statements](),
 		"The cluster's first `n=20` [shapes of SQL statements](../guides/sql.md#find-slow-statements), up to 100, " +
 			"`by=time`, `calls` or `errors`. Sums run from each sidecar's start, and `all` includes the shapes that " +
