@@ -42,7 +42,8 @@ const sharedObjectsSQL = `select c.xmin from pg_cast c where c.oid >= 16384
 const lastingSchemasSQL = `schema as (select n.oid, n.xmin from pg_namespace n where n.nspname !~ '^pg_(toast_)?temp_')`
 
 // SetUpStampSQL changes with all that can leave a shard without a trigger or a grant that ringside keeps there. It
-// costs a fraction of StampSQL, since it leaves out columns and functions.
+// costs a fraction of StampSQL, since it leaves out columns and functions. It has the shard's epoch because the
+// trigger of a cached table is dropped only at the epoch that says so.
 const SetUpStampSQL = `select concat(count(*), '/', sum(hashtext(v.version))) from (
 	select t.xmin::text from pg_trigger t where not t.tgisinternal
 	union all select concat(c.oid, c.relname, c.relnamespace, c.relowner, c.relacl) from pg_class c
@@ -52,7 +53,9 @@ const SetUpStampSQL = `select concat(count(*), '/', sum(hashtext(v.version))) fr
 	union all select n.xmin::text from pg_namespace n
 	union all select m.xmin::text from pg_auth_members m
 	union all select concat(r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_roles r
-	union all select concat(v.epoch, exists (select from ringside.owner_changed)) from ringside.view v) v (version)`
+	union all select exists (select from ringside.owner_changed)::text
+	union all select w.epoch::text from ringside.view w
+		where exists (select from pg_trigger t where t.tgname = 'ringside_report_any_change')) v (version)`
 
 // ActivitySQL gives a text that stays the same for as long as no transaction ends on the server, apart from those that
 // the WAL reader has counted as its own (CountedReportSQL). Until then no catalog can have changed. Each transaction

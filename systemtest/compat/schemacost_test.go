@@ -63,7 +63,7 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 		plan.SQL = append(plan.SQL, "cached_tables: ["+strings.Join(names, ", ")+"]")
 	}
 	if l.keyspace {
-		plan.Keyspaces = []string{`{ name: t, pattern: "t:{id:int}", table: t0, ttl: 10m }`}
+		plan.Keyspaces = []string{fmt.Sprintf(`{ name: t, pattern: "t:{id:int}", table: t0, ttl: 10m, sharded: %t }`, l.sharded)}
 	}
 	s.Sidecar = rig.NewCluster(b, plan).Add()
 	s.MustStart()

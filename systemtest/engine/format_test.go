@@ -137,7 +137,7 @@ func (f formatter) formatBind(r *request) (text string) {
 			values = append(values, f.formatBinary(types[i], value))
 		}
 	}
-	if strings.Contains(r.statement.Query, "hold_key_stamps") && values[1] != "NULL" {
+	if strings.Contains(r.statement.Query, "hold_key_stamps(") && values[1] != "NULL" {
 		values[1] = "<random>"
 	}
 	if values != nil {
