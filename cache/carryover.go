@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 )
 
@@ -20,10 +21,7 @@ type taken struct {
 // clean both places, or have been acknowledged, or will look again before they are.
 func (c *Cache) CarryOver(ctx context.Context, items []Item) (carried int) {
 	all := c.take(ctx, items)
-	var wanted []*Item
-	for _, t := range all {
-		wanted = append(wanted, t.items...)
-	}
+	wanted := each.FlatMap(all, func(t *taken) []*Item { return t.items })
 	if len(wanted) > 0 {
 		given := c.hand(ctx, wanted)
 		for _, t := range all {

@@ -3,8 +3,9 @@ package cache
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // ErrClosed is returned by a Cache after Close.
@@ -72,9 +73,7 @@ type CleanError struct {
 func (e *CleanError) Error() string {
 	var servers []string
 	for _, r := range e.Refs {
-		if !slices.Contains(servers, r.Server) {
-			servers = append(servers, r.Server)
-		}
+		servers = each.AppendNew(servers, r.Server)
 	}
 	return fmt.Sprintf("written, but the cached copy on %s could not be cleaned: %v", strings.Join(servers, ", "), e.Err)
 }

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,10 +122,7 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...r
 
 // modeOf reads INFO server. Valkey calls the field server_mode.
 func modeOf(info string) string {
-	if mode := InfoField(info, "redis_mode"); mode != "" {
-		return mode
-	}
-	return InfoField(info, "server_mode")
+	return cmp.Or(InfoField(info, "redis_mode"), InfoField(info, "server_mode"))
 }
 
 func unfitMode(info string) string {

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -31,9 +32,7 @@ func (c *Cache) CleanMany(ctx context.Context, rows [][]Ref) error {
 			}
 			// Those after it are left: a reader could take the entry over from here afterwards.
 			failed.Refs = append(failed.Refs, next[i][place:]...)
-			if failed.Err == nil {
-				failed.Err = err
-			}
+			failed.Err = cmp.Or(failed.Err, err)
 		}
 		c.detach(refs)
 	}

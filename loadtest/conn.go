@@ -2,6 +2,7 @@ package loadtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -306,10 +307,7 @@ func (r *run) settle(q request, reply []byte, from string, now time.Duration) ou
 // firstWord is the kind of an error reply.
 func firstWord(reply []byte) string {
 	word, _, _ := strings.Cut(strings.TrimSpace(string(reply[1:min(len(reply), 60)])), " ")
-	if word == "" {
-		return "ERR"
-	}
-	return word
+	return cmp.Or(word, "ERR")
 }
 
 // queue is a first-in first-out queue of requests in a ring of slots.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"runtime"
@@ -37,9 +38,7 @@ func versionOf(info *debug.BuildInfo, released, revision string) version {
 	if info.Main.Version != "" && info.Main.Version != "(devel)" {
 		v.Version = info.Main.Version
 	}
-	if released != "" {
-		v.Version = released
-	}
+	v.Version = cmp.Or(released, v.Version)
 	changed := ""
 	for _, s := range info.Settings {
 		switch {
@@ -52,9 +51,7 @@ func versionOf(info *debug.BuildInfo, released, revision string) version {
 	if v.Revision != "" {
 		v.Revision += changed
 	}
-	if revision != "" {
-		v.Revision = revision
-	}
+	v.Revision = cmp.Or(revision, v.Revision)
 	return v
 }
 

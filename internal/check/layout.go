@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 
 	"ringside/internal/display"
@@ -114,9 +115,7 @@ func (f *Finding) sql(format string, args ...any) *Finding {
 
 // ShardCommand returns the command that shards a table, or repairs its guard. column may be empty.
 func ShardCommand(table, column string) string {
-	if column == "" {
-		column = "COLUMN"
-	}
+	column = cmp.Or(column, "COLUMN")
 	return fmt.Sprintf("%s (in format 1: %s)",
 		display.Command("table", "shard", table, "--by", column), display.Command("shard", "attach", table))
 }

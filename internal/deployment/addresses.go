@@ -1,6 +1,7 @@
 package deployment
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -54,9 +56,7 @@ func locations(dsn string) []string {
 	if err != nil {
 		return []string{config.DSN(dsn).Bare()}
 	}
-	if c.Database == "" {
-		c.Database = c.User
-	}
+	c.Database = cmp.Or(c.Database, c.User)
 	var all []string
 	for _, host := range append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}, c.Fallbacks...) {
 		all = append(all, net.JoinHostPort(host.Host, strconv.Itoa(int(host.Port)))+"/"+c.Database)
@@ -132,11 +132,7 @@ func extendRecord(ctx context.Context, conn *pgx.Conn, cfg *config.Config, t *to
 		return err
 	}
 	before := len(record)
-	for _, one := range own {
-		if !slices.Contains(record, one) {
-			record = append(record, one)
-		}
-	}
+	record = each.AppendNew(record, own...)
 	if len(record) == before {
 		return nil
 	}

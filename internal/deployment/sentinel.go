@@ -3,9 +3,9 @@ package deployment
 import (
 	"context"
 	"crypto/tls"
-	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/sentinel"
 	"ringside/sidecar/config"
 )
@@ -15,10 +15,8 @@ const sentinelTimeout = time.Second
 
 // listed returns the entry of a cache server; the zero value if cfg has none.
 func listed(cfg *config.Config, server string) config.Cache {
-	if i := slices.IndexFunc(cfg.Caches, func(c config.Cache) bool { return c.Name == server }); i >= 0 {
-		return cfg.Caches[i]
-	}
-	return config.Cache{}
+	listed, _ := each.Find(cfg.Caches, func(c config.Cache) bool { return c.Name == server })
+	return listed
 }
 
 // ListedAddr returns the addr that cfg has for a cache server, or "".

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -79,4 +80,11 @@ func ReadCatalog(ctx context.Context, conn *pgx.Conn) (*topology.Topology, error
 		return nil, err
 	}
 	return topology.Decode(encoded)
+}
+
+// ListedDatabases returns the whole databases of a configuration.
+func ListedDatabases(cfg *config.Config) []topology.Database {
+	return each.Map(cfg.Databases, func(d config.Database) topology.Database {
+		return topology.Database{Number: d.Number, Server: d.Server, Listed: true}
+	})
 }

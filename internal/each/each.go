@@ -14,6 +14,32 @@ func Map[T, R any](list []T, f func(T) R) []R {
 	return results
 }
 
+// FlatMap concatenates the results of f in a new slice, which is nil if all are empty.
+func FlatMap[T, R any](list []T, f func(T) []R) (all []R) {
+	for _, v := range list {
+		all = append(all, f(v)...)
+	}
+	return all
+}
+
+// Sum adds up the results of f, in order.
+func Sum[T any, N int | int64 | uint64 | float64](list []T, f func(T) N) (sum N) {
+	for _, v := range list {
+		sum += f(v)
+	}
+	return sum
+}
+
+// Distinct returns the first of equal elements, in order, or nil if there are none.
+func Distinct[T comparable](list []T) []T {
+	seen := map[T]bool{}
+	return Filter(list, func(v T) bool {
+		first := !seen[v]
+		seen[v] = true
+		return first
+	})
+}
+
 // Filter returns the elements that match in a new slice, or nil if there are none.
 func Filter[T any](list []T, match func(T) bool) []T {
 	var matching []T

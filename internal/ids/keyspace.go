@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -51,12 +52,8 @@ func (s *Source) sequencesOf(ctx context.Context, table string) (map[string]uint
 
 // numberedField returns the one field of a keyspace whose column has a sequence.
 func numberedField(ks *keyspace.Keyspace, sequences map[string]uint32) (string, error) {
-	var numbered []string
-	for _, f := range ks.Fields {
-		if sequences[f.Name] != 0 {
-			numbered = append(numbered, f.Name)
-		}
-	}
+	fields := each.Filter(ks.Fields, func(f keyspace.Field) bool { return sequences[f.Name] != 0 })
+	numbered := each.Map(fields, func(f keyspace.Field) string { return f.Name })
 	switch len(numbered) {
 	case 1:
 		return numbered[0], nil

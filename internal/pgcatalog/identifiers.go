@@ -11,11 +11,14 @@ type Identifiers struct {
 	Rows map[string]string `json:"rows"`
 }
 
-// UserType is a type that is not built in, as origin.UserType describes it.
+// UserType is a type that is not built in, so that each shard has its own OID for it.
 type UserType struct {
-	OID   uint32 `json:"oid"`
-	Name  string `json:"name"`
-	Kind  string `json:"kind"`
+	OID uint32 `json:"oid"`
+	// Name is the same on every shard: qualified, and with brackets for an array.
+	Name string `json:"name"`
+	// Kind is pg_type.typtype, or a for an array.
+	Kind string `json:"kind"`
+	// Inner is the base of a domain, the subtype of a range, or the range of a multirange.
 	Inner uint32 `json:"inner"`
 }
 

@@ -1,6 +1,7 @@
 package pgpool
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -112,9 +113,7 @@ func (a *admission) grant(c Class, waited time.Duration) bool {
 func (a *admission) opened(took time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.growth.openTime == 0 {
-		a.growth.openTime = took
-	}
+	a.growth.openTime = cmp.Or(a.growth.openTime, took)
 	a.growth.openTime += (took - a.growth.openTime) / openWindow
 }
 

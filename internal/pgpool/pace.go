@@ -1,6 +1,9 @@
 package pgpool
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// paceWindow is roughly how many admissions the average of the pace covers.
@@ -22,9 +25,7 @@ func (p *pace) started(now time.Time) { p.since = now }
 // admitted records that a caller has been admitted after waiting.
 func (p *pace) admitted(now time.Time, waited, maxWait time.Duration) {
 	took := min(now.Sub(p.since), maxWait)
-	if p.interval == 0 {
-		p.interval = took
-	}
+	p.interval = cmp.Or(p.interval, took)
 	p.interval += (took - p.interval) / paceWindow
 	p.since = now
 	p.overload.Served(now, waited, maxWait)

@@ -41,11 +41,8 @@ func LayoutOf(t *topology.Topology) Layout {
 // Database describes the home shard.
 type Database struct {
 	Catalog pgcatalog.Snapshot
-	Views   map[string]string // as ViewsSQL gives them
+	Views   map[string]string // as pgcatalog.ViewsSQL gives them
 }
-
-// ViewsSQL gives Database.Views.
-const ViewsSQL = pgcatalog.ViewsSQL
 
 // Workload is recorded statements that are ready to be routed under any number of layouts. It is for one goroutine.
 type Workload struct {

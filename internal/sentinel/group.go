@@ -73,10 +73,7 @@ func (g Group) Masters(ctx context.Context, addr string) ([]string, error) {
 	if err := c.Process(ctx, masters); err != nil {
 		return nil, c.describe(err)
 	}
-	var names []string
-	for _, master := range masters.Val() {
-		names = append(names, master["name"])
-	}
+	names := each.Map(masters.Val(), func(master map[string]string) string { return master["name"] })
 	slices.Sort(names)
 	return names, nil
 }
@@ -89,10 +86,7 @@ func (g Group) Peers(ctx context.Context, addr string) ([]string, error) {
 	if err != nil {
 		return nil, c.describe(err)
 	}
-	var addrs []string
-	for _, peer := range peers {
-		addrs = append(addrs, net.JoinHostPort(peer["ip"], peer["port"]))
-	}
+	addrs := each.Map(peers, func(peer map[string]string) string { return net.JoinHostPort(peer["ip"], peer["port"]) })
 	slices.Sort(addrs)
 	return addrs, nil
 }

@@ -3,6 +3,7 @@ package unique
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/sidecar/topology"
 )
 
@@ -34,10 +35,9 @@ func (c *Cluster) Indexes(caller Caller, t *topology.Topology) ([]Index, error) 
 // it takes only those that the caller's transaction has made, so that the trigger is committed with the index.
 func (s *Scope) Adopt(caller Caller, shards []string, recent bool) ([]Index, error) {
 	c := s.cluster
-	calls := make([]Call, len(shards))
-	for i, shard := range shards {
-		calls[i] = c.plainCall(shard, Inside, request{Op: "list", Recent: recent, Install: true, Except: s.except})
-	}
+	calls := each.Map(shards, func(shard string) Call {
+		return c.plainCall(shard, Inside, request{Op: "list", Recent: recent, Install: true, Except: s.except})
+	})
 	answers, err := c.askUnblocked(caller, calls)
 	if err != nil {
 		return nil, err
@@ -93,10 +93,9 @@ func (s *Scope) compareBlocks(
 	if next = scanned[0].Next; len(scanned[0].Batches) == 0 {
 		return nil, next, nil
 	}
-	calls := make([]Call, len(others))
-	for i, other := range others {
-		calls[i] = s.call(other, Either, request{Op: "probe", Only: index.Index, Batches: scanned[0].Batches})
-	}
+	calls := each.Map(others, func(other string) Call {
+		return s.call(other, Either, request{Op: "probe", Only: index.Index, Batches: scanned[0].Batches})
+	})
 	answers, err := s.cluster.askUnblocked(caller, calls)
 	for i, a := range answers {
 		if a.Violation != nil {

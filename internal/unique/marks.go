@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"ringside/internal/each"
 )
 
 const (
@@ -42,10 +44,7 @@ func (m *marks) raise(c *Check, batches []batch) error {
 	if len(gifts) == 0 {
 		return nil
 	}
-	calls := make([]Call, len(gifts))
-	for i, g := range gifts {
-		calls[i] = g.Call
-	}
+	calls := each.Map(gifts, func(g gift) Call { return g.Call })
 	answers, err := c.Scope.cluster.askUnblocked(c.Caller, calls)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/local/localcluster"
 	"ringside/internal/wait"
 	"ringside/loadtest/gauge"
@@ -210,9 +212,7 @@ func (w *wire) read(ctx context.Context) {
 		if err == nil && len(in) == cap(in) {
 			err = errors.New("a reply is too long")
 		}
-		if l.err == nil {
-			l.err = err
-		}
+		l.err = cmp.Or(l.err, err)
 		l.mu.Unlock()
 		if err != nil {
 			return
@@ -314,11 +314,7 @@ func (c *crew) due(from, to time.Duration) events {
 func (c *crew) events(want func(event) bool) (list events) {
 	for _, l := range c.lines {
 		l.mu.Lock()
-		for _, e := range l.events {
-			if want(e) {
-				list = append(list, e)
-			}
-		}
+		list = append(list, each.Filter(l.events, want)...)
 		l.mu.Unlock()
 	}
 	return list
@@ -328,23 +324,12 @@ func (c *crew) events(want func(event) bool) (list events) {
 type events []event
 
 func (list events) count(how outcome) int {
-	n := 0
-	for _, e := range list {
-		if e.outcome == how {
-			n++
-		}
-	}
-	return n
+	return each.Count(list, func(e event) bool { return e.outcome == how })
 }
 
 // due are those that were due between two moments.
-func (list events) due(from, to time.Duration) (some events) {
-	for _, e := range list {
-		if e.due >= from && e.due < to {
-			some = append(some, e)
-		}
-	}
-	return some
+func (list events) due(from, to time.Duration) events {
+	return each.Filter(list, func(e event) bool { return e.due >= from && e.due < to })
 }
 
 // shedShare is the part of them that was shed.
@@ -354,12 +339,8 @@ func (list events) shedShare() float64 {
 
 // percentile is how long requests of one outcome took, in ms: that share of them no longer. 0: there were none.
 func (list events) percentile(share float64, how outcome) float64 {
-	var took []time.Duration
-	for _, e := range list {
-		if e.outcome == how {
-			took = append(took, e.took())
-		}
-	}
+	matching := each.Filter(list, func(e event) bool { return e.outcome == how })
+	took := each.Map(matching, event.took)
 	if len(took) == 0 {
 		return 0
 	}
@@ -368,13 +349,8 @@ func (list events) percentile(share float64, how outcome) float64 {
 }
 
 // of are those of one shard.
-func (list events) of(shard int) (some events) {
-	for _, e := range list {
-		if int(e.shard) == shard {
-			some = append(some, e)
-		}
-	}
-	return some
+func (list events) of(shard int) events {
+	return each.Filter(list, func(e event) bool { return int(e.shard) == shard })
 }
 
 // reads are those that are no writes.

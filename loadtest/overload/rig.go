@@ -77,11 +77,8 @@ func (r *rig) readRows(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // nothing is left to lose
-		rows, err := conn.Query(ctx, "select id from public.users order by id")
-		if err != nil {
-			return err
-		}
+		defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()         // nothing is left to lose
+		rows, _ := conn.Query(ctx, "select id from public.users order by id") // rows has the error
 		if r.rows[i], err = pgx.CollectRows(rows, pgx.RowTo[int]); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -162,9 +163,7 @@ func (r *rig) sqlRound(ctx context.Context, capacity, times float64) (res sqlRes
 	for _, pool := range pools {
 		all = append(all, pool.events...)
 		bySidecar = append(bySidecar, pool.events.ended(sqlQueryWait, length).count(served))
-		if res.said == "" {
-			res.said = pool.said
-		}
+		res.said = cmp.Or(res.said, pool.said)
 	}
 	total := float64(all.ended(sqlQueryWait, length).count(served))
 	misses := rows.due(0, rows.now()).of(0).reads()

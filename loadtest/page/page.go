@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/loadtest"
 )
 
@@ -96,9 +97,5 @@ type kind struct {
 }
 
 func kinds(errors map[string]uint64) []kind {
-	var list []kind
-	for _, name := range slices.Sorted(maps.Keys(errors)) {
-		list = append(list, kind{name, errors[name]})
-	}
-	return list
+	return each.Map(slices.Sorted(maps.Keys(errors)), func(name string) kind { return kind{name, errors[name]} })
 }

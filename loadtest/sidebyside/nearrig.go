@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/local/localcluster"
 	"ringside/loadtest/gauge"
 	"ringside/loadtest/internal/bench"
@@ -66,10 +67,7 @@ func (r *testbed) startNearCluster(ctx context.Context, program string, lease ti
 	if c.Cluster, err = r.StartCluster(ctx, o); err != nil {
 		return nil, err
 	}
-	var addrs []string
-	for _, server := range c.Caches {
-		addrs = append(addrs, server.Addr())
-	}
+	addrs := each.Map(c.Caches, (*localcluster.Cache).Addr)
 	c.sidecar = c.Sidecars[0]
 	c.caches, err = r.Dial(ctx, len(addrs), addrs...)
 	return c, err

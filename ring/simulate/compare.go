@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -96,11 +97,7 @@ func least(c Change) float64 {
 	for _, n := range c.Before {
 		had[n.Name] = float64(n.Weight) / before
 	}
-	var sum float64
-	for _, n := range c.After {
-		sum += max(0, float64(n.Weight)/after-had[n.Name])
-	}
-	return sum
+	return each.Sum(c.After, func(n ring.Node) float64 { return max(0, float64(n.Weight)/after-had[n.Name]) })
 }
 
 // differing are the servers that a change is about.
@@ -123,11 +120,7 @@ func differing(c Change) map[string]bool {
 }
 
 func totalWeight(nodes []ring.Node) float64 {
-	var sum float64
-	for _, n := range nodes {
-		sum += float64(n.Weight)
-	}
-	return sum
+	return each.Sum(nodes, func(n ring.Node) float64 { return float64(n.Weight) })
 }
 
 // Keys makes n keys that look like an application's.

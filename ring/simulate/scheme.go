@@ -96,10 +96,7 @@ func buckets(fleets [][]ring.Node, keys [][]byte) ([]string, error) {
 
 // replan gives every server its share of the table: the surplus of some, and what nobody owns any more, goes to those that lack.
 func replan(table []string, nodes []ring.Node) error {
-	var total uint64
-	for _, n := range nodes {
-		total += uint64(n.Weight)
-	}
+	total := each.Sum(nodes, func(n ring.Node) uint64 { return uint64(n.Weight) })
 	if total == 0 {
 		return errNoWeight
 	}

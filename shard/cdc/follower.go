@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -81,9 +82,7 @@ func newFollower(s Shard, cfg Config, deps Deps, counts *counters, log *slog.Log
 		asker: &asker{shard: s.Name, slot: s.slot()}, won: wait.NewTrigger(), stage: claiming,
 		wellAt: time.Now(),
 	}
-	for _, ks := range cfg.Keyspaces {
-		f.known = append(f.known, describe(ks))
-	}
+	f.known = each.Map(cfg.Keyspaces, describe)
 	slices.Sort(f.known)
 	return f
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -92,10 +93,7 @@ func (p *publisher) publish(ctx context.Context, followed bool, marks []string, 
 		then(o)
 		return nil
 	case code(o.failed) == codePrivilege:
-		var all []string
-		for _, s := range v.steps(p.keyspaces) {
-			all = append(all, s.sql)
-		}
+		all := each.Map(v.steps(p.keyspaces), func(s step) string { return s.sql })
 		return &settingError{
 			what:   fmt.Sprintf("the role of the dsn may not create the publication: %v", errors.Unwrap(o.failed)),
 			advice: "let the owner of the tables run: " + strings.Join(all, "; "),

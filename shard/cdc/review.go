@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -41,10 +42,8 @@ func ReviewPublication(
 		r := v.relations[ks.Table]
 		delete(dropped, r.oid)
 		cured := r
-		cured.keyless, cured.full, cured.named = false, false, nil
-		for _, f := range ks.Fields {
-			cured.named = append(cured.named, f.Name)
-		}
+		cured.keyless, cured.full = false, false
+		cured.named = each.Map(ks.Fields, func(f keyspace.Field) string { return f.Name })
 		unfit := r.unfit(ks)
 		review.Tables[ks.Name] = FollowedTable{
 			Unfit: unfit, Identity: unfit != "" && cured.unfit(ks) == "", Published: v.publication.lacks(ks, r) == "",

@@ -12,8 +12,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/each"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
+	"ringside/shard/keyspace"
 )
 
 const (
@@ -271,10 +273,7 @@ func (s *session) deliver(ctx context.Context) error {
 
 // invalidate hands out one batch, as often as it takes.
 func (s *session) invalidate(ctx context.Context, b batch) error {
-	var names []string
-	for _, ks := range b.flush {
-		names = append(names, ks.Name)
-	}
+	names := each.Map(b.flush, func(ks *keyspace.Keyspace) string { return ks.Name })
 	if err := s.flush(ctx, names, "the table was truncated, or a changed row cannot be named"); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 )
 
@@ -110,11 +111,7 @@ func (s *stream) row(ctx context.Context, command string, columns int) ([]string
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < columns {
 		return nil, fmt.Errorf("%s did not answer with a row of %d columns", command, columns)
 	}
-	var row []string
-	for _, v := range results[0].Rows[0] {
-		row = append(row, string(v))
-	}
-	return row, nil
+	return each.Map(results[0].Rows[0], func(v []byte) string { return string(v) }), nil
 }
 
 func parseLSN(text string) (LSN, error) {

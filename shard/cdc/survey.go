@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -52,9 +53,7 @@ func (s *site) survey(ctx context.Context, keyspaces []*keyspace.Keyspace) (surv
 	defer done()
 	tables := []string{}
 	for _, ks := range keyspaces {
-		if !slices.Contains(tables, ks.Table) {
-			tables = append(tables, ks.Table)
-		}
+		tables = each.AppendNew(tables, ks.Table)
 	}
 	v := survey{version: s.version, relations: map[string]relation{}, fingerprints: fingerprints{}}
 	definitions := map[string]string{}

@@ -1,6 +1,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,9 +43,7 @@ func Compile(s Spec) (*Keyspace, error) {
 		Name: s.Name, Pattern: s.Pattern, Table: s.Table, Value: s.Value, ShardBy: s.ShardBy,
 		TTL: s.TTL, NegativeTTL: s.NegativeTTL, Home: s.Home, SQLCached: s.SQLCached,
 	}
-	if k.Value == "" {
-		k.Value = WholeRow
-	}
+	k.Value = cmp.Or(k.Value, WholeRow)
 	var faults []error
 	fault := func(field, format string, args ...any) {
 		faults = append(faults, &SpecError{field, fmt.Sprintf(format, args...)})

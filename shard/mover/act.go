@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 	"ringside/internal/wait"
 	"ringside/shard"
@@ -143,11 +144,7 @@ func (p *part) enlist(ctx context.Context) error {
 }
 
 func numbersOf(vnodes []uint16) []int32 {
-	out := make([]int32, len(vnodes))
-	for i, v := range vnodes {
-		out[i] = int32(v)
-	}
-	return out
+	return each.Map(vnodes, func(v uint16) int32 { return int32(v) })
 }
 
 // restore makes the vnodes the source's own again.

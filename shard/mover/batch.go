@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/shard"
 )
 
@@ -107,10 +108,7 @@ func (b *batch) write(ctx context.Context, conn *pgconn.PgConn) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	texts := make([]string, len(b.statements))
-	for i, s := range b.statements {
-		texts[i] = s.sql
-	}
+	texts := each.Map(b.statements, func(s *statement) string { return s.sql })
 	out := conn.Frontend()
 	out.Send(&pgproto3.Query{String: strings.Join(texts, ";\n")})
 	for _, s := range b.statements {
@@ -133,10 +131,7 @@ func (b *batch) read(ctx context.Context, conn *pgconn.PgConn) (refusal, err err
 		}
 		switch m := message.(type) {
 		case *pgproto3.DataRow:
-			row := make([]string, len(m.Values))
-			for i, value := range m.Values {
-				row[i] = string(value)
-			}
+			row := each.Map(m.Values, func(value []byte) string { return string(value) })
 			b.statements[at].rows = append(b.statements[at].rows, row)
 		case *pgproto3.CopyData:
 			if bytes += len(m.Data); bytes <= maxBatchBytes {

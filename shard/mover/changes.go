@@ -3,6 +3,8 @@ package mover
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -71,10 +73,7 @@ func scanChanges(rows pgx.Rows, from *side, tables []table) (n noted, err error)
 
 // keyList writes keys as one JSON array.
 func keyList(keys map[string]struct{}) string {
-	list := make([]string, 0, len(keys))
-	for k := range keys {
-		list = append(list, k)
-	}
+	list := slices.Collect(maps.Keys(keys))
 	return "[" + strings.Join(list, ",") + "]"
 }
 

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -59,9 +60,7 @@ func (c Config) WithDefaults() Config {
 	duration(&c.Patience, 30*time.Second)
 	duration(&c.Preflight, 20*time.Second)
 	duration(&c.QueueLimit, 100*time.Millisecond)
-	if c.LagLimit == 0 {
-		c.LagLimit = 64 << 20
-	}
+	c.LagLimit = cmp.Or(c.LagLimit, 64<<20)
 	return c
 }
 
@@ -104,12 +103,7 @@ func (r Ring) has(p catalog.NewPart) bool {
 		at, apart := r.Overrides[p.Key]
 		return apart != p.Clear && (p.Clear || at == p.To)
 	}
-	for _, v := range p.Vnodes {
-		if r.owner(v) != p.To {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.Vnodes, func(v uint16) bool { return r.owner(v) != p.To })
 }
 
 // Deps is what a Mover works with. The functions are called by many goroutines.

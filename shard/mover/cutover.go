@@ -1,12 +1,14 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/movepause"
 	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
@@ -85,10 +87,10 @@ func (c *cutOver) begin(ctx context.Context) error {
 		err = c.awaitTransactions(ctx)
 	}
 	if why, ok := errors.AsType[*putOff](err); ok {
-		return cmpErr(c.later(ctx, why), shard.ErrMoveState)
+		return cmp.Or(c.later(ctx, why), shard.ErrMoveState)
 	}
 	if err != nil || !c.comparer.compared {
-		return cmpErr(err, shard.ErrMoveState)
+		return cmp.Or(err, shard.ErrMoveState)
 	}
 	return c.freeze(ctx)
 }
@@ -262,10 +264,8 @@ func (c *cutOver) awaitClosed(ctx context.Context) error {
 // firstBehind returns a standby that lacks a position, of those that are connected now or were before the cut-over. A
 // slot that has kept up without a connection is advanced by a tool, too seldom for writers to wait for it. Pure.
 func firstBehind(before, now []standby.Standby, position int64) (standby.Standby, bool) {
-	for _, s := range now {
-		if s.Connected && s.Flushed < position {
-			return s, true
-		}
+	if s, ok := each.Find(now, func(s standby.Standby) bool { return s.Connected && s.Flushed < position }); ok {
+		return s, true
 	}
 	for _, s := range before {
 		if s.Connected && !slices.ContainsFunc(now, func(n standby.Standby) bool { return n.ID == s.ID && n.Connected }) {
@@ -340,7 +340,7 @@ func (c *cutOver) thaw(ctx context.Context) error {
 		c.count(func(g *gauge) { g.blocked = time.Since(c.block.since) })
 	}
 	c.block.since, c.block.committing = time.Time{}, false
-	why := cmpErr(c.undone, c.tooSlow())
+	why := cmp.Or(c.undone, c.tooSlow())
 	c.undone = nil
 	return c.later(ctx, why)
 }

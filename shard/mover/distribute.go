@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/ring"
 	"ringside/shard"
@@ -179,10 +180,7 @@ func (w *TableWork) Copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	share := 0
-	for _, p := range all {
-		share += len(p.rows.vnodes)
-	}
+	share := each.Sum(all, func(p portion) int { return len(p.rows.vnodes) })
 	due, err := w.outstanding(ctx, all)
 	if err != nil {
 		return err

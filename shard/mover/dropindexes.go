@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/shard/origin"
 )
 
@@ -70,15 +70,11 @@ func (m *Mover) dropIndexes(ctx context.Context, needed indexesNeeded) error {
 		return nil
 	}
 	errs := make([]error, len(r.Shards))
-	var shards sync.WaitGroup
-	for i, name := range r.Shards {
-		shards.Go(func() {
-			s := &indexDropper{deps: m.deps, shard: name, needed: needed}
-			defer s.close(ctx)
-			errs[i] = onShardError(name, s.run(ctx))
-		})
-	}
-	shards.Wait()
+	each.Parallel(r.Shards, func(i int, name string) {
+		s := &indexDropper{deps: m.deps, shard: name, needed: needed}
+		defer s.close(ctx)
+		errs[i] = onShardError(name, s.run(ctx))
+	})
 	return errors.Join(errs...)
 }
 

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -154,7 +155,7 @@ func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
 	}
 	if step == shard.MoveClean && !p.deps.Ring().has(p.spec.NewPart) { // the catalog has lost the new map
 		p.publication.repeat()
-		return cmpErr(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
+		return cmp.Or(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
 	}
 	if sessions := p.sessions(); p.pending.step != step || p.pending.sessions != sessions {
 		p.pending = stepProof{proof: newProof(p.standbys), step: step, sessions: sessions}
@@ -172,7 +173,7 @@ func (p *part) requireDurable(ctx context.Context, step shard.MoveStep) error {
 	if why != "" {
 		p.pending.why = why
 		p.holdUp(why)
-		return cmpErr(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
+		return cmp.Or(wait.Sleep(ctx, standbyPoll), shard.ErrMoveState)
 	}
 	if p.pending.why != "" {
 		p.holdUp("")

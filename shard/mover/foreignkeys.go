@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
@@ -81,9 +82,7 @@ func addLinks(tables []table) {
 // newLinkEnd returns the end of a key that is declared on part, which is t or one of its partitions.
 func newLinkEnd(t *table, part *pgcatalog.Table, columns []string) linkEnd {
 	e := linkEnd{Table: t.Name, Columns: part.QuotedColumns(columns)}
-	for _, p := range part.Tree() {
-		e.Partitions = append(e.Partitions, int64(p.OID))
-	}
+	e.Partitions = each.Map(part.Tree(), func(p *pgcatalog.Table) int64 { return int64(p.OID) })
 	return e
 }
 
@@ -149,10 +148,7 @@ func (s pairSearch) sql() string {
 		return fmt.Sprintf(`(select * from %s where tableoid = any ('{%s}'::oid[]) and %s)`, t.Name, oids, where)
 	}
 	name := func(t *table, alias string) string {
-		columns := make([]string, len(t.Key))
-		for i, c := range t.Key {
-			columns[i] = alias + "." + c.Name
-		}
+		columns := each.Map(t.Key, func(c column) string { return alias + "." + c.Name })
 		return fmt.Sprintf(`%s || row(%s)::text, %s.%s::text collate "C"`,
 			quoteText(t.Name+" ("+t.key()+")="), strings.Join(columns, ", "), alias, t.ShardBy)
 	}
@@ -178,10 +174,9 @@ func (s pairSearch) run(ctx context.Context, conn *pgx.Conn, first string) error
 
 // pairsOf returns a *pairsError if the search of a link has found rows.
 func pairsOf[T string | []byte](link string, rows [][]T) error {
-	var pairs []pair
-	for _, row := range rows {
-		pairs = append(pairs, pair{string(row[0]), string(row[1]), string(row[2]), string(row[3])})
-	}
+	pairs := each.Map(rows, func(row []T) pair {
+		return pair{string(row[0]), string(row[1]), string(row[2]), string(row[3])}
+	})
 	if len(pairs) == 0 {
 		return nil
 	}

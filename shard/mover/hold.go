@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func (c *cutOver) hold(ctx context.Context) error {
 				return err
 			}
 			facts, err := s.viewFacts(ctx, tx)
-			return cmpErr(err, &putOff{facts.obstacle(s.shard, r.Epoch, s.source, !c.deps.Unfollowed)})
+			return cmp.Or[error](err, &putOff{facts.obstacle(s.shard, r.Epoch, s.source, !c.deps.Unfollowed)})
 		})
 		if why, ok := errors.AsType[*putOff](err); ok {
 			c.holdUp(why.Error())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 )
@@ -92,12 +93,8 @@ func (x *indexer) missing(ctx context.Context, shards ...shardTables) (all []mis
 }
 
 func (s shardTables) indexStates(ctx context.Context) ([]indexState, error) {
-	var oids []int64
-	for i := range s.tables {
-		if !s.tables[i].Stored {
-			oids = append(oids, s.tables[i].OID)
-		}
-	}
+	computed := each.Filter(s.tables, func(t table) bool { return !t.Stored })
+	oids := each.Map(computed, func(t table) int64 { return t.OID })
 	if len(oids) == 0 {
 		return nil, nil
 	}

@@ -24,7 +24,7 @@ type Mover struct {
 	deps     Deps
 	met      *metrics
 	log      *slog.Logger
-	wakeup   chan struct{}
+	wakeup   wait.Trigger
 	toll     toll
 	rejected rejections
 	failure  atomic.Pointer[string]          // why this sidecar last failed to attend to the moves; nil: it did not
@@ -50,16 +50,11 @@ func New(cfg Config, deps Deps) (*Mover, error) {
 	if cfg.Holder == "" {
 		return nil, errors.New("mover: Holder is empty")
 	}
-	return &Mover{cfg: cfg.WithDefaults(), deps: deps, met: newMetrics(deps.Registerer), log: deps.Log.With("component", "mover"), wakeup: make(chan struct{}, 1)}, nil
+	return &Mover{cfg: cfg.WithDefaults(), deps: deps, met: newMetrics(deps.Registerer), log: deps.Log.With("component", "mover"), wakeup: wait.NewTrigger()}, nil
 }
 
 // Wake makes it look now whether there is something to do. Never blocks.
-func (m *Mover) Wake() {
-	select {
-	case m.wakeup <- struct{}{}:
-	default:
-	}
-}
+func (m *Mover) Wake() { m.wakeup.Wake() }
 
 // Run drives moves whenever this sidecar is the one to do so, until ctx ends. It returns nil then, after all that it began has been left in order.
 func (m *Mover) Run(ctx context.Context) error {

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ringside/internal/each"
 )
 
 const (
@@ -159,12 +161,8 @@ func (p page) only(vnodes []uint16) page {
 
 // together are those of some pages that are of one table, as conditions that are met by all rows of some of them. Pure.
 func together(pages []page, at int) (conditions []string) {
-	var all []string
-	for _, p := range pages {
-		if p.at == at {
-			all = append(all, "("+p.where+")")
-		}
-	}
+	ofTable := each.Filter(pages, func(p page) bool { return p.at == at })
+	all := each.Map(ofTable, func(p page) string { return "(" + p.where + ")" })
 	for some := range slices.Chunk(all, pagesTogether) {
 		conditions = append(conditions, "("+strings.Join(some, " or ")+")")
 	}

@@ -8,12 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -77,13 +77,9 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 		return leaving[name] == nil && coming[name] == nil
 	})
 	said, errs := make([]shardFacts, len(involved)), make([]error, len(involved))
-	var asking sync.WaitGroup // all at once, since a shard with many tables takes seconds
-	for i, name := range involved {
-		asking.Go(func() {
-			said[i], errs[i] = m.facts(ctx, name, m.deps.withKeyspaces(sharded), leaving[name], coming[name], want.Key)
-		})
-	}
-	asking.Wait()
+	each.Parallel(involved, func(i int, name string) { // all at once, since a shard with many tables takes seconds
+		said[i], errs[i] = m.facts(ctx, name, m.deps.withKeyspaces(sharded), leaving[name], coming[name], want.Key)
+	})
 	for i, name := range involved {
 		f, err := said[i], errs[i]
 		if err != nil {
@@ -157,7 +153,7 @@ func (m *Mover) Plan(ctx context.Context, want Request) (Plan, error) {
 	}
 	slices.Sort(p.Notes)
 	p.Notes = slices.Compact(p.Notes)
-	p.Refused = distinct(p.Refused)
+	p.Refused = each.Distinct(p.Refused)
 	p.Took = duration(rows, len(p.Parts), want.Rate)
 	return p, nil
 }

@@ -48,10 +48,7 @@ func (p *progress) report() (catalog.PartState, catalog.Progress) {
 		}
 		g.rated, g.ratedCopied = now, g.copied
 	}
-	state := catalog.PartRunning
-	if g.finished != "" {
-		state = g.finished
-	}
+	state := cmp.Or(g.finished, catalog.PartRunning)
 	return state, catalog.Progress{
 		Step: g.step.String(), Why: cmp.Or(g.why, g.setback), Copied: g.copied, Sent: g.sent, Changes: g.changes, Deleted: g.deleted, Rate: g.rate, Attempts: g.attempts, Blocked: g.blocked,
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/shard"
 )
 
@@ -57,18 +58,8 @@ limit 1`
 type stamps map[string]string
 
 func (s *side) stamps(ctx context.Context) (stamps, error) {
-	rows, _ := s.conn.Query(ctx, stampsSQL) // scanStamps has the error
-	return scanStamps(rows)
-}
-
-func scanStamps(rows pgx.Rows) (stamps, error) {
-	out := stamps{}
-	var name, stamp string
-	_, err := pgx.ForEachRow(rows, []any{&name, &stamp}, func() error {
-		out[name] = stamp
-		return nil
-	})
-	return out, err
+	rows, _ := s.conn.Query(ctx, stampsSQL) // Pairs has the error
+	return fetch.Pairs[string, string](rows)
 }
 
 // changed returns a table that was altered, added or removed; empty: none was. Pure.
@@ -116,7 +107,7 @@ func (c *comparer) checkStamps(ctx context.Context, last *noted) error {
 			return err
 		})
 		b.Queue(stampsSQL).Query(func(rows pgx.Rows) (err error) {
-			x.stamps, err = scanStamps(rows)
+			x.stamps, err = fetch.Pairs[string, string](rows)
 			return err
 		})
 		b.Queue(resolveSQL, placedTables(placements)).Query(func(rows pgx.Rows) (err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
@@ -164,11 +165,7 @@ func (s shardSession) lockReferencesOrTell(ctx context.Context) error {
 }
 
 func quotedNames(tables []reference) []string {
-	names := make([]string, len(tables))
-	for i := range tables {
-		names[i] = tables[i].Name
-	}
-	return names
+	return each.Map(tables, func(t reference) string { return t.Name })
 }
 
 // beginChanging begins a transaction on a shard with copies, in which it is the only writer of the tables.

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,7 +256,7 @@ func (j *job) awaitCopies(ctx context.Context) error {
 	err := j.requireCopies(ctx)
 	if why, later := errors.AsType[*putOff](err); later {
 		j.holdUp(why.Error())
-		return cmpErr(wait.Sleep(ctx, afterError), shard.ErrMoveState)
+		return cmp.Or(wait.Sleep(ctx, afterError), shard.ErrMoveState)
 	}
 	return err
 }

@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/check"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 )
 
@@ -145,7 +146,7 @@ func (m *Mover) verifyCopies(ctx context.Context, r Ring) (faults []string) {
 			faults = append(faults, fmt.Sprintf("not all reference tables could be compared: %v", err))
 		}
 	}
-	return distinct(faults)
+	return each.Distinct(faults)
 }
 
 func unattachedReference(shard, table string) string {

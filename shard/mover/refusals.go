@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 )
 
 // refusals says what on one shard speaks against the move, without naming the shard. Pure.
@@ -47,7 +48,7 @@ func unmovable(tables []table, required []requirement, found []check.Finding) (o
 			out = append(out, why)
 		}
 	}
-	return distinct(append(out, check.Texts(found, check.Finding.Blocks)...))
+	return each.Distinct(append(out, check.Texts(found, check.Finding.Blocks)...))
 }
 
 // is reports whether it is the table that a keyspace names, as far as the name tells.
@@ -65,10 +66,8 @@ func (t *table) attaching(keyspaces []string) string {
 	if i := slices.IndexFunc(keyspaces, t.is); i >= 0 {
 		name = keyspaces[i]
 	}
-	return shardCommand(name, t.ShardColumn)
+	return check.ShardCommand(name, t.ShardColumn)
 }
-
-func shardCommand(table, column string) string { return check.ShardCommand(table, column) }
 
 // shardReasons gathers what shards say, so that a reason that several of them give is told once.
 type shardReasons struct {
@@ -88,20 +87,6 @@ func (r *shardReasons) add(shard string, reasons []string) {
 	}
 }
 
-func (r *shardReasons) list() (out []string) {
-	for _, why := range r.order {
-		out = append(out, strings.Join(r.shards[why], ", ")+": "+why)
-	}
-	return out
-}
-
-// distinct returns the first of each text, in order.
-func distinct(texts []string) (out []string) {
-	seen := map[string]bool{}
-	for _, text := range texts {
-		if !seen[text] {
-			seen[text], out = true, append(out, text)
-		}
-	}
-	return out
+func (r *shardReasons) list() []string {
+	return each.Map(r.order, func(why string) string { return strings.Join(r.shards[why], ", ") + ": " + why })
 }

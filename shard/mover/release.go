@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -55,7 +56,7 @@ func (p *publication) letGo(ctx context.Context, lost bool) error {
 	// A failover of the catalog can bring the former map back, until the source's view has a copy of the new one.
 	if !current.has(p.spec.NewPart) {
 		p.published, p.release = false, release{}
-		return cmpErr(wait.Sleep(ctx, glance), shard.ErrMoveState)
+		return cmp.Or(wait.Sleep(ctx, glance), shard.ErrMoveState)
 	}
 	if !r.from && !lost {
 		if err := p.drop(ctx, p.from); err != nil {

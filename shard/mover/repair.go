@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/shard"
 	"ringside/shard/catalog"
 	"ringside/shard/internal/ownership"
@@ -105,9 +106,7 @@ func (r *repair) run(ctx context.Context, flush func(context.Context) error) err
 func (r *repair) chooseVnodeOwners(ctx context.Context, claims []ownership.Claim) error {
 	claims = slices.DeleteFunc(slices.Clone(claims), func(c ownership.Claim) bool { return c.Key != "" })
 	rows := scope{without: slices.Collect(maps.Keys(r.cluster.Overrides))}
-	for _, c := range claims {
-		rows.vnodes = append(rows.vnodes, c.Vnode)
-	}
+	rows.vnodes = each.Map(claims, func(c ownership.Claim) uint16 { return c.Vnode })
 	holding, err := r.holders(ctx, rows)
 	if err != nil {
 		return err

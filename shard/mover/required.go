@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/shard"
 )
 
@@ -62,11 +63,7 @@ func resolve(ctx context.Context, conn *pgx.Conn, placements []Placement) ([]req
 }
 
 func placedTables(placements []Placement) []string {
-	names := make([]string, len(placements))
-	for i, p := range placements {
-		names[i] = p.Table
-	}
-	return names
+	return each.Map(placements, func(p Placement) string { return p.Table })
 }
 
 func scanRequirements(rows pgx.Rows, placements []Placement) ([]requirement, error) {
@@ -110,17 +107,17 @@ func (r requirement) unmet(tables []table) string {
 	switch t := r.among(tables); {
 	case r.Home:
 		return fmt.Sprintf("table %s is a home table, but it is attached, so its rows would be moved out of reach: "+
-			"run %s, or %s", r.Table, check.DetachCommand(r.Table), shardCommand(r.Table, ""))
+			"run %s, or %s", r.Table, check.DetachCommand(r.Table), check.ShardCommand(r.Table, ""))
 	case r.oid == 0:
 		return fmt.Sprintf("table %s does not exist: create it as it is on the other shards, or run %s",
 			r.Table, check.DetachCommand(r.Table))
 	case t == nil:
 		return fmt.Sprintf("table %s is not attached, so its rows would stay behind: run %s",
-			r.Table, shardCommand(r.Table, r.Column))
+			r.Table, check.ShardCommand(r.Table, r.Column))
 	case r.Column != "" && r.Column != t.ShardColumn:
 		return fmt.Sprintf("table %s is attached by column %s, but its rows are looked up by %s: "+
 			"correct the keyspace's shard_by, or run %s, then %s",
-			r.Table, t.ShardColumn, r.Column, check.DetachCommand(r.Table), shardCommand(r.Table, r.Column))
+			r.Table, t.ShardColumn, r.Column, check.DetachCommand(r.Table), check.ShardCommand(r.Table, r.Column))
 	}
 	return ""
 }

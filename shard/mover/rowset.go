@@ -8,6 +8,9 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/each"
+	"ringside/internal/pgcatalog/fetch"
 )
 
 // rowSet is some rows of a table. Moves, distributions, repairs and reference tables copy and compare rows through it.
@@ -31,10 +34,7 @@ func (r rowSet) selecting(list string) string {
 
 // rowText is an expression for the text of some columns of a row.
 func rowText(prefix string, columns []column) string {
-	names := make([]string, len(columns))
-	for i, c := range columns {
-		names[i] = prefix + c.Name
-	}
+	names := each.Map(columns, func(c column) string { return prefix + c.Name })
 	return "row(" + strings.Join(names, ", ") + ")::text"
 }
 
@@ -79,14 +79,7 @@ func (r rowSet) checksumsBy(ctx context.Context, conn *pgx.Conn, by string) (map
 func (r rowSet) hashes(ctx context.Context, conn *pgx.Conn) (map[string]int64, error) {
 	list := fmt.Sprintf(`pg_catalog.jsonb_build_array(%s)::text, %s`, r.table.keyTexts(), r.hash())
 	rows, _ := conn.Query(ctx, r.selecting(list), pgx.QueryExecModeExec)
-	out := map[string]int64{}
-	var key string
-	var hash int64
-	_, err := pgx.ForEachRow(rows, []any{&key, &hash}, func() error { // it has the error of Query too
-		out[key] = hash
-		return nil
-	})
-	return out, err
+	return fetch.Pairs[string, int64](rows) // it has the error of Query too
 }
 
 func (r rowSet) copyOut() string { return "copy (" + r.selecting(r.table.columns()) + ") to stdout" }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/shard"
 )
 
@@ -27,10 +28,7 @@ func (s *scope) also(t *table) string {
 	case s.key != "":
 		return by + " = " + quoteText(s.key)
 	case len(s.without) > 0:
-		quoted := make([]string, len(s.without))
-		for i, k := range s.without {
-			quoted[i] = quoteText(k)
-		}
+		quoted := each.Map(s.without, quoteText)
 		return by + " not in (" + strings.Join(quoted, ", ") + ")"
 	}
 	return ""

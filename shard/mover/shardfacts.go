@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/wait"
 	"ringside/ring"
@@ -100,10 +101,7 @@ from ringside.ownership o, pg_class c where c.oid = 'ringside.part'::regclass gr
 
 // readSizes sets the Bytes of tables.
 func readSizes(ctx context.Context, conn *pgx.Conn, tables []table) error {
-	oids := make([]int64, len(tables))
-	for i := range tables {
-		oids[i] = tables[i].OID
-	}
+	oids := each.Map(tables, func(t table) int64 { return t.OID })
 	var sizes []int64
 	err := conn.QueryRow(ctx, `select array(
 	select (select coalesce(sum(pg_catalog.pg_total_relation_size(p.rel)), 0)::bigint

@@ -1,6 +1,7 @@
 package mover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -369,7 +370,7 @@ func (s *side) claim(ctx context.Context) error {
 	if err := s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		var holds string
 		if err := tx.QueryRow(ctx, `select shard from ringside.view`).Scan(&holds); err != nil || holds != s.shard {
-			return cmpErr(err, fmt.Errorf("shard %s: its dsn leads to the database of shard %s", s.shard, holds))
+			return cmp.Or(err, fmt.Errorf("shard %s: its dsn leads to the database of shard %s", s.shard, holds))
 		}
 		_, err := tx.Exec(ctx, `insert into ringside.part (id, side, peer) values ($1, $2, $3) on conflict do nothing`, s.part, name, s.peer)
 		if err != nil || !s.source {
@@ -380,13 +381,6 @@ func (s *side) claim(ctx context.Context) error {
 		return err
 	}
 	return s.step(ctx, step, stepTimeout, nil)
-}
-
-func cmpErr(err, otherwise error) error {
-	if err != nil {
-		return err
-	}
-	return otherwise
 }
 
 // unpin lets the view of the shard change again, if it was this part that held it.

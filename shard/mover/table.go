@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 )
 
@@ -64,28 +65,16 @@ func (t *table) stored() []column {
 
 // columns lists the stored columns.
 func (t *table) columns() string {
-	var names []string
-	for _, c := range t.stored() {
-		names = append(names, c.Name)
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(each.Map(t.stored(), func(c column) string { return c.Name }), ", ")
 }
 
 func (t *table) key() string {
-	names := make([]string, len(t.Key))
-	for i, c := range t.Key {
-		names[i] = c.Name
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(each.Map(t.Key, func(c column) string { return c.Name }), ", ")
 }
 
 // keyTexts is the key as ringside.noted_key has it.
 func (t *table) keyTexts() string {
-	texts := make([]string, len(t.Key))
-	for i, c := range t.Key {
-		texts[i] = c.Name + "::text"
-	}
-	return strings.Join(texts, ", ")
+	return strings.Join(each.Map(t.Key, func(c column) string { return c.Name + "::text" }), ", ")
 }
 
 // order is the key as pages are sorted by it: on every shard alike, whatever the collation of the database or the column there is, and the version of the library behind that.
@@ -101,10 +90,9 @@ func (t *table) order() string {
 
 // keyLiteral is an expression that writes a row's key as SQL: 'a'::text, '1'::bigint.
 func (t *table) keyLiteral() string {
-	parts := make([]string, len(t.Key))
-	for i, c := range t.Key {
-		parts[i] = fmt.Sprintf("pg_catalog.format('%%L::%%s', %s, %s)", c.Name, quoteText(c.Type))
-	}
+	parts := each.Map(t.Key, func(c column) string {
+		return fmt.Sprintf("pg_catalog.format('%%L::%%s', %s, %s)", c.Name, quoteText(c.Type))
+	})
 	return strings.Join(parts, ` || ', ' || `)
 }
 

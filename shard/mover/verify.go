@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/check"
 	"ringside/ring"
 	"ringside/shard"
 )
@@ -257,7 +258,7 @@ func (f *inspection) countUnplaced(ctx context.Context, conn *pgx.Conn, r requir
 	if rows > 0 && (f.Vnodes < ring.Vnodes || len(f.keys) > f.Keys) {
 		f.faults = append(f.faults, fmt.Sprintf("shard %s holds %d rows of table %s, which is not attached, "+
 			"so they may be out of reach: run %s",
-			f.Name, rows, r.name, shardCommand(r.Table, "")))
+			f.Name, rows, r.name, check.ShardCommand(r.Table, "")))
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/puddle/v2"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 )
@@ -109,12 +110,7 @@ func (e *TableError) Error() string {
 }
 
 // code returns the SQLSTATE of err, "" when err did not come from the server.
-func code(err error) string {
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return pg.Code
-	}
-	return ""
-}
+func code(err error) string { return pgcatalog.SQLState(err) }
 
 // translate turns an error of pgx into the vocabulary of package shard. Errors that are already in it pass. Loads and
 // writes have sorted out the errors that will not pass by then (see blame).

@@ -5,29 +5,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/each"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
 )
 
 // TableQuery asks about one table.
-type TableQuery struct {
-	Table  string // name or schema.name, unquoted
-	Sample string // the column of which some values are wanted; empty: none
-}
+type TableQuery = fetch.TableQuery
 
 // TableFacts is what one database says of a table. The zero value means that it has no such table.
-type TableFacts struct {
-	Name        string // schema.name, unquoted
-	Visible     bool   // its name without the schema leads to it too
-	Root        string // of its partition tree, which may be the table itself
-	GuardedBy   string // the shard key of the guard on Root; empty: there is no guard
-	Columns     []string
-	ForeignKeys []string // from it or to it
-	Estimate    int64    // of its rows
-	HasRows     bool
-	Sample      []string // the texts of some values of TableQuery.Sample
-}
+type TableFacts = fetch.TableFacts
 
 // InspectTables answers queries from a primary's database, which need not be a shard yet. It opens one connection,
 // outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
@@ -64,6 +50,5 @@ func inspectTables(ctx context.Context, conn *pgx.Conn, queries []TableQuery) ([
 	if err != nil {
 		return nil, err
 	}
-	facts, err := fetch.Facts(ctx, conn, db, each.Map(queries, func(q TableQuery) fetch.TableQuery { return fetch.TableQuery(q) }))
-	return each.Map(facts, func(f fetch.TableFacts) TableFacts { return TableFacts(f) }), err
+	return fetch.Facts(ctx, conn, db, queries)
 }

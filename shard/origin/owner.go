@@ -34,13 +34,9 @@ func (f *Fleet) GuardOwner(owns func(topology []byte) error) {
 // ReadTopology returns the copy of the topology in a primary's database; nil if it is no shard yet, or has no copy. It
 // opens one connection, outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
 func ReadTopology(ctx context.Context, dsn string) ([]byte, error) {
-	conf, err := pgpool.Configure(dsn, pgpool.Options{ConnectTimeout: readConnectTimeout})
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
+	conn, err := pgpool.Connect(ctx, dsn, pgpool.Options{ConnectTimeout: readConnectTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -42,7 +42,7 @@ func checkPolicies(
 		return "", nil
 	}
 	var first int
-	err = conn.QueryRow(ctx, bind.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
+	err = conn.QueryRow(ctx, pgcatalog.FirstApplyingSQL, pgx.QueryExecModeExec, bind.EncodePolicies(policies)).
 		Scan(&first)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", nil

@@ -15,6 +15,7 @@ import (
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
 	"ringside/internal/schema"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -43,7 +44,7 @@ type pool struct {
 
 	contendedAt atomic.Pointer[time.Time] // when a poll last found LockGlobal contended; nil: never
 
-	poke chan struct{}
+	poke wait.Trigger
 	stop chan struct{} // closed when the pool is removed
 
 	state struct {
@@ -82,7 +83,7 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 	p := &pool{
 		watcher: schema.WatcherOf(cfg.Layout, nil), // the pool lends it sessions
 		name:    conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
-		poke: make(chan struct{}, 1),
+		poke: wait.NewTrigger(),
 		stop: make(chan struct{}),
 	}
 	p.tables.byName = map[string]*table{}
@@ -162,12 +163,7 @@ func (p *pool) conclude(err error) {
 }
 
 // askNow wakes the poller. Never blocks.
-func (p *pool) askNow() {
-	select {
-	case p.poke <- struct{}{}:
-	default:
-	}
-}
+func (p *pool) askNow() { p.poke.Wake() }
 
 // markDown makes requests fail at once. Only the poller calls it.
 func (p *pool) markDown(err error) {

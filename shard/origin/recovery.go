@@ -270,11 +270,7 @@ func (p *pool) runDirect(ctx context.Context, do work) error {
 	defer cancel()
 	options := p.connectionOptions()
 	options.OwnSession = true
-	conf, err := pgpool.Configure(*p.directDSN.Load(), options)
-	if err != nil {
-		return translate(p.name, err)
-	}
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
+	conn, err := pgpool.Connect(ctx, *p.directDSN.Load(), options)
 	if err != nil {
 		return translate(p.name, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 )
@@ -144,14 +145,9 @@ func (f *Fleet) ifRaised(name string, conn *pgx.Conn, sql string, queryRow func(
 // ColumnSequences returns the OIDs of the sequences that number the columns of a keyspace's table, by column.
 func (f *Fleet) ColumnSequences(ctx context.Context, name, table string) (map[string]uint32, error) {
 	sequences := map[string]uint32{}
-	err := f.askOfSequences(ctx, name, "usage", func(ctx context.Context, conn *pgx.Conn) error {
-		var column string
-		var oid uint32
-		rows, _ := conn.Query(ctx, columnSequencesSQL, table) // ForEachRow returns the error
-		_, err := pgx.ForEachRow(rows, []any{&column, &oid}, func() error {
-			sequences[column] = oid
-			return nil
-		})
+	err := f.askOfSequences(ctx, name, "usage", func(ctx context.Context, conn *pgx.Conn) (err error) {
+		rows, _ := conn.Query(ctx, columnSequencesSQL, table) // Pairs returns the error
+		sequences, err = fetch.Pairs[string, uint32](rows)
 		return err
 	})
 	if err == nil && len(sequences) == 0 {

@@ -2,10 +2,10 @@ package origin
 
 import (
 	"context"
-	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
@@ -20,9 +20,7 @@ func (r *Report) EndToken(id tabletoken.ID) {
 	if len(r.tokens) >= mostTokens {
 		id = tabletoken.Catalog
 	}
-	if !slices.Contains(r.tokens, id) {
-		r.tokens = append(r.tokens, id)
-	}
+	r.tokens = each.AppendNew(r.tokens, id)
 }
 
 // Tokens returns the tokens that the transaction must end.
@@ -63,10 +61,7 @@ func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, ep
 	if err != nil {
 		return nil, err
 	}
-	ids := make([]string, len(tables))
-	for i, table := range tables {
-		ids[i] = string(tabletoken.Of(table))
-	}
+	ids := each.Map(tables, func(table string) string { return string(tabletoken.Of(table)) })
 	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		var batch pgx.Batch
 		batch.Queue(`select pg_catalog.set_config('jit', 'off', true)`) // the planner overestimates recursive queries

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/internal/pollsql"
@@ -178,12 +179,8 @@ func (p *pool) standBack(ctx context.Context, tx pgx.Tx) error {
 	if err != nil {
 		return err
 	}
-	var lasting []string
-	for _, u := range after {
-		if slices.Contains(before, u) {
-			lasting = append(lasting, u.Name)
-		}
-	}
+	stayed := each.Filter(after, func(u user) bool { return slices.Contains(before, u) })
+	lasting := each.Map(stayed, func(u user) string { return u.Name })
 	if len(lasting) > 0 {
 		return fmt.Errorf("shard %s: the upgrade to version %d waits for %s: %w", p.name, schemaVersion, strings.Join(lasting, ", "), shard.ErrLocked)
 	}

@@ -117,15 +117,12 @@ const balancerPath = "/balancer"
 // balancerOrders are the switches of the balancer, by path.
 func (s *Server) balancerOrders() map[string]order {
 	switchTo := func(on bool) order {
-		return order{`{}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
-			switch err := readOrder(body, &struct{}{}); {
-			case err != nil:
-				return nil, err
-			case s.deps.Balancer.Switch == nil:
+		return order{`{}`, changeWithin, withBody(func(ctx context.Context, _ struct{}) (any, error) {
+			if s.deps.Balancer.Switch == nil {
 				return nil, errNotOffered
 			}
 			return withLists(s.deps.Balancer.Switch(ctx, on))
-		}}
+		})}
 	}
 	return map[string]order{balancerPath + "/on": switchTo(true), balancerPath + "/off": switchTo(false)}
 }

@@ -54,7 +54,7 @@ func decodeBody(body []byte, into any) error {
 	kind, ok := errors.AsType[*json.UnmarshalTypeError](err)
 	switch {
 	case !ok && err != nil:
-		return errors.New(strings.TrimPrefix(err.Error(), "json: "))
+		return &bodyError{strings.TrimPrefix(err.Error(), "json: ")}
 	case !ok:
 		return nil
 	}
@@ -63,5 +63,5 @@ func decodeBody(body []byte, into any) error {
 	if given == "string" {
 		given = "text"
 	}
-	return fmt.Errorf("%s must be %s, not %s", strings.ToLower(kind.Field), wanted, given)
+	return &bodyError{fmt.Sprintf("%s must be %s, not %s", strings.ToLower(kind.Field), wanted, given)}
 }

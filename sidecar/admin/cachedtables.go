@@ -116,7 +116,7 @@ func (s *Server) uncacheTables(ctx context.Context, body []byte) (any, error) {
 }
 
 func readCacheRequest(body []byte) (want CacheRequest, err error) {
-	switch err = readOrder(body, &want); {
+	switch err = decodeBody(body, &want); {
 	case err != nil:
 	case want.All && len(want.Tables) > 0:
 		err = &bodyError{"there are both tables and all"}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -27,10 +28,8 @@ func (c Config) Validate() error {
 	if _, err := netip.ParseAddrPort(c.Listen); err != nil {
 		return fmt.Errorf("listen is %q: it must be an IP address and a port, such as 127.0.0.1:6381", c.Listen)
 	}
-	for _, b := range []byte(c.Token + c.MetricsToken) {
-		if b <= ' ' || b > '~' {
-			return errors.New("token must be printable ASCII without spaces")
-		}
+	if slices.ContainsFunc([]byte(c.Token+c.MetricsToken), func(b byte) bool { return b <= ' ' || b > '~' }) {
+		return errors.New("token must be printable ASCII without spaces")
 	}
 	return nil
 }

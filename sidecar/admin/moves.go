@@ -208,7 +208,7 @@ func (s *Server) newOrders() map[string]order {
 				Vnodes, To, By string
 				Rate           int64
 			}
-			if err := readOrder(body, &in); err != nil {
+			if err := decodeBody(body, &in); err != nil {
 				return nil, err
 			}
 			want, err := requestOf(in.Vnodes, in.To, "", in.By)
@@ -220,17 +220,14 @@ func (s *Server) newOrders() map[string]order {
 			}
 			return s.deps.Shards.Start(ctx, want)
 		}},
-		"/moves/repair": {`{}`, moveVerifyLimit, s.repairOwnership},
-		"/moves/cancel": {`{"id":1}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
-			var in struct{ ID int64 }
-			if err := readOrder(body, &in); err != nil {
-				return nil, err
-			}
-			return MoveCancelled{in.ID}, s.deps.Shards.Cancel(ctx, in.ID)
-		}},
+		"/moves/repair": {`{}`, moveVerifyLimit, withBody(s.repairOwnership)},
+		"/moves/cancel": {`{"id":1}`, changeWithin,
+			withBody(func(ctx context.Context, in struct{ ID int64 }) (any, error) {
+				return MoveCancelled{in.ID}, s.deps.Shards.Cancel(ctx, in.ID)
+			})},
 		"/shards/add": {`{"name":"s3","dsn":"postgres://ringside@10.0.0.3/app","weight":1,"max_connections":64}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
 			in := NewShard{Weight: 1, MaxConnections: 64}
-			if err := readOrder(body, &in); err != nil {
+			if err := decodeBody(body, &in); err != nil {
 				return nil, err
 			}
 			return s.deps.Shards.Add(ctx, in)
@@ -241,7 +238,7 @@ func (s *Server) newOrders() map[string]order {
 				Name   string
 				Weight *int64
 			}
-			if err := readOrder(body, &in); err != nil {
+			if err := decodeBody(body, &in); err != nil {
 				return nil, err
 			}
 			if in.Weight == nil {
@@ -255,7 +252,7 @@ func (s *Server) newOrders() map[string]order {
 				ShardKey string `json:"shard_key"`
 				Shard    string
 			}
-			if err := readOrder(body, &in); err != nil {
+			if err := decodeBody(body, &in); err != nil {
 				return nil, err
 			}
 			if in.ShardKey == "" || in.Shard == "" {
@@ -267,7 +264,7 @@ func (s *Server) newOrders() map[string]order {
 			var in struct {
 				ShardKey string `json:"shard_key"`
 			}
-			if err := readOrder(body, &in); err != nil {
+			if err := decodeBody(body, &in); err != nil {
 				return nil, err
 			}
 			if in.ShardKey == "" {
@@ -275,20 +272,14 @@ func (s *Server) newOrders() map[string]order {
 			}
 			return s.deps.Shards.Start(ctx, MoveRequest{Key: in.ShardKey})
 		}},
-		"/shards/remove": {`{"name":"s3"}`, changeWithin, func(ctx context.Context, body []byte) (any, error) {
-			var in struct{ Name string }
-			if err := readOrder(body, &in); err != nil {
-				return nil, err
-			}
-			return s.deps.Shards.Remove(ctx, in.Name)
-		}},
-		"/shards/attach": {`{"table":"users"}`, attachWithin, func(ctx context.Context, body []byte) (any, error) {
-			var in struct{ Table string }
-			if err := readOrder(body, &in); err != nil {
-				return nil, err
-			}
-			return s.deps.Shards.Attach(ctx, in.Table)
-		}},
+		"/shards/remove": {`{"name":"s3"}`, changeWithin,
+			withBody(func(ctx context.Context, in struct{ Name string }) (any, error) {
+				return s.deps.Shards.Remove(ctx, in.Name)
+			})},
+		"/shards/attach": {`{"table":"users"}`, attachWithin,
+			withBody(func(ctx context.Context, in struct{ Table string }) (any, error) {
+				return s.deps.Shards.Attach(ctx, in.Table)
+			})},
 	}
 }
 
@@ -297,7 +288,7 @@ func (s *Server) setShard(ctx context.Context, body []byte) (any, error) {
 		Name           string
 		MaxConnections *int64 `json:"max_connections"`
 	}
-	switch err := readOrder(body, &in); {
+	switch err := decodeBody(body, &in); {
 	case err != nil:
 		return nil, err
 	case in.MaxConnections == nil:
@@ -308,11 +299,15 @@ func (s *Server) setShard(ctx context.Context, body []byte) (any, error) {
 	return s.deps.Shards.Set(ctx, ShardSettings{Name: in.Name, MaxConnections: *in.MaxConnections})
 }
 
-func readOrder(body []byte, into any) error {
-	if err := decodeBody(body, into); err != nil {
-		return &bodyError{err.Error()}
+// withBody makes the action of an order from a function of its decoded body.
+func withBody[T any](do func(context.Context, T) (any, error)) func(context.Context, []byte) (any, error) {
+	return func(ctx context.Context, body []byte) (any, error) {
+		var in T
+		if err := decodeBody(body, &in); err != nil {
+			return nil, err
+		}
+		return do(ctx, in)
 	}
-	return nil
 }
 
 // requestOf reads what is to be moved: "A-B" and a shard, or neither, or a shard key with or without a shard.

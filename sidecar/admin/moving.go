@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/topology"
 )
 
@@ -63,11 +64,9 @@ type moveRow struct {
 
 // States counts the parts in words, such as "3 done".
 func (r moveRow) States() []string {
-	var out []string
-	for _, state := range slices.Sorted(maps.Keys(r.ByState)) {
-		out = append(out, fmt.Sprintf("%d %s", r.ByState[state], state))
-	}
-	return out
+	return each.Map(slices.Sorted(maps.Keys(r.ByState)), func(state string) string {
+		return fmt.Sprintf("%d %s", r.ByState[state], state)
+	})
 }
 
 // Percent is how far the move is.
@@ -100,11 +99,7 @@ func newMoving(p Progress, parts []MovePart, fault error) *moving {
 	}
 	if p.Changing {
 		m.Shards = p.Shards
-		for _, s := range p.Shards {
-			if s.Done {
-				m.Done++
-			}
-		}
+		m.Done += each.Count(p.Shards, func(s ShardProgress) bool { return s.Done })
 	}
 	return m
 }

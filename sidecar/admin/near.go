@@ -123,7 +123,7 @@ func (s *Server) nearOrder() order {
 
 func readNearChange(body []byte) (NearChange, error) {
 	var in NearRequest
-	switch err := readOrder(body, &in); {
+	switch err := decodeBody(body, &in); {
 	case err != nil:
 		return NearChange{}, err
 	case in.Off == (in.Lease != ""):

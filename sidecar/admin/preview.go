@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -188,10 +189,8 @@ func (x *previews) known(t *topology.Topology, key string) *previewAnswer {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.of == t {
-		for _, k := range x.kept {
-			if k.key == key {
-				return k.answer
-			}
+		if k, ok := each.Find(x.kept, func(k *keptPreview) bool { return k.key == key }); ok {
+			return k.answer
 		}
 	}
 	return nil

@@ -7,10 +7,7 @@ type Repaired struct {
 	Repaired []string `json:"repaired"` // what was done; empty: ownership was not broken
 }
 
-func (s *Server) repairOwnership(ctx context.Context, body []byte) (any, error) {
-	if err := readOrder(body, &struct{}{}); err != nil {
-		return nil, err
-	}
+func (s *Server) repairOwnership(ctx context.Context, _ struct{}) (any, error) {
 	if s.deps.Shards.Repair == nil {
 		return nil, errNotOffered
 	}

@@ -17,11 +17,8 @@ type RestorePointServer struct {
 	Archived bool     `json:"archive_mode"` // the server archives its WAL
 }
 
-func (s *Server) restorePoint(ctx context.Context, body []byte) (any, error) {
-	var in struct{ Name string }
-	switch err := readOrder(body, &in); {
-	case err != nil:
-		return nil, err
+func (s *Server) restorePoint(ctx context.Context, in struct{ Name string }) (any, error) {
+	switch {
 	case in.Name == "":
 		return nil, &bodyError{"name is missing"}
 	case s.deps.RestorePoint == nil:

@@ -69,7 +69,7 @@ func New(cfg Config, deps Deps) (*Server, error) {
 	s.balancer = newShared(s.askBalancer, balancerWithin, balancerFresh, s.log)
 	s.routes, s.verbs, s.orders = s.newRoutes(), verbs(), s.newOrders()
 	maps.Copy(s.orders, s.tableOrders())
-	s.orders["/restore-point"] = order{`{"name":"before-release-42"}`, tableWithin, s.restorePoint}
+	s.orders["/restore-point"] = order{`{"name":"before-release-42"}`, tableWithin, withBody(s.restorePoint)}
 	maps.Copy(s.orders, s.balancerOrders())
 	s.orders[nearPath] = s.nearOrder()
 	return s, nil

@@ -10,7 +10,7 @@ type SchemaSource struct {
 
 func (s *Server) checkShard(ctx context.Context, body []byte) (any, error) {
 	in := NewShard{Weight: 1, MaxConnections: 64}
-	if err := readOrder(body, &in); err != nil {
+	if err := decodeBody(body, &in); err != nil {
 		return nil, err
 	}
 	if s.deps.Shards.Check == nil {

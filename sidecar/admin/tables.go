@@ -122,43 +122,31 @@ const (
 // tableOrders are the changes of tables, by path.
 func (s *Server) tableOrders() map[string]order {
 	return map[string]order{
-		"/tables/shard":     {`{"table":"users","column":"id","dry_run":false}`, tableWithin, s.shardTable},
-		"/tables/reference": {`{"tables":["countries","cities"],"dry_run":false}`, tableWithin, s.referenceTable},
-		"/tables/detach":    {`{"table":"users","dry_run":false}`, tableWithin, s.detachTable},
+		"/tables/shard":     {`{"table":"users","column":"id","dry_run":false}`, tableWithin, withBody(s.shardTable)},
+		"/tables/reference": {`{"tables":["countries","cities"],"dry_run":false}`, tableWithin, withBody(s.referenceTable)},
+		"/tables/detach":    {`{"table":"users","dry_run":false}`, tableWithin, withBody(s.detachTable)},
 		"/tables/cache":     {`{"tables":["users"],"near":"5ms","dry_run":false}`, tableWithin, s.cacheTables},
 		"/tables/uncache":   {`{"tables":["users"],"dry_run":false}`, tableWithin, s.uncacheTables},
-		"/tables/unique":    {`{"index":"users_email_key","per_shard":true}`, tableWithin, s.uniqueIndex},
-		"/flush":            {`{"keyspace":"user"}`, tableWithin, s.flush},
+		"/tables/unique":    {`{"index":"users_email_key","per_shard":true}`, tableWithin, withBody(s.uniqueIndex)},
+		"/flush":            {`{"keyspace":"user"}`, tableWithin, withBody(s.flush)},
 	}
 }
 
-func (s *Server) shardTable(ctx context.Context, body []byte) (any, error) {
-	var want TableRequest
-	if err := readOrder(body, &want); err != nil {
-		return nil, err
-	}
+func (s *Server) shardTable(ctx context.Context, want TableRequest) (any, error) {
 	if want.Column == "" {
 		return nil, &bodyError{"column is missing"}
 	}
 	return changeTable(ctx, want, s.deps.Tables.Shard)
 }
 
-func (s *Server) referenceTable(ctx context.Context, body []byte) (any, error) {
-	var want TableRequest
-	if err := readOrder(body, &want); err != nil {
-		return nil, err
-	}
+func (s *Server) referenceTable(ctx context.Context, want TableRequest) (any, error) {
 	if want.Column != "" {
 		return nil, &bodyError{"a reference table has no column"}
 	}
 	return changeTable(ctx, want, s.deps.Tables.Reference)
 }
 
-func (s *Server) detachTable(ctx context.Context, body []byte) (any, error) {
-	var want TableRequest
-	if err := readOrder(body, &want); err != nil {
-		return nil, err
-	}
+func (s *Server) detachTable(ctx context.Context, want TableRequest) (any, error) {
 	if want.Column != "" {
 		return nil, &bodyError{"detach has no column"}
 	}
@@ -195,11 +183,8 @@ type dryRun struct{ TableChange }
 
 func (dryRun) changedNothing() {}
 
-func (s *Server) flush(ctx context.Context, body []byte) (any, error) {
-	var in struct{ Keyspace string }
-	switch err := readOrder(body, &in); {
-	case err != nil:
-		return nil, err
+func (s *Server) flush(ctx context.Context, in struct{ Keyspace string }) (any, error) {
+	switch {
 	case in.Keyspace == "":
 		return nil, &bodyError{"keyspace is missing"}
 	case s.deps.Tables.Flush == nil:

@@ -16,11 +16,8 @@ type UniqueChange struct {
 	Epoch    uint64   `json:"epoch"`
 }
 
-func (s *Server) uniqueIndex(ctx context.Context, body []byte) (any, error) {
-	var want UniqueRequest
-	switch err := readOrder(body, &want); {
-	case err != nil:
-		return nil, err
+func (s *Server) uniqueIndex(ctx context.Context, want UniqueRequest) (any, error) {
+	switch {
 	case want.Index == "":
 		return nil, &bodyError{"index is missing"}
 	case want.PerShard == nil:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -116,11 +117,7 @@ func newView(t *topology.Topology, members []Member, notReady error) *view {
 	balance(v.Caches)
 	balance(v.Shards)
 	v.Members = memberRows(members, t)
-	for _, m := range v.Members {
-		if !m.Agrees {
-			v.Dissent++
-		}
-	}
+	v.Dissent += each.Count(v.Members, func(m memberRow) bool { return !m.Agrees })
 	return v
 }
 

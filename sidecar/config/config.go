@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 )
 
@@ -140,10 +141,8 @@ type Cache struct {
 
 // PlainKeysOf returns the mode of a cache server, which the file need not list.
 func (c *Config) PlainKeysOf(name string) string {
-	for _, s := range c.Caches {
-		if s.Name == name && s.PlainKeys != "" {
-			return s.PlainKeys
-		}
+	if s, ok := each.Find(c.Caches, func(s Cache) bool { return s.Name == name && s.PlainKeys != "" }); ok {
+		return s.PlainKeys
 	}
 	return c.PlainKeys
 }
@@ -177,10 +176,8 @@ type Shard struct {
 
 // Shard returns what the file says of a shard: the defaults of one that it does not list.
 func (c *Config) Shard(name string) Shard {
-	for _, s := range c.Shards {
-		if s.Name == name {
-			return s
-		}
+	if s, ok := each.Find(c.Shards, func(s Shard) bool { return s.Name == name }); ok {
+		return s
 	}
 	unlisted := Shard{Name: name}
 	unlisted.setDefaults()

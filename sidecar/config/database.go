@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // Database makes one database whole in the first topology: all its keys live on one cache server.
@@ -16,10 +18,7 @@ type Database struct {
 const maxDatabase = 15
 
 func (c *Config) checkDatabases(d *decoder) {
-	var servers []string
-	for _, s := range c.Caches {
-		servers = append(servers, s.Name)
-	}
+	servers := each.Map(c.Caches, func(s Cache) string { return s.Name })
 	listed := map[int]string{} // number -> path of its first entry
 	for i, db := range c.Databases {
 		path := fmt.Sprintf("databases[%d]", i)

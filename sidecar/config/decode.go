@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -108,10 +109,7 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 
 // name returns how messages call a path.
 func name(path string) string {
-	if path == "" {
-		return "the configuration"
-	}
-	return path
+	return cmp.Or(path, "the configuration")
 }
 
 // value decodes n, which stands at path, into v.

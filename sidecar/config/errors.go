@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // Error is one fault of a configuration file.
@@ -32,11 +34,7 @@ func (e Error) Error() string {
 type Errors []Error
 
 func (e Errors) Error() string {
-	lines := make([]string, len(e))
-	for i, one := range e {
-		lines[i] = one.Error()
-	}
-	return strings.Join(lines, "\n")
+	return strings.Join(each.Map(e, Error.Error), "\n")
 }
 
 // Unwrap returns the faults one by one.

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"ringside/internal/each"
 )
 
 // sources are the files that a configuration was read from, or that it names. The zero value has none.
@@ -42,17 +44,14 @@ func (s *sources) noteNamed(path string, files ...string) {
 }
 
 // renewedSince returns the paths of the values that name a file whose content has changed.
-func (s sources) renewedSince(before sources) (paths []string) {
+func (s sources) renewedSince(before sources) []string {
 	renewed := func(file string) bool {
 		was, known := before.digests[file]
 		return known && was != s.digests[file]
 	}
-	for _, path := range slices.Sorted(maps.Keys(s.named)) {
-		if slices.ContainsFunc(s.named[path], renewed) {
-			paths = append(paths, path)
-		}
-	}
-	return paths
+	return each.Filter(slices.Sorted(maps.Keys(s.named)), func(path string) bool {
+		return slices.ContainsFunc(s.named[path], renewed)
+	})
 }
 
 // noteCertificates adds the files of the cache servers' TLS settings and of the connection strings.

@@ -3,6 +3,8 @@ package handover
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
@@ -173,9 +175,5 @@ func (p *pages) fail(server string, err error) {
 func (p *pages) failure() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var errs []error
-	for _, err := range p.failed {
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+	return errors.Join(slices.Collect(maps.Values(p.failed))...)
 }

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
+	"ringside/sidecar/pgwire/internal/console"
 	"ringside/sidecar/pgwire/internal/login"
 	"ringside/sidecar/topology"
 )
@@ -128,7 +129,7 @@ func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
 		return false
 	case r.Cancel != nil:
 		s.cancel(*r.Cancel)
-	case r.Database == consoleDatabase:
+	case r.Database == console.Database:
 		s.serveConsole(s.loginCtx, r)
 	case s.relays(r.Database):
 		if refusal := s.others.serve(s.loginCtx, r); refusal != nil {

@@ -7,10 +7,7 @@ import (
 	"ringside/sidecar/pgwire/internal/login"
 )
 
-// consoleDatabase is the database in which PgBouncer's SHOW commands are answered.
-const consoleDatabase = console.Database
-
-// serveConsole answers a client of consoleDatabase until it leaves or ctx ends. It runs on the login's goroutine.
+// serveConsole answers a client of console.Database until it leaves or ctx ends. It runs on the login's goroutine.
 func (s *Server) serveConsole(ctx context.Context, r *login.Request) {
 	c := console.Console{Settings: s.consoleSettings, Snapshot: s.takeSnapshot}
 	c.Serve(ctx, r.Conn)

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/sidecar/pgwire/internal/deadlock"
+	"ringside/sidecar/topology"
 )
 
 // holdersQuestion asks a sidecar for a holdersAnswer. A released build answers that it has no such client.
@@ -22,11 +24,8 @@ type lockView struct {
 	deps    Deps
 }
 
-func (v lockView) Shards() (names []string) {
-	for _, shard := range v.deps.Topology.Current().Shards {
-		names = append(names, shard.Name)
-	}
-	return names
+func (v lockView) Shards() []string {
+	return each.Map(v.deps.Topology.Current().Shards, func(shard topology.Shard) string { return shard.Name })
 }
 
 func (v lockView) Query(ctx context.Context, shard, sql string) ([]byte, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/point"
@@ -31,7 +32,7 @@ const (
 	maxDeclared     = 8
 )
 
-var factsStatement = wire.Own(point.FactsSQL)
+var factsStatement = wire.Own(pgcatalog.PointFactsSQL)
 
 // descriptionKey is all that a shard's answer depends on, besides its catalogs.
 type descriptionKey struct {

@@ -7,10 +7,10 @@ import (
 	"math"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/panics"
 	"ringside/internal/resultcache"
@@ -87,17 +87,13 @@ func (all *engines) run(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { all.submit((*engine).stop) })()
 	errs := make([]error, len(all.each))
-	var loops sync.WaitGroup
-	for i, e := range all.each {
-		loops.Go(func() {
-			if errs[i] = e.runner.Run(); errs[i] != nil {
-				e.stop()
-				cancel()
-			}
-			e.wait()
-		})
-	}
-	loops.Wait()
+	each.Parallel(all.each, func(i int, e *engine) {
+		if errs[i] = e.runner.Run(); errs[i] != nil {
+			e.stop()
+			cancel()
+		}
+		e.wait()
+	})
 	return cmp.Or(errs...)
 }
 
@@ -137,10 +133,7 @@ func gather[T any](all *engines, ask func(*engine) T) (answers []T, ok bool) {
 }
 
 func (all *engines) receive(message []byte) {
-	managers := make([]*txn.Manager, len(all.each))
-	for i, e := range all.each {
-		managers[i] = e.txns
-	}
+	managers := each.Map(all.each, func(e *engine) *txn.Manager { return e.txns })
 	txn.Receive(managers, message)
 }
 

@@ -39,9 +39,7 @@ func (sw *sweeper) randomKey(cl *client, c *command, _ resp.Command) bool {
 		return true
 	}
 	k := &randomKeyTask{proto: cl.proto}
-	for _, i := range w.routes.owners {
-		k.servers = append(k.servers, t.Caches[i].Name)
-	}
+	k.servers = each.Map(w.routes.owners, func(i uint16) string { return t.Caches[i].Name })
 	if len(k.servers) == 0 {
 		cl.refuse(w, errNoCacheServer)
 		return true

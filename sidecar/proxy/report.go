@@ -3,6 +3,7 @@ package proxy
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/sidecar/internal/fleetinfo"
 	"ringside/sidecar/topology"
 )
@@ -35,9 +36,7 @@ func (s *surveyor) fleet() []string {
 func (s *surveyor) layout() layout {
 	w := s.worker
 	l := layout{topology: w.routes.topology, fleet: s.fleet()}
-	for _, i := range w.routes.owners {
-		l.spread = append(l.spread, l.topology.Caches[i].Name)
-	}
+	l.spread = each.Map(w.routes.owners, func(i uint16) string { return l.topology.Caches[i].Name })
 	for db := range l.whole {
 		l.whole[db] = w.wholes.serverName(db)
 	}

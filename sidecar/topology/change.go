@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // Refusal says why a change makes no sense in the state that the cluster is in. Nothing was changed.
@@ -62,12 +64,8 @@ func AddCache(t *Topology, c Cache) (*Topology, error) {
 func (t *Topology) Twin(name, runID string) string { return twin(t.Caches, name, runID) }
 
 func twin(caches []Cache, name, runID string) string {
-	for _, c := range caches {
-		if runID != "" && c.Name != name && c.RunID == runID {
-			return c.Name
-		}
-	}
-	return ""
+	c, _ := each.Find(caches, func(c Cache) bool { return runID != "" && c.Name != name && c.RunID == runID })
+	return c.Name
 }
 
 // Activate gives servers that are joining (name -> run_id of the process that was made ready) their share of the ring. One that is another's twin
@@ -280,10 +278,7 @@ func (t *Topology) settledFirst() error {
 	if !t.Changing() {
 		return nil
 	}
-	var from []string
-	for _, h := range t.Handovers {
-		from = append(from, h.From)
-	}
+	from := each.Map(t.Handovers, func(h Handover) string { return h.From })
 	what := "rows are being handed over"
 	if len(from) > 0 {
 		what = "keys are being carried over from " + strings.Join(from, ", ")

@@ -3,6 +3,7 @@ package topology
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/ring"
 )
 
@@ -65,9 +66,7 @@ func (t *Topology) noteLosses(next *Content, ended map[Handover]Outcome) {
 }
 
 func (c *Content) noteLoss(l Loss) {
-	if !slices.Contains(c.Losses, l) {
-		c.Losses = append(c.Losses, l)
-	}
+	c.Losses = each.AppendNew(c.Losses, l)
 	c.Losses = c.Losses[max(0, len(c.Losses)-keptLosses):]
 }
 

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"ringside/internal/each"
 )
 
 // MarkerName is the key on each cache server under which it keeps what it knows of the ring itself. Only sidecars write it.
@@ -165,10 +167,7 @@ const callerPrefix = "ringside"
 
 // Name is the connection's name: "ringside:12:9,12:app-1". What no connection name may hold is replaced.
 func (c Caller) Name() string {
-	held := make([]string, len(c.Held))
-	for i, since := range c.Held {
-		held[i] = strconv.FormatUint(since, 10)
-	}
+	held := each.Map(c.Held, func(since uint64) string { return strconv.FormatUint(since, 10) })
 	name := strings.Map(func(r rune) rune {
 		if r <= ' ' || r > '~' {
 			return '_'

@@ -131,7 +131,7 @@ func (p *Process) Stop(sig syscall.Signal, grace time.Duration) error {
 	if err := errors.Join(p.Signal(sig), p.Signal(syscall.SIGCONT)); err != nil {
 		return err
 	}
-	if p.wait(grace) {
+	if p.EndsWithin(grace) {
 		return nil
 	}
 	return p.Kill()
@@ -142,7 +142,7 @@ func (p *Process) Kill() error {
 	if err := p.Signal(syscall.SIGKILL); err != nil {
 		return err
 	}
-	if !p.wait(killWait + outputGrace) {
+	if !p.EndsWithin(killWait + outputGrace) {
 		return fmt.Errorf("%s (pid %d) is still there %v after SIGKILL", p.name, p.pid, killWait)
 	}
 	return nil
@@ -159,7 +159,8 @@ func (p *Process) Pause() error {
 // Resume continues a paused child.
 func (p *Process) Resume() error { return p.Signal(syscall.SIGCONT) }
 
-func (p *Process) wait(limit time.Duration) bool {
+// EndsWithin waits for the end of the child, and reports whether it came in time.
+func (p *Process) EndsWithin(limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
@@ -168,4 +169,12 @@ func (p *Process) wait(limit time.Duration) bool {
 	case <-timer.C:
 		return false
 	}
+}
+
+// TB is the part of testing.TB that the packages which start servers use, so that no program links package testing.
+type TB interface {
+	Helper()
+	Cleanup(func())
+	Errorf(format string, args ...any)
+	Fatalf(format string, args ...any)
 }

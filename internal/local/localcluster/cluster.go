@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/display"
 	"ringside/internal/local/childproc"
 	"ringside/internal/local/realpg"
 	"ringside/internal/local/realredis"
@@ -199,7 +200,7 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 	if err := c.createBooks(ctx); err != nil {
 		return err
 	}
-	c.say("starting %s", count(c.o.Sidecars, "sidecar"))
+	c.say("starting %s", display.Count(c.o.Sidecars, "sidecar"))
 	// The first one makes the topology; so the others' start is as in a cluster that exists.
 	for i := range c.o.Sidecars {
 		s := c.NewSidecar(fmt.Sprintf("a%d", i+1), i+1)
@@ -221,13 +222,6 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 
 func (c *Cluster) say(format string, args ...any) {
 	_, _ = fmt.Fprintf(c.o.Progress, format+"\n", args...) // progress only
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }
 
 func (c *Cluster) makeDir() (err error) {
@@ -269,7 +263,8 @@ func (c *Cluster) startServers(ctx context.Context) error {
 	if err := c.makeDir(); err != nil {
 		return err
 	}
-	c.say("starting %s and %s in %s", count(c.o.Caches, "cache server"), count(c.o.Shards, "shard"), c.Dir)
+	c.say("starting %s and %s in %s",
+		display.Count(c.o.Caches, "cache server"), display.Count(c.o.Shards, "shard"), c.Dir)
 	c.Caches = make([]*Cache, c.o.Caches)
 	c.Shards = make([]*Shard, c.o.Shards)
 	c.Spares = make([]*Cache, 1)

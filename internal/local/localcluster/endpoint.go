@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/each"
 )
 
 // Endpoint describes the sidecars' SQL endpoint. Its zero value has the database app, and the user app.
@@ -83,10 +85,7 @@ func (c *Cluster) createRoles(ctx context.Context) error {
 	if c.o.Endpoint == nil {
 		return nil
 	}
-	var roles []string
-	for _, u := range c.o.Endpoint.users() {
-		roles = append(roles, pgx.Identifier{u.Name}.Sanitize())
-	}
+	roles := each.Map(c.o.Endpoint.users(), func(u User) string { return pgx.Identifier{u.Name}.Sanitize() })
 	var sql strings.Builder
 	for _, role := range roles { // the shards trust connections from this machine, so a role needs no password
 		fmt.Fprintf(&sql, "do $$ begin create role %s login; exception when duplicate_object then end $$;", role)

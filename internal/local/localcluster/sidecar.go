@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/local/childproc"
 )
 
@@ -88,10 +89,7 @@ func (s *Sidecar) OwnConfig(label string) string {
 		pprof = ", pprof: true"
 	}
 	fmt.Fprintf(&b, "admin: { listen: %q, token: %q%s }\n", s.Admin, "file:"+filepath.Join(c.Dir, "token"), pprof)
-	var join []string
-	for _, addr := range s.Join {
-		join = append(join, strconv.Quote(addr))
-	}
+	join := each.Map(s.Join, strconv.Quote)
 	if label != "" {
 		label = ", cluster: " + label
 	}

@@ -1,15 +1,9 @@
 package realbrowser
 
-// TB is what T needs of *testing.T and *testing.B.
-type TB interface {
-	Helper()
-	Cleanup(func())
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
+import "ringside/internal/local/childproc"
 
 // T starts a browser for a test and ends it with it.
-func T(t TB) *Browser {
+func T(t childproc.TB) *Browser {
 	t.Helper()
 	b, err := Start()
 	if err != nil {

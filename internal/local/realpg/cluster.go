@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/local/childproc"
 )
 
@@ -136,11 +137,8 @@ func (a account) run(ctx context.Context, program, dir string, args ...string) e
 
 // environment is ours without PG*, which would change what the programs do, and without a locale that might not be installed.
 func environment() []string {
-	var env []string
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "PG") && !strings.HasPrefix(v, "LC_") && !strings.HasPrefix(v, "LANG") {
-			env = append(env, v)
-		}
-	}
+	env := each.Filter(os.Environ(), func(v string) bool {
+		return !strings.HasPrefix(v, "PG") && !strings.HasPrefix(v, "LC_") && !strings.HasPrefix(v, "LANG")
+	})
 	return append(env, "LC_ALL=C")
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/local/childproc"
 )
 
 // adminLimit bounds one administrative connection, with all that it does.
@@ -50,7 +52,7 @@ func (s *Server) admin(ctx context.Context, f func(context.Context, *pgx.Conn) e
 
 // Database creates an empty database for one test, owned by ringside, and returns its DSN. It is dropped when the test ends, with
 // the sessions and replication slots that are left in it.
-func (s *Server) Database(t TB) string {
+func (s *Server) Database(t childproc.TB) string {
 	t.Helper()
 	name := s.nextName()
 	s.createDatabase(t, name, "OWNER ringside")
@@ -58,7 +60,7 @@ func (s *Server) Database(t TB) string {
 }
 
 // Template creates an empty database that lasts as long as the server, for DatabaseFrom.
-func (s *Server) Template(t TB) (name, dsn string) {
+func (s *Server) Template(t childproc.TB) (name, dsn string) {
 	t.Helper()
 	name = s.nextName()
 	if err := s.exec("CREATE DATABASE " + name + " OWNER ringside"); err != nil {
@@ -68,7 +70,7 @@ func (s *Server) Template(t TB) (name, dsn string) {
 }
 
 // DatabaseFrom is Database with the contents of a template.
-func (s *Server) DatabaseFrom(t TB, template string) string {
+func (s *Server) DatabaseFrom(t childproc.TB, template string) string {
 	t.Helper()
 	name := s.nextName()
 	s.createDatabase(t, name, "OWNER ringside TEMPLATE "+template)
@@ -110,7 +112,7 @@ type Owned struct {
 
 // OwnedDatabase is Database with an owner that is no superuser. The two roles are this database's own, so a test may
 // alter them; they stay until DropRoles.
-func (s *Server) OwnedDatabase(t TB, o OwnedOptions) Owned {
+func (s *Server) OwnedDatabase(t childproc.TB, o OwnedOptions) Owned {
 	t.Helper()
 	name := s.nextName()
 	owner, other := name+"_owner", name+"_other"
@@ -140,7 +142,7 @@ func (s *Server) exec(statements string) error {
 }
 
 // createDatabase creates a database that is dropped when the test ends.
-func (s *Server) createDatabase(t TB, name, options string) {
+func (s *Server) createDatabase(t childproc.TB, name, options string) {
 	t.Helper()
 	if err := s.exec("CREATE DATABASE " + name + " " + options); err != nil {
 		t.Fatalf("create database %s: %v", name, err)

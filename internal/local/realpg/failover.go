@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/local/childproc"
 )
 
 // Replication says whether a primary's commits wait for its standby.
@@ -25,12 +27,12 @@ const standbyName = "walreceiver"
 
 // Pair is a primary with a standby that can take its place once. Its methods fail the test that has made it.
 type Pair struct {
-	t                TB
+	t                childproc.TB
 	primary, standby *Server
 }
 
 // Pair gives s a standby until Failover or the end of the test. s must have a temporary data directory.
-func (s *Server) Pair(t TB, r Replication) *Pair {
+func (s *Server) Pair(t childproc.TB, r Replication) *Pair {
 	t.Helper()
 	p := &Pair{t: t, primary: s, standby: s.Standby(t)} // first, so that the standby does not inherit the setting
 	p.CatchUp()

@@ -201,14 +201,10 @@ func (s *Server) shutDown() error {
 	if err := s.proc.Signal(syscall.SIGINT); err != nil { // "fast" shutdown
 		return err
 	}
-	timer := time.NewTimer(stopGrace)
-	defer timer.Stop()
-	select {
-	case <-s.proc.Done():
+	if s.proc.EndsWithin(stopGrace) {
 		return nil
-	case <-timer.C:
-		return s.proc.KillTree()
 	}
+	return s.proc.KillTree()
 }
 
 func (s *Server) start(ctx context.Context) error {

@@ -8,16 +8,9 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-)
 
-// TB is what the functions for tests need of *testing.T, *testing.B and *testing.F. It is an interface so that the demo, which
-// uses this package too, does not link testing.
-type TB interface {
-	Helper()
-	Cleanup(func())
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
+	"ringside/internal/local/childproc"
+)
 
 // Attach returns the server that another process runs on a data directory. The caller may make databases and standbys
 // there, but must not end, pause or restart it.
@@ -43,7 +36,7 @@ func Attach(ctx context.Context, dir string) (s *Server, err error) {
 }
 
 // Alone starts a server for one test and stops it at the end of that test. settings are added to the usual ones of tests.
-func Alone(t TB, settings map[string]string) *Server {
+func Alone(t childproc.TB, settings map[string]string) *Server {
 	t.Helper()
 	s, err := Start(context.Background(), Options{Settings: TestSettings(settings)})
 	if err != nil {
@@ -58,7 +51,7 @@ func Alone(t TB, settings map[string]string) *Server {
 }
 
 // Standby starts a standby that streams from s, for one test, and stops it at the end of that test. Until it is promoted (pg_promote) it answers reads only.
-func (s *Server) Standby(t TB) *Server {
+func (s *Server) Standby(t childproc.TB) *Server {
 	t.Helper()
 	return s.derive(t, s.settings, func(dir string) error {
 		return s.account.run(context.Background(), s.Program(t, "pg_basebackup"), filepath.Dir(dir),
@@ -74,7 +67,7 @@ func (s *Server) Save() error {
 }
 
 // Copy is Alone with the data that Save has kept.
-func (s *Server) Copy(t TB, settings map[string]string) *Server {
+func (s *Server) Copy(t childproc.TB, settings map[string]string) *Server {
 	t.Helper()
 	return s.derive(t, TestSettings(settings), func(dir string) error {
 		return s.account.copy(context.Background(), s.dir, dir)
@@ -82,7 +75,7 @@ func (s *Server) Copy(t TB, settings map[string]string) *Server {
 }
 
 // derive starts a server for one test, on the data directory that create makes.
-func (s *Server) derive(t TB, settings map[string]string, create func(dir string) error) *Server {
+func (s *Server) derive(t childproc.TB, settings map[string]string, create func(dir string) error) *Server {
 	t.Helper()
 	derived := &Server{bin: s.bin, account: s.account, settings: settings}
 	t.Cleanup(func() {
@@ -108,7 +101,7 @@ func (s *Server) derive(t TB, settings map[string]string, create func(dir string
 }
 
 // Program is the path of a program of the server's own version, such as psql or pg_dump.
-func (s *Server) Program(t TB, name string) string {
+func (s *Server) Program(t childproc.TB, name string) string {
 	t.Helper()
 	postgres, err := filepath.EvalSymlinks(filepath.Join(s.bin, "postgres")) // in PATH may be a link to it alone
 	if err != nil {
@@ -122,7 +115,7 @@ func (s *Server) Program(t TB, name string) string {
 }
 
 // Version is the server's major version, for a test whose right value depends on it.
-func (s *Server) Version(t TB) int {
+func (s *Server) Version(t childproc.TB) int {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(s.dir, "PG_VERSION"))
 	if err != nil {

@@ -51,16 +51,8 @@ type Pooler struct {
 	version string
 }
 
-// TB is what Start needs of *testing.T and *testing.B.
-type TB interface {
-	Helper()
-	Cleanup(func())
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
-
 // Start is New for a test, at whose end the pooler stops.
-func Start(t TB, serverDSN string, o Options) *Pooler {
+func Start(t childproc.TB, serverDSN string, o Options) *Pooler {
 	t.Helper()
 	p, err := New(serverDSN, o)
 	if err != nil {

@@ -8,17 +8,8 @@ import (
 	"ringside/internal/local/childproc"
 )
 
-// TB is what T needs of *testing.T, *testing.B and *testing.F. It is an interface so that the demo, which uses this package too,
-// does not link testing.
-type TB interface {
-	Helper()
-	Cleanup(func())
-	Errorf(format string, args ...any)
-	Fatalf(format string, args ...any)
-}
-
 // T starts a server for one test and stops it at the end of that test. The arguments are redis-server's.
-func T(t TB, args ...string) *Server {
+func T(t childproc.TB, args ...string) *Server {
 	t.Helper()
 	s, err := Start(context.Background(), Options{Args: args})
 	if err != nil {
@@ -34,7 +25,7 @@ func T(t TB, args ...string) *Server {
 
 // TLS starts a server that speaks TLS as well, at the address returned, with a certificate for these hosts. Clients must show a
 // certificate of the same authority unless the arguments say "--tls-auth-clients", "no".
-func TLS(t TB, a *Authority, hosts []string, args ...string) (s *Server, addr string) {
+func TLS(t childproc.TB, a *Authority, hosts []string, args ...string) (s *Server, addr string) {
 	t.Helper()
 	own, err := a.Issue("redis-server", hosts...)
 	if err != nil {

@@ -76,3 +76,15 @@ func tableFacts(db *pgcatalog.Definitions, t *pgcatalog.Table, sample Sample) Ta
 	f.ForeignKeys = slices.Compact(f.ForeignKeys)
 	return f
 }
+
+// Pairs reads rows of a key and a value. Its error includes that of the query.
+func Pairs[K comparable, V string | int64 | uint32](rows pgx.Rows) (map[K]V, error) {
+	pairs := map[K]V{}
+	var key K
+	var value V
+	_, err := pgx.ForEachRow(rows, []any{&key, &value}, func() error {
+		pairs[key] = value
+		return nil
+	})
+	return pairs, err
+}

@@ -257,11 +257,10 @@ func (s *Schema) SequencesOfTable(oid uint32, events pgcatalog.Events) []Code {
 // indirectName is a text by which a statement may call a function without naming it, such as that of an operator.
 type indirectName []byte
 
-func indirectNames(f *pgcatalog.Function) (names []indirectName) {
-	for _, text := range slices.Concat(f.Operators, f.Aliases) {
-		names = append(names, indirectName(strings.ToLower(text)))
-	}
-	return names
+func indirectNames(f *pgcatalog.Function) []indirectName {
+	return each.Map(slices.Concat(f.Operators, f.Aliases), func(text string) indirectName {
+		return indirectName(strings.ToLower(text))
+	})
 }
 
 // in takes the result of foldText.

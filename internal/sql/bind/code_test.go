@@ -12,7 +12,7 @@ import (
 func codeSchema(trigger pgcatalog.Code, source string) *Schema {
 	ints := func(names ...string) (columns []pgcatalog.Column) {
 		for _, name := range names {
-			columns = append(columns, pgcatalog.Column{Name: name, Type: oidInt4, Modifier: -1})
+			columns = append(columns, pgcatalog.Column{Name: name, Type: OIDInt4, Modifier: -1})
 		}
 		return columns
 	}
@@ -20,14 +20,14 @@ func codeSchema(trigger pgcatalog.Code, source string) *Schema {
 		return pgcatalog.Function{OID: oid, Schema: "public", Name: name, Language: language, Source: source, Arguments: arguments}
 	}
 	trigger.Kind, trigger.Name, trigger.Events, trigger.Function = "trigger", "t", pgcatalog.OnInsert, 1
-	numbered := append(ints("acct"), pgcatalog.Column{Name: "id", Type: oidInt4, Identity: "a", UsesSequence: true, Sequence: 6})
+	numbered := append(ints("acct"), pgcatalog.Column{Name: "id", Type: OIDInt4, Identity: "a", UsesSequence: true, Sequence: 6})
 	return NewSchema(pgcatalog.Snapshot{
 		Relations: []pgcatalog.Relation{
 			{OID: 1, Schema: "public", Name: "acct", Kind: "r", Columns: ints("id", "bal")},
 			{OID: 2, Schema: "public", Name: "item", Kind: "r", Columns: ints("acct", "peer", "n"), Code: []pgcatalog.Code{trigger}},
 			{OID: 3, Schema: "public", Name: "audit", Kind: "r", Columns: ints("n")},
 			{OID: 4, Schema: "public", Name: "conf", Kind: "r", Columns: ints("n")},
-			{OID: 5, Schema: "public", Name: "label", Kind: "r", Columns: []pgcatalog.Column{{Name: "k", Type: oidText}}},
+			{OID: 5, Schema: "public", Name: "label", Kind: "r", Columns: []pgcatalog.Column{{Name: "k", Type: OIDText}}},
 			{OID: 6, Schema: "public", Name: "number", Kind: "S"},
 			{OID: 7, Schema: "public", Name: "log", Kind: "r", Columns: numbered},
 			{OID: 8, Schema: "public", Name: "history", Kind: "r", Columns: ints("at", "acct", "peer", "n")},
@@ -35,10 +35,10 @@ func codeSchema(trigger pgcatalog.Code, source string) *Schema {
 		},
 		Functions: []pgcatalog.Function{
 			function(1, "fires", "plpgsql", source),
-			function(2, "bump", "sql", "update acct set bal = 1 where id = k", pgcatalog.Argument{Name: "k", Type: oidInt8}),
-			function(3, "hidden", "sql", "delete from item where item.acct = acct", pgcatalog.Argument{Name: "acct", Type: oidInt4}),
+			function(2, "bump", "sql", "update acct set bal = 1 where id = k", pgcatalog.Argument{Name: "k", Type: OIDInt8}),
+			function(3, "hidden", "sql", "delete from item where item.acct = acct", pgcatalog.Argument{Name: "acct", Type: OIDInt4}),
 			function(4, "of_row", "plpgsql", "begin perform bump(r.acct); end", pgcatalog.Argument{Name: "r", Row: 2}),
-			function(5, "next", "plpgsql", "begin k := k + 1; perform bump($1); end", pgcatalog.Argument{Name: "k", Type: oidInt4}),
+			function(5, "next", "plpgsql", "begin k := k + 1; perform bump($1); end", pgcatalog.Argument{Name: "k", Type: OIDInt4}),
 			function(6, "python", "plpython3u", "plpy.execute('select 1')"),
 		},
 	}, []ShardedTable{

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 )
 
@@ -220,9 +221,7 @@ func mayRunQueries(f *pgcatalog.Function) bool {
 func otherKeysOf(t *Table) string { return "rows of " + t.Name + " that have another shard key" }
 
 func (s *codeSearch) draw(sequence string) {
-	if !slices.Contains(s.did.sequences, sequence) {
-		s.did.sequences = append(s.did.sequences, sequence)
-	}
+	s.did.sequences = each.AppendNew(s.did.sequences, sequence)
 }
 
 func (s *codeSearch) needAllRows(of *Table) {

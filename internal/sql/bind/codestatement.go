@@ -7,6 +7,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -94,22 +95,15 @@ func (s *codeSearch) resolve(name Name, in *frame) *object {
 	} else if r == anyCatalogRelation {
 		return &object{name: name, relation: r, row: noRow}
 	}
-	for _, o := range s.withName(name) {
-		if o.relation != nil {
-			return o
-		}
-	}
-	return nil
+	o, _ := each.Find(s.withName(name), func(o *object) bool { return o.relation != nil })
+	return o
 }
 
 // withName returns the objects that have a name, in any schema unless it has one.
-func (s *codeSearch) withName(name Name) (found []*object) {
-	for _, o := range s.named(firstWord(name.Name)) {
-		if o.name.Name == name.Name && (name.Schema == "" || o.name.Schema == name.Schema) {
-			found = append(found, o)
-		}
-	}
-	return found
+func (s *codeSearch) withName(name Name) []*object {
+	return each.Filter(s.named(firstWord(name.Name)), func(o *object) bool {
+		return o.name.Name == name.Name && (name.Schema == "" || o.name.Schema == name.Schema)
+	})
 }
 
 // calls takes the functions that a statement calls.

@@ -3,6 +3,7 @@ package bind
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 )
 
@@ -31,12 +32,8 @@ func (s *Schema) vouchesFor(row *pgcatalog.Relation, constraint string) bool {
 }
 
 func referenceNamed(row *pgcatalog.Relation, name string) (pgcatalog.Reference, bool) {
-	if row != nil {
-		for _, k := range row.Refers {
-			if k.Name == name {
-				return k, true
-			}
-		}
+	if row == nil {
+		return pgcatalog.Reference{}, false
 	}
-	return pgcatalog.Reference{}, false
+	return each.Find(row.Refers, func(k pgcatalog.Reference) bool { return k.Name == name })
 }

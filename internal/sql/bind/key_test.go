@@ -145,13 +145,13 @@ func TestKeysAreWhatTheServerStoresAndFinds(t *testing.T) {
 		sql string
 		pgcatalog.Column
 	}{
-		{"int2", pgcatalog.Column{Type: oidInt2, Modifier: -1}},
-		{"int8", pgcatalog.Column{Type: oidInt8, Modifier: -1}},
-		{"numeric(20)", pgcatalog.Column{Type: oidNumeric, Modifier: 20<<16 + 4}},
-		{"text", pgcatalog.Column{Type: oidText, Modifier: -1}},
-		{"short", pgcatalog.Column{Type: oidVarchar, Modifier: 3 + 4}},
-		{"char(3)", pgcatalog.Column{Type: oidBpchar, Modifier: 3 + 4}},
-		{"uuid", pgcatalog.Column{Type: oidUUID, Modifier: -1}},
+		{"int2", pgcatalog.Column{Type: OIDInt2, Modifier: -1}},
+		{"int8", pgcatalog.Column{Type: OIDInt8, Modifier: -1}},
+		{"numeric(20)", pgcatalog.Column{Type: OIDNumeric, Modifier: 20<<16 + 4}},
+		{"text", pgcatalog.Column{Type: OIDText, Modifier: -1}},
+		{"short", pgcatalog.Column{Type: OIDVarchar, Modifier: 3 + 4}},
+		{"char(3)", pgcatalog.Column{Type: OIDBpchar, Modifier: 3 + 4}},
+		{"uuid", pgcatalog.Column{Type: OIDUUID, Modifier: -1}},
 	}
 	forms := map[string][]*Params{}
 	for _, expression := range slices.Concat(keyExpressions, keyArrays) {
@@ -202,8 +202,8 @@ func TestOperandsThatGiveNoKey(t *testing.T) {
 		{"$1", text("\xff", 0), textKey, compared, keyMatchesNone},
 
 		{"1", nil, keyType{}, assigned, keyNotUnderstood},
-		{"1", nil, keyTypeOf(pgcatalog.Column{Type: oidNumeric, Modifier: -1}), compared, keyNotUnderstood},
-		{"1", nil, keyTypeOf(pgcatalog.Column{Type: oidNumeric, Modifier: 9<<16 + 2 + 4}), compared, keyNotUnderstood},
+		{"1", nil, keyTypeOf(pgcatalog.Column{Type: OIDNumeric, Modifier: -1}), compared, keyNotUnderstood},
+		{"1", nil, keyTypeOf(pgcatalog.Column{Type: OIDNumeric, Modifier: 9<<16 + 2 + 4}), compared, keyNotUnderstood},
 		{"'a'", nil, keyType{class: textClass, loose: true}, compared, keyNotUnderstood},
 		{"'NaN'", nil, keyType{class: numericClass}, compared, keyNotUnderstood},
 		{"1e999999", nil, integer, compared, keyNotUnderstood},
@@ -218,7 +218,7 @@ func TestOperandsThatGiveNoKey(t *testing.T) {
 		{`'{1,"a"b}'`, nil, textKey, comparedAny, keyNotUnderstood},
 		{"'{1}'::text::int4[]", nil, integer, comparedAny, keyNotUnderstood},
 		{"$1", text("1", 701), integer, compared, keyNotUnderstood},
-		{"$1", text("a ", oidBpchar), textKey, compared, keyNotUnderstood},
+		{"$1", text("a ", OIDBpchar), textKey, compared, keyNotUnderstood},
 		{"$1", binary("\x00\x00\x01"), integer, compared, keyNotUnderstood},
 		{"$1", binary(arrayOfInt4 + "\x00\x00\x00\x04\x00"), integer, comparedAny, keyNotUnderstood},
 	} {

@@ -50,7 +50,7 @@ func (r *KeyReader) Keys(keys []Key, p *Proof) ([]Key, Verdict) {
 // the next call. Stored fails for a value that it does not understand, or that a server would reject.
 func (r *KeyReader) Stored(table Relation, value []byte, oid uint32, binary, utf8 bool) (Key, bool) {
 	in := input{class: table.key.class, binary: binary, data: value}
-	if oid != 0 && oid != oidUnknown {
+	if oid != 0 && oid != OIDUnknown {
 		in.class = classOfType(oid)
 	}
 	if value == nil || table.key.class == otherClass {

@@ -17,28 +17,39 @@ const (
 
 // OIDs of built-in types.
 const (
-	oidInt8    = 20
-	oidInt2    = 21
-	oidInt4    = 23
-	oidText    = 25
-	oidUnknown = 705
-	oidBpchar  = 1042
-	oidVarchar = 1043
-	oidNumeric = 1700
-	oidUUID    = 2950
+	OIDBool        = 16
+	OIDName        = 19
+	OIDInt8        = 20
+	OIDInt2        = 21
+	OIDInt4        = 23
+	OIDText        = 25
+	OIDFloat4      = 700
+	OIDFloat8      = 701
+	OIDUnknown     = 705
+	OIDMoney       = 790
+	OIDBpchar      = 1042
+	OIDVarchar     = 1043
+	OIDDate        = 1082
+	OIDTimestamp   = 1114
+	OIDTimestamptz = 1184
+	OIDInterval    = 1186
+	OIDNumeric     = 1700
+	OIDRecord      = 2249
+	OIDRecords     = 2287
+	OIDUUID        = 2950
 )
 
 func classOfType(oid uint32) valueClass {
 	switch oid {
-	case oidInt2, oidInt4, oidInt8:
+	case OIDInt2, OIDInt4, OIDInt8:
 		return integerClass
-	case oidNumeric:
+	case OIDNumeric:
 		return numericClass
-	case oidText, oidVarchar:
+	case OIDText, OIDVarchar:
 		return textClass
-	case oidBpchar:
+	case OIDBpchar:
 		return paddedClass
-	case oidUUID:
+	case OIDUUID:
 		return uuidClass
 	}
 	return otherClass
@@ -48,21 +59,21 @@ func classOfType(oid uint32) valueClass {
 func elementOfType(oid uint32) uint32 {
 	switch oid {
 	case 1005:
-		return oidInt2
+		return OIDInt2
 	case 1007:
-		return oidInt4
+		return OIDInt4
 	case 1016:
-		return oidInt8
+		return OIDInt8
 	case 1231:
-		return oidNumeric
+		return OIDNumeric
 	case 1009:
-		return oidText
+		return OIDText
 	case 1015:
-		return oidVarchar
+		return OIDVarchar
 	case 1014:
-		return oidBpchar
+		return OIDBpchar
 	case 2951:
-		return oidUUID
+		return OIDUUID
 	}
 	return 0
 }

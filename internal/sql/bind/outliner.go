@@ -148,11 +148,7 @@ func (o *Outliner) subqueries(expressions ...*ast.Node) []*query {
 }
 
 func (o *Outliner) items(list []*ast.Node) []*item {
-	var items []*item
-	for _, n := range list {
-		items = append(items, o.item(n))
-	}
-	return items
+	return each.Map(list, o.item)
 }
 
 func (o *Outliner) item(tree *ast.Node) *item {

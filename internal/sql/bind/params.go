@@ -35,7 +35,7 @@ func (p *Params) input(index int, context valueClass, array bool) (input, keyRes
 		return input{}, keyMatchesNone
 	}
 	in := input{class: context, binary: p.IsBinary(index), data: p.Values[index]}
-	if index < len(p.Types) && p.Types[index] != 0 && p.Types[index] != oidUnknown {
+	if index < len(p.Types) && p.Types[index] != 0 && p.Types[index] != OIDUnknown {
 		oid := p.Types[index]
 		if array {
 			oid = elementOfType(oid)

@@ -9,7 +9,7 @@ import (
 
 // policySchema has a policy on docs, and a function f of the OID 1.
 func policySchema(p pgcatalog.Policy, source string) *Schema {
-	columns := []pgcatalog.Column{{Name: "org", Type: oidInt8, Modifier: -1}, {Name: "peer", Type: oidInt8, Modifier: -1}}
+	columns := []pgcatalog.Column{{Name: "org", Type: OIDInt8, Modifier: -1}, {Name: "peer", Type: OIDInt8, Modifier: -1}}
 	return NewSchema(pgcatalog.Snapshot{
 		Relations: []pgcatalog.Relation{
 			{OID: 1, Schema: "app", Name: "docs", Kind: "r", Columns: columns, Policies: []pgcatalog.Policy{p}},

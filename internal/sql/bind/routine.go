@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -16,9 +17,7 @@ type routine struct {
 
 func readRoutine(source string) *routine {
 	r := &routine{Routine: syntax.ReadRoutine(source)}
-	for _, text := range r.Statements {
-		r.trees = append(r.trees, parseBounded(text))
-	}
+	r.trees = each.Map(r.Statements, parseBounded)
 	return r
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 func catalogOfShop() *Schema {
-	id := []pgcatalog.Column{{Name: "id", Type: oidInt8, Modifier: -1}}
+	id := []pgcatalog.Column{{Name: "id", Type: OIDInt8, Modifier: -1}}
 	relations := func(oids ...uint32) pgcatalog.Uses { return pgcatalog.Uses{Relations: oids} }
 	return NewSchema(pgcatalog.Snapshot{
 		Relations: []pgcatalog.Relation{

@@ -3,6 +3,7 @@ package bind
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/syntax"
 )
@@ -138,10 +139,7 @@ func (x *setterIndex) addSource(g useGraph, f *pgcatalog.Function, runsStrings b
 	if f.Source == "" {
 		return
 	}
-	var parameters []string
-	for _, a := range f.Arguments {
-		parameters = append(parameters, syntax.LowerASCII(a.Name))
-	}
+	parameters := each.Map(f.Arguments, func(a pgcatalog.Argument) string { return syntax.LowerASCII(a.Name) })
 	changes := readSettings(f.Source, parameters, runsStrings).lasting
 	if changes.hasSQL && !runsStrings { // its caller may execute what it returns
 		changes.hasSQL = !readSettings(f.Source, parameters, true).lasting.Any()

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"weak"
+
+	"ringside/internal/each"
 )
 
 // Enrolled is a table that `ringside table cache` has recorded.
@@ -112,11 +114,7 @@ func (s *Schema) root(r *relation) *relation {
 func (r *relation) tree() []*relation {
 	tree := []*relation{r}
 	for i := 0; i < len(tree); i++ {
-		for _, child := range tree[i].children {
-			if child.Partition {
-				tree = append(tree, child)
-			}
-		}
+		tree = append(tree, each.Filter(tree[i].children, func(child *relation) bool { return child.Partition })...)
 	}
 	return tree
 }

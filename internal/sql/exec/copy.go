@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan/copying"
@@ -61,11 +62,7 @@ var copiedColumnsStatement = wire.Own(pgcatalog.CopiedColumnsSQL)
 // transaction, or a migration a moment ago, has added.
 func (x *Execution) copiedColumns(st *copying.Statement) ([]string, error) {
 	rows, err := x.Sessions.Fetch(x.home, copiedColumnsStatement, []byte(st.Name()))
-	columns := make([]string, len(rows))
-	for i, row := range rows {
-		columns[i] = string(row[0])
-	}
-	return columns, err
+	return each.Map(rows, func(row [][]byte) string { return string(row[0]) }), err
 }
 
 // startCopy sends COPY to a session.

@@ -1,6 +1,7 @@
 package exec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -75,8 +76,6 @@ func (l *loader) errorOf(t *target) lineError {
 	if pg.Where = where; !understood && strings.Contains(where, "COPY") {
 		pg.Where += fmt.Sprintf("\nline numbers count only the rows that shard %s has got", t.session.Shard())
 	}
-	if line == 0 {
-		line = noLine
-	}
+	line = cmp.Or(line, noLine)
 	return lineError{err, line}
 }

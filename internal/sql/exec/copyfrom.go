@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan/copying"
 	"ringside/internal/sql/sqlerr"
@@ -123,9 +124,7 @@ func (l *loader) end(targets []*target) error {
 	if err := l.waitForEach(targets, func(t *target) bool { return !t.session.Busy() }); err != nil {
 		return err
 	}
-	for _, t := range targets {
-		l.copied += t.cursor.count()
-	}
+	l.copied += each.Sum(targets, func(t *target) int64 { return t.cursor.count() })
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/plan/insert"
@@ -179,10 +180,7 @@ func (x *Execution) answerInsert(split *insert.Plan, parts []insertedPart) error
 	if err := split.Merge(peek, emit); err != nil {
 		return err
 	}
-	var count int64
-	for _, part := range parts {
-		count += part.count()
-	}
+	count := each.Sum(parts, insertedPart.count)
 	x.finish("INSERT 0 " + strconv.FormatInt(count, 10))
 	return nil
 }

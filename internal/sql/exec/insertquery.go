@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/ids"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
@@ -140,9 +141,7 @@ func (x *Execution) selectOn(p Placement, effects bind.Effects, r Request) ([]wi
 	if err != nil {
 		return nil, nil, err
 	}
-	if !slices.Contains(x.queried, sessions[0]) {
-		x.queried = append(x.queried, sessions[0])
-	}
+	x.queried = each.AppendNew(x.queried, sessions[0])
 	sessions[0].Check(p)
 	c, err := x.submit(sessions[0], r)
 	if err != nil {

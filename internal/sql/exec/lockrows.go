@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/wire"
 )
@@ -129,12 +130,7 @@ func (l *orderedLocker) fetchNext() error {
 	}
 	l.fetched, l.ahead = l.ahead[:n], l.ahead[n:]
 	for shard, c := range l.parts {
-		c.fetch = 0
-		for _, of := range l.fetched {
-			if of == shard {
-				c.fetch++
-			}
-		}
+		c.fetch = each.Count(l.fetched, func(of int) bool { return of == shard })
 		if c.fetch > 0 {
 			c.execute()
 		}

@@ -161,7 +161,7 @@ func Resend(env Env, home Session, st *Statement, t *topology.Topology, tables [
 // replicate makes the changes that the home shard has noted in every copy.
 func (w *referenceWrite) replicate() error {
 	var take wire.Arguments
-	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, referenceTables(w.topology)))
+	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, w.topology.References()))
 	take.Add(0, wire.BinaryFormat, wire.Array(wire.OIDBytea, w.otherOwners()))
 	chunks, err := w.submit(w.home, request(origin.TakeReferencesSQL, take, []int16{wire.BinaryFormat}))
 	if err != nil {
@@ -278,15 +278,6 @@ func (w *referenceWrite) yield(blocked Session) error {
 // otherOwners returns the shards that have rows, but for the home shard.
 func (x *Execution) otherOwners() []string {
 	return slices.DeleteFunc(ShardsWith(x.topology, nil), func(name string) bool { return name == x.home.Shard() })
-}
-
-func referenceTables(t *topology.Topology) (names []string) {
-	for _, table := range t.Tables() {
-		if table.Kind == topology.ReferenceTable {
-			names = append(names, table.Name)
-		}
-	}
-	return names
 }
 
 // CopyShards decodes the home shard's list of the shards that have copies, into the order in which transactions take

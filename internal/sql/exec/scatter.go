@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/memory"
 	"ringside/internal/sql/plan"
@@ -391,10 +392,7 @@ func (s *scattered) tag() string {
 	if s.gathers() || !s.parts[0].done || strings.HasPrefix(s.parts[0].tag, "SELECT") {
 		return "SELECT 0" // portionTag has the number
 	}
-	var sum int64
-	for _, c := range s.parts {
-		sum += c.count()
-	}
+	sum := each.Sum(s.parts, (*Cursor).count)
 	verb, _, _ := strings.Cut(s.parts[0].tag, " ")
 	return verb + " " + strconv.FormatInt(sum, 10)
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/loadtest/gauge"
 )
 
@@ -44,11 +45,7 @@ type Series[T any] []T
 
 // Each returns one value of each round.
 func (s Series[T]) Each(of func(T) float64) []float64 {
-	values := make([]float64, len(s))
-	for i, result := range s {
-		values[i] = of(result)
-	}
-	return values
+	return each.Map(s, of)
 }
 
 // Median returns the median of Each.

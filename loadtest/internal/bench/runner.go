@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"ringside/internal/each"
 	"ringside/loadtest/gauge"
 )
 
@@ -30,10 +31,7 @@ type Program struct {
 
 // names returns what --only accepts.
 func (p *Program) names() []string {
-	var names []string
-	for _, m := range p.Measures {
-		names = append(names, m.Name)
-	}
+	names := each.Map(p.Measures, func(m gauge.Measure) string { return m.Name })
 	return append(names, p.Groups...)
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard"
 )
@@ -58,11 +59,7 @@ func (c Cluster) Faults() Faults {
 			f.Claims = append(f.Claims, claim)
 		}
 	}
-	for _, claim := range c.KeyClaims() {
-		if claim.broken() {
-			f.Claims = append(f.Claims, claim)
-		}
-	}
+	f.Claims = append(f.Claims, each.Filter(c.KeyClaims(), Claim.broken)...)
 	return f
 }
 
@@ -84,16 +81,13 @@ func (c Cluster) Claim(vnode uint16, key string) Claim {
 }
 
 // KeyClaims returns those of the shard keys that the map or any shard has a record of.
-func (c Cluster) KeyClaims() (all []Claim) {
+func (c Cluster) KeyClaims() []Claim {
 	keys := slices.Collect(maps.Keys(c.Overrides))
 	for _, s := range c.Shards {
 		keys = slices.AppendSeq(keys, maps.Keys(s.Keys))
 	}
 	slices.Sort(keys)
-	for _, key := range slices.Compact(keys) {
-		all = append(all, c.Claim(ring.Vnode([]byte(key)), key))
-	}
-	return all
+	return each.Map(slices.Compact(keys), func(key string) Claim { return c.Claim(ring.Vnode([]byte(key)), key) })
 }
 
 func (c Cluster) brokenParts() (all []BrokenPart) {

@@ -64,7 +64,8 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 		}
 	}
 	keys := s.surveyDatabases(ctx, cl, caches, surveys)
-	listed := followKeys(s.listedDatabases(), keys, caches) // before the markers get the digest, which covers them
+	// This comes before the markers get the digest, which covers the databases.
+	listed := followKeys(deployment.ListedDatabases(s.Config), keys, caches)
 	configured, err := topology.FoundAs(topology.Identity{Format: max(cl.Format, topology.Format2)}, caches, nil, listed, false)
 	if err != nil {
 		return nil, err
@@ -141,10 +142,9 @@ func (s *Starter) unmarked(cl cluster, caches []topology.Cache, surveys map[stri
 func (s *Starter) otherRing(
 	cl cluster, configured *topology.Topology, surveys map[string]handover.Sight,
 ) topology.Marker {
-	var markers []topology.Marker
-	for _, name := range slices.Sorted(maps.Keys(surveys)) {
-		markers = append(markers, surveys[name].Marker)
-	}
+	markers := each.Map(slices.Sorted(maps.Keys(surveys)), func(name string) topology.Marker {
+		return surveys[name].Marker
+	})
 	if m := topology.Latest(markers, cl.ID); s.Feed.Catalog() == nil && configured.OtherRing(m) {
 		return m
 	}
@@ -168,7 +168,7 @@ func (s *Starter) undecided(ctx context.Context, caches []topology.Cache) (*topo
 		caches[i] = topology.Cache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State}
 	}
 	cl := cluster{Identity: topology.Identity{Format: topology.Format2}}
-	return s.build(ctx, cl, caches, s.listedDatabases(), nil)
+	return s.build(ctx, cl, caches, deployment.ListedDatabases(s.Config), nil)
 }
 
 // surveyAll inspects the servers concurrently, and returns the results of those that answer, by name.

@@ -12,15 +12,6 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// listedDatabases returns the whole databases of the configuration.
-func (s *Starter) listedDatabases() []topology.Database {
-	listed := make([]topology.Database, len(s.Config.Databases))
-	for i, d := range s.Config.Databases {
-		listed[i] = topology.Database{Number: d.Number, Server: d.Server, Listed: true}
-	}
-	return listed
-}
-
 // surveyDatabases asks the servers that the cluster may use. In format 1, which has no whole databases, it asks none.
 func (s *Starter) surveyDatabases(
 	ctx context.Context, cl cluster, caches []topology.Cache, sights map[string]handover.Sight,

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -154,9 +155,7 @@ func (s *Sequences) newRaise(limit time.Duration) *raise {
 		}
 		return s.Maintain(ctx, name, limit, do)
 	}
-	for _, sh := range t.Shards {
-		r.shards = append(r.shards, sh.Name)
-	}
+	r.shards = each.Map(t.Shards, func(sh topology.Shard) string { return sh.Name })
 	for _, ks := range s.keyspaces.Keyspaces() {
 		if !t.OnHome(ks) {
 			r.tables = append(r.tables, ks.Table)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"ringside/sidecar/topology"
 )
@@ -52,10 +53,5 @@ func (f *Feed) Replace(ctx context.Context, stored, next *topology.Topology) err
 
 // beyond reports whether a shard of t was heard at a later epoch.
 func (h *History) beyond(t *topology.Topology) bool {
-	for i := range t.Shards {
-		if h.epoch(t.Shards[i].Name) > t.Epoch {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(t.Shards, func(s topology.Shard) bool { return h.epoch(s.Name) > t.Epoch })
 }

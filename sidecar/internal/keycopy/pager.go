@@ -1,5 +1,7 @@
 package keycopy
 
+import "ringside/internal/each"
+
 const (
 	// maxCount limits how long one command occupies a server, and how far a read overshoots when elements grow.
 	maxCount = 1024
@@ -24,9 +26,6 @@ func (p *pager) observe(elements, bytes int) {
 	}
 }
 
-func sizeOf(words []string) (bytes int) {
-	for _, word := range words {
-		bytes += len(word)
-	}
-	return bytes
+func sizeOf(words []string) int {
+	return each.Sum(words, func(word string) int { return len(word) })
 }

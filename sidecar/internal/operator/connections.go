@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/dial"
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/membership"
 	"ringside/sidecar/admin"
@@ -63,12 +64,8 @@ func strandedProblem(shard, sidecar string, s pgpool.Stranded) admin.Problem {
 
 // sidecarAt names the sidecar with an IP address, if only one has it.
 func sidecarAt(ip string, members []membership.Member) string {
-	var names []string
-	for _, m := range members {
-		if dial.Host(m.Addr) == ip {
-			names = append(names, m.Name)
-		}
-	}
+	onHost := each.Filter(members, func(m membership.Member) bool { return dial.Host(m.Addr) == ip })
+	names := each.Map(onHost, func(m membership.Member) string { return m.Name })
 	if len(names) == 1 {
 		return "sidecar " + names[0]
 	}

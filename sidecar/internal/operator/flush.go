@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard"
+	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/tables"
@@ -31,10 +33,7 @@ func (s *Shards) flush(ctx context.Context, name string) (admin.Changed, error) 
 	if len(tables.CachedNamed(t, name)) > 0 {
 		return s.commitFlush(ctx, admin.ResultsFlushed, topology.FlushResults)
 	}
-	var names []string
-	for _, ks := range s.keyspaces.Keyspaces() {
-		names = append(names, ks.Name)
-	}
+	names := each.Map(s.keyspaces.Keyspaces(), func(ks *keyspace.Keyspace) string { return ks.Name })
 	reason := fmt.Sprintf("there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))
 	if cached := cachedNames(t); len(cached) > 0 {
 		reason += fmt.Sprintf(", and no cached table of that name (known: %s)", admin.FewNames(cached))

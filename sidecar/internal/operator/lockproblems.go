@@ -5,10 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/admin"
+	"ringside/sidecar/topology"
 )
 
 const (
@@ -51,16 +52,12 @@ func (o *Overseer) inspectLocks() (f findings) {
 	defer cancel()
 	shards := o.reporter.Topology.Current().Shards
 	queues := make([][]lockQueue, len(shards))
-	var asking sync.WaitGroup
-	for i, shard := range shards {
-		asking.Go(func() {
-			// Other findings tell of a shard that does not answer, or that withholds these functions.
-			if encoded, err := o.reporter.Fleet.ReadCatalogs(ctx, shard.Name, lockQueuesSQL); err == nil {
-				_ = json.Unmarshal(encoded, &queues[i]) // the server has encoded it
-			}
-		})
-	}
-	asking.Wait()
+	each.Parallel(shards, func(i int, shard topology.Shard) {
+		// Other findings tell of a shard that does not answer, or that withholds these functions.
+		if encoded, err := o.reporter.Fleet.ReadCatalogs(ctx, shard.Name, lockQueuesSQL); err == nil {
+			_ = json.Unmarshal(encoded, &queues[i]) // the server has encoded it
+		}
+	})
 	for i, shard := range shards {
 		for _, q := range queues[i] {
 			if q.Rows {

@@ -12,6 +12,7 @@ import (
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
+	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/tables"
@@ -95,10 +96,8 @@ func (s *Shards) checkShardKey(key string) error {
 	if len(all) == 0 {
 		return &topology.Refusal{Reason: "no keyspace has a table: there are no shard keys"}
 	}
-	for _, ks := range all {
-		if ks.IsShardKey([]byte(key)) {
-			return nil
-		}
+	if slices.ContainsFunc(all, func(ks *keyspace.Keyspace) bool { return ks.IsShardKey([]byte(key)) }) {
+		return nil
 	}
 	return &admin.BadChangeError{Reason: fmt.Sprintf(
 		"%s is no shard key: no keyspace's shard_by field can have that value", shard.QuoteKey(key))}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/nearcache"
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -54,12 +55,8 @@ func (n *Near) describe(t *topology.Topology, keys []nearcache.Keys) admin.NearL
 
 // leaseIn returns the lease that settings have for some keys, or 0.
 func leaseIn(settings []nearcache.Setting, keys nearcache.Keys) time.Duration {
-	for _, s := range settings {
-		if s.Keys == keys {
-			return s.Lease
-		}
-	}
-	return 0
+	s, _ := each.Find(settings, func(s nearcache.Setting) bool { return s.Keys == keys })
+	return s.Lease
 }
 
 func (n *Near) change(ctx context.Context, want admin.NearChange) (admin.NearList, error) {

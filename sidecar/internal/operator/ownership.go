@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/each"
+	"ringside/shard/keyspace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 )
@@ -39,10 +41,7 @@ func (s *Shards) repair(ctx context.Context) (admin.Repaired, error) {
 }
 
 func (s *Shards) flushAll(ctx context.Context) error {
-	var names []string
-	for _, ks := range s.keyspaces.Keyspaces() {
-		names = append(names, ks.Name)
-	}
+	names := each.Map(s.keyspaces.Keyspaces(), func(ks *keyspace.Keyspace) string { return ks.Name })
 	if len(names) == 0 {
 		return nil
 	}

@@ -98,7 +98,7 @@ func (r *Rehearsals) describe(ctx context.Context, home string, db *rehearsal.Da
 		return err
 	}
 	db.Catalog.KeepConditions(pgcatalog.Snapshot{})
-	views, err := r.Fleet.ReadCatalogs(ctx, home, rehearsal.ViewsSQL)
+	views, err := r.Fleet.ReadCatalogs(ctx, home, pgcatalog.ViewsSQL)
 	if err != nil {
 		return err
 	}

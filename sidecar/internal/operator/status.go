@@ -196,9 +196,7 @@ func (o *Overseer) refreshTables() (done struct{}) {
 	t := r.Topology.Current()
 	var tables []string
 	for _, ks := range r.Shards.shardedKeyspaces() {
-		if !slices.Contains(tables, ks.Table) {
-			tables = append(tables, ks.Table)
-		}
+		tables = each.AppendNew(tables, ks.Table)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
 	defer cancel()

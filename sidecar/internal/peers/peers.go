@@ -114,12 +114,9 @@ func (p *Peers) AllHave(epoch uint64) bool {
 }
 
 func (p *Peers) allOthers(ok func(membership.Hint) bool) bool {
-	for _, m := range p.Members() {
-		if m.State == membership.Alive && !m.Self && !ok(m.Hint) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p.Members(), func(m membership.Member) bool {
+		return m.State == membership.Alive && !m.Self && !ok(m.Hint)
+	})
 }
 
 // ShareBudget sets this sidecar's share of each shard's sessions, and tells the fleet how many sidecars compete for

@@ -279,9 +279,7 @@ func (w *addressWorker) propose(
 			w.failed, w.pause = failedTry{}, turnPoll
 			return true
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	if ctx.Err() == nil && (w.failed.obstacle == nil || w.failed.obstacle.Error() != first.Error()) {
 		w.Ring.Log.Warn("a cache server does not get a new address",

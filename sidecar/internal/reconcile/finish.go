@@ -99,12 +99,9 @@ func rowsDone(t *topology.Topology, shards []ShardStatus, age time.Duration, all
 	if age < minChange || !allHave && age < propagationTimeout {
 		return false
 	}
-	for _, s := range shards {
-		if s.DownFor < ShardDownTimeout && !s.Settled(t) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(shards, func(s ShardStatus) bool {
+		return s.DownFor < ShardDownTimeout && !s.Settled(t)
+	})
 }
 
 // Settled reports whether the shard no longer needs the ring that t replaces.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
@@ -76,9 +77,7 @@ func (s *Service) invalidateBatch(ctx context.Context, name string, keys []keysp
 func (c sqlChanges) withoutKeys() sqlChanges {
 	whole := slices.Clone(c.whole)
 	for i := range c.keys {
-		if !slices.Contains(whole, c.keys[i].Keyspace) {
-			whole = append(whole, c.keys[i].Keyspace)
-		}
+		whole = each.AppendNew(whole, c.keys[i].Keyspace)
 	}
 	return sqlChanges{whole: whole}
 }

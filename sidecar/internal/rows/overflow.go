@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard/origin"
 )
 
@@ -47,10 +48,7 @@ func (o *Outbox) replaceByFlush(ctx context.Context, name string) error {
 	if err := o.backend.awaitFlush(ctx, name, before); err != nil {
 		return err
 	}
-	ids := make([]int64, len(pending))
-	for i := range pending {
-		ids[i] = pending[i].ID
-	}
+	ids := each.Map(pending, func(p origin.Remembered) int64 { return p.ID })
 	for some := range slices.Chunk(ids, origin.OutboxLimit) {
 		if err := o.backend.Fleet.Settled(ctx, name, some); err != nil {
 			return err

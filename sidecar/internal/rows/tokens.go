@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/internal/tabletoken"
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -62,12 +63,9 @@ func anyElsewhere(t *topology.Topology, name string, keys []keyspace.Key) bool {
 
 // withholding returns the shards whose outboxes must take a key that was changed on the named one, after the commit.
 // For a table's token those are all, since its changed rows may have moved to any by now.
-func withholding(t *topology.Topology, name string, k *keyspace.Key) (shards []string) {
+func withholding(t *topology.Topology, name string, k *keyspace.Key) []string {
 	if id, isToken := tabletoken.Parse(k.Text); !isToken || id == tabletoken.Catalog {
 		return []string{name}
 	}
-	for _, s := range t.Shards {
-		shards = append(shards, s.Name)
-	}
-	return shards
+	return each.Map(t.Shards, func(s topology.Shard) string { return s.Name })
 }

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
+	"ringside/internal/each"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
@@ -46,15 +46,11 @@ func (r *Registry) SurveyCache(ctx context.Context, t *topology.Topology, names 
 		}
 	}
 	answers, errs := make([]origin.Relations, len(t.Shards)), make([]error, len(t.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range t.Shards {
-		wg.Go(func() {
-			if answers[i], errs[i] = origin.InspectRelations(ctx, r.DSN(sh), bare); errs[i] != nil {
-				errs[i] = fmt.Errorf("shard %s: %w", sh.Name, errs[i])
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(t.Shards, func(i int, sh topology.Shard) {
+		if answers[i], errs[i] = origin.InspectRelations(ctx, r.DSN(sh), bare); errs[i] != nil {
+			errs[i] = fmt.Errorf("shard %s: %w", sh.Name, errs[i])
+		}
+	})
 	s := CacheSurvey{home: t.Home(), Err: cmp.Or(errs...)}
 	for i, sh := range t.Shards {
 		if errs[i] == nil {

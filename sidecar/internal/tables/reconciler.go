@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -131,7 +132,7 @@ func (r *Reconciler) steps(ctx context.Context, work *mover.TableWork) error {
 
 // callOff records why a step cannot be carried out. It returns errSuperseded or the error of that.
 func (r *Reconciler) callOff(ctx context.Context, group []topology.Table, why string) error {
-	next := each(group, func(table topology.Table) topology.Table { return cancelled(table, why) })
+	next := each.Map(group, func(table topology.Table) topology.Table { return cancelled(table, why) })
 	return cmp.Or(r.advance(ctx, group, next), errSuperseded)
 }
 
@@ -185,7 +186,7 @@ func (r *Reconciler) advance(ctx context.Context, from, next []topology.Table) e
 func (r *Reconciler) step(ctx context.Context, work *mover.TableWork, group []topology.Table) ([]topology.Table, error) {
 	switch group[0].Step {
 	case topology.TableReplicating:
-		return each(group, following), work.Replicate(ctx, names(group))
+		return each.Map(group, following), work.Replicate(ctx, names(group))
 	case topology.TableReleasing:
 		return r.release(ctx, work, group)
 	}

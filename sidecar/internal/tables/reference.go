@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
@@ -125,7 +126,7 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 		return nil, err
 	}
 	if reason != "" {
-		return each(group, func(table topology.Table) topology.Table {
+		return each.Map(group, func(table topology.Table) topology.Table {
 			if table.Guarded {
 				table.Kind, table.Step, table.Failure = topology.ReferenceTable, "", reason
 			}
@@ -135,7 +136,7 @@ func (r *Reconciler) release(ctx context.Context, work *mover.TableWork, group [
 	if err := awaitSwitch(ctx, work, flush); err != nil {
 		return nil, err
 	}
-	return each(group, following), work.Release(ctx, names(group))
+	return each.Map(group, following), work.Release(ctx, names(group))
 }
 
 // KeepCopies gives the shards what they lack of the reference tables, until ctx ends.

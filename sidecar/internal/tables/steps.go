@@ -3,6 +3,7 @@ package tables
 import (
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/sidecar/topology"
 )
 
@@ -38,21 +39,8 @@ func together(t *topology.Topology, table topology.Table) []topology.Table {
 	})
 }
 
-// each returns what next makes of each record.
-func each(tables []topology.Table, next func(topology.Table) topology.Table) []topology.Table {
-	out := make([]topology.Table, len(tables))
-	for i, table := range tables {
-		out[i] = next(table)
-	}
-	return out
-}
-
 func names(tables []topology.Table) []string {
-	out := make([]string, len(tables))
-	for i, table := range tables {
-		out[i] = table.Name
-	}
-	return out
+	return each.Map(tables, func(table topology.Table) string { return table.Name })
 }
 
 // prepared returns the record of a table that has its guard. astray says that the home shard has rows

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/fitness"
@@ -34,19 +34,15 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 	}
 	home := t.ShardIndex(t.Home())
 	answers, errs := make([][]origin.TableFacts, len(t.Shards)), make([]error, len(t.Shards))
-	var wg sync.WaitGroup
-	for i, sh := range t.Shards {
+	each.Parallel(t.Shards, func(i int, sh topology.Shard) {
 		asked := unsampled
 		if i == home && !t.HomeOwnsAll() {
 			asked = queries
 		}
-		wg.Go(func() {
-			if answers[i], errs[i] = origin.InspectTables(ctx, r.DSN(sh), asked); errs[i] != nil {
-				errs[i] = fmt.Errorf("shard %s: %w", sh.Name, errs[i])
-			}
-		})
-	}
-	wg.Wait()
+		if answers[i], errs[i] = origin.InspectTables(ctx, r.DSN(sh), asked); errs[i] != nil {
+			errs[i] = fmt.Errorf("shard %s: %w", sh.Name, errs[i])
+		}
+	})
 	if errs[home] != nil {
 		return nil, errs[home]
 	}
@@ -55,12 +51,7 @@ func (r *Registry) Survey(ctx context.Context, t *topology.Topology, queries []o
 
 // surveysOf is Survey for the tables of a reading.
 func surveysOf(t *topology.Topology, reading *fitness.Reading) []Survey {
-	answers := make([][]origin.TableFacts, len(t.Shards))
-	for i, sh := range t.Shards {
-		for _, facts := range reading.Tables(sh.Name) {
-			answers[i] = append(answers[i], origin.TableFacts(facts))
-		}
-	}
+	answers := each.Map(t.Shards, func(sh topology.Shard) []origin.TableFacts { return reading.Tables(sh.Name) })
 	return joinAnswers(t, answers, make([]error, len(t.Shards)))
 }
 

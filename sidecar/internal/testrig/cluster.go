@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
 	"ringside/ring"
@@ -203,21 +205,15 @@ func (c *Cluster) Go(run func(context.Context) error) {
 func (c *Cluster) AllHave(epoch uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, s := range c.Sides {
-		if s.Topology.Current().Epoch < epoch {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.Sides, func(s *Side) bool { return s.Topology.Current().Epoch < epoch })
 }
 
 // publish makes t the topology of one sidecar.
 func (c *Cluster) publish(s *Side, t *topology.Topology) {
 	c.t.Helper()
-	configs := make([]cache.ServerConfig, len(t.Caches))
-	for i, x := range t.Caches {
-		configs[i] = cache.ServerConfig{Name: x.Name, Addr: x.Addr, RunID: x.RunID}
-	}
+	configs := each.Map(t.Caches, func(x topology.Cache) cache.ServerConfig {
+		return cache.ServerConfig{Name: x.Name, Addr: x.Addr, RunID: x.RunID}
+	})
 	if err := s.Servers.Apply(configs); err != nil {
 		c.t.Fatal(err)
 	}

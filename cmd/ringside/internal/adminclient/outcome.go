@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -124,9 +125,7 @@ func lostSince(p *admin.Progress, epoch uint64) error {
 			return fmt.Errorf("%d plain keys from %s are lost: their new owner went down right after it had got them",
 				l.Keys, display.Printable(l.From))
 		}
-		if !slices.Contains(sources, l.From) {
-			sources = append(sources, l.From)
-		}
+		sources = each.AppendNew(sources, l.From)
 	}
 	names := display.Printable(strings.Join(sources, ", "))
 	switch len(sources) {

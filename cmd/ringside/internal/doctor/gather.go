@@ -107,11 +107,7 @@ func firstTopology(cfg *config.Config) (*topology.Topology, error) {
 			Name: sh.Name, DSN: sh.DSN.Bare(), Weight: uint32(sh.Weight), MaxConnections: sh.MaxConnections,
 		})
 	}
-	var whole []topology.Database
-	for _, d := range cfg.Databases {
-		whole = append(whole, topology.Database{Number: d.Number, Server: d.Server, Listed: true})
-	}
-	t, err := topology.FoundWith(topology.NewID(), caches, shards, whole, false)
+	t, err := topology.FoundWith(topology.NewID(), caches, shards, deployment.ListedDatabases(cfg), false)
 	if err != nil || cfg.Postgres == nil {
 		return t, err
 	}

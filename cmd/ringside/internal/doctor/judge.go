@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -284,7 +285,7 @@ func (f *facts) installs(usable []*database) []Install {
 			}
 		}
 		if len(tables) > 0 {
-			add(db.name, "the publication ringside, of "+abridge(distinct(tables), shownItems))
+			add(db.name, "the publication ringside, of "+abridge(each.Distinct(tables), shownItems))
 		}
 		if f.follows(db) && f.ownSlot(db).Name == "" {
 			add(db.name, "a replication slot, which retains WAL while no sidecar runs")

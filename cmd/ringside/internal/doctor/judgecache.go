@@ -13,6 +13,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/display"
 	"ringside/internal/durability"
+	"ringside/internal/each"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -34,12 +35,8 @@ func (f *facts) judgeCaches(all *findings) {
 		}
 	}
 	for n := 1; n < topology.Databases && !f.exists; n++ {
-		var holders []string
-		for _, c := range usable {
-			if slices.Contains(c.others, n) {
-				holders = append(holders, c.Name)
-			}
-		}
+		holding := each.Filter(usable, func(c *cacheServer) bool { return slices.Contains(c.others, n) })
+		holders := each.Map(holding, func(c *cacheServer) string { return c.Name })
 		if len(holders) > 1 {
 			all.add(Warning, "databases", "",
 				"databases have keys on several servers, and each can be served by only one",

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
@@ -259,10 +260,8 @@ func (f *facts) judgeConnections(all *findings, db *database, usable []*database
 // ownSlot returns the shard's replication slot; the zero value if it has none yet.
 func (f *facts) ownSlot(db *database) pgcatalog.Slot {
 	name := cdc.ClusterSlotName(f.topology.ID(), db.name)
-	if i := slices.IndexFunc(db.Slots, func(s pgcatalog.Slot) bool { return s.Name == name }); i >= 0 {
-		return db.Slots[i]
-	}
-	return pgcatalog.Slot{}
+	slot, _ := each.Find(db.Slots, func(s pgcatalog.Slot) bool { return s.Name == name })
+	return slot
 }
 
 // judgeFollowing checks what following the WAL needs of the server and the role.

@@ -8,6 +8,7 @@ import (
 
 	"ringside/internal/check"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/ring"
 	"ringside/shard/keyspace"
@@ -156,11 +157,8 @@ func (f *facts) judgeMisfit(all *findings, db *database, ks *keyspace.Keyspace, 
 	}
 }
 
-func fieldNames(ks *keyspace.Keyspace) (names []string) {
-	for _, field := range ks.Fields {
-		names = append(names, field.Name)
-	}
-	return names
+func fieldNames(ks *keyspace.Keyspace) []string {
+	return each.Map(ks.Fields, func(field keyspace.Field) string { return field.Name })
 }
 
 // quoted lists columns of a table for a statement.

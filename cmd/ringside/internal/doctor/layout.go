@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/rehearsal"
 	"ringside/sidecar/admin"
@@ -250,11 +251,8 @@ func (l *layout) whyLeftOut(t *table) string {
 }
 
 // foreignKeysOf returns the foreign keys from a table and from its partitions.
-func foreignKeysOf(t *table) (keys []*pgcatalog.ForeignKey) {
-	for _, part := range t.Tree() {
-		keys = append(keys, part.ForeignKeys...)
-	}
-	return keys
+func foreignKeysOf(t *table) []*pgcatalog.ForeignKey {
+	return each.FlatMap(t.Tree(), func(part *pgcatalog.Table) []*pgcatalog.ForeignKey { return part.ForeignKeys })
 }
 
 // shards reports whether the layout shards a table. l may be nil.

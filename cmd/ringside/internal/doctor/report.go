@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+
+	"ringside/internal/each"
 )
 
 // Report is the result of Examine, and the JSON of `ringside doctor`.
@@ -97,13 +99,8 @@ type Obstacle struct {
 }
 
 // Count returns the number of findings of a level.
-func (r *Report) Count(level Level) (n int) {
-	for _, f := range r.Findings {
-		if f.Level == level {
-			n++
-		}
-	}
-	return n
+func (r *Report) Count(level Level) int {
+	return each.Count(r.Findings, func(f Finding) bool { return f.Level == level })
 }
 
 // findings collects what the judges find, one server and one table at a time.
@@ -197,7 +194,7 @@ func (all findings) merged() []Finding {
 	}
 	for i := range out {
 		o := &out[i]
-		o.Servers, o.Items, o.Cures = distinct(o.Servers), distinct(o.Items), mergeCures(o.Cures)
+		o.Servers, o.Items, o.Cures = each.Distinct(o.Servers), each.Distinct(o.Items), mergeCures(o.Cures)
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(a.Level.rank(), b.Level.rank()) })
 	return out
@@ -220,23 +217,12 @@ func mergeCures(cures []Cure) []Cure {
 		}
 	}
 	for _, c := range byPlace {
-		c.Commands = distinct(c.Commands)
+		c.Commands = each.Distinct(c.Commands)
 		i := slices.IndexFunc(out, func(o Cure) bool { return alike(o, c) && slices.Equal(o.Commands, c.Commands) })
 		if i < 0 {
 			out = append(out, c)
 		} else {
 			out[i].On = slices.Concat(out[i].On, c.On)
-		}
-	}
-	return out
-}
-
-// distinct returns the first of each text, in order.
-func distinct(texts []string) (out []string) {
-	seen := map[string]bool{}
-	for _, text := range texts {
-		if !seen[text] {
-			seen[text], out = true, append(out, text)
 		}
 	}
 	return out

@@ -11,6 +11,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/sidecar/config"
 )
@@ -37,7 +38,7 @@ func Script(ctx context.Context, cfg *config.Config, file, target string, timeou
 		return "", nil, err
 	}
 	report := f.judge()
-	s := script{Template: home.template, at: at, cures: distinct(report.scripted[name])}
+	s := script{Template: home.template, at: at, cures: each.Distinct(report.scripted[name])}
 	if name == home.name { // a pooler or a default may stand between the connection string and these
 		s.at.database, s.at.role = s.Database, s.Role
 	}
@@ -121,7 +122,7 @@ func (s *script) render() string {
 
 func (s *script) roles() {
 	s.line("\n-- The roles that the schema names, as they are on the home shard.")
-	logins := distinct(append([]string{s.at.role}, s.users...))
+	logins := each.Distinct(append([]string{s.at.role}, s.users...))
 	roles := slices.Clone(s.Roles)
 	for _, name := range logins {
 		i := slices.IndexFunc(roles, func(r pgcatalog.TemplateRole) bool { return r.Name == name })

@@ -12,6 +12,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/sentinel"
 	"ringside/sidecar/topology"
 )
@@ -111,9 +112,6 @@ func (c *cacheServer) judgeAnswers(all *findings) {
 
 // sentinelLine is the line of a file that names a group of Sentinels.
 func sentinelLine(g sentinel.Group) string {
-	addrs := make([]string, len(g.Addrs))
-	for i, addr := range g.Addrs {
-		addrs[i] = strconv.Quote(addr)
-	}
+	addrs := each.Map(g.Addrs, strconv.Quote)
 	return fmt.Sprintf("sentinel: { master: %q, addrs: [%s] }", g.Master, strings.Join(addrs, ", "))
 }

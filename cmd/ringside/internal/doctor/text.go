@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 )
 
 // What the text shows at most. The JSON has all.
@@ -162,10 +163,7 @@ func (p *page) sharding(tables []Table, notes []Finding, proposed bool) error {
 		if len(t.Obstacles) == 0 {
 			free = append(free, fmt.Sprintf("%s (by %s)", t.Name, t.By))
 		} else if hindered++; hindered <= shownTables {
-			var parts []string
-			for _, o := range t.Obstacles {
-				parts = append(parts, o.describe())
-			}
+			parts := each.Map(t.Obstacles, Obstacle.describe)
 			list.Add(t.Name, t.By, strings.Join(parts, "; "))
 		}
 	}

@@ -45,11 +45,7 @@ func (p *Plan) foundCaches(ctx context.Context, cluster topology.Identity) (none
 			return none, fmt.Errorf("cache servers %s and %s are one server: list it once", caches[j].Name, listed.Name)
 		}
 	}
-	var whole []topology.Database
-	for _, d := range cfg.Databases {
-		whole = append(whole, topology.Database{Number: d.Number, Server: d.Server, Listed: true})
-	}
-	t, err := topology.FoundAs(cluster, caches, nil, whole, false)
+	t, err := topology.FoundAs(cluster, caches, nil, deployment.ListedDatabases(cfg), false)
 	if err != nil {
 		return none, err
 	}

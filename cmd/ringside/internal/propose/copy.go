@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/internal/each"
+	"ringside/sidecar/topology"
 )
 
 // findCopy notes whether a sidecar with this draft would take the database for a copy of a cluster's.
@@ -28,12 +30,8 @@ func (d *draft) warnOfCopy() {
 	db := d.database
 	d.warnf("%s. No sidecar starts on it before `%s`. If this is the cluster's own database, do not run that: use the "+
 		"file that its sidecars have", db.copy.Finding(), d.command("cluster", "fork"))
-	var others []string
-	for _, sh := range db.cluster.Shards {
-		if sh.Name != db.shardName() {
-			others = append(others, sh.Name)
-		}
-	}
+	rest := each.Filter(db.cluster.Shards, func(sh topology.Shard) bool { return sh.Name != db.shardName() })
+	others := each.Map(rest, func(sh topology.Shard) string { return sh.Name })
 	if len(others) > 0 {
 		d.warnf("the original also has shard %s: first list a copy of each under `shards`", strings.Join(others, " and "))
 	}

@@ -52,13 +52,7 @@ func (s scrape) sumBy(name, label string) map[string]float64 {
 	return out
 }
 
-func (s scrape) sum(name string) float64 {
-	total := 0.0
-	for _, v := range s.sumBy(name, "") {
-		total += v
-	}
-	return total
-}
+func (s scrape) sum(name string) float64 { return sumOf(s.sumBy(name, "")) }
 
 // interval is two consecutive scrapes of one sidecar.
 type interval struct{ before, now scrape }
@@ -79,13 +73,7 @@ func (i interval) rates(name, label string) map[string]float64 {
 	return out
 }
 
-func (i interval) rate(name string) float64 {
-	total := 0.0
-	for _, v := range i.rates(name, "") {
-		total += v
-	}
-	return total
-}
+func (i interval) rate(name string) float64 { return sumOf(i.rates(name, "")) }
 
 // buckets is a cumulative histogram: the number of observations up to each upper bound.
 type buckets map[float64]float64
@@ -145,4 +133,11 @@ func (b buckets) quantile(q float64) (float64, bool) {
 		low, below = bound, b[bound]
 	}
 	return low, true
+}
+
+func sumOf(values map[string]float64) (sum float64) {
+	for _, v := range values {
+		sum += v
+	}
+	return sum
 }

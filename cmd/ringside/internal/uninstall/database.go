@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/sidecar/topology"
 )
@@ -56,10 +57,7 @@ type half struct {
 func (h half) ours() bool { return h.installed && !h.foreign }
 
 func (db *database) String() string {
-	var uses []string
-	for _, name := range db.shards {
-		uses = append(uses, "shard "+name)
-	}
+	uses := each.Map(db.shards, func(name string) string { return "shard " + name })
 	if db.catalog {
 		uses = append(uses, "the catalog")
 	}
@@ -101,9 +99,7 @@ func (s *survey) openShards(ctx context.Context) {
 		db, err := s.openDatabase(ctx, deployment.DirectDSN(cfg, sh))
 		switch {
 		case err == nil:
-			if !slices.Contains(db.shards, sh.Name) {
-				db.shards = append(db.shards, sh.Name)
-			}
+			db.shards = each.AppendNew(db.shards, sh.Name)
 		case cfg.Shard(sh.Name).DSN == "":
 			s.plan.refuse("shard %s, which the file does not list, cannot be read (%v): start it, or list it under "+
 				"shards with a dsn that has its password", sh.Name, err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/wait"
@@ -115,10 +116,7 @@ func inUse(holders []holder) error {
 	if len(holders) == 0 {
 		return fmt.Errorf("it was in use for %v", patience)
 	}
-	names := make([]string, len(holders))
-	for i, h := range holders {
-		names[i] = h.Name
-	}
+	names := each.Map(holders, func(h holder) string { return h.Name })
 	return fmt.Errorf("it was in use for %v, by %s: end that transaction, or let it finish", patience, some(names))
 }
 

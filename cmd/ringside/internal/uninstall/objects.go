@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
@@ -170,8 +169,4 @@ func mentions(objects []object) string {
 
 func ofKind(objects []object, kinds ...kind) []object {
 	return slices.DeleteFunc(slices.Clone(objects), func(o object) bool { return !slices.Contains(kinds, o.Kind) })
-}
-
-func namesOf(objects []object) []string {
-	return each.Map(objects, func(o object) string { return o.Name })
 }

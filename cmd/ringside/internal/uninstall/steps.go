@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/shard/origin"
 )
 
@@ -185,7 +186,7 @@ func (s *survey) refuseDependents(db *database, dependents []dependent, schemaSt
 func dropStatements(objects []object) (sql []string, counts string) {
 	var parts []string
 	for _, k := range []kind{ownView, ownTable, ownFunction, largeObject} {
-		names := namesOf(ofKind(objects, k))
+		names := each.Map(ofKind(objects, k), func(o object) string { return o.Name })
 		switch {
 		case len(names) == 0:
 			continue

@@ -1,6 +1,7 @@
 package copying
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -70,9 +71,7 @@ func (s *Statement) Format() (Format, error) {
 			}
 		}
 	}
-	if f.Escape == 0 {
-		f.Escape = f.Quote
-	}
+	f.Escape = cmp.Or(f.Escape, f.Quote)
 	name := encodingName(encoding)
 	f.UTF8 = name == "utf8" || name == "unicode"
 	switch {

@@ -15,11 +15,11 @@ import (
 
 var testSchema = bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
 	{OID: 1, Schema: "public", Name: "t", Kind: "r", Columns: []pgcatalog.Column{
-		{Name: "id", Type: oidInt8, Default: true, Sequence: 10, UsesSequence: true}, {Name: "v", Type: oidText},
+		{Name: "id", Type: bind.OIDInt8, Default: true, Sequence: 10, UsesSequence: true}, {Name: "v", Type: bind.OIDText},
 	}},
 	{OID: 2, Schema: "public", Name: `O"dd`, Kind: "r", Columns: []pgcatalog.Column{
-		{Name: "n", Type: oidInt4, Identity: "a", Sequence: 11, UsesSequence: true}, {Name: "k", Type: oidText},
-		{Name: "values", Type: oidText},
+		{Name: "n", Type: bind.OIDInt4, Identity: "a", Sequence: 11, UsesSequence: true}, {Name: "k", Type: bind.OIDText},
+		{Name: "values", Type: bind.OIDText},
 	}},
 	{OID: 10, Schema: "public", Name: "t_id_seq", Kind: "S"},
 	{OID: 12, Schema: "public", Name: "other", Kind: "S"},
@@ -121,7 +121,7 @@ func TestNew(t *testing.T) {
 		{
 			sql: `with u as (select $1) insert into t select * from u`, params: []string{"x"},
 			answers: []Result{
-				{Types: []uint32{oidInt4, oidText}, Rows: [][][]byte{{[]byte("1"), []byte(`"\`)}, {[]byte("3"), nil}}},
+				{Types: []uint32{bind.OIDInt4, bind.OIDText}, Rows: [][][]byte{{[]byte("1"), []byte(`"\`)}, {[]byte("3"), nil}}},
 				{Rows: [][][]byte{{[]byte("integer"), []byte("t")}, {[]byte("text"), []byte("t")}}},
 			},
 			want: []string{
@@ -268,8 +268,8 @@ func FuzzDirect(f *testing.F) {
 // The router refuses a sample that keeps ON CONFLICT DO NOTHING, if an index lacks the shard key.
 func TestConflictsThatNewIDsRuleOut(t *testing.T) {
 	columns := []pgcatalog.Column{
-		{Name: "id", Type: oidInt8, Default: true, Sequence: 10, UsesSequence: true},
-		{Name: "k", Type: oidInt4}, {Name: "mail", Type: oidText},
+		{Name: "id", Type: bind.OIDInt8, Default: true, Sequence: 10, UsesSequence: true},
+		{Name: "k", Type: bind.OIDInt4}, {Name: "mail", Type: bind.OIDText},
 	}
 	schema := bind.NewSchema(pgcatalog.Snapshot{Relations: []pgcatalog.Relation{
 		{OID: 1, Schema: "public", Name: "link", Kind: "r", Columns: columns},

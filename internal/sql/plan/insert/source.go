@@ -5,24 +5,7 @@ import (
 	"strconv"
 
 	"ringside/internal/pgcatalog"
-)
-
-// OIDs of built-in types.
-const (
-	oidName        = 19
-	oidInt8        = 20
-	oidInt2        = 21
-	oidInt4        = 23
-	oidText        = 25
-	oidUnknown     = 705
-	oidBpchar      = 1042
-	oidVarchar     = 1043
-	oidTimestamp   = 1114
-	oidTimestamptz = 1184
-	oidNumeric     = 1700
-	oidRecord      = 2249
-	oidRecords     = 2287
-	oidUUID        = 2950
+	"ringside/internal/sql/bind"
 )
 
 // fact is what only a server can write of a column, since it depends on the session's search path.
@@ -102,7 +85,9 @@ func (s *insert) readStarts(query []byte) error {
 	return err
 }
 
-func (c column) takesTime() bool { return c.source == oidTimestamp || c.source == oidTimestamptz }
+func (c column) takesTime() bool {
+	return c.source == bind.OIDTimestamp || c.source == bind.OIDTimestamptz
+}
 
 // chooseCasts lets the shards assign values of the query's own types, as a single server would.
 func (s *insert) chooseCasts(types []uint32) error {
@@ -120,9 +105,10 @@ func (s *insert) chooseCasts(types []uint32) error {
 				"INSERT ... SELECT on several shards passes values as text, which this session would not read back exactly")
 		}
 		// A literal without a type has become text, and takes the type of its column.
-		untyped := oid == oidText || oid == oidUnknown || oid == oidRecord || oid == oidRecords || oid >= pgcatalog.FirstUserOID
+		untyped := oid == bind.OIDText || oid == bind.OIDUnknown || oid == bind.OIDRecord || oid == bind.OIDRecords ||
+			oid >= pgcatalog.FirstUserOID
 		c := &s.columns[i]
-		if c.fromText = oid == oidText; !untyped {
+		if c.fromText = oid == bind.OIDText; !untyped {
 			c.source, c.cast = oid, string(names.Rows[i][0])
 		}
 	}
@@ -134,7 +120,7 @@ func (s *insert) castOf(c *column) (string, error) {
 	switch {
 	case c.cast != "":
 		return c.cast, nil
-	case c.Type == oidText, c.Type == oidVarchar, c.Type == oidBpchar, c.Type == oidName:
+	case c.Type == bind.OIDText, c.Type == bind.OIDVarchar, c.Type == bind.OIDBpchar, c.Type == bind.OIDName:
 		return "", nil
 	}
 	f, err := s.factOf(c)
@@ -147,11 +133,11 @@ func (s *insert) castOf(c *column) (string, error) {
 // plainType returns the type in which a value for a column is evaluated.
 func plainType(c *column) string {
 	switch c.Type {
-	case oidInt2, oidInt4, oidInt8:
+	case bind.OIDInt2, bind.OIDInt4, bind.OIDInt8:
 		return "pg_catalog.int8"
-	case oidNumeric:
+	case bind.OIDNumeric:
 		return "pg_catalog.numeric"
-	case oidUUID:
+	case bind.OIDUUID:
 		return "pg_catalog.uuid"
 	}
 	return "pg_catalog.text"

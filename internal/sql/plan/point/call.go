@@ -58,18 +58,18 @@ func (c *Call) Check(d *Description) (why string) {
 		}
 	}
 	for _, pair := range p.Constants {
-		a, aOK := c.integer(pair[0], oidInt2, d.params)
-		if b, bOK := c.integer(pair[1], oidInt2, d.params); !aOK || !bOK || a != b {
+		a, aOK := c.integer(pair[0], bind.OIDInt2, d.params)
+		if b, bOK := c.integer(pair[1], bind.OIDInt2, d.params); !aOK || !bOK || a != b {
 			return "a condition is not known to be true"
 		}
 	}
 	if p.Limit != nil {
-		if n, ok := c.integer(*p.Limit, oidInt8, d.params); !ok || n < 1 {
+		if n, ok := c.integer(*p.Limit, bind.OIDInt8, d.params); !ok || n < 1 {
 			return "LIMIT is not a positive integer"
 		}
 	}
 	if p.Offset != nil {
-		if n, ok := c.integer(*p.Offset, oidInt8, d.params); !ok || n != 0 {
+		if n, ok := c.integer(*p.Offset, bind.OIDInt8, d.params); !ok || n != 0 {
 			return "OFFSET is not 0"
 		}
 	}
@@ -121,9 +121,9 @@ func (c *Call) literal(v syntax.Value, context uint32) (input, bool) {
 	text := c.Text.Text[l.Start:l.End]
 	switch {
 	case l.Kind == syntax.IntegerLiteral && v.Negative:
-		return input{data: append([]byte{'-'}, text...), oid: oidInt8}, true
+		return input{data: append([]byte{'-'}, text...), oid: bind.OIDInt8}, true
 	case l.Kind == syntax.IntegerLiteral:
-		return input{data: text, oid: oidInt8}, true
+		return input{data: text, oid: bind.OIDInt8}, true
 	case l.Kind != syntax.StringLiteral || v.Negative || len(text) < 2 || text[len(text)-1] != '\'':
 		return input{}, false
 	}
@@ -138,7 +138,7 @@ func (c *Call) literal(v syntax.Value, context uint32) (input, bool) {
 
 // read appends the canonical text of a value to buf. The arguments are as for input.
 func (c *Call) read(v syntax.Value, context uint32, types []uint32) bool {
-	if familyOf(context) == oidInt8 {
+	if familyOf(context) == bind.OIDInt8 {
 		n, ok := c.integer(v, context, types)
 		c.buf = strconv.AppendInt(c.buf, n, 10)
 		return ok
@@ -147,7 +147,7 @@ func (c *Call) read(v syntax.Value, context uint32, types []uint32) bool {
 	switch {
 	case !ok:
 		return false
-	case context != oidUUID:
+	case context != bind.OIDUUID:
 		c.buf = append(c.buf, in.data...)
 		return utf8.Valid(in.data) && bytes.IndexByte(in.data, 0) < 0
 	case !in.binary:

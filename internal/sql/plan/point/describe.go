@@ -8,15 +8,13 @@ import (
 	"slices"
 	"strings"
 
-	"ringside/internal/pgcatalog"
+	"ringside/internal/each"
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 	"ringside/shard/keyspace"
 )
 
-// FactsSQL tells what Describe needs to know.
-const FactsSQL = pgcatalog.PointFactsSQL
-
-// FactsArgument returns the parameter of FactsSQL.
+// FactsArgument returns the parameter of pgcatalog.PointFactsSQL.
 func FactsArgument(p *syntax.Point) []byte {
 	if p.Schema == "" {
 		return []byte(syntax.Quote(p.Table))
@@ -24,7 +22,7 @@ func FactsArgument(p *syntax.Point) []byte {
 	return []byte(syntax.Quote(p.Schema, p.Table))
 }
 
-// facts are the answer to FactsSQL.
+// facts are the answer to pgcatalog.PointFactsSQL.
 type facts struct {
 	OID                            uint32
 	Table                          string
@@ -49,7 +47,7 @@ type column struct {
 type Answers struct {
 	Params []uint32 // of the ParameterDescription
 	Fields []byte   // the body of the RowDescription
-	Facts  []byte   // of FactsSQL
+	Facts  []byte   // of pgcatalog.PointFactsSQL
 }
 
 // Description says how to answer a statement from a cached row. It is immutable.
@@ -80,9 +78,7 @@ func Describe(p *syntax.Point, ks *keyspace.Keyspace, table string, a Answers) *
 		return &Description{Refusal: "the name does not stand for the table " + table}
 	}
 	d := &Description{params: a.Params, fields: a.Fields}
-	for _, c := range f.Columns {
-		d.columns = append(d.columns, c.Name)
-	}
+	d.columns = each.Map(f.Columns, func(c column) string { return c.Name })
 	if d.Refusal = f.refusal(); d.Refusal == "" {
 		d.Refusal = d.takeKey(p, ks, &f)
 	}
@@ -133,10 +129,8 @@ func (d *Description) takeKey(p *syntax.Point, ks *keyspace.Keyspace, f *facts) 
 	if !slices.ContainsFunc(f.Uniques, isKey) {
 		return "the key has no unique index"
 	}
-	for _, name := range p.Order {
-		if !slices.Contains(p.Columns, name) {
-			return "ORDER BY names a column outside the key"
-		}
+	if slices.ContainsFunc(p.Order, func(name string) bool { return !slices.Contains(p.Columns, name) }) {
+		return "ORDER BY names a column outside the key"
 	}
 	return ""
 }
@@ -172,9 +166,10 @@ func (d *Description) takeResults(f *facts) (refusal string) {
 // noText returns why the session prints a type in another way than the encoders do, or "".
 func (f *facts) noText(oid uint32) string {
 	switch isUTC := slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, f.TimeZone); {
-	case (oid == oidDate || oid == oidTimestamp || oid == oidTimestamptz) && !strings.HasPrefix(f.DateStyle, "ISO"):
+	case (oid == bind.OIDDate || oid == bind.OIDTimestamp || oid == bind.OIDTimestamptz) &&
+		!strings.HasPrefix(f.DateStyle, "ISO"):
 		return "DateStyle is not ISO"
-	case oid == oidTimestamptz && !isUTC:
+	case oid == bind.OIDTimestamptz && !isUTC:
 		return "TimeZone is not UTC"
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/sql/bind"
 	"ringside/shard/keyspace"
 )
 
@@ -17,17 +18,17 @@ type encoder func(dst []byte, m *keyspace.Member, oid uint32, inBinary bool) ([]
 // encoderOf returns nil for a type that is not supported.
 func encoderOf(oid uint32) encoder {
 	switch oid {
-	case oidInt2, oidInt4, oidInt8:
+	case bind.OIDInt2, bind.OIDInt4, bind.OIDInt8:
 		return encodeInteger
-	case oidText, oidVarchar, oidBpchar:
+	case bind.OIDText, bind.OIDVarchar, bind.OIDBpchar:
 		return encodeText
-	case oidBool:
+	case bind.OIDBool:
 		return encodeBool
-	case oidUUID:
+	case bind.OIDUUID:
 		return encodeUUID
-	case oidNumeric:
+	case bind.OIDNumeric:
 		return encodeNumeric
-	case oidDate, oidTimestamp, oidTimestamptz:
+	case bind.OIDDate, bind.OIDTimestamp, bind.OIDTimestamptz:
 		return encodeTime
 	}
 	return nil
@@ -130,7 +131,7 @@ func appendNumeric(dst, whole, fraction []byte, negative bool) []byte {
 func encodeTime(dst []byte, m *keyspace.Member, oid uint32, inBinary bool) ([]byte, bool) {
 	const postgresEpoch, secondsPerDay = 946_684_800, 86_400
 	text, layout, size, ok := m.Text, "2006-01-02T15:04:05", 8, m.String
-	if oid == oidDate {
+	if oid == bind.OIDDate {
 		layout, size = time.DateOnly, 4
 	}
 	if string(text) == "infinity" || string(text) == "-infinity" {
@@ -142,22 +143,22 @@ func encodeTime(dst []byte, m *keyspace.Member, oid uint32, inBinary bool) ([]by
 		}
 		return appendInteger(dst, n, size), ok
 	}
-	if oid == oidTimestamptz && ok {
+	if oid == bind.OIDTimestamptz && ok {
 		text, ok = bytes.CutSuffix(text, []byte("+00:00"))
 	}
 	t, err := time.Parse(layout, string(text))
 	switch {
 	case !ok || err != nil:
 		return dst, false
-	case inBinary && oid == oidDate:
+	case inBinary && oid == bind.OIDDate:
 		return appendInteger(dst, (t.Unix()-postgresEpoch)/secondsPerDay, size), true
 	case inBinary:
 		return appendInteger(dst, t.UnixMicro()-postgresEpoch*1e6, size), true
-	case oid == oidDate:
+	case oid == bind.OIDDate:
 		return append(dst, text...), true
 	}
 	dst = append(append(append(dst, text[:len(time.DateOnly)]...), ' '), text[len(time.DateOnly)+1:]...)
-	if oid == oidTimestamptz {
+	if oid == bind.OIDTimestamptz {
 		dst = append(dst, "+00"...)
 	}
 	return dst, true

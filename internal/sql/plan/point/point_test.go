@@ -44,8 +44,8 @@ func usersFacts() facts {
 		ServerEncoding: "UTF8", ClientEncoding: "UTF8", DateStyle: "ISO, MDY", TimeZone: "UTC",
 		Isolation: "read committed", Messages: "notice",
 		Columns: []column{
-			{Name: "id", Number: 1, Type: oidInt4, Readable: true},
-			{Name: "name", Number: 3, Type: oidText, Readable: true},
+			{Name: "id", Number: 1, Type: bind.OIDInt4, Readable: true},
+			{Name: "name", Number: 3, Type: bind.OIDText, Readable: true},
 		},
 	}
 }
@@ -96,14 +96,14 @@ func TestOnlyACertainAnswerIsGiven(t *testing.T) {
 		"SERIALIZABLE":        func(f *facts) { f.Isolation = "serializable" },
 		"client_min_messages": func(f *facts) { f.Messages = "log" },
 		"unique index":        func(f *facts) { f.Uniques = [][]int16{{1, 3}} },
-		"key column id":       func(f *facts) { f.Columns[0].Type = oidNumeric },
+		"key column id":       func(f *facts) { f.Columns[0].Type = bind.OIDNumeric },
 		"collation":           func(f *facts) { f.Columns[0].Loose = true },
 		"read the column id":  func(f *facts) { f.Columns[0].Readable = false },
 		"read the column nam": func(f *facts) { f.Columns[1].Readable = false },
 		"no ordinary column":  func(f *facts) { f.OID++ },
 		"type of the column":  func(f *facts) { f.Columns[1].Type = 701 },
-		"DateStyle":           func(f *facts) { f.Columns[1].Type, f.DateStyle = oidDate, "SQL, DMY" },
-		"TimeZone":            func(f *facts) { f.Columns[1].Type, f.TimeZone = oidTimestamptz, "Europe/London" },
+		"DateStyle":           func(f *facts) { f.Columns[1].Type, f.DateStyle = bind.OIDDate, "SQL, DMY" },
+		"TimeZone":            func(f *facts) { f.Columns[1].Type, f.TimeZone = bind.OIDTimestamptz, "Europe/London" },
 	} {
 		c, f := callOf("select name from users where id = 1"), usersFacts()
 		change(&f)
@@ -134,7 +134,7 @@ func TestARowOfOtherColumnsIsRefused(t *testing.T) {
 func TestAHitAllocatesNothing(t *testing.T) {
 	c := callOf("select name from users where id = $1 limit 1", []byte("42"))
 	ks := compile(t, "users", "u:{id:int}", true)
-	d, body := describeName(t, c, usersFacts(), oidInt4), []byte(`{"id":42,"name":"Ada"}`)
+	d, body := describeName(t, c, usersFacts(), bind.OIDInt4), []byte(`{"id":42,"name":"Ada"}`)
 	var key, out []byte
 	allocations := testing.AllocsPerRun(100, func() {
 		var keyOK, rowOK bool
@@ -170,7 +170,7 @@ func FuzzBinaryNumericKeepsTheValue(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		want, isNumber := new(big.Rat), len(text) < 1000 && json.Valid([]byte(text))
-		out, ok := encodeNumeric(nil, &keyspace.Member{Text: []byte(text)}, oidNumeric, true)
+		out, ok := encodeNumeric(nil, &keyspace.Member{Text: []byte(text)}, bind.OIDNumeric, true)
 		if !ok || !isNumber {
 			return
 		}
@@ -196,7 +196,7 @@ func FuzzAnswersAreWellFormed(f *testing.F) {
 		`{"id":7,"name":"2024-01-02"}`, uint8(7))
 	f.Add("select name from users where id = -7::int2", []byte{}, `{"id":7,"name":1.50}`, uint8(6))
 	types := []uint32{
-		oidBool, oidInt2, oidInt4, oidInt8, oidText, oidUUID, oidNumeric, oidDate, oidTimestamp, oidTimestamptz,
+		bind.OIDBool, bind.OIDInt2, bind.OIDInt4, bind.OIDInt8, bind.OIDText, bind.OIDUUID, bind.OIDNumeric, bind.OIDDate, bind.OIDTimestamp, bind.OIDTimestamptz,
 	}
 	f.Fuzz(func(t *testing.T, sql string, param []byte, body string, choice uint8) {
 		c, facts := callOf(sql, param), usersFacts()
@@ -206,7 +206,7 @@ func FuzzAnswersAreWellFormed(f *testing.F) {
 		}
 		facts.Columns[1].Type = types[int(choice&15)%len(types)]
 		c.Formats, c.Params.Formats = []int16{int16(choice >> 4 & 1)}, []int16{int16(choice >> 5 & 1)}
-		d := describeName(t, c, facts, oidInt4)
+		d := describeName(t, c, facts, bind.OIDInt4)
 		if _, ok := c.Key(nil, ks); !ok || c.Check(d) != "" {
 			return
 		}

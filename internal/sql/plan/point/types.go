@@ -1,35 +1,22 @@
 package point
 
-import "ringside/shard/keyspace"
-
-// OIDs of built-in types.
-const (
-	oidBool        = 16
-	oidInt8        = 20
-	oidInt2        = 21
-	oidInt4        = 23
-	oidText        = 25
-	oidBpchar      = 1042
-	oidVarchar     = 1043
-	oidDate        = 1082
-	oidTimestamp   = 1114
-	oidTimestamptz = 1184
-	oidNumeric     = 1700
-	oidUUID        = 2950
+import (
+	"ringside/internal/sql/bind"
+	"ringside/shard/keyspace"
 )
 
 // widest is, by the type of a key's field, the column type that has all its values.
-var widest = [...]uint32{keyspace.Text: oidText, keyspace.Int: oidInt8, keyspace.UUID: oidUUID}
+var widest = [...]uint32{keyspace.Text: bind.OIDText, keyspace.Int: bind.OIDInt8, keyspace.UUID: bind.OIDUUID}
 
 // familyOf returns the widest type whose values compare like those of a type, or 0 if no key has that type.
 func familyOf(oid uint32) uint32 {
 	switch oid {
-	case oidInt2, oidInt4, oidInt8:
-		return oidInt8
-	case oidText, oidVarchar:
-		return oidText
-	case oidUUID:
-		return oidUUID
+	case bind.OIDInt2, bind.OIDInt4, bind.OIDInt8:
+		return bind.OIDInt8
+	case bind.OIDText, bind.OIDVarchar:
+		return bind.OIDText
+	case bind.OIDUUID:
+		return bind.OIDUUID
 	}
 	return 0
 }
@@ -37,9 +24,9 @@ func familyOf(oid uint32) uint32 {
 // sizeOf returns the bytes of an integer type.
 func sizeOf(oid uint32) int {
 	switch oid {
-	case oidInt2:
+	case bind.OIDInt2:
 		return 2
-	case oidInt4:
+	case bind.OIDInt4:
 		return 4
 	}
 	return 8

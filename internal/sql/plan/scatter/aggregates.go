@@ -5,31 +5,15 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
-)
-
-// OIDs of built-in types.
-const (
-	oidBool        = 16
-	oidInt8        = 20
-	oidInt2        = 21
-	oidInt4        = 23
-	oidText        = 25
-	oidFloat4      = 700
-	oidFloat8      = 701
-	oidMoney       = 790
-	oidVarchar     = 1043
-	oidDate        = 1082
-	oidTimestamp   = 1114
-	oidTimestamptz = 1184
-	oidInterval    = 1186
-	oidNumeric     = 1700
-	oidUUID        = 2950
 )
 
 // hasAverage reports whether the built-in sum and avg take a type.
 func hasAverage(oid uint32) bool {
-	return slices.Contains([]uint32{oidInt2, oidInt4, oidInt8, oidNumeric, oidFloat4, oidFloat8, oidInterval}, oid)
+	return slices.Contains([]uint32{
+		bind.OIDInt2, bind.OIDInt4, bind.OIDInt8, bind.OIDNumeric, bind.OIDFloat4, bind.OIDFloat8, bind.OIDInterval,
+	}, oid)
 }
 
 // ignoresRepeats reports whether an aggregate gives the same if a row is repeated. It then combines its own results.
@@ -85,15 +69,15 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 		again.GetFuncCall().Args, again.GetFuncCall().AggFilter = []*ast.Node{out.column(n)}, nil
 		return again
 	}
-	oid := p.describe(call.Args[0], f, oidInt8)
-	if !hasAverage(oid) && (oid != oidMoney || name != "sum") {
+	oid := p.describe(call.Args[0], f, bind.OIDInt8)
+	if !hasAverage(oid) && (oid != bind.OIDMoney || name != "sum") {
 		return nil
 	}
 	sum, count := syntax.Clone(n), syntax.Clone(n)
 	sum.GetFuncCall().Funcname = syntax.NameList("pg_catalog", "sum")
 	count.GetFuncCall().Funcname = syntax.NameList("pg_catalog", "count")
 	switch {
-	case name == "sum" && (oid == oidInt2 || oid == oidInt4):
+	case name == "sum" && (oid == bind.OIDInt2 || oid == bind.OIDInt4):
 		return expr("pg_catalog.sum($1)::pg_catalog.int8", out.column(sum))
 	case name == "sum":
 		return expr("pg_catalog.sum($1)", out.column(sum))
@@ -103,13 +87,13 @@ func (p *planner) combine(n *ast.Node, f *fragment, out *partial) *ast.Node {
 	// The sum of no values is NULL, so nothing is divided by zero.
 	quotient := "pg_catalog.sum($1) / pg_catalog.sum($2)"
 	switch oid {
-	case oidFloat4:
+	case bind.OIDFloat4:
 		sum.GetFuncCall().Args[0] = expr("$1::pg_catalog.float8", call.Args[0])
 		fallthrough
-	case oidFloat8:
+	case bind.OIDFloat8:
 		// The server's avg adds to zero, so it gives no negative zero, as its sum can.
 		quotient = "(pg_catalog.sum($1) + 0::pg_catalog.float8) / pg_catalog.sum($2)::pg_catalog.float8"
-	case oidInterval:
+	case bind.OIDInterval:
 		quotient += "::pg_catalog.float8"
 	}
 	return expr(quotient, out.column(sum), out.column(count))
@@ -127,5 +111,5 @@ func (p *planner) describe(value *ast.Node, f *fragment, likely uint32) uint32 {
 	if answer, ok := p.ask(Question{Kind: TypeQuestion, Select: query, Likely: likely}); ok {
 		return answer.Type
 	}
-	return oidNumeric // a guess with which the other aggregates get their turn
+	return bind.OIDNumeric // a guess with which the other aggregates get their turn
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -88,13 +90,9 @@ func (b *binder) bindTable(r *ast.RangeVar, table bind.Relation) *source {
 	return s
 }
 
-func columnsOf(alias string, names []string) (columns []column) {
-	for _, name := range names {
-		if name != "" {
-			columns = append(columns, column{name, columnRef(alias, name)})
-		}
-	}
-	return columns
+func columnsOf(alias string, names []string) []column {
+	named := each.Filter(names, func(name string) bool { return name != "" })
+	return each.Map(named, func(name string) column { return column{name, columnRef(alias, name)} })
 }
 
 // bindView puts the definition of a view in its place.
@@ -120,10 +118,7 @@ func (b *binder) bindView(n *ast.Node, view bind.Relation) *source {
 		return &source{}
 	}
 	b.plan.Views = true
-	names := make([]string, len(view.Columns))
-	for i, c := range view.Columns {
-		names[i] = c.Name
-	}
+	names := each.Map(view.Columns, func(c pgcatalog.Column) string { return c.Name })
 	aliased := n.GetRangeVar().Alias != nil
 	b.countMentions(q)
 	s := b.inline(n, q, names, nil)

@@ -2,6 +2,7 @@ package scatter
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 
 	"github.com/sqlc-dev/oliphant/ast"
@@ -30,12 +31,9 @@ func (sc *scope) withQuery(r *ast.RangeVar) *withQuery {
 
 // countMentions notes how often a text that is not yet bound names each relation without a schema.
 func (b *binder) countMentions(root syntax.Message) {
-	walk(root, func(n *ast.Node) bool {
-		if r := n.GetRangeVar(); r != nil && r.Schemaname == "" {
-			b.mentions[r.Relname]++
-		}
-		return true
-	})
+	for _, name := range unqualifiedNames(root) {
+		b.mentions[name]++
+	}
 }
 
 // bindWith returns the scope after a WITH clause, and leaves only the queries that are kept in the clause.
@@ -81,10 +79,8 @@ func (b *binder) bindWith(clause **ast.WithClause, sc *scope) *scope {
 
 // withColumns returns the names of a WITH query's columns, given those of its SELECT.
 func withColumns(c *ast.CommonTableExpr, names []string) []string {
-	for _, name := range names {
-		if name == "" {
-			return append(syntax.Names(c.Aliascolnames), "")
-		}
+	if slices.Contains(names, "") {
+		return append(syntax.Names(c.Aliascolnames), "")
 	}
 	return overlay(names, c.Aliascolnames)
 }

@@ -51,11 +51,11 @@ func (b bound) value(text *syntax.Scanned, params *bind.Params, ifNull int64) (i
 func integerParameter(value []byte, oid uint32, isBinary bool, ifNull int64) (int64, bool) {
 	var size int
 	switch oid {
-	case oidInt2:
+	case bind.OIDInt2:
 		size = 2
-	case oidInt4:
+	case bind.OIDInt4:
 		size = 4
-	case oidInt8:
+	case bind.OIDInt8:
 		size = 8
 	default:
 		return 0, false

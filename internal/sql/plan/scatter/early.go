@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/sqlc-dev/oliphant/ast"
+
+	"ringside/internal/sql/bind"
 )
 
 // This file has shards aggregate a fragment before the home shard joins it with the rest of FROM. Rows that are the
@@ -36,7 +38,8 @@ func (p *planner) earlyAggregates(q *ast.SelectStmt, f *fragment) (early []*ast.
 // equalIsSame reports whether expressions are columns whose equal values cannot be told apart, as 1.0 and 1.00 can.
 func (p *planner) equalIsSame(columns []*ast.Node) bool {
 	types := []uint32{
-		oidBool, oidInt2, oidInt4, oidInt8, oidText, oidVarchar, oidUUID, oidDate, oidTimestamp, oidTimestamptz,
+		bind.OIDBool, bind.OIDInt2, bind.OIDInt4, bind.OIDInt8, bind.OIDText, bind.OIDVarchar, bind.OIDUUID,
+		bind.OIDDate, bind.OIDTimestamp, bind.OIDTimestamptz,
 	}
 	return !slices.ContainsFunc(columns, func(n *ast.Node) bool { return !slices.Contains(types, p.typeOf(n)) })
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -187,10 +188,7 @@ func (p *planner) gatherItem(q *ast.SelectStmt, item *ast.Node, conditions []*as
 // gatherFragment puts a Part in the place of a fragment. The Part has the columns that the rest of q uses.
 func (p *planner) gatherFragment(q *ast.SelectStmt, f *fragment, place *ast.Node) {
 	place.Node = nil
-	conditions := make([]*ast.Node, len(f.conditions))
-	for i, c := range f.conditions {
-		conditions[i] = take(c, truth())
-	}
+	conditions := each.Map(f.conditions, func(c *ast.Node) *ast.Node { return take(c, truth()) })
 	out := &partial{alias: p.newAlias("")}
 	early, merges := p.earlyAggregates(q, f)
 	refs := f.refsOutside(q, early)

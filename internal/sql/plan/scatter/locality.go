@@ -152,10 +152,8 @@ func (l locality) unboundedResult(q *ast.SelectStmt, outer keys) (result, bool) 
 			})
 		}
 	}
-	for _, by := range partitions(q) {
-		if !s.free.keepTogether(s.keys.ofAll(by)) {
-			return result{}, false
-		}
+	if slices.ContainsFunc(partitions(q), func(by []*ast.Node) bool { return !s.free.keepTogether(s.keys.ofAll(by)) }) {
+		return result{}, false
 	}
 	r := result{free: s.free}
 	if !isOpen(q) {

@@ -31,10 +31,13 @@ type Lookup struct {
 
 // lookupTypes has the type in which the values of a column are passed, by the column's own.
 var lookupTypes = map[uint32]uint32{
-	oidInt2: oidInt8, oidInt4: oidInt8, oidInt8: oidInt8, oidText: oidText, oidVarchar: oidText, oidUUID: oidUUID,
+	bind.OIDInt2: bind.OIDInt8, bind.OIDInt4: bind.OIDInt8, bind.OIDInt8: bind.OIDInt8,
+	bind.OIDText: bind.OIDText, bind.OIDVarchar: bind.OIDText, bind.OIDUUID: bind.OIDUUID,
 }
 
-var lookupTypeNames = map[uint32]string{oidInt8: "pg_catalog.int8", oidText: "pg_catalog.text", oidUUID: "pg_catalog.uuid"}
+var lookupTypeNames = map[uint32]string{
+	bind.OIDInt8: "pg_catalog.int8", bind.OIDText: "pg_catalog.text", bind.OIDUUID: "pg_catalog.uuid",
+}
 
 // lookups plans those of one query.
 type lookups struct {

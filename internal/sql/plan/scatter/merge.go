@@ -129,8 +129,8 @@ func (m merger) checkInsertedKey(value, splitBy *ast.Node, source, target spread
 func (m merger) checkEquality(column *ast.Node) {
 	want := lookupTypes[m.typeOf(columnRef(m.Relation.Alias.Aliasname, m.target.Column))]
 	oid := m.describe(column, &fragment{items: []*ast.Node{m.SourceRelation}}, want)
-	exact := lookupTypes[oid] == want || oid == oidNumeric && want == oidInt8
-	if want == oidText && m.typeOf(column) == 0 {
+	exact := lookupTypes[oid] == want || oid == bind.OIDNumeric && want == bind.OIDInt8
+	if want == bind.OIDText && m.typeOf(column) == 0 {
 		isLoose := func(c pgcatalog.Column) bool { return c.Loose }
 		walk(m.SourceRelation, func(n *ast.Node) bool {
 			exact = exact && n.GetCollateClause() == nil &&
@@ -153,7 +153,7 @@ func (m merger) splitSource(key *ast.Node) {
 	switch modifier := keyModifier(m.target); {
 	case modifier > 0:
 		value = fmt.Sprintf(`pg_catalog."varchar"(%s::pg_catalog.varchar, %d, true)`, column, modifier)
-	case keyType == lookupTypeNames[oidInt8]:
+	case keyType == lookupTypeNames[bind.OIDInt8]:
 		value = fmt.Sprintf("case when %s between %d and %d then %s end", column, int64(math.MinInt64), int64(math.MaxInt64), value)
 	}
 	text := "coalesce(" + value + "::pg_catalog.text, '')"
@@ -161,7 +161,7 @@ func (m merger) splitSource(key *ast.Node) {
 		MatchKind: ast.MergeMatchKind_MERGE_WHEN_NOT_MATCHED_BY_TARGET, CommandType: ast.CmdType_CMD_NOTHING,
 		Condition: expr("not $1", m.markers.constant(hole{kind: confineHole, key: text})),
 	}
-	if keyType == lookupTypeNames[oidText] { // only a server knows the collation that a domain gives to a value
+	if keyType == lookupTypeNames[bind.OIDText] { // only a server knows the collation that a domain gives to a value
 		others.Condition = expr(`case when ringside.exact_collation(pg_catalog.pg_collation_for($1::pg_catalog.text))
 			then $2 end`, key, others.Condition)
 	}

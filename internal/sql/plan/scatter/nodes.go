@@ -6,6 +6,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -123,19 +124,12 @@ func conjuncts(condition *ast.Node) []*ast.Node {
 	if condition.GetBoolExpr().GetBoolop() != ast.BoolExprType_AND_EXPR {
 		return []*ast.Node{condition}
 	}
-	var all []*ast.Node
-	for _, arg := range condition.GetBoolExpr().Args {
-		all = append(all, conjuncts(arg)...)
-	}
-	return all
+	return each.FlatMap(condition.GetBoolExpr().Args, conjuncts)
 }
 
 // and joins conditions, which may be nil. It returns nil if none is left.
 func and(conditions ...*ast.Node) *ast.Node {
-	var all []*ast.Node
-	for _, c := range conditions {
-		all = append(all, conjuncts(c)...)
-	}
+	all := each.FlatMap(conditions, conjuncts)
 	switch len(all) {
 	case 0:
 		return nil

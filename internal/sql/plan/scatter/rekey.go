@@ -68,7 +68,7 @@ func keyTypeName(table bind.Relation) string {
 // keyModifier returns the modifier of a shard key of the type varchar(n), and 0 for any other.
 func keyModifier(table bind.Relation) int {
 	for _, c := range table.Columns {
-		if c.Name == table.Column && c.Type == oidVarchar && c.Modifier > 0 {
+		if c.Name == table.Column && c.Type == bind.OIDVarchar && c.Modifier > 0 {
 			return int(c.Modifier)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -59,10 +60,7 @@ func (s *stager) lockFoundRows(q *ast.SelectStmt) {
 		s.refuseToLock("it has SKIP LOCKED and LIMIT, and a join may repeat a row") // it would lock too many
 	}
 
-	var keys []*ast.Node
-	for _, t := range tables {
-		keys = append(keys, t.keys...)
-	}
+	keys := each.FlatMap(tables, func(t lockedTable) []*ast.Node { return t.keys })
 	find := syntax.Clone(q)
 	if find.TargetList, find.SortClause = newSelect(keys, nil, nil).TargetList, order; skips || !hasBounds(q) {
 		find.SortClause, find.LimitCount, find.LimitOption = nil, nil, ast.LimitOption_LIMIT_OPTION_DEFAULT

@@ -144,9 +144,7 @@ func (t *Types) readHome(ctx context.Context, home string) (types []origin.UserT
 	}
 	types = nil
 	if seen := t.lastSeen(); seen != nil {
-		for _, known := range seen.Types {
-			types = append(types, origin.UserType(known))
-		}
+		types = append(types, seen.Types...)
 	}
 	return types, fmt.Errorf("clients see the home shard's OIDs of types, which cannot be read: %w",
 		cmp.Or(t.reader.Down(home), err))

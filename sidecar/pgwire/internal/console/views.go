@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/internal/sqlstats"
 )
 
@@ -238,11 +239,8 @@ func databaseRows(set Settings, s sqlstats.Snapshot) []row {
 	}}
 }
 
-func userRows(_ Settings, s sqlstats.Snapshot) (rows []row) {
-	for _, u := range s.Users {
-		rows = append(rows, row{text(u.Name), poolMode(u)})
-	}
-	return rows
+func userRows(_ Settings, s sqlstats.Snapshot) []row {
+	return each.Map(s.Users, func(u sqlstats.User) row { return row{text(u.Name), poolMode(u)} })
 }
 
 func listRows(set Settings, s sqlstats.Snapshot) []row {

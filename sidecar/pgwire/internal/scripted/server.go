@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/wire"
 )
 
@@ -29,10 +30,7 @@ type Reply struct {
 
 // Row returns a Reply with one row.
 func Row[T ~string | ~[]byte](values ...T) Reply {
-	row := make([][]byte, len(values))
-	for i, value := range values {
-		row[i] = []byte(value)
-	}
+	row := each.Map(values, func(value T) []byte { return []byte(value) })
 	return Reply{Rows: [][][]byte{row}}
 }
 

@@ -109,7 +109,7 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 	for i, s := range b.sessions {
 		tries[i] = b.sendClose(s, commit.BarrierTry)
 	}
-	errs := settleEach(b.sessions)
+	errs := backend.SettleEach(b.sessions)
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 		return b.sessions[i], errs[i]
 	}
@@ -165,7 +165,7 @@ func (b *readBarrier) openAll() {
 
 // closeFailed settles sessions, and closes those that fail.
 func closeFailed(sessions []*Session) {
-	for i, err := range settleEach(sessions) {
+	for i, err := range backend.SettleEach(sessions) {
 		if err != nil {
 			sessions[i].Close()
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -108,10 +109,7 @@ func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run 
 			return sqlerr.FailedOn(shard.Name, nil, err)
 		}
 	}
-	locks := make([]deadlock.TableLock, len(known))
-	for i, lock := range known {
-		locks[i] = deadlock.TableLock(lock)
-	}
+	locks := each.Map(known, func(lock ddl.TableLock) deadlock.TableLock { return deadlock.TableLock(lock) })
 	return tx.c.runYielding(tx.sessions(), locks, run)
 }
 
@@ -130,10 +128,7 @@ func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topo
 // reviewDDL precedes the commit of DDL, and comes before the transaction holds any view.
 func (tx *Transaction) reviewDDL() error {
 	env := tx.ddlEnv()
-	var shards []string
-	for _, s := range tx.sessions() {
-		shards = append(shards, s.Shard())
-	}
+	shards := each.Map(tx.sessions(), (*Session).Shard)
 	if err := tx.ddl.WatchMigration(env, shards...); err != nil {
 		return err
 	}

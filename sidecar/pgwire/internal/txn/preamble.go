@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -13,7 +14,7 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-var firstApplyingStatement = wire.Own(bind.FirstApplyingSQL)
+var firstApplyingStatement = wire.Own(pgcatalog.FirstApplyingSQL)
 
 // SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
 // statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 )
@@ -26,11 +27,8 @@ var (
 	resetRestFormat  = joinAll(resetRest) + strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(unlockSQL) + "; "
 )
 
-func ownAll(texts ...string) (all []*wire.Statement) {
-	for _, sql := range texts {
-		all = append(all, wire.Own(sql))
-	}
-	return all
+func ownAll(texts ...string) []*wire.Statement {
+	return each.Map(texts, wire.Own)
 }
 
 func joinAll(statements []*wire.Statement) (sql string) {

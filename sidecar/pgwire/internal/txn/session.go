@@ -146,10 +146,7 @@ func onShard(list []*Session, shard string) *Session {
 	return nil
 }
 
-// settleEach settles sessions in one round trip, and returns their errors.
-func settleEach(sessions []*Session) []error { return backend.SettleEach(sessions) }
-
-// settleAll is settleEach that returns the first error.
+// settleAll settles sessions in one round trip, and returns the first error.
 func settleAll(sessions []*Session) error { return backend.SettleAll(sessions) }
 
 // listener is a Session as its backend knows it.

@@ -213,7 +213,7 @@ func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 			s.Cancel(func() {})
 		}
 	}
-	errs := settleEach(v.unused)
+	errs := backend.SettleEach(v.unused)
 	var holding []*Session
 	for i, s := range v.unused {
 		if !taken[i].Done {

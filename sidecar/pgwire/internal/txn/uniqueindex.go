@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
@@ -41,10 +42,7 @@ func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
 	if n == nil || n.scope.Alone() || !hasWord(st, "unique", "primary", "exclude") {
 		return
 	}
-	var words []string
-	for _, table := range tables {
-		words = append(words, tx.schema.WordsOfWriters(table)...)
-	}
+	words := each.FlatMap(tables, tx.schema.WordsOfWriters)
 	if len(words) > 0 {
 		tx.ddl.WatchWriters(tx.ddlEnv(), words)
 	}
