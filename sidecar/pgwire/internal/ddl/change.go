@@ -168,13 +168,7 @@ func (c *Change) BeforeCommit(env Env) error {
 // wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
 	report, err = c.results.end(env)
-	switch {
-	case !keepsSchema, !c.ran && !c.possible:
-	case !c.code && c.fence == "" && env.Schemas.Dispensable(env.Topology.Current()) != nil:
-		if c.possible {
-			env.Schemas.Defer()
-		}
-	default:
+	if (c.ran || c.possible) && keepsSchema && !c.deferReload(env) {
 		_ = env.Client.ReloadSchema() // a later statement that finds a name unknown tries again
 		c.followTables(env)
 		c.publish(env)
@@ -183,6 +177,14 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 		err = cmp.Or(c.finishMigration(env), err)
 	}
 	return report, err
+}
+
+// deferReload reports whether the client need not wait for the catalogs, so that a migration has them read once.
+func (c *Change) deferReload(env Env) bool {
+	if c.code || c.fence != "" || env.Schemas.Dispensable(env.Topology.Current()) == nil {
+		return false
+	}
+	return !c.possible || env.Schemas.Defer()
 }
 
 // followTables has the cluster's records follow the tables that the DDL has dropped or renamed. It precedes publish, so

@@ -38,7 +38,7 @@ type Deps struct {
 type Schemas interface {
 	Current(*topology.Topology) *bind.Schema
 	Dispensable(*topology.Topology) *bind.Schema
-	Defer()
+	Defer() bool
 	Uncommitted(t *topology.Topology, encoded, shardKeys []byte) (*bind.Schema, error)
 }
 

@@ -141,7 +141,7 @@ func (f *fixture) JoinQuietly(shard string, _ bind.Effects) (*backend.Backend, f
 }
 
 func (f *fixture) Dispensable(*topology.Topology) *bind.Schema { return nil }
-func (f *fixture) Defer()                                      { f.t.Error("a schema that decides routes was deferred") }
+func (f *fixture) Defer() bool                                 { return false }
 
 func (f *fixture) ReloadSchema() error {
 	f.events = append(f.events, "reload")

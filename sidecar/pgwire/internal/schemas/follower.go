@@ -95,10 +95,9 @@ func (f *Follower) Run(ctx context.Context) {
 
 // migrationPaused reports whether the schema is deferred, and no DDL has come since the last tick.
 func (f *Follower) migrationPaused() bool {
-	s, before := f.Source, f.defers
-	f.defers = s.defers.Load()
-	deferred := f.defers > 0 && s.verified.Load() <= s.deferred.Load()
-	return deferred && f.defers == before && !f.failing
+	before := f.defers
+	f.defers = f.Source.defers.Load()
+	return f.Source.isDeferred() && f.defers == before && !f.failing
 }
 
 // pause returns the time between two looks at the catalogs. shared says that the stamp can be published.

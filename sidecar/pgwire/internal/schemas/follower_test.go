@@ -3,6 +3,7 @@ package schemas
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
 	"testing"
@@ -118,6 +119,40 @@ func TestANewSidecarStartsWithoutTheHomeShard(t *testing.T) {
 		w.shards.down.Store(false)
 		if time.Sleep(2 * minInterval); late.Current(w.top) == copied {
 			w.t.Error("it has kept the copy after the home shard's return")
+		}
+	})
+}
+
+func TestAMigrationOnOneShardIsReadOnceItPauses(t *testing.T) {
+	top := oneShard(t)
+	bubble.Test(t, func(t *testing.T) {
+		w := &watched{t: t, top: top}
+		s, stop := w.start(0)
+		defer stop()
+		time.Sleep(watchTick / 4)
+		s.Want()
+		before := reload(t, s)
+		for i := range 20 {
+			w.shards.stamp.Store(fmt.Sprint(i))
+			if !s.Defer() || s.Current(top) != s.unsharded || s.Dispensable(top) != before {
+				t.Fatalf("after statement %d the schema is not deferred", i)
+			}
+			time.Sleep(watchTick / 2)
+		}
+		time.Sleep(3 * watchTick)
+		if after := s.Current(top); after == before || after == s.unsharded || w.shards.loads.Load() != 2 {
+			t.Fatalf("no new schema, or %d loads", w.shards.loads.Load())
+		}
+
+		s.Defer()
+		time.Sleep(3 * watchTick)
+		if s.Defer() {
+			t.Error("DDL that changes nothing goes on withholding the schema")
+		}
+		w.shards.stamp.Store("the next migration")
+		reload(t, s)
+		if !s.Defer() {
+			t.Error("the next migration is not deferred")
 		}
 	})
 }

@@ -32,6 +32,7 @@ type Source struct {
 	outdated atomic.Uint64 // the loads that had begun at the last Expire
 	deferred atomic.Uint64 // likewise, at the last Defer
 	defers   atomic.Uint64 // how often that was called
+	inVain   atomic.Bool   // a deferred load has found no change, and so have all since
 	verified atomic.Uint64 // the last load that succeeded
 }
 
@@ -98,10 +99,19 @@ func (s *Source) Dispensable(t *topology.Topology) *bind.Schema {
 	return l.schema
 }
 
-// Defer follows DDL that has left the schema Dispensable. It is Expire, and the Follower loads once the DDL pauses.
-func (s *Source) Defer() {
+// Defer follows DDL that has left the schema Dispensable. It is Expire, and the Follower loads once the DDL pauses. If
+// it reports false, the caller reloads: DDL that changes nothing, such as that of temporary tables, may never pause.
+func (s *Source) Defer() bool {
+	if s.inVain.Load() {
+		return false
+	}
 	s.noteBegun(&s.deferred)
 	s.defers.Add(1)
+	return true
+}
+
+func (s *Source) isDeferred() bool {
+	return s.defers.Load() > 0 && s.verified.Load() <= s.deferred.Load()
 }
 
 // renewWait is well below the time for which the sidecar of a migration waits for the others.
@@ -194,8 +204,10 @@ func (s *Source) load(ctx context.Context) error {
 		return err
 	}
 	if last != nil && last.snapshot.Stamp == snapshot.Stamp && last.fits(t) {
+		s.inVain.Store(s.inVain.Load() || s.isDeferred())
 		return nil
 	}
+	s.inVain.Store(false)
 	next := &loaded{snapshot: snapshot, copied: copied}
 	next.schema = bind.NewSchema(snapshot.Snapshot, shardedTables(t, snapshot.Snapshot), referenceTables(t)...)
 	next.topology.Store(t)
