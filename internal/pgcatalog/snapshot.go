@@ -11,7 +11,7 @@ type Snapshot struct {
 
 	// The rest is zero in a description from ClientSQL.
 	Identifiers *Identifiers `json:"identifiers,omitzero"`
-	Results     *ResultFacts     `json:"results,omitzero"`
+	Results     *ResultFacts `json:"results,omitzero"`
 	Fixed       string       `json:"fixed,omitzero"` // changes whenever the fixed objects may have: see AddFixed
 }
 
