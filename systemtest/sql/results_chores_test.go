@@ -31,6 +31,7 @@ func TestChoresKeepCachedResults(t *testing.T) {
 			c.Add().MustStart()
 			choresLoseNothing(t, c)
 			changesShowAtOnce(t, c)
+			anOldSnapshotHidesNoChange(t, c)
 		})
 	}
 }
@@ -59,6 +60,8 @@ func choresLoseNothing(t *testing.T, c *cluster) {
 		"create table if not exists labels (n int)", "alter table labels add if not exists label text",
 		"drop table if exists absent", "do $$ begin end $$", "begin; alter table labels add n int; rollback",
 		"comment on table labels is 'x'", "create index by_note on labels (note)", "drop index concurrently by_note",
+		"begin isolation level repeatable read; create temp table t (i serial primary key, a text); commit",
+		"begin isolation level repeatable read; drop table t; analyze labels; commit",
 		"truncate unlisted", "truncate elsewhere.audit restart identity", "truncate audit",
 		"refresh materialized view totals", "refresh materialized view concurrently totals",
 		"create table scratch (id serial primary key)", "alter table scratch add a text default 'x'", "drop table scratch",
@@ -115,6 +118,24 @@ func changesShowAtOnce(t *testing.T, c *cluster) {
 	rig.Eventually(t, func() error {
 		return containsAll("the route", r.exec("explain (route) select named from assorted"), "regclass")
 	})
+}
+
+// In each step a result comes to depend on a table after the migration has taken its snapshot.
+func anOldSnapshotHidesNoChange(t *testing.T, c *cluster) {
+	owner, migrator, r := connect(t, c.endpoint()), connect(t, c.endpoint()), newResultReader(t, c.First(), "app")
+	owner.exec("create table public.late (a int); create table public.part (a int)")
+	for _, step := range []struct{ meanwhile, table, before, change, after string }{
+		{"insert into late values (1)", "late", "1", "alter table late add b int default 2", "1|2"},
+		{"alter table late add p public.part default row(3)", "late", "1|2|(3)", "alter table public.part add b int", "1|2|(3,)"},
+		{"create table public.hidden (a int); insert into hidden values (1)", "hidden", "1", "create table app.hidden (a int)", ""},
+	} {
+		migrator.exec("begin isolation level repeatable read; select count(*) from unlisted")
+		owner.exec(step.meanwhile)
+		c.First().MustRun("table", "cache", "public."+step.table, "--wait")
+		r.hit(step.before, "table "+step.table)
+		migrator.exec(step.change + "; commit")
+		r.want(step.after, "table "+step.table)
+	}
 }
 
 // The readings of the catalogs, by a part of their text.

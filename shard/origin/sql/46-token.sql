@@ -51,6 +51,17 @@ begin
 	select coalesce(array_agg(l.relation), '{}'), array_agg(l.relation) filter (where l.mode = 'AccessExclusiveLock')
 	into locked, exclusive from pg_locks l
 	where l.pid = pg_backend_pid() and l.locktype = 'relation' and l.mode not in ('AccessShareLock', 'RowShareLock');
+	-- An old snapshot may lack a table's trigger, a user of its type or a twin of its name. It may also show two versions
+	-- of a row, of which an index finds only the older. So only temporary relations pass, by the present catalogs.
+	if ringside.has_snapshot() then
+		return pg_stat_get_xact_tuples_updated('pg_type'::regclass) = 0 and not exists (
+			select from (
+				select unnest(exclusive)
+				union select c.oid from pg_class c where age(c.xmin) <= 0 and ringside.is_own(c.xmin)
+				union select a.attrelid from pg_attribute a where column_updates > 0 and age(a.xmin) <= 0 and ringside.is_own(a.xmin)
+				offset 0) r (oid)
+			where (pg_identify_object('pg_class'::regclass, r.oid, 0)).schema !~ '^pg_(toast_)?temp');
+	end if;
 	changed := array(select c.oid from pg_class c where c.oid = any (locked) and age(c.xmin) <= 0 and ringside.is_own(c.xmin));
 	if column_updates > 0 then
 		columns := array(select a.attrelid from pg_attribute a
@@ -77,9 +88,8 @@ begin
 				where t.tgrelid = c.oid and t.tgname = 'ringside_report_any_change') offset 0) f (new_columns, new_name, token)
 		where c.oid = any (changed) and c.relpersistence <> 't' and c.relnamespace <> 'pg_toast'::regnamespace and case
 			when c.relkind in ('v', 'c', 'f') then true
-			-- Without a lock, as after REVOKE, the table may get its trigger before the commit. An old snapshot may hide it.
+			-- Without a lock, as after REVOKE, the table may get its trigger before the commit.
 			when c.oid <> all (locked) then true
-			when f.token is null and ringside.has_snapshot() and (c.relhastriggers or age(c.xmin) > 0) then true
 			-- TRUNCATE ends the table's own token, which is enough while its results stay cacheable.
 			when f.token is not null then f.new_columns or f.new_name or c.relrowsecurity or c.relpersistence <> 'p'
 				or dropped_constraint or (strpos(current_setting('ringside.ended', true), f.token) > 0) is not true
