@@ -9,7 +9,6 @@ import (
 	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/deployment"
 	"ringside/internal/display"
-	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 )
 
@@ -70,6 +69,12 @@ func (f adminFlags) client(env *environment) (*adminclient.Client, error) {
 	return adminclient.New(base, token, f.Timeout), nil
 }
 
+// queryFlags are those of a command that asks a sidecar and does not wait.
+type queryFlags struct {
+	adminFlags
+	JSON bool `name:"json" help:"Print the result as JSON."`
+}
+
 // changeFlags are the flags of every change.
 type changeFlags struct {
 	Admin     adminFlags    `embed:""`
@@ -86,17 +91,16 @@ func (f *changeFlags) client(env *environment) (*adminclient.Client, error) {
 	return f.Admin.client(env)
 }
 
-// waiting returns the options of a wait that shows its progress on stderr. The caller must call end before it prints
-// anything else.
-func (f *changeFlags) waiting(env *environment) (w adminclient.Wait, end func()) {
+// waiting returns the options of a wait that shows its progress on stderr.
+func (f *changeFlags) waiting(env *environment) adminclient.Wait {
 	line := newProgressLine(env.stderr)
-	return adminclient.Wait{Limit: f.WaitLimit, Progress: line.say}, line.end
+	return adminclient.Wait{Limit: f.WaitLimit, Progress: line.say, End: line.end}
 }
 
-// warn prints the warning of a change, if it has one.
-func warn(env *environment, changed admin.Changed) {
-	if changed.Warning != "" {
-		printWarning(env, changed.Warning)
+// warn prints a warning unless it is empty.
+func warn(env *environment, warning string) {
+	if warning != "" {
+		printWarning(env, warning)
 	}
 }
 

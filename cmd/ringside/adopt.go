@@ -22,9 +22,7 @@ func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	wait, end := c.Change.waiting(env)
-	result, err := client.AwaitAdoption(ctx, wait)
-	end()
+	result, err := client.AwaitAdoption(ctx, c.Change.waiting(env))
 	if err != nil {
 		return err
 	}

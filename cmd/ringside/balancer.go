@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 )
@@ -17,34 +18,21 @@ type balancerCmd struct {
 	Status balancerStatusCmd `cmd:"" help:"Show each shard's load and share, the last move, and hot keys."`
 }
 
-type balancerFlags struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
-}
-
-type balancerOnCmd struct {
-	Flags balancerFlags `embed:""`
-}
+type balancerOnCmd struct{ queryFlags }
 
 // Run switches the balancer on.
-func (c *balancerOnCmd) Run(ctx context.Context, env *environment) error {
-	return c.Flags.switchTo(ctx, env, true)
+func (c *balancerOnCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
+	return c.switchBalancer(ctx, env, client, true)
 }
 
-type balancerOffCmd struct {
-	Flags balancerFlags `embed:""`
-}
+type balancerOffCmd struct{ queryFlags }
 
 // Run switches the balancer off.
-func (c *balancerOffCmd) Run(ctx context.Context, env *environment) error {
-	return c.Flags.switchTo(ctx, env, false)
+func (c *balancerOffCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
+	return c.switchBalancer(ctx, env, client, false)
 }
 
-func (f balancerFlags) switchTo(ctx context.Context, env *environment, on bool) error {
-	client, err := f.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (f queryFlags) switchBalancer(ctx context.Context, env *environment, client *adminclient.Client, on bool) error {
 	answer, err := client.SwitchBalancer(ctx, on)
 	if err != nil {
 		return err
@@ -62,21 +50,15 @@ func (f balancerFlags) switchTo(ctx context.Context, env *environment, on bool) 
 	return err
 }
 
-type balancerStatusCmd struct {
-	Flags balancerFlags `embed:""`
-}
+type balancerStatusCmd struct{ queryFlags }
 
 // Run shows what the balancer does.
-func (c *balancerStatusCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Flags.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *balancerStatusCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.Balancer(ctx)
 	if err != nil {
 		return err
 	}
-	if c.Flags.JSON {
+	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}
 	return printBalancer(env.stdout, answer.Value)

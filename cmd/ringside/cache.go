@@ -157,15 +157,13 @@ func (f *changeFlags) request(
 	}
 	var changed adminclient.Answer[admin.Changed]
 	if f.Wait && !change.DryRun {
-		wait, end := f.waiting(env)
 		began := time.Now()
-		changed, err = client.ChangeInTurn(ctx, change, wait)
-		end()
+		changed, err = client.ChangeInTurn(ctx, change, f.waiting(env))
 		f.WaitLimit = max(0, f.WaitLimit-time.Since(began).Truncate(time.Second)) // one limit covers both waits
 	} else {
 		changed, err = client.Change(ctx, change)
 	}
-	warn(env, changed.Value)
+	warn(env, changed.Value.Warning)
 	return client, changed.Value, err
 }
 
@@ -184,9 +182,7 @@ func (f *changeFlags) run(ctx context.Context, env *environment, change admin.Ch
 		}
 	}
 	if f.Wait {
-		wait, end := f.waiting(env)
-		final, err := client.AwaitChange(ctx, change, changed.Epoch, wait)
-		end()
+		final, err := client.AwaitChange(ctx, change, changed.Epoch, f.waiting(env))
 		if err != nil {
 			return err
 		}

@@ -17,9 +17,7 @@ func (c *checkConfigCmd) Run(env *environment) error {
 	for _, text := range cfg.Warnings() {
 		printWarning(env, text)
 	}
-	if text := cfg.Solitude(); text != "" {
-		printWarning(env, text)
-	}
+	warn(env, cfg.Solitude())
 	_, err = env.stdout.Write(cfg.Masked())
 	return err
 }

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"log/slog"
 
-	"ringside/cache"
 	"ringside/cmd/ringside/internal/fork"
 	"ringside/internal/deployment"
 	"ringside/sidecar/config"
@@ -22,7 +20,7 @@ func (c *clusterForkCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	cache.LogRedis(slog.New(slog.DiscardHandler)) // the error names a server that does not answer
+	quietRedis() // the error names a server that does not answer
 	d, err := deployment.New(cfg)
 	if err != nil {
 		return err

@@ -17,8 +17,9 @@ type completionCmd struct {
 // Run prints the script. It is made of what kong knows of the commands, so nothing else has to be kept in step.
 func (c *completionCmd) Run(env *environment, app *kong.Kong) error {
 	levels := levelsOf(app.Model.Node)
-	write := map[string]func(io.Writer, []level) error{"bash": writeBash, "zsh": writeZsh, "fish": writeFish}[c.Shell]
-	return write(env.stdout, levels)
+	script := map[string]func([]level) string{"bash": bashScript, "zsh": zshScript, "fish": fishScript}[c.Shell]
+	_, err := io.WriteString(env.stdout, script(levels))
+	return err
 }
 
 // level is what can follow one command.
@@ -99,7 +100,7 @@ func caseOfPaths(levels []level) string {
 	return strings.Join(paths, "|")
 }
 
-func writeBash(w io.Writer, levels []level) error {
+func bashScript(levels []level) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `# bash completion of ringside: source <(ringside completion bash)
 _ringside() {
@@ -142,11 +143,10 @@ _ringside() {
 }
 complete -o default -F _ringside ringside
 `)
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
-func writeZsh(w io.Writer, levels []level) error {
+func zshScript(levels []level) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, `#compdef ringside
 # zsh completion of ringside: ringside completion zsh >"${fpath[1]}/_ringside"
@@ -204,11 +204,10 @@ _ringside() {
 }
 if [[ ${funcstack[1]} == _ringside ]]; then _ringside "$@"; else compdef _ringside ringside; fi
 `)
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
-func writeFish(w io.Writer, levels []level) error {
+func fishScript(levels []level) string {
 	var b strings.Builder
 	paths := each.Map(levels[1:], func(l level) string { return quoted(l.path) })
 	fmt.Fprintf(&b, `# fish completion of ringside: ringside completion fish >~/.config/fish/completions/ringside.fish
@@ -244,6 +243,5 @@ complete -c ringside -f
 			fmt.Fprintf(&b, "complete -c ringside %s -F\n", at)
 		}
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }

@@ -21,8 +21,8 @@ type databaseCmd struct {
 }
 
 type databaseListCmd struct {
-	DryRun bool        `help:"Has no effect."`
-	Change changeFlags `embed:""`
+	DryRun bool `help:"Has no effect."`
+	changeFlags
 }
 
 type databaseMoveCmd struct {
@@ -76,9 +76,7 @@ func (f *databaseFlags) run(ctx context.Context, env *environment, change admin.
 		return err
 	}
 	if f.Change.Wait && !f.DryRun {
-		wait, end := f.Change.waiting(env)
-		final, err := client.AwaitChange(ctx, change, changed.Epoch, wait)
-		end()
+		final, err := client.AwaitChange(ctx, change, changed.Epoch, f.Change.waiting(env))
 		if err != nil {
 			return err
 		}
@@ -98,21 +96,15 @@ func (f *databaseFlags) run(ctx context.Context, env *environment, change admin.
 }
 
 // Run lists the databases.
-func (c *databaseListCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Change.client(env)
-	if err != nil {
-		return err
-	}
+func (c *databaseListCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.Databases(ctx) // before any wait, which would retry at a wrong address
-	if err == nil && c.Change.Wait {
-		wait, end := c.Change.waiting(env)
-		err = client.AwaitDatabases(ctx, wait)
-		if end(); err != nil {
+	if err == nil && c.Wait {
+		if err := client.AwaitDatabases(ctx, c.waiting(env)); err != nil {
 			return err
 		}
 		answer, err = client.Databases(ctx)
 	}
-	if c.Change.JSON && answer.JSON != nil {
+	if c.JSON && answer.JSON != nil {
 		return writeJSON(env.stdout, answer.JSON)
 	}
 	if err != nil {

@@ -68,5 +68,5 @@ func (c *doctorCmd) Run(ctx context.Context, env *environment) error {
 	return err
 }
 
-// quietRedis keeps the Redis client from logging, since doctor's report says why a server does not answer.
+// quietRedis keeps the Redis client from logging, since the command itself says why a server does not answer.
 func quietRedis() { cache.LogRedis(slog.New(slog.DiscardHandler)) }

@@ -24,12 +24,7 @@ func (c command) fileAdder() fileAdder {
 	if !asksASidecar(selected) || c.wantsJSON() || slices.Contains([]string{"top", "statements", "lookup"}, selected.Name) {
 		return fileAdder{}
 	}
-	var file string
-	for _, f := range c.kong.Flags() {
-		if f.Name == "config" {
-			file, _ = c.kong.FlagValue(f).(string)
-		}
-	}
+	file := flagValue[string](c, "config")
 	if file == "" {
 		return fileAdder{}
 	}

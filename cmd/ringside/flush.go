@@ -28,7 +28,7 @@ func (c *flushCmd) Run(ctx context.Context, env *environment) error {
 		return err
 	}
 	changed := answer.Value
-	warn(env, changed)
+	warn(env, changed.Warning)
 	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}

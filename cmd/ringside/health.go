@@ -4,18 +4,16 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+
+	"ringside/cmd/ringside/internal/adminclient"
 )
 
 type healthCmd struct {
-	Ready bool       `help:"Check readiness (/readyz) instead of liveness (/healthz)."`
-	Admin adminFlags `embed:""`
+	Ready bool `help:"Check readiness (/readyz) instead of liveness (/healthz)."`
+	adminFlags
 }
 
-func (c *healthCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *healthCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	probe := client.Health
 	if c.Ready {
 		probe = client.Ready

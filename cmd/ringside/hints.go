@@ -51,7 +51,7 @@ func asksASidecar(command *kong.Node) bool {
 // as near as any other.
 var unknownLetter = wholeMessage(`unknown flag -[^-]`)
 
-// reworded is an error of the parser with another message.
+// reworded is an error with another message.
 type reworded struct {
 	cause   error
 	message string

@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"slices"
 
-	"ringside/cache"
 	"ringside/cmd/ringside/internal/propose"
 	"ringside/internal/display"
 )
@@ -36,7 +34,7 @@ type initCmd struct {
 
 // Run prints the configuration, and all else to standard error, so that the output can be saved as it is.
 func (c *initCmd) Run(ctx context.Context, env *environment) error {
-	cache.LogRedis(slog.New(slog.DiscardHandler)) // the error says why a server cannot be reached
+	quietRedis() // the error says why a server cannot be reached
 	from := propose.Sources{Postgres: c.Postgres, Twemproxy: c.FromTwemproxy, Pool: c.Pool, SQL: c.SQL, SQLListen: c.SQLListen}
 	p, err := propose.Init(ctx, propose.Options(c.sidecarFlags), from, env.getenv)
 	if err != nil {

@@ -94,7 +94,6 @@ func (l *loaded) complete(words []string) []string {
 
 // command runs a subcommand of this program on whichever sidecar is well.
 func (l *loaded) command(ctx context.Context, args []string) error {
-	var stdout, stderr strings.Builder
 	env := &environment{
 		getenv: func(name string) string {
 			if name == "RINGSIDE_TOKEN" {
@@ -102,7 +101,7 @@ func (l *loaded) command(ctx context.Context, args []string) error {
 			}
 			return ""
 		},
-		stdout: &stdout, stderr: &stderr,
+		stdout: io.Discard, stderr: io.Discard,
 	}
 	admin := l.Admin[0]
 	for _, addr := range l.Admin {

@@ -16,6 +16,8 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"ringside/cmd/ringside/internal/adminclient"
+	"ringside/internal/each"
 	"ringside/sidecar/config"
 )
 
@@ -133,21 +135,34 @@ func (n *noted) Write(p []byte) (int, error) {
 // command is a parsed command line.
 type command struct{ kong *kong.Context }
 
+// connector is a subcommand that embeds its admin flags without a field name. Its Run gets the client as an argument.
+// A subcommand that checks its own arguments first names the field, and makes the client itself.
+type connector interface {
+	client(*environment) (*adminclient.Client, error)
+}
+
 // Run runs the subcommand that was named.
 func (c command) Run(ctx context.Context, env *environment) error {
 	c.kong.BindTo(ctx, (*context.Context)(nil))
+	if selected, ok := c.kong.Selected().Target.Addr().Interface().(connector); ok {
+		client, err := selected.client(env)
+		if err != nil {
+			return err
+		}
+		c.kong.Bind(client)
+	}
 	return c.kong.Run(env)
 }
 
 // wantsJSON reports whether the subcommand was given --json.
-func (c command) wantsJSON() bool {
-	for _, f := range c.kong.Flags() {
-		if f.Name == "json" {
-			given, _ := c.kong.FlagValue(f).(bool)
-			return given
-		}
+func (c command) wantsJSON() bool { return flagValue[bool](c, "json") }
+
+// flagValue returns the zero value if the subcommand has no such flag.
+func flagValue[T any](c command, name string) (value T) {
+	if f, ok := each.Find(c.kong.Flags(), func(f *kong.Flag) bool { return f.Name == name }); ok {
+		value, _ = c.kong.FlagValue(f).(T)
 	}
-	return false
+	return value
 }
 
 // helpPrinted is the exit code after --help.

@@ -40,10 +40,6 @@ func (w whichFlags) check() error {
 	return nil
 }
 
-func (w whichFlags) selection() adminclient.MoveSelection {
-	return adminclient.MoveSelection{Vnodes: w.Vnodes, To: w.To, By: w.By, Rate: w.Rate}
-}
-
 type movePlanCmd struct {
 	Admin adminFlags `embed:""`
 	Which whichFlags `embed:""`
@@ -59,7 +55,7 @@ func (c *movePlanCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	plan, err := client.PlanMove(ctx, c.Which.selection())
+	plan, err := client.PlanMove(ctx, adminclient.MoveSelection(c.Which))
 	if err != nil {
 		return err
 	}
@@ -103,14 +99,8 @@ func printPlan(env *environment, p admin.MovePlan, key string) error {
 		flows.Add(f.From, f.To, what(f.Vnodes), fmt.Sprintf("%.1f", f.Load), f.Rows, bytesOf(f.Bytes))
 	}
 	flows.Add("all", display.Count(p.Parts, "part"), what(p.Vnodes), "", p.Rows, fmt.Sprintf("%s, about %v", bytesOf(p.Bytes), seconds(p.Seconds)))
-	refused := display.NewTable("REFUSED, BECAUSE")
-	for _, r := range p.Refused {
-		refused.Add(display.OneLine(r))
-	}
-	notes := display.NewTable("NOTE")
-	for _, n := range p.Notes {
-		notes.Add(display.OneLine(n))
-	}
+	refused := messageTable("REFUSED, BECAUSE", p.Refused)
+	notes := messageTable("NOTE", p.Notes)
 	if p.Load.Sidecars > 0 { // a sidecar of an earlier build knows only its own load, and does not say so
 		notes.Add(p.Load.String())
 	}
@@ -149,14 +139,12 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	answer, err := client.StartMove(ctx, c.Which.selection())
+	answer, err := client.StartMove(ctx, adminclient.MoveSelection(c.Which))
 	if err != nil {
 		return err
 	}
 	started, body := answer.Value, answer.JSON
-	if started.Warning != "" {
-		printWarning(env, started.Warning)
-	}
+	warn(env, started.Warning)
 	if !c.Change.JSON {
 		vnodes, parts := display.Count(started.Vnodes, "vnode"), display.Count(started.Parts, "part")
 		if _, err := fmt.Fprintf(env.stdout, "move %d: %s in %s\n", started.ID, vnodes, parts); err != nil {
@@ -164,9 +152,7 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 		}
 	}
 	if c.Change.Wait {
-		wait, end := c.Change.waiting(env)
-		ended, err := client.AwaitMove(ctx, started.ID, wait)
-		end()
+		ended, err := client.AwaitMove(ctx, started.ID, c.Change.waiting(env))
 		if err := cmp.Or(err, ended.Err); err != nil {
 			return err
 		}
@@ -178,17 +164,10 @@ func (c *moveStartCmd) Run(ctx context.Context, env *environment) error {
 	return nil
 }
 
-type moveStatusCmd struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
-}
+type moveStatusCmd struct{ queryFlags }
 
 // Run shows the latest moves.
-func (c *moveStatusCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *moveStatusCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.Moves(ctx)
 	if c.JSON && answer.JSON != nil {
 		return writeJSON(env.stdout, answer.JSON)
@@ -224,34 +203,28 @@ func partEnded(p admin.MovePart) bool {
 }
 
 type moveCancelCmd struct {
-	ID     int64       `arg:"" help:"The move's id, from ringside move status."`
-	Change changeFlags `embed:""`
+	ID int64 `arg:"" help:"The move's id, from ringside move status."`
+	changeFlags
 }
 
 // Run cancels a move. Parts that are committed stay moved.
-func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Change.client(env)
-	if err != nil {
-		return err
-	}
+func (c *moveCancelCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.CancelMove(ctx, c.ID)
 	if err != nil {
 		return err
 	}
-	if c.Change.Wait {
-		wait, end := c.Change.waiting(env)
-		ended, err := client.AwaitMove(ctx, c.ID, wait) // ended.Err is no failure here: the user asked for it
-		end()
+	if c.Wait {
+		ended, err := client.AwaitMove(ctx, c.ID, c.waiting(env)) // ended.Err is no failure here: the user asked for it
 		if err != nil {
 			return err
 		}
-		if c.Change.JSON {
+		if c.JSON {
 			return writeJSON(env.stdout, ended.JSON)
 		}
 		_, err = fmt.Fprintf(env.stdout, "move %d has ended: %s\n", c.ID, ended.Summary)
 		return err
 	}
-	if c.Change.JSON {
+	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}
 	_, err = fmt.Fprintf(env.stdout, "move %d is being cancelled; parts that are committed stay where they are\n", c.ID)
@@ -259,17 +232,13 @@ func (c *moveCancelCmd) Run(ctx context.Context, env *environment) error {
 }
 
 type moveVerifyCmd struct {
-	Admin  adminFlags `embed:""`
-	Repair bool       `help:"First give each vnode exactly one owner, for example after a failover that lost commits."`
-	JSON   bool       `name:"json" help:"Print the result as JSON."`
+	adminFlags
+	Repair bool `help:"First give each vnode exactly one owner, for example after a failover that lost commits."`
+	JSON   bool `name:"json" help:"Print the result as JSON."`
 }
 
 // Run compares the shards with the map.
-func (c *moveVerifyCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *moveVerifyCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	if c.Repair {
 		repaired, err := client.RepairShards(ctx)
 		if err != nil {
@@ -291,10 +260,7 @@ func (c *moveVerifyCmd) Run(ctx context.Context, env *environment) error {
 		for _, s := range v.Shards {
 			found.Add(s.Name, s.Vnodes, s.Overrides, s.Moving, s.Rows, s.Astray)
 		}
-		faults := display.NewTable("FAULT")
-		for _, f := range v.Faults {
-			faults.Add(display.OneLine(f))
-		}
+		faults := messageTable("FAULT", v.Faults)
 		err = display.WriteTables(env.stdout, found, faults)
 	}
 	for _, index := range v.Unchecked {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/internal/nearcache"
 	"ringside/sidecar/admin"
@@ -30,9 +31,7 @@ type nearOffCmd struct {
 	Change changeFlags `embed:""`
 }
 
-type nearListCmd struct {
-	Change changeFlags `embed:""`
-}
+type nearListCmd struct{ changeFlags }
 
 // Run sets the lease.
 func (c *nearSetCmd) Run(ctx context.Context, env *environment) error {
@@ -59,9 +58,7 @@ func changeNear(ctx context.Context, env *environment, f *changeFlags, want admi
 	answer, err := client.ChangeNear(ctx, want)
 	changed := answer.Value
 	if err == nil && f.Wait {
-		wait, end := f.waiting(env)
-		changed, err = client.AwaitNearChange(ctx, changed, wait)
-		end()
+		changed, err = client.AwaitNearChange(ctx, changed, f.waiting(env))
 	}
 	if err != nil {
 		return err
@@ -119,22 +116,16 @@ func formatLease(ms float64) string {
 }
 
 // Run lists the records.
-func (c *nearListCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Change.client(env)
-	if err != nil {
-		return err
-	}
+func (c *nearListCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.Near(ctx) // before any wait, which would retry at a wrong address
-	if err == nil && c.Change.Wait {
-		wait, end := c.Change.waiting(env)
-		err = client.AwaitNear(ctx, wait)
-		if end(); err != nil {
+	if err == nil && c.Wait {
+		if err := client.AwaitNear(ctx, c.waiting(env)); err != nil {
 			return err
 		}
 		answer, err = client.Near(ctx)
 	}
 	switch {
-	case c.Change.JSON && answer.JSON != nil:
+	case c.JSON && answer.JSON != nil:
 		return writeJSON(env.stdout, answer.JSON)
 	case err != nil:
 		return err

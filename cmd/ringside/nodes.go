@@ -4,19 +4,13 @@ import (
 	"context"
 	"time"
 
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 )
 
-type nodesCmd struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
-}
+type nodesCmd struct{ queryFlags }
 
-func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *nodesCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	if c.JSON {
 		nodes, err := client.RawNodes(ctx)
 		if err != nil {
@@ -61,11 +55,16 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment) error {
 			replicas.Add(r.Name, r.InUse, r.Idle, r.Served, r.Behind, r.Failed, display.OneLine(r.LastError))
 		}
 	}
-	problems := display.NewTable("PROBLEM")
-	for _, p := range progress.Value.Problems {
-		problems.Add(display.OneLine(p))
-	}
+	problems := messageTable("PROBLEM", progress.Value.Problems)
 	status := knownProblems(ctx, client)
 	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches, status),
 		databaseTable(ring.Value.Databases), shardTable(ring.Value.Shards, status), connections, replicas, blockers, problems)
+}
+
+func messageTable(heading string, messages []string) *display.Table {
+	t := display.NewTable(heading)
+	for _, message := range messages {
+		t.Add(display.OneLine(message))
+	}
+	return t
 }

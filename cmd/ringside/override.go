@@ -72,9 +72,7 @@ func (f *changeFlags) override(ctx context.Context, env *environment, key, to st
 			started.Value.ID, started.Value.Rows, shownKey(key))
 		return err
 	}
-	wait, end := f.waiting(env)
-	ended, err := client.AwaitOverride(ctx, started.Value.ID, wait)
-	end()
+	ended, err := client.AwaitOverride(ctx, started.Value.ID, f.waiting(env))
 	switch {
 	case err != nil:
 		return err

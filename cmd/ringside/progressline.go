@@ -1,7 +1,7 @@
 package main
 
 import (
-	"bytes"
+	"fmt"
 	"io"
 	"os"
 
@@ -31,20 +31,14 @@ func (p *progressLine) say(text string) {
 		return
 	}
 	p.last = text
-	var line bytes.Buffer
-	if p.terminal {
-		line.WriteString("\r\x1b[K") // to the beginning of the line, and clear it
-	}
 	if text != "" {
-		line.WriteString(display.Printable(display.OneLine(text)))
+		text = display.Printable(display.OneLine(text))
 	}
-	if !p.terminal {
-		if text == "" {
-			return
-		}
-		line.WriteByte('\n')
+	if p.terminal {
+		fmt.Fprint(p.out, "\r\x1b[K"+text) // to the beginning of the line, and clear it
+	} else if text != "" {
+		fmt.Fprintln(p.out, text)
 	}
-	_, _ = p.out.Write(line.Bytes()) // progress only
 }
 
 // end clears the line.

@@ -4,21 +4,15 @@ import (
 	"context"
 	"fmt"
 
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
 
-type ringCmd struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
-}
+type ringCmd struct{ queryFlags }
 
-func (c *ringCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *ringCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.Ring(ctx)
 	if c.JSON && answer.JSON != nil {
 		return writeJSON(env.stdout, answer.JSON)

@@ -68,7 +68,7 @@ func (c *serveCmd) configure(ctx context.Context, env *environment) (cfg *config
   ringside serve -c ringside.yaml                 # ringside init proposes such a file
   ringside demo                                   # a cluster with servers of its own, to try things out`)
 	}
-	cache.LogRedis(slog.New(slog.DiscardHandler)) // the error says why a server cannot be reached
+	quietRedis() // the error says why a server cannot be reached
 	cfg, warnings, err = propose.Proxy(ctx, propose.Options(c.sidecarFlags), env.getenv)
 	return cfg, warnings, blameInput(err)
 }

@@ -80,7 +80,7 @@ func (f *changeFlags) shard(
 		return err
 	}
 	changed := answer.Value
-	warn(env, changed)
+	warn(env, changed.Warning)
 	if f.Wait {
 		if err := client.AwaitShard(ctx, name, changed.Epoch, f.WaitLimit); err != nil {
 			return err
@@ -94,17 +94,12 @@ func (f *changeFlags) shard(
 }
 
 type shardAttachCmd struct {
-	Table string     `arg:"" help:"The table, as named in the keyspace. The first run locks and rewrites it."`
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
+	Table string `arg:"" help:"The table, as named in the keyspace. The first run locks and rewrites it."`
+	queryFlags
 }
 
 // Run attaches the table on every shard. It may be repeated.
-func (c *shardAttachCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *shardAttachCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.AttachTable(ctx, c.Table)
 	if err != nil {
 		return err

@@ -188,9 +188,7 @@ func (c *shardAddCmd) awaitReferenceTables(
 	if err := client.AwaitShard(ctx, c.Name, epoch, c.Change.WaitLimit); err != nil {
 		return err
 	}
-	w, end := c.Change.waiting(env)
-	defer end()
-	tables, err := client.AwaitTables(ctx, w)
+	tables, err := client.AwaitTables(ctx, c.Change.waiting(env))
 	if err != nil {
 		return err
 	}

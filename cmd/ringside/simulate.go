@@ -96,13 +96,9 @@ func placeLarge() (largePlacement, error) {
 	}
 	took := time.Since(begun)
 	runtime.ReadMemStats(&after)
-	fullest := 0
-	for _, n := range p.Counts() {
-		fullest = max(fullest, n)
-	}
 	return largePlacement{
 		Servers: largeFleet, Seconds: took.Seconds(), Bytes: after.TotalAlloc - before.TotalAlloc,
-		Balance: float64(fullest) * largeFleet / ring.Vnodes,
+		Balance: float64(slices.Max(p.Counts())) * largeFleet / ring.Vnodes,
 	}, nil
 }
 

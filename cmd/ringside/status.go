@@ -13,10 +13,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-type statusCmd struct {
-	Admin adminFlags `embed:""`
-	JSON  bool       `name:"json" help:"Print the result as JSON."`
-}
+type statusCmd struct{ queryFlags }
 
 // clusterStatus is what status and cluster upgrade print.
 type clusterStatus struct {
@@ -40,11 +37,7 @@ func statusOf(p admin.Progress) clusterStatus {
 }
 
 // Run says what is wrong in the cluster, and fails if anything is.
-func (c *statusCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *statusCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	progress, err := client.Progress(ctx)
 	if err != nil {
 		return err

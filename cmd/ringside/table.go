@@ -93,9 +93,7 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 		}
 	}
 	if waits {
-		wait, end := f.Change.waiting(env)
-		change, err = client.AwaitTable(ctx, change, kind, wait)
-		end()
+		change, err = client.AwaitTable(ctx, change, kind, f.Change.waiting(env))
 		if err != nil {
 			return err
 		}
@@ -143,27 +141,21 @@ func tableOutcome(t admin.Table) string {
 }
 
 type tableListCmd struct {
-	DryRun bool        `help:"Has no effect."`
-	Change changeFlags `embed:""`
+	DryRun bool `help:"Has no effect."`
+	changeFlags
 }
 
 // Run prints the tables.
-func (c *tableListCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Change.client(env)
-	if err != nil {
-		return err
-	}
+func (c *tableListCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	// The first request is made alone, so that a wrong address or token fails at once and is not retried.
 	answer, err := client.Tables(ctx)
-	if err == nil && c.Change.Wait {
-		wait, end := c.Change.waiting(env)
-		answer, err = client.AwaitTables(ctx, wait)
-		end()
+	if err == nil && c.Wait {
+		answer, err = client.AwaitTables(ctx, c.waiting(env))
 	}
 	if err != nil {
 		return err
 	}
-	if c.Change.JSON {
+	if c.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}
 	return printTables(env, answer.Value)

@@ -71,9 +71,7 @@ func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool
 		printWarning(env, warning)
 	}
 	if f.Change.Wait && !f.DryRun {
-		wait, end := f.Change.waiting(env)
-		err = client.AwaitCache(ctx, change, cached, wait)
-		if end(); err != nil {
+		if err := client.AwaitCache(ctx, change, cached, f.Change.waiting(env)); err != nil {
 			return err
 		}
 	}

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"strings"
 
-	"ringside/cache"
 	"ringside/cmd/ringside/internal/uninstall"
 	"ringside/internal/deployment"
 	"ringside/internal/each"
@@ -28,7 +26,7 @@ func (c *uninstallCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return err
 	}
-	cache.LogRedis(slog.New(slog.DiscardHandler)) // the plan names each server that does not answer
+	quietRedis() // the plan names each server that does not answer
 	d, err := deployment.New(cfg)
 	if err != nil {
 		return err

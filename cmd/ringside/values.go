@@ -71,21 +71,11 @@ func decodeFile(ctx *kong.DecodeContext, target reflect.Value) error {
 	return err
 }
 
-// redacted is an error whose message shows no password of the command line.
-type redacted struct {
-	cause error
-	args  []string
-}
-
 // withoutPasswords masks the passwords of the arguments in an error, which may quote any of them: kong repeats an
 // argument that it does not expect, the file system a path, and a sidecar a name that it does not know.
 func withoutPasswords(err error, args []string) error {
 	if err == nil {
 		return nil
 	}
-	return redacted{err, args}
+	return reworded{err, config.RedactIn(err.Error(), args)}
 }
-
-func (r redacted) Error() string { return config.RedactIn(r.cause.Error(), r.args) }
-
-func (r redacted) Unwrap() error { return r.cause }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
 	"ringside/sidecar/admin"
 )
@@ -14,24 +15,13 @@ type verifyCmd struct {
 }
 
 type verifyCacheCmd struct {
-	Admin  adminFlags `embed:""`
-	Sample int        `default:"1000" placeholder:"1000" help:"Number of random entries to check, 1 to 10000 (default: 1000)."`
-	JSON   bool       `name:"json" help:"Print the result as JSON."`
-}
-
-// staleError makes the exit code 1.
-type staleError struct{ stale, checked int }
-
-func (e *staleError) Error() string {
-	return fmt.Sprintf("%d of %d cached rows are stale", e.stale, e.checked)
+	adminFlags
+	Sample int  `default:"1000" placeholder:"1000" help:"Number of random entries to check, 1 to 10000 (default: 1000)."`
+	JSON   bool `name:"json" help:"Print the result as JSON."`
 }
 
 // Run verifies.
-func (c *verifyCacheCmd) Run(ctx context.Context, env *environment) error {
-	client, err := c.Admin.client(env)
-	if err != nil {
-		return err
-	}
+func (c *verifyCacheCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
 	answer, err := client.VerifyCache(ctx, c.Sample)
 	if err != nil {
 		return err
@@ -43,7 +33,7 @@ func (c *verifyCacheCmd) Run(ctx context.Context, env *environment) error {
 		err = printVerification(env, found)
 	}
 	if err == nil && found.Stale > 0 {
-		err = &staleError{found.Stale, found.Checked}
+		err = fmt.Errorf("%d of %d cached rows are stale", found.Stale, found.Checked)
 	}
 	return err
 }
@@ -55,10 +45,7 @@ func printVerification(env *environment, a admin.Verification) error {
 	for _, e := range a.Entries {
 		stale.Add(e.Key, e.Cache, e.Shard, time.Duration(e.AgeMS)*time.Millisecond, e.What)
 	}
-	faults := display.NewTable("NOT ALL COULD BE LOOKED AT")
-	for _, f := range a.Faults {
-		faults.Add(display.OneLine(f))
-	}
+	faults := messageTable("NOT ALL COULD BE LOOKED AT", a.Faults)
 	if len(a.Faults) == 0 && !a.Complete {
 		faults.Add("there was no time to go through all entries")
 	}

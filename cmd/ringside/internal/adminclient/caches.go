@@ -78,6 +78,6 @@ func (c *Client) awaitProgress(
 			return fmt.Errorf("not carried out within %v, and it goes on: %s",
 				w.Limit, display.Printable(display.OneLine(p.Summary)))
 		},
-	}.run(ctx, c, w.Limit)
+	}.run(ctx, c, w)
 	return final, err
 }

@@ -110,7 +110,7 @@ func (c *Client) AwaitMove(ctx context.Context, id int64, w Wait) (ended EndedMo
 		expired: func(admin.MoveList) error {
 			return fmt.Errorf("move %d has not ended within %v, and goes on", id, w.Limit)
 		},
-	}.run(ctx, c, w.Limit)
+	}.run(ctx, c, w)
 	return ended, err
 }
 

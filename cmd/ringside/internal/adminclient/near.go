@@ -59,7 +59,7 @@ func (c *Client) awaitNear(ctx context.Context, w Wait, pick func(admin.NearList
 		expired: func(admin.NearList) error {
 			return fmt.Errorf("the change has not ended within %v, and goes on: %s", w.Limit, display.Printable(pending))
 		},
-	}.run(ctx, c, w.Limit)
+	}.run(ctx, c, w)
 }
 
 // followNear returns the changed records as a later list has them. One that the list leaves out is off.

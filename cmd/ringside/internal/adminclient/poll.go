@@ -20,7 +20,10 @@ type poller[T any] struct {
 	expired     func(latest T) error    // the limit has passed
 }
 
-func (p poller[T]) run(ctx context.Context, c *Client, limit time.Duration) error {
+func (p poller[T]) run(ctx context.Context, c *Client, w Wait) error {
+	if w.End != nil {
+		defer w.End()
+	}
 	began := time.Now()
 	answered := began
 	for {
@@ -36,7 +39,7 @@ func (p poller[T]) run(ctx context.Context, c *Client, limit time.Duration) erro
 				return err
 			}
 		}
-		if time.Since(began) > limit {
+		if time.Since(began) > w.Limit {
 			return p.expired(answer.Value)
 		}
 		_ = wait.Sleep(ctx, c.pollInterval)
@@ -47,4 +50,5 @@ func (p poller[T]) run(ctx context.Context, c *Client, limit time.Duration) erro
 type Wait struct {
 	Limit    time.Duration        // how long to wait at most; the change goes on regardless
 	Progress func(summary string) // called after each successful poll
+	End      func()               // called after the last poll, so that other output may follow; may be nil
 }

@@ -62,7 +62,7 @@ func (c *Client) AwaitShard(ctx context.Context, name string, epoch uint64, limi
 		expired: func(admin.Progress) error {
 			return fmt.Errorf("the change was committed, but shard %s has not come to it within %v", name, limit)
 		},
-	}.run(ctx, c, limit)
+	}.run(ctx, c, Wait{Limit: limit})
 }
 
 // AwaitSidecars waits, for at most limit, until every live sidecar has reached an epoch.
@@ -87,7 +87,7 @@ func (c *Client) AwaitSidecars(ctx context.Context, epoch uint64, limit time.Dur
 			return fmt.Errorf("the change was committed, but has not reached all sidecars within %v (behind: %s)",
 				limit, cmp.Or(strings.Join(behind, ", "), "not known"))
 		},
-	}.run(ctx, c, limit)
+	}.run(ctx, c, Wait{Limit: limit})
 }
 
 // shardReached reports whether a shard has reached an epoch. An error means that it never will.

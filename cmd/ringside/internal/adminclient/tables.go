@@ -120,7 +120,7 @@ func (c *Client) awaitTables(
 		expired: func(admin.TableList) error {
 			return fmt.Errorf("%s has not ended within %v, and goes on: ringside table list", what, w.Limit)
 		},
-	}.run(ctx, c, w.Limit)
+	}.run(ctx, c, w)
 	return last, err
 }
 

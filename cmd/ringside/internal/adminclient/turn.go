@@ -41,7 +41,7 @@ func (c *Client) ChangeInTurn(ctx context.Context, change admin.Change, w Wait) 
 		expired: func(admin.Progress) error {
 			return fmt.Errorf("nothing was changed within %v: %w", w.Limit, refusal)
 		},
-	}.run(ctx, c, w.Limit)
+	}.run(ctx, c, w)
 	return changed, err
 }
 

@@ -8,13 +8,13 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 	"ringside/sidecar/topology"
 )
@@ -39,18 +39,14 @@ var errLogin = errors.New("refuses the login")
 // surveyServers asks all cache servers. It returns an error for each one that cannot be used, by its index.
 func (d *draft) surveyServers(ctx context.Context, dep *deployment.Deployment) []error {
 	errs := make([]error, len(d.servers))
-	var wg sync.WaitGroup
-	for i := range d.servers {
+	each.Parallel(d.servers, func(i int, _ server) {
 		s := &d.servers[i]
-		wg.Go(func() {
-			client := dep.Cache(s.Name, s.Addr, 0)
-			defer func() { _ = client.Close() }() // it has only read
-			if err := s.survey(ctx, client); err != nil {
-				errs[i] = fmt.Errorf("the Redis server at %s %w", s.Addr, err)
-			}
-		})
-	}
-	wg.Wait()
+		client := dep.Cache(s.Name, s.Addr, 0)
+		defer func() { _ = client.Close() }() // it has only read
+		if err := s.survey(ctx, client); err != nil {
+			errs[i] = fmt.Errorf("the Redis server at %s %w", s.Addr, err)
+		}
+	})
 	first := map[string]string{}
 	for i, s := range d.servers {
 		if other, twice := first[s.facts.RunID]; twice && errs[i] == nil {

@@ -216,9 +216,6 @@ set local row_security = off; set local jit = off; set local lock_timeout = '5s'
 
 // collect returns the rows of a query as structs.
 func collect[T any](ctx context.Context, tx pgx.Tx, sql string, args ...any) ([]T, error) {
-	rows, err := tx.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := tx.Query(ctx, sql, args...) // CollectRows returns the error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[T])
 }

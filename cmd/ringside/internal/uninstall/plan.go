@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 )
 
 // Plan is what uninstalling would do. Its texts are for people, and show no password.
@@ -97,12 +98,9 @@ func (s *survey) empty(ctx context.Context, place Place) error {
 // beyond returns a step of p that shown lacks; empty texts if there is none.
 func (p *Plan) beyond(shown *Plan) (place, what string) {
 	for _, now := range p.Places {
-		var known []Step
-		if i := slices.IndexFunc(shown.Places, func(was Place) bool { return was.Name == now.Name }); i >= 0 {
-			known = shown.Places[i].Steps
-		}
+		known, _ := each.Find(shown.Places, func(was Place) bool { return was.Name == now.Name })
 		for _, step := range now.Steps {
-			if !slices.ContainsFunc(known, func(was Step) bool { return was.What == step.What }) {
+			if !slices.ContainsFunc(known.Steps, func(was Step) bool { return was.What == step.What }) {
 				return now.Name, step.What
 			}
 		}
@@ -122,9 +120,7 @@ func (p *Plan) tell(format string, args ...any)   { addLine(&p.Whereabouts, form
 func (p *Plan) warn(format string, args ...any)   { addLine(&p.Warnings, format, args...) }
 
 func addLine(list *[]string, format string, args ...any) {
-	if line := display.OneLine(fmt.Sprintf(format, args...)); !slices.Contains(*list, line) {
-		*list = append(*list, line)
-	}
+	*list = each.AppendNew(*list, display.OneLine(fmt.Sprintf(format, args...)))
 }
 
 // some names the first few of a list.
