@@ -141,15 +141,12 @@ func (c *conn) dial(ctx context.Context) error {
 		return err
 	}
 	raw, err := nc.(*net.TCPConn).SyscallConn()
+	if err == nil && c.password != "" {
+		err = authenticate(nc, c.password)
+	}
 	if err != nil {
 		_ = nc.Close()
 		return err
-	}
-	if c.password != "" {
-		if err := authenticate(nc, c.password); err != nil {
-			_ = nc.Close()
-			return err
-		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -282,10 +279,8 @@ func (r *run) settle(q request, reply []byte, from string, now time.Duration) ou
 	o := outcome{due: q.due, took: now - q.due, write: q.write}
 	if reply[0] == '-' {
 		o.failed = firstWord(reply)
-	} else if q.write {
-		if !bytes.Equal(reply, []byte("+OK\r\n")) {
-			o.failed = kindProtocol
-		}
+	} else if q.write && !bytes.Equal(reply, []byte("+OK\r\n")) {
+		o.failed = kindProtocol
 	}
 	if q.write {
 		r.ledger.endWrite(q.key, q.version, o.failed == "")

@@ -129,9 +129,5 @@ func (c *crew) do(ctx context.Context, client Client, d *drawer, due time.Durati
 
 // kindOf is the first word of an error of a server, or what it is about.
 func kindOf(err error) string {
-	word := firstWord([]byte("-" + err.Error()))
-	if len(word) > 24 {
-		word = fmt.Sprintf("%.24s", word)
-	}
-	return word
+	return fmt.Sprintf("%.24s", firstWord([]byte("-"+err.Error())))
 }

@@ -145,18 +145,15 @@ func (r *run) load(ctx context.Context, target Target, g generator, events []Eve
 			}
 		})
 	}
-	watched := make(chan struct{})
+	var watching sync.WaitGroup
 	watchCtx, unwatch := context.WithCancel(ctx)
 	defer unwatch()
-	go func() {
-		defer close(watched)
-		keeper.watch(watchCtx, r.began)
-	}()
+	watching.Go(func() { keeper.watch(watchCtx, r.began) })
 	g.load(ctx)
 	took := r.now()
 	own, now := ownTime()-own, usage(target)
 	unwatch()
-	<-watched
+	watching.Wait()
 	late := time.AfterFunc(eventLimit, end)
 	beside.Wait()
 	late.Stop()
@@ -237,11 +234,9 @@ func newFleet(ctx context.Context, r *run, target Target) (*fleet, error) {
 	for i := range r.plan.Connections {
 		w := f.workers[i/len(target.Addrs)%n]
 		c := newConn(r, target.Addrs[i%len(target.Addrs)], target.Password, w.rec)
-		if err := c.dial(ctx); err != nil {
-			if !reached[c.addr] {
-				f.close()
-				return nil, fmt.Errorf("no connection to %s: %w", c.addr, err)
-			}
+		if err := c.dial(ctx); err != nil && !reached[c.addr] {
+			f.close()
+			return nil, fmt.Errorf("no connection to %s: %w", c.addr, err)
 		}
 		reached[c.addr] = true
 		w.conns, f.conns = append(w.conns, c), append(f.conns, c)

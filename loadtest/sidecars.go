@@ -39,11 +39,9 @@ func (s Sidecars) Target(plan Plan) Target {
 		}
 		if len(s.Admin) > 0 {
 			t.Sample = m.sample
+			t.HitsFrom = "the sidecars' metrics: rows looked up, less rows asked of shards"
+			t.ShardReadsFrom = "the sidecars' metrics: rows asked of shards"
 		}
-	}
-	if t.Sample != nil {
-		t.HitsFrom = "the sidecars' metrics: rows looked up, less rows asked of shards"
-		t.ShardReadsFrom = "the sidecars' metrics: rows asked of shards"
 	}
 	if len(s.PIDs) > 0 {
 		t.ProcessorTime = func() (time.Duration, bool) { return processorTime(s.PIDs) }
@@ -131,14 +129,10 @@ func (s Sidecars) Answer(ctx context.Context) error {
 // sample is not called by two goroutines at a time.
 func (m *meter) sample(ctx context.Context) Counts {
 	found := make([]Counts, len(m.urls))
-	ok := make([]bool, len(m.urls))
-	each.Parallel(m.urls, func(i int, url string) {
-		var err error
-		found[i], err = m.ask(ctx, url)
-		ok[i] = err == nil
-	})
+	errs := make([]error, len(m.urls))
+	each.Parallel(m.urls, func(i int, url string) { found[i], errs[i] = m.ask(ctx, url) })
 	for i, now := range found {
-		if !ok[i] {
+		if errs[i] != nil {
 			continue
 		}
 		rose := now.minus(m.last[i])

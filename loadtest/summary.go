@@ -1,6 +1,7 @@
 package loadtest
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -78,13 +79,7 @@ func whole(value float64) string { return fmt.Sprintf("%.0f", value) }
 // kinds lists errors, the most frequent kind first.
 func kinds(errors map[string]uint64) string {
 	names := slices.SortedFunc(maps.Keys(errors), func(a, b string) int {
-		if errors[a] != errors[b] {
-			if errors[a] > errors[b] {
-				return -1
-			}
-			return 1
-		}
-		return strings.Compare(a, b)
+		return cmp.Or(cmp.Compare(errors[b], errors[a]), cmp.Compare(a, b))
 	})
 	for i, name := range names {
 		names[i] = fmt.Sprintf("%s %d", name, errors[name])

@@ -21,9 +21,7 @@ func (c *Caches) listedAddr(ctx context.Context, name string) (string, error) {
 	cfg := c.Loaded()
 	i := slices.IndexFunc(cfg.Caches, func(listed config.Cache) bool { return listed.Name == name })
 	if i < 0 {
-		return "", &admin.BadChangeError{
-			Reason: "addr is missing: give it, or list the server under caches in every file and send SIGHUP",
-		}
+		return "", badChange("addr is missing: give it, or list the server under caches in every file and send SIGHUP")
 	}
 	found, err := deployment.Locate(ctx, cfg, cfg.Caches[i], c.ServerConfig(topology.Cache{Name: name}).TLS)
 	if err != nil {

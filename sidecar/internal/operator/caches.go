@@ -236,8 +236,7 @@ func (c *Caches) plan(want admin.Change, offers map[string]topology.Offer) (feed
 			return topology.RemoveCacheAmong(t, want.Name, offers)
 		}, nil
 	}
-	reason := fmt.Sprintf("%q is nothing that can be done with a cache server", want.Verb)
-	return nil, &admin.BadChangeError{Reason: reason}
+	return nil, badChange("%q is nothing that can be done with a cache server", want.Verb)
 }
 
 // upgrade returns the change to the newest format. It takes each server's mode from the configuration, and its process

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/shard/mover"
@@ -23,10 +24,7 @@ func (s *Shards) survey(ctx context.Context) (*topology.Topology, shardload.Load
 // loadToPlanBy returns the Load and Fixed of a mover.Request. Each vnode that has to leave a shard of weight 0 gets a
 // tenth of the mean on top: nearly idle vnodes still hold rows, and must not all go to one shard. Pure.
 func loadToPlanBy(t *topology.Topology, load shardload.Load) (vnodes, fixed []float64, err error) {
-	var sum float64
-	for _, requests := range load.Vnodes {
-		sum += requests
-	}
+	sum := each.Sum(load.Vnodes, func(requests float64) float64 { return requests })
 	if sum == 0 {
 		return nil, nil, &topology.Refusal{Reason: fmt.Sprintf(
 			"no row that a vnode could take along was loaded or written (%v): try again under load, or leave out --by load",

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/admin"
 )
 
@@ -99,9 +100,7 @@ func (v clusterView) merged(list func(sidecarReport) []admin.Problem) []admin.Pr
 				i, index[identityOf(p)] = len(all), len(all)
 				all = append(all, p)
 			}
-			if !slices.Contains(all[i].SeenBy, name) {
-				all[i].SeenBy = append(all[i].SeenBy, name)
-			}
+			all[i].SeenBy = each.AppendNew(all[i].SeenBy, name)
 		}
 	}
 	for i := range all {

@@ -141,9 +141,7 @@ func (c *Caches) probeTimeout() time.Duration { return probeTimeout + 4*c.Config
 // meet asks the server at the address of a request what it is.
 func (c *Caches) meet(ctx context.Context, want admin.Change) (candidate cache.Stranger, err error) {
 	if _, err := dial.Lookup(ctx, dial.Host(want.Addr)); err != nil {
-		return candidate, &admin.BadChangeError{
-			Reason: fmt.Sprintf("the host of %s is not known to this sidecar: %v", want.Addr, err),
-		}
+		return candidate, badChange("the host of %s is not known to this sidecar: %v", want.Addr, err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout())
 	defer cancel()

@@ -141,8 +141,7 @@ func (r *Reporter) Invalidation() admin.Invalidation {
 			Slot: st.Slot, WALStatus: st.WALStatus, RetainedBytes: st.RetainedBytes,
 		}
 		if st.Known {
-			ms := st.Lag.Milliseconds()
-			f.LagMS = &ms
+			f.LagMS = new(st.Lag.Milliseconds())
 		}
 		if st.Slot != "" && st.SafeBytes >= 0 {
 			f.SafeBytes = &st.SafeBytes

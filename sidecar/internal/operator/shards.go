@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/each"
 	"ringside/internal/movepause"
 	"ringside/internal/wait"
 	"ringside/shard"
@@ -90,12 +91,8 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 		MaxSize:    func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxSize) },
 		MaxWALRate: func(name string) int64 { return int64(deps.Caches.Loaded().Shard(name).MaxWALRate) },
 		Use: func(name string) mover.Use {
-			for _, p := range deps.Fleet.Pools() {
-				if p.Name == name {
-					return mover.Use{OldestWait: p.OldestWait, Served: p.Served, Held: p.Held}
-				}
-			}
-			return mover.Use{}
+			p, _ := each.Find(deps.Fleet.Pools(), func(p origin.PoolStats) bool { return p.Name == name })
+			return mover.Use{OldestWait: p.OldestWait, Served: p.Served, Held: p.Held}
 		},
 	})
 	s.tables = &tables.Reconciler{Registry: deps.Tables, Mover: s.mover, Inspector: s.inspector, Rank: deps.Rank}
