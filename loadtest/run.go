@@ -104,12 +104,17 @@ func Run(ctx context.Context, target Target, plan Plan, events []Event, say func
 		}
 	}
 	g, err := r.generator(ctx, target)
+	if err != nil && ctx.Err() != nil {
+		return nil, errInterrupted
+	}
 	if err != nil {
 		return nil, fmt.Errorf("loading %s: %w", target.Name, err)
 	}
 	defer g.close()
 	return r.load(ctx, target, g, events, say)
 }
+
+var errInterrupted = errors.New("interrupted")
 
 // generator is what sends: workers on connections, or clients.
 type generator interface {
@@ -158,7 +163,7 @@ func (r *run) load(ctx context.Context, target Target, g generator, events []Eve
 	beside.Wait()
 	late.Stop()
 	if ctx.Err() != nil {
-		return nil, errors.New("interrupted")
+		return nil, errInterrupted
 	}
 	result := keeper.result(took)
 	result.Events = occurred

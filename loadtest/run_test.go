@@ -160,8 +160,11 @@ func TestInterruptedRunEnds(t *testing.T) {
 	plan := textPlan()
 	plan.Duration = time.Hour
 	time.AfterFunc(100*time.Millisecond, cancel)
-	if _, err := Run(ctx, Target{Name: "x", Addrs: []string{forgetful(t)}}, plan, nil, nil); err == nil || err.Error() != "interrupted" {
-		t.Errorf("%v", err)
+	for _, when := range []string{"under load", "while it connects"} {
+		_, err := Run(ctx, Target{Name: "x", Addrs: []string{forgetful(t)}}, plan, nil, nil)
+		if err == nil || err.Error() != "interrupted" {
+			t.Errorf("%s: %v", when, err)
+		}
 	}
 }
 
