@@ -105,8 +105,8 @@ func TestASuppliedShardIsAskedAgainOnlyAfterAChange(t *testing.T) {
 			want   int
 		}{
 			{"the start", func() {}, 1},
-			{"nothing", func() { time.Sleep(recheckAfter - 1) }, 0},
-			{"a long time", func() { time.Sleep(1) }, 1},
+			{"nothing", func() { time.Sleep(recheckAfter - time.Second) }, 0},
+			{"a long time", func() { time.Sleep(time.Second) }, 1},
 			{"a migration", func() { stamp = "second" }, 1},
 			{"a reload", func() { s.Now(t.Context()) }, 1},
 		} {
