@@ -108,7 +108,8 @@ func (s *insert) chooseCasts(types []uint32) error {
 		untyped := oid == bind.OIDText || oid == bind.OIDUnknown || oid == bind.OIDRecord || oid == bind.OIDRecords ||
 			oid >= pgcatalog.FirstUserOID
 		c := &s.columns[i]
-		if c.fromText = oid == bind.OIDText; !untyped {
+		c.fromText = oid == bind.OIDText
+		if !untyped {
 			c.source, c.cast = oid, string(names.Rows[i][0])
 		}
 	}

@@ -1,5 +1,5 @@
-// Package schemas keeps the bind.Schema by which the SQL endpoint routes: the watcher's snapshot of the home shard, joined
-// with the topology's records of tables.
+// Package schemas keeps the bind.Schema by which the SQL endpoint routes: the watcher's snapshot of the home shard,
+// joined with the topology's records of tables.
 //
 // # Invariants
 //
