@@ -2,7 +2,6 @@ package membership
 
 import (
 	"cmp"
-	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -64,13 +63,20 @@ func (m *member) sighting() sighting {
 type table struct {
 	self    string
 	members map[string]*member // self is always there
+	sorted  []*member          // the same, by name: several timers list them
 	early   map[string]record  // by name, of senders that memberlist has not shown yet
 }
 
 func newTable(own record, meta Meta, now time.Time) *table {
 	t := &table{self: own.Name, members: map[string]*member{}, early: map[string]record{}}
-	t.members[own.Name] = &member{name: own.Name, meta: meta, rec: own, state: Alive, since: now}
+	t.add(&member{name: own.Name, meta: meta, rec: own, state: Alive, since: now})
 	return t
+}
+
+func (t *table) add(m *member) {
+	at, _ := slices.BinarySearchFunc(t.sorted, m, func(a, b *member) int { return cmp.Compare(a.name, b.name) })
+	t.sorted = slices.Insert(t.sorted, at, m)
+	t.members[m.name] = m
 }
 
 func (t *table) own() record { return t.members[t.self].rec }
@@ -82,7 +88,7 @@ func (t *table) seen(s sighting, now time.Time) hearing {
 	m := t.members[s.name]
 	if m == nil {
 		m = &member{name: s.name, state: Dead}
-		t.members[s.name] = m
+		t.add(m)
 		if r, ok := t.early[s.name]; ok {
 			m.other = r
 			delete(t.early, s.name)
@@ -235,14 +241,15 @@ func (t *table) sweep(now time.Time, keep time.Duration) []string {
 			forgotten = append(forgotten, m.name)
 		}
 	}
+	t.sorted = slices.DeleteFunc(t.sorted, func(m *member) bool { return t.members[m.name] == nil })
 	return forgotten
 }
 
 // peers returns the others that are alive, sorted by name.
 func (t *table) peers() []*member {
-	var out []*member
-	for _, name := range slices.Sorted(maps.Keys(t.members)) {
-		if m := t.members[name]; m.state == Alive && name != t.self {
+	out := make([]*member, 0, len(t.sorted))
+	for _, m := range t.sorted {
+		if m.state == Alive && m.name != t.self {
 			out = append(out, m)
 		}
 	}
@@ -252,8 +259,7 @@ func (t *table) peers() []*member {
 // list returns all members by value, sorted by name.
 func (t *table) list() []Member {
 	out := make([]Member, 0, len(t.members))
-	for _, name := range slices.Sorted(maps.Keys(t.members)) { // a Member is too large to sort cheaply
-		m := t.members[name]
+	for _, m := range t.sorted {
 		out = append(out, Member{
 			Name: m.name, Addr: m.addr(), Meta: m.meta, Hint: m.rec.Hint, Votes: slices.Clone(m.rec.Votes),
 			State: m.state, Since: m.since, Self: m.name == t.self,
@@ -294,7 +300,7 @@ func (t *table) latest(name string) (record, bool) {
 
 // addresses returns where the others that are alive gossip, and where those that died did.
 func (t *table) addresses() (alive map[netip.AddrPort]bool, dead []netip.AddrPort) {
-	alive = map[netip.AddrPort]bool{}
+	alive = make(map[netip.AddrPort]bool, len(t.members))
 	for name, m := range t.members {
 		ip, ok := netip.AddrFromSlice(m.ip)
 		if !ok || name == t.self {
