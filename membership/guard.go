@@ -47,7 +47,8 @@ func (g *Gossip) guardName(ctx context.Context, ml *memberlist.Memberlist) error
 		pause := guardPause
 		switch v {
 		case yield:
-			return fmt.Errorf("gossip: %w: %q is at %s (version %q, redis %s); give this one another name",
+			return fmt.Errorf("gossip: %w: %q is at %s (version %q, redis %s); give this one another name "+
+				"(the key `name`, by default the host name)",
 				ErrNameTaken, g.cfg.Name, r.addr, r.meta.Version, r.meta.Redis)
 		case stay:
 			g.log.Error("another live sidecar has this one's name and must be given another one", "addr", r.addr.String(), "redis", r.meta.Redis)
