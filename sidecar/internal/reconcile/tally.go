@@ -88,7 +88,7 @@ func (v *Tally) voterRank(self, server string) int {
 
 // votedDown returns those of the servers that self votes against, and its voterRank for the first of them.
 func (v *Tally) votedDown(self string, servers []string) (names []string, rank int) {
-	names = append(names, each.Filter(servers, func(name string) bool { return v.voterRank(self, name) >= 0 })...)
+	names = each.Filter(servers, func(name string) bool { return v.voterRank(self, name) >= 0 })
 	if len(names) == 0 {
 		return nil, -1
 	}
