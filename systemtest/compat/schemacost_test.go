@@ -73,7 +73,9 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 	s.port = connectFor(b, "postgres://app:app@"+s.Postgres+"/app?sslmode=disable")
 	execute(b, s.port, "select count(*) from t1")
 	for _, server := range s.servers {
-		execute(b, connectFor(b, server.DSN()), "vacuum analyze")
+		admin := connectFor(b, server.DSN()) // otherwise the server cleans up after the set-up while it is measured
+		execute(b, admin, "vacuum analyze")
+		execute(b, admin, "checkpoint")
 	}
 	return s
 }
