@@ -152,6 +152,8 @@ func (g *generatedSchema) draw(placeholder string) string {
 	return pick(g.random, "a", "A", "b") + strconv.Itoa(1+g.random.IntN(14))
 }
 
+var twoRows = regexp.MustCompile(`values (\([^()]*\)), (\([^()]*\))`)
+
 func (g *generatedSchema) run(kind, template string) {
 	if g.failed {
 		return
@@ -167,6 +169,14 @@ func (g *generatedSchema) run(kind, template string) {
 		outcome = "refused"
 	default:
 		want, wantErr := g.answer(g.single, sql, extended)
+		failDifferently := err != nil && wantErr != nil && state != sqlState(wantErr)
+		if failDifferently && twoRows.MatchString(sql) {
+			// One row may break a policy, and the other a constraint. The server reports the first, so it gets both orders.
+			_, swappedErr := g.answer(g.single, twoRows.ReplaceAllString(sql, "values $2, $1"), extended)
+			if sqlState(swappedErr) == state {
+				wantErr = swappedErr
+			}
+		}
 		// Of several violated constraints, the order of the rows decides which one is reported.
 		bothViolate := strings.HasPrefix(state, "23") && strings.HasPrefix(sqlState(wantErr), "23")
 		if state != sqlState(wantErr) && !bothViolate || err == nil && got != want {
