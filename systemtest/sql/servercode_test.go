@@ -287,6 +287,10 @@ func TestMigrationsAreRightOrRefused(t *testing.T) {
 		{"leads to another shard", `drop table event; alter table e2 rename to event`},
 		{"leads to another shard", `alter table event attach partition e2 for values from (10) to (20)`},
 		{"leads to another shard", `alter table event alter acct type bigint using acct + 1`},
+		{"may be on different shards", `alter table event add foreign key (acct) references acct;
+			alter table event alter acct type bigint using 21 - acct`},
+		{"may be on different shards", `alter table event add foreign key (acct) references acct;
+			alter table acct alter id type bigint using 21 - id`},
 		{"leads to another shard", `alter table item add k int not null default 3; alter table item drop acct cascade;
 			alter table item rename k to acct`},
 		{"nondeterministic", `create collation loose (provider = icu, locale = 'und-u-ks-level2', deterministic = false);

@@ -21,6 +21,7 @@ type Alteration struct {
 	Locks           TableLocks
 
 	functions   []bind.Name // that it calls for existing rows
+	recomputed  []string    // the columns that get their values from USING
 	foreignKeys []foreignKey
 }
 
@@ -48,6 +49,9 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 			if n.Subtype == ast.AlterTableType_AT_AttachPartition {
 				al.Attaches = bind.RelationName(n.Def.GetPartitionCmd().GetName())
 			}
+			if n.Subtype == ast.AlterTableType_AT_AlterColumnType && n.Def.GetColumnDef().GetRawDefault() != nil {
+				al.recomputed = append(al.recomputed, n.Name)
+			}
 			al.Detaches = al.Detaches || n.Subtype == ast.AlterTableType_AT_DetachPartition
 			return n.Subtype != ast.AlterTableType_AT_ColumnDefault
 		case *ast.ColumnDef:
@@ -68,15 +72,18 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 	})
 }
 
-// NeedsSchema reports whether the alteration names more than its table.
+// NeedsSchema reports whether the alteration is judged by more than its table's name.
 func (al *Alteration) NeedsSchema() bool {
-	return len(al.functions) > 0 || len(al.foreignKeys) > 0 || al.Attaches.Name != ""
+	return len(al.functions) > 0 || len(al.recomputed) > 0 || len(al.foreignKeys) > 0 || al.Attaches.Name != ""
 }
 
-// RefersAcrossShards reports whether the DDL adds a foreign key whose rows may be on different shards, so that a shard
-// can find it violated although it is not.
+// RefersAcrossShards reports whether the rows of a foreign key may be on different shards, so that a shard can find it
+// violated although it is not. The DDL then adds such a foreign key, or gives rows new shard keys.
 func (al *Alteration) RefersAcrossShards(schema *bind.Schema, path []string) bool {
 	from, _ := schema.Lookup(path, al.Table.Schema, al.Table.Name)
+	if from.Placement == bind.PlacedSharded && slices.Contains(al.recomputed, from.Column) {
+		return true
+	}
 	return slices.ContainsFunc(al.foreignKeys, func(k foreignKey) bool {
 		switch to, _ := schema.Lookup(path, k.to.Schema, k.to.Name); {
 		case to.Placement == bind.PlacedReference:

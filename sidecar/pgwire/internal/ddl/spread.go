@@ -72,7 +72,7 @@ func (d *Definition) NamesTemporary() (bool, error) {
 }
 
 // PrepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one
-// shard what needs those of others. It reports whether the statement adds a foreign key that no shard can check.
+// shard what needs those of others. It reports whether the statement may leave a foreign key that no shard can check.
 func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	alteration, path := &d.Statement.Plan.Alteration, env.SearchPath
 	schema := cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema)

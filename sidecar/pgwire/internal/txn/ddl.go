@@ -87,7 +87,9 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	}
 	switch {
 	case refersAcross && sqlerr.StateOf(err) == sqlerr.ForeignKeyViolation:
-		return sqlerr.Refuse(sqlerr.NotSupported, "Let it join the shard keys of both tables, or refer to a reference table.",
+		return sqlerr.Refuse(sqlerr.NotSupported,
+			"Let it join the shard keys of both tables, or refer to a reference table. "+
+				"Change shard keys by UPDATE, not by USING.",
 			"the foreign key cannot hold, since its rows may be on different shards")
 	case err == nil && alters && alteration.Detaches && !tx.open():
 		tx.wrap() // so that the review at its commit gives the former partition a guard
