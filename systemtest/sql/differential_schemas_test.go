@@ -171,7 +171,7 @@ func (g *generatedSchema) run(kind, template string) {
 		want, wantErr := g.answer(g.single, sql, extended)
 		failDifferently := err != nil && wantErr != nil && state != sqlState(wantErr)
 		if failDifferently && twoRows.MatchString(sql) {
-			// One row may break a policy, and the other a constraint. The server reports the first, so it gets both orders.
+			// One row may break a policy, and the other a constraint. The server reports only the first.
 			_, swappedErr := g.answer(g.single, twoRows.ReplaceAllString(sql, "values $2, $1"), extended)
 			if sqlState(swappedErr) == state {
 				wantErr = swappedErr
