@@ -66,7 +66,7 @@ type Read struct {
 	capture wire.Capture
 	renewal *evloop.Timer // of its lease; nil: it has none
 	cached  []byte        // the messages of a hit that is being verified
-	text    []byte        // and its shape
+	text    []byte        // and its normalized statement
 }
 
 // NewRead returns the memory for one worker's lookups.
@@ -198,7 +198,7 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 			a.Hit, a.Result = true, r.lookup.Result
 			return a, nil
 		}
-		r.cached, r.text = bytes.Clone(r.lookup.Result.Messages), bytes.Clone(q.Statement.Scanned.Shape)
+		r.cached, r.text = bytes.Clone(r.lookup.Result.Messages), q.Statement.Scanned.AppendNormalized(nil)
 	case resultcache.Claimed:
 		r.renewal = deps.Runner.AfterFunc(resultcache.LeaseLife/3, r.renew)
 		fallthrough
