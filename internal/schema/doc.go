@@ -13,5 +13,6 @@
 //
 //   - Refresh returns a snapshot that has all DDL which was committed before the call.
 //   - Concurrent callers share one reading, and get the same pointer for as long as the catalogs stay the same.
+//   - ShadowedAt is set before the snapshot that has the shadowing object is returned.
 //   - A shard that no subscriber asks about costs no query.
 package schema

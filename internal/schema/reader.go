@@ -57,6 +57,7 @@ func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error)
 		}
 		if next.Fixed == last.Fixed {
 			next.AddFixed(last.Snapshot)
+			next.homonyms = homonyms(next.Snapshot)
 			return next, nil
 		}
 	}
@@ -64,7 +65,12 @@ func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error)
 	if err != nil {
 		return nil, err
 	}
-	return decode(stamp, described, last)
+	next, err := decode(stamp, described, last)
+	if err != nil {
+		return nil, err
+	}
+	next.homonyms = homonyms(next.Snapshot)
+	return next, nil
 }
 
 func decode(stamp string, described []byte, last *Snapshot) (*Snapshot, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"ringside/internal/pgcatalog"
 )
@@ -15,6 +16,8 @@ type Snapshot struct {
 	Stamp string
 	// Incomplete says that a migration's lock has hidden the conditions of a policy. The next reading tries again.
 	Incomplete bool
+
+	homonyms uint64
 }
 
 // Watcher has the snapshots of all shards. It is safe for concurrent use, once Shards is set.
@@ -23,6 +26,8 @@ type Watcher struct {
 
 	mu     sync.Mutex
 	byName map[string]*watched
+
+	shadowedAt atomic.Pointer[time.Time]
 }
 
 // Shared lends the sidecar's Watcher to a component whose released configuration has no field for it. The wiring embeds
@@ -41,6 +46,7 @@ func WatcherOf[T any](value T, shards Shards) *Watcher {
 
 // watched is the state of one shard.
 type watched struct {
+	watcher *Watcher
 	// Callers that hold a session have a flight of their own, since the other may be waiting for that very session.
 	pooled, inSession *Flight
 	stamp, setUp      lastStamp
@@ -59,7 +65,7 @@ func (w *Watcher) shard(name string) *watched {
 		w.byName = map[string]*watched{}
 	}
 	if w.byName[name] == nil {
-		w.byName[name] = &watched{pooled: NewFlight(), inSession: NewFlight()}
+		w.byName[name] = &watched{watcher: w, pooled: NewFlight(), inSession: NewFlight()}
 	}
 	return w.byName[name]
 }
@@ -80,6 +86,21 @@ func (w *Watcher) RefreshWithResults(ctx context.Context, shard string) (*Snapsh
 func (w *Watcher) RefreshIn(ctx context.Context, shard string, session Shards) (*Snapshot, error) {
 	s := w.shard(shard)
 	return s.refresh(ctx, s.inSession, reader{Shards: session, shard: shard})
+}
+
+// ShadowedAt returns when a reading has last found that a name may mean another object than before, or the zero time.
+// A statement that a session has planned earlier may disagree with the snapshots. It neither blocks nor allocates.
+func (w *Watcher) ShadowedAt() time.Time {
+	if at := w.shadowedAt.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
+func (w *Watcher) noteShadowing() {
+	w.mu.Lock() // so that the time never goes back
+	defer w.mu.Unlock()
+	w.shadowedAt.Store(new(time.Now()))
 }
 
 // SetUpStamp returns the present value of pgcatalog.SetUpStampSQL.
@@ -128,7 +149,15 @@ func (s *watched) current() *Snapshot {
 func (s *watched) publish(next *Snapshot, number uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if number > s.number {
-		s.latest, s.number = next, number
+	if number <= s.number {
+		return
 	}
+	var known uint64
+	if s.latest != nil {
+		known = s.latest.homonyms
+	}
+	if next.homonyms != known {
+		s.watcher.noteShadowing() // before any subscriber has the snapshot
+	}
+	s.latest, s.number = next, number
 }

@@ -24,6 +24,25 @@ func TestASharedStatementActsAsTheClientsOwn(t *testing.T) {
 			bothRun(p, a, b, "x", "5000000000")
 			a.ask(msgDescribe('S', "s"))
 		}},
+		{name: "a table that shadows another", run: func(p *play) {
+			a, b := p.twins()
+			parse := msgParse("s", "select count(*) from {name}")
+			b.query("create schema {name}", "create table public.{name} as select 1")
+			a.query("set search_path = {name}, public")
+			b.query("set search_path = {name}, public")
+			a.ask(parse)
+			for range fewSessionsLimit {
+				p.shuffle()
+				a.ask(msgsRun("s")...)
+			}
+			b.query("create table {name}.{name} ()")
+			b.ask(parse)
+			for range fewSessionsLimit {
+				p.shuffle()
+				b.ask(msgsRun("s")...)
+			}
+			b.query("drop schema {name} cascade")
+		}},
 		{name: "the clock", run: func(p *play) {
 			a, b := p.twins()
 			parse := msgParse("s", "select timestamptz 'now' >= at from {name}")

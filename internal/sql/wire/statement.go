@@ -3,6 +3,7 @@ package wire
 import (
 	"crypto/sha256"
 	"hash/crc32"
+	"time"
 )
 
 // Statement is what a server is given to parse.
@@ -19,6 +20,8 @@ type Statement struct {
 	// ParsedUnder is SQL that gives a transaction the settings by which the client's Parse has read the literals, if any
 	// matter. RunsUnder is the same for the session's present settings, if those differ.
 	ParsedUnder, RunsUnder string
+	// NotBefore keeps a client's named statement from what a session has parsed earlier under the same Key.
+	NotBefore time.Time
 }
 
 // Own returns one of the sidecar's own statements, which sessions keep prepared.

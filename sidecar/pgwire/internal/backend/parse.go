@@ -29,7 +29,8 @@ func (be *Backend) NameOfClients(st *wire.Statement) (string, error) {
 		return "", err
 	}
 	p := be.prepared.get(st.Key)
-	if p != nil && (p.parsedFor == st || p.fits(st)) {
+	recent := p != nil && !p.sent.Before(st.NotBefore)
+	if recent && (p.parsedFor == st || p.fits(st)) {
 		return p.name, nil
 	}
 	p, err := be.parseAgain(st)

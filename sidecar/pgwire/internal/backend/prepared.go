@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"slices"
 	"strconv"
+	"time"
 
 	"ringside/internal/sql/wire"
 )
@@ -22,6 +23,7 @@ type prepared struct {
 	name  string
 	size  int
 	place *list.Element // in preparedSet.recent; nil once it is removed
+	sent  time.Time     // of its Parse
 
 	signature wire.Signature  // 0 until the server has described it
 	pending   wire.Signature  // the part that has arrived
@@ -82,7 +84,7 @@ func (s *preparedSet) add(key wire.Key, size int) *prepared {
 		s.drop(s.recent.Back().Value.(*prepared))
 	}
 	s.named++
-	p := &prepared{key: key, name: PreparedPrefix + strconv.FormatUint(s.named, 10), size: size}
+	p := &prepared{key: key, name: PreparedPrefix + strconv.FormatUint(s.named, 10), size: size, sent: time.Now()}
 	s.byKey[key], p.place = p, s.recent.PushFront(p)
 	s.size += size
 	return p

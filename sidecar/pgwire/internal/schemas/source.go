@@ -70,6 +70,9 @@ func (s *Source) Current(t *topology.Topology) *bind.Schema {
 	return nil
 }
 
+// ShadowedAt is that of the sidecar's watcher.
+func (s *Source) ShadowedAt() time.Time { return s.watcher.ShadowedAt() }
+
 // Want has the catalogs read from now on, even if no name decides where a statement runs. They also tell which
 // functions are harmless. Until the next load, and whenever one fails to fit, Current gives a schema without names.
 func (s *Source) Want() { s.wanted.Store(true) }

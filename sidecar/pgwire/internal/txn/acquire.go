@@ -125,6 +125,7 @@ func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) boo
 
 // announce tells the pools what the client's next request is for.
 func (c *Client) announce() {
+	c.m.renewShadowed()
 	t := c.m.topology()
 	switch {
 	case len(c.held) > 0:

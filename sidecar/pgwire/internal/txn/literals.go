@@ -89,12 +89,14 @@ func (s *Session) Identify(st *exec.Statement) (err error) {
 		sharedBy = rand.Text()
 	}
 	st.Key = wire.KeyOf(st.SQL, st.Types, sharedBy)
+	s.m.noteParse(st)
 	return err
 }
 
 // AsPrepared returns a client's statement as s must have it. That is another one if the client's settings would now
 // read it differently than at its Parse. It has its own key, since after DDL a server reads it by the present settings.
 func (s *Session) AsPrepared(st *exec.Statement) (*exec.Statement, error) {
+	s.m.noteRun(st)
 	if st.ParsedUnder == "" {
 		return st, nil
 	}

@@ -99,6 +99,7 @@ type Manager struct {
 	clients   map[*Client]struct{}
 	sessions  map[*Session]struct{}
 	spares    task.Spares[Transaction]
+	renewedAt time.Time // the Schemas.ShadowedAt for which the pools were last renewed
 }
 
 // NewManager returns a Manager without clients and sessions.
