@@ -10,7 +10,7 @@ import (
 )
 
 // BenchmarkDelayAfterDirectDDL compares for how long a cached result outlives DDL that passes no sidecar. Each change
-// follows the first hit, so it comes just after a check of the catalogs, and waits for the longest time.
+// follows the first hit after a migration, so that it meets the timers of both builds in the same phase.
 func BenchmarkDelayAfterDirectDDL(b *testing.B) {
 	const (
 		rounds = 5
