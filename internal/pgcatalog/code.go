@@ -159,5 +159,7 @@ const mayQuerySQL = `case when p.prolang <= 13 and p.provolatile <> 'i' then not
 const aliasesSQL = `select json_agg(distinct alias) from (
 	select c.alias from converter c where c.function = p.oid and c.alias is not null
 	union all
+	select t.typname::text from converted c join pg_type t on t.oid = c.type where c.function = p.oid and t.typtype = 'd'
+	union all
 	select '.' || p.proname from pg_type t where p.pronargs = 1 and t.oid = p.proargtypes[0] and t.typrelid <> 0
 		and not exists (select from pg_attribute a where a.attrelid = t.typrelid and a.attname = p.proname)) a (alias)`

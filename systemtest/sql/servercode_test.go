@@ -148,6 +148,41 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 		a.want("2", "insert into item (acct) values ({A}) returning n")
 		a.want("5", "insert into item (acct, n) values ({B}, 5) returning n")
 	})
+	const unnamed = `create function homely() returns int language sql stable as $$ select count(*)::int from blocked $$;
+		create function plus(int, int) returns int language sql stable as 'select $1 + $2 + homely()';
+		create operator ### (function = plus, leftarg = int, rightarg = int);
+		create type pair as (a int, b int);
+		create function paired(int) returns pair language sql stable as 'select $1, homely()';
+		create cast (int as pair) with function paired;
+		create function bonus(acct) returns int language sql stable as 'select homely()';
+		create domain small as int check (value < homely() + 5); create domain derived as small;
+		create domain plain as int; alter table acct add level plain default 6;
+		alter table event add constraint early check (day < homely()) not valid`
+	const dropUnnamed = `drop function homely, plus, paired, bonus cascade; drop type pair, small, plain cascade;
+		alter table blocked drop if exists c; alter table item drop if exists smallest`
+	a.with(t, "migrations that run code without naming it", unnamed, dropUnnamed, func(a *accounts) {
+		before := a.exec("select sum(bal) from acct")
+		for _, sql := range []string{
+			"alter table acct alter bal type int using bal ### 1",
+			"alter table acct alter bal type int using (bal::pair).b",
+			"alter table acct alter bal type int using acct.bonus",
+			"alter table acct add c int default 1 ### 1; alter table acct alter c drop default",
+			"alter table acct add constraint c check (0 ### 0 = 2)",
+			"alter table acct add c small default 6",
+			"alter table acct add c derived default 6",
+			"create domain fresh as int check (value < homely() + 5); alter table acct add c fresh default 6",
+			`create operator #### (function = plus, leftarg = int, rightarg = int);
+				alter table acct add c int default 1 #### 1; alter table acct alter c drop default`,
+			"alter domain plain add check (value < homely() + 5)",
+			"alter table event validate constraint early",
+			"select (bal + 6)::derived from acct where id = {B}",
+		} {
+			a.refuses("the home table public.blocked", sql)
+		}
+		a.want(before, "select sum(bal) from acct")
+		a.exec("alter table blocked add c small default 6; alter table item add smallest int")
+		a.port.wantError("23514", "alter table acct add check (id <> "+a.keys.Replace("{B}")+")")
+	})
 	const size = `create function size(t text) returns bigint language plpgsql as $$ declare n bigint; begin
 		execute format('select count(*) from %I', t) into strict n; raise no_data_found;
 		exception when no_data_found then return n; end $$;

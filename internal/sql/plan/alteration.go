@@ -6,6 +6,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/syntax"
 )
@@ -21,6 +22,8 @@ type Alteration struct {
 	Locks           TableLocks
 
 	functions   []bind.Name // that it calls for existing rows
+	indirect    []string    // see indirectName
+	validated   []string    // the constraints that it checks for existing rows
 	recomputed  []string    // the columns that get their values from USING
 	foreignKeys []foreignKey
 }
@@ -43,6 +46,9 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 	al.Table = bind.RelationName(alter.Relation)
 	var column string // whose definition is being read
 	syntax.Walk(alter, func(node syntax.Message) bool {
+		if name := indirectName(node); name != "" {
+			al.indirect = append(al.indirect, name)
+		}
 		switch n := node.(type) {
 		case *ast.AlterTableCmd:
 			al.Locks.note(n, !alter.Relation.GetInh())
@@ -51,6 +57,9 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 			}
 			if n.Subtype == ast.AlterTableType_AT_AlterColumnType && n.Def.GetColumnDef().GetRawDefault() != nil {
 				al.recomputed = append(al.recomputed, n.Name)
+			}
+			if n.Subtype == ast.AlterTableType_AT_ValidateConstraint {
+				al.validated = append(al.validated, n.Name)
 			}
 			al.Detaches = al.Detaches || n.Subtype == ast.AlterTableType_AT_DetachPartition
 			return n.Subtype != ast.AlterTableType_AT_ColumnDefault
@@ -72,9 +81,55 @@ func (a *analyzer) noteAlteration(alter *ast.AlterTableStmt) {
 	})
 }
 
-// NeedsSchema reports whether the alteration is judged by more than its table's name.
-func (al *Alteration) NeedsSchema() bool {
-	return len(al.functions) > 0 || len(al.recomputed) > 0 || len(al.foreignKeys) > 0 || al.Attaches.Name != ""
+// indirectName returns the text by which a node may call a function without naming it, or nothing.
+func indirectName(node syntax.Message) string {
+	switch n := node.(type) {
+	case *ast.A_Expr:
+		return bind.QualifiedName(n.Name).Name
+	case *ast.TypeName:
+		return bind.QualifiedName(n.Names).Name
+	case *ast.TypeCast:
+		return "::"
+	case *ast.AlterTableCmd:
+		if n.Subtype == ast.AlterTableType_AT_AlterColumnType {
+			return "::"
+		}
+	case *ast.ColumnRef:
+		if len(n.Fields) > 1 { // t.f may mean f(t)
+			return "." + bind.QualifiedName(n.Fields).Name
+		}
+	}
+	return ""
+}
+
+// NeedsSchema reports whether the alteration is judged by more than its table's name. newCode says that its transaction
+// may have defined or changed a function, an operator, a cast or a domain.
+func (al *Alteration) NeedsSchema(newCode bool) bool {
+	computes := len(al.functions) > 0 || len(al.recomputed) > 0 || len(al.validated) > 0
+	mayCallNewCode := newCode && len(al.indirect) > 0
+	return computes || mayCallNewCode || len(al.foreignKeys) > 0 || al.Attaches.Name != ""
+}
+
+// code returns what the alteration runs for existing rows. Called has all of its needs.
+func (al *Alteration) code(schema *bind.Schema, path []string) bind.CodeRun {
+	run := schema.CodeOf(&bind.Names{Functions: al.functions}, path)
+	var unnamed bind.CodeRun
+	if len(al.indirect) > 0 {
+		schema.AddIndirectCode(&unnamed, []byte(strings.Join(al.indirect, " ")))
+	}
+	run.Called = slices.Concat(run.Called, unnamed.Needs, al.validatedCode(schema, path))
+	return run
+}
+
+// validatedCode returns the needs of the constraints that the alteration validates.
+func (al *Alteration) validatedCode(schema *bind.Schema, path []string) []bind.Code {
+	if len(al.validated) == 0 {
+		return nil
+	}
+	table, _ := schema.Lookup(path, al.Table.Schema, al.Table.Name)
+	return slices.DeleteFunc(schema.CodeOfTable(table.OID, pgcatalog.OnInsert), func(c bind.Code) bool {
+		return c.Kind != "constraint" || !slices.Contains(al.validated, c.Name)
+	})
 }
 
 // RefersAcrossShards reports whether the rows of a foreign key may be on different shards, so that a shard can find it

@@ -186,7 +186,8 @@ func maintains(tree *ast.Node) bool {
 // definesCode reports whether a definition that contains node may add code that changes a setting.
 func definesCode(node syntax.Message) bool {
 	switch n := node.(type) {
-	case *ast.CreateFunctionStmt, *ast.CreateExtensionStmt, *ast.AlterExtensionStmt, *ast.ObjectWithArgs:
+	case *ast.CreateFunctionStmt, *ast.CreateExtensionStmt, *ast.AlterExtensionStmt, *ast.ObjectWithArgs,
+		*ast.DefineStmt, *ast.CreateDomainStmt, *ast.AlterDomainStmt:
 		return true
 	case *ast.FuncCall:
 		return bind.QualifiedName(n.Funcname).Name == "set_config"

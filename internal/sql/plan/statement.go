@@ -70,7 +70,8 @@ type Statement struct {
 	Alteration Alteration // of DDL
 	// Maintains says that it is DDL of nothing but storage, statistics and indexes.
 	Maintains bool
-	// DefinesNoCode says that it is DDL which adds or changes no function, and stores no call of set_config.
+	// DefinesNoCode says that it is DDL which adds or changes no function, operator or domain, and stores no call
+	// of set_config.
 	DefinesNoCode bool
 	Own           OwnObjects
 
@@ -127,7 +128,7 @@ func (s *Statement) Policies(schema *bind.Schema, path []string) []bind.Policy {
 // Code returns the server's code that the statement may run. For DDL that is what it computes for existing rows.
 func (s *Statement) Code(schema *bind.Schema, path []string) bind.CodeRun {
 	if s.Kind == DDL {
-		return schema.CodeOf(&bind.Names{Functions: s.Alteration.functions}, path)
+		return s.Alteration.code(schema, path)
 	}
 	return schema.CodeOf(&s.names, path)
 }

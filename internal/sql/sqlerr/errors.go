@@ -21,6 +21,7 @@ const (
 	BadLimit            = "2201W"
 	BadOffset           = "2201X"
 	NotNull             = "23502"
+	CheckViolation      = "23514"
 	InTransaction       = "25001"
 	NoTransaction       = "25P01"
 	FailedTransaction   = "25P02"

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
@@ -159,6 +160,23 @@ func (c *Change) BeforeCommit(env Env) error {
 	}
 	if words := own.Rerouted(env.Schema); len(words) > 0 {
 		c.SetFence(env, words, false)
+	}
+	return nil
+}
+
+// explainViolation follows DDL that the home shard has run and another shard has failed. A new check that needs other
+// shards' rows may have failed for that reason alone, so the client gets the refusal that the commit would have given.
+// It returns nil if the shard's own error stands.
+func (c *Change) explainViolation(env Env, failure error) error {
+	if sqlerr.StateOf(failure) != sqlerr.CheckViolation || !env.InBlock {
+		return nil
+	}
+	own, err := c.Schema(env)
+	if err != nil {
+		return nil
+	}
+	if err := c.review.judgeCode(env, own); sqlerr.StateOf(err) == sqlerr.NotSupported {
+		return err
 	}
 	return nil
 }

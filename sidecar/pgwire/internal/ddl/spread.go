@@ -76,7 +76,7 @@ func (d *Definition) NamesTemporary() (bool, error) {
 func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	alteration, path := &d.Statement.Plan.Alteration, env.SearchPath
 	schema := cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema)
-	if d.change.possible && env.InBlock && alteration.NeedsSchema() {
+	if d.change.possible && env.InBlock && alteration.NeedsSchema(d.change.code) {
 		if schema, err = d.change.Schema(env); err != nil {
 			return false, err
 		}
@@ -136,7 +136,7 @@ func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, 
 			if env.InBlock {
 				done = nil
 			}
-			return nil, sqlerr.FailedOn(other.Name, done, err)
+			return nil, cmp.Or(d.change.explainViolation(env, err), sqlerr.FailedOn(other.Name, done, err))
 		}
 		sessions = append(sessions, s)
 		done = append(done, other.Name)
