@@ -1,6 +1,9 @@
 package guest
 
 import (
+	"bufio"
+	"io"
+	"net"
 	"strings"
 	"syscall"
 	"testing"
@@ -46,4 +49,50 @@ func TestASidecarThatIsCutOffServesNoRows(t *testing.T) {
 	for end := time.Now().Add(2500 * time.Millisecond); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		a1.Want("Ada", "GET", "user:1") // a peer that has left in order is no loss
 	}
+}
+
+// Guards P3 for when_shard_unreachable: serve. A read waits in the socket of a paused sidecar, which handles it before
+// it has heard from the shard or from a peer.
+func TestASidecarServesNoOldRowAfterAPause(t *testing.T) {
+	t.Parallel()
+	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, viewTTL: "1s"})
+	c.exec(`insert into users values (1, 'Ada')`)
+	a1, a2 := c.sidecars[0], c.sidecars[1]
+	a2.MustStart()
+	path, dsn := rig.RelayDSN(t, c.databases[0].DSN, nil)
+	c.Plan.Shards[0].DSN = dsn
+	a1.MustStart()
+	c.AwaitMembers()
+	c.awaitFollowing()
+	rig.Eventually(t, func() error { return a1.cached("user:1") })
+
+	conn, err := net.Dial("tcp", a1.Client.Options().Addr)
+	rig.Must(t, err)
+	defer conn.Close()
+	replies := bufio.NewReader(conn)
+	send := func(command string) {
+		_, err := io.WriteString(conn, command+"\r\n")
+		rig.Must(t, err)
+	}
+	firstLine := func() string {
+		rig.Must(t, conn.SetReadDeadline(time.Now().Add(rig.Limit)))
+		line, err := replies.ReadString('\n')
+		rig.Must(t, err)
+		return line
+	}
+	send("PING")
+	firstLine()
+
+	rig.Must(t, a1.Signal(syscall.SIGSTOP))
+	path.Refuse()
+	a2.MustRun("flush", "user") // a2's write then leaves the copy of a1's generation in place
+	a2.Want("OK", "SET", "user:1", "Beatrix")
+	send("GET user:1")
+	rig.Must(t, a1.Signal(syscall.SIGCONT))
+	if reply := firstLine(); !strings.HasPrefix(reply, "-SHARDDOWN s1") {
+		t.Errorf("a1 cannot know the row, and its reply begins with %q; want SHARDDOWN", reply)
+	}
+
+	path.Heal()
+	a1.AwaitReply("Beatrix", "GET", "user:1")
 }

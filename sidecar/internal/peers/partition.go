@@ -4,7 +4,6 @@ import (
 	"context"
 	"hash/maphash"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -39,7 +38,7 @@ type partitionDetector struct {
 	seed    maphash.Seed
 	log     *slog.Logger
 
-	cutOff atomic.Pointer[[]*shard.Confirmation]
+	verdict atomic.Pointer[verdict] // of the last round; nil while all shards answer
 }
 
 func newPartitionDetector(p *Peers, cfg *config.Config, log *slog.Logger) *partitionDetector {
@@ -52,8 +51,11 @@ func newPartitionDetector(p *Peers, cfg *config.Config, log *slog.Logger) *parti
 }
 
 func (d *partitionDetector) cutOffFrom(c *shard.Confirmation) bool {
-	cutOff := d.cutOff.Load()
-	return cutOff != nil && slices.Contains(*cutOff, c)
+	if !d.needed {
+		return false
+	}
+	_, asked := c.View()
+	return d.verdict.Load().refuses(c, asked.Add(d.viewTTL), time.Now())
 }
 
 func (d *partitionDetector) run(ctx context.Context) {
@@ -73,7 +75,7 @@ func (d *partitionDetector) run(ctx context.Context) {
 		switch {
 		case len(expired) == 0:
 			known = evidence{}
-			d.cutOff.Store(nil)
+			d.verdict.Store(nil)
 		case rounds < quickRounds || time.Since(asked) >= slowPoll:
 			rounds++
 			asked = time.Now()
@@ -84,6 +86,7 @@ func (d *partitionDetector) run(ctx context.Context) {
 
 // round asks the witnesses, and publishes which of the expired shards this sidecar is cut off from.
 func (d *partitionDetector) round(ctx context.Context, e *evidence, expired shardAges) {
+	last, next := d.verdict.Load(), &verdict{asked: time.Now()}
 	asking, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
 	e.roster = e.roster.updated(d.peers.Members())
@@ -92,20 +95,20 @@ func (d *partitionDetector) round(ctx context.Context, e *evidence, expired shar
 	if ctx.Err() != nil {
 		return
 	}
-	var cutOff []*shard.Confirmation
 	for name := range expired {
+		c := d.peers.fleet.Confirmation(name)
 		reason := e.whyCutOff(name)
 		if reason == "" {
+			next.down = append(next.down, c)
 			continue
 		}
-		c := d.peers.fleet.Confirmation(name)
-		if !d.cutOffFrom(c) {
+		if !last.foundCutOff(c) {
 			d.log.Warn("this sidecar seems cut off from a shard, and stops serving its cached rows",
 				"shard", name, "reason", reason)
 		}
-		cutOff = append(cutOff, c)
+		next.cutOff = append(next.cutOff, c)
 	}
-	d.cutOff.Store(&cutOff)
+	d.verdict.Store(next)
 }
 
 // expiredShards returns how long ago the confirmations have expired, for those that have.
