@@ -1,6 +1,7 @@
 package evloop
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -286,7 +287,11 @@ func TestStopWithoutRun(t *testing.T) {
 	}
 	ran, told := false, error(nil)
 	l.Submit(func() { ran = true })
-	l.Dial("tcp", "127.0.0.1:1", time.Second, &hooks{close: func(_ *Conn, err error) { told = err }})
+	pending := func(ctx context.Context) (io.ReadWriteCloser, error) { // a real dial could fail before Stop
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	l.DialFunc("127.0.0.1:1", time.Minute, pending, &hooks{close: func(_ *Conn, err error) { told = err }})
 	l.Stop()
 	if !ran || !errors.Is(told, ErrLoopStopped) {
 		t.Errorf("ran %v, told %v", ran, told)
