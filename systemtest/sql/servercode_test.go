@@ -166,6 +166,7 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 			"alter table acct alter bal type int using bal ### 1",
 			"alter table acct alter bal type int using (bal::pair).b",
 			"alter table acct alter bal type int using acct.bonus",
+			"alter table acct alter bal type int using (acct).bonus",
 			"alter table acct add c int default 1 ### 1; alter table acct alter c drop default",
 			"alter table acct add constraint c check (0 ### 0 = 2)",
 			"alter table acct add c small default 6",
@@ -182,6 +183,21 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 		a.want(before, "select sum(bal) from acct")
 		a.exec("alter table blocked add c small default 6; alter table item add smallest int")
 		a.port.wantError("23514", "alter table acct add check (id <> "+a.keys.Replace("{B}")+")")
+	})
+	const implied = `create function listed(int, text) returns bool language sql stable
+			as 'select count(*) > 0 from blocked';
+		create operator = (function = listed, leftarg = int, rightarg = text);
+		create operator >= (function = listed, leftarg = int, rightarg = text);
+		create operator ~~ (function = listed, leftarg = int, rightarg = text)`
+	a.with(t, "operators that a keyword implies", implied, "drop function listed cascade", func(a *accounts) {
+		for _, condition := range []string{
+			"case bal::int when 'x'::text then true end", "bal::int in ('x'::text)",
+			"nullif(bal::int, 'x'::text) is null",
+			"bal::int between 'x'::text and 1000000", "bal::int like 'x'::text",
+		} {
+			a.refuses("the home table public.blocked", "alter table acct alter bal type int using ("+condition+")::int")
+			a.refuses("the home table public.blocked", "select "+condition+" from acct")
+		}
 	})
 	const size = `create function size(t text) returns bigint language plpgsql as $$ declare n bigint; begin
 		execute format('select count(*) from %I', t) into strict n; raise no_data_found;

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -263,9 +264,23 @@ func indirectNames(f *pgcatalog.Function) []indirectName {
 	})
 }
 
+// keywordsOf has, by an indirect name, the other ways to write it.
+var keywordsOf = map[string]*regexp.Regexp{
+	"::": regexp.MustCompile(`cast`),
+	"=":  regexp.MustCompile(`\b(in|case|nullif|distinct|using|natural)\b`),
+	"<>": regexp.MustCompile(`\bin\b|!=`),
+	"<":  between, "<=": between, ">": between, ">=": between,
+	"~~": like, "!~~": like, "~~*": like, "!~~*": like, "~": like, "!~": like,
+}
+
+var between, like = regexp.MustCompile(`\bbetween\b`), regexp.MustCompile(`\b(i?like|similar)\b`)
+
 // in takes the result of foldText.
 func (n indirectName) in(text []byte) bool {
-	return bytes.Contains(text, n) || string(n) == "::" && bytes.Contains(text, []byte("cast"))
+	if keywords := keywordsOf[string(n)]; keywords != nil && keywords.Match(text) {
+		return true
+	}
+	return bytes.Contains(text, n)
 }
 
 func foldText(text []byte) []byte { return bytes.ReplaceAll(bytes.ToLower(text), []byte(`"`), nil) }

@@ -94,6 +94,12 @@ func indirectName(node syntax.Message) string {
 		if n.Subtype == ast.AlterTableType_AT_AlterColumnType {
 			return "::"
 		}
+	case *ast.CaseExpr:
+		if n.Arg != nil {
+			return "="
+		}
+	case *ast.A_Indirection:
+		return "." + strings.Join(syntax.Names(n.Indirection), ".")
 	case *ast.ColumnRef:
 		if len(n.Fields) > 1 { // t.f may mean f(t)
 			return "." + bind.QualifiedName(n.Fields).Name
