@@ -67,6 +67,17 @@ type evidence struct {
 	reachedBy map[string]string
 }
 
+// witnesses returns the peers to ask. There are none once a peer has reached each expired shard, since no answer would
+// change the verdict. A shard that is only slow thus causes few questions, which would add to an overload.
+func (e *evidence) witnesses(expired shardAges, seed maphash.Seed) []string {
+	for shard := range expired {
+		if e.reachedBy[shard] == "" {
+			return e.roster.witnesses(seed)
+		}
+	}
+	return nil
+}
+
 // note takes the answers of a round, by witness. expired says how long ago the confirmations had expired at its start.
 func (e *evidence) note(expired shardAges, asked int, answers map[string]shardAges) {
 	e.asked, e.silent = asked, asked-len(answers)

@@ -87,3 +87,19 @@ func TestAPeerThatHasReachedAShardCountsUntilItIsHeard(t *testing.T) {
 		t.Errorf("in the next outage: %s", reason)
 	}
 }
+
+func TestNoPeerIsAskedOnceAllExpiredShardsAreReached(t *testing.T) {
+	seed := maphash.MakeSeed()
+	e := evidence{roster: roster{"a2": {Name: "a2", Meta: membership.Meta{Revision: revision}}}}
+	one, both := shardAges{"s1": time.Second}, shardAges{"s1": time.Second, "s2": time.Second}
+	if len(e.witnesses(one, seed)) != 1 {
+		t.Error("the first round asks no peer")
+	}
+	e.note(one, 1, map[string]shardAges{"a2": {"s1": time.Millisecond}})
+	if asked := e.witnesses(one, seed); len(asked) != 0 {
+		t.Errorf("%v are asked about a shard that a peer has reached", asked)
+	}
+	if len(e.witnesses(both, seed)) != 1 {
+		t.Error("no peer is asked about a second shard")
+	}
+}

@@ -90,7 +90,7 @@ func (d *partitionDetector) round(ctx context.Context, e *evidence, expired shar
 	asking, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
 	e.roster = e.roster.updated(d.peers.Members())
-	witnesses := e.roster.witnesses(d.seed)
+	witnesses := e.witnesses(expired, d.seed)
 	e.note(expired, len(witnesses), d.query.askOnly(asking, witnesses, struct{}{}))
 	if ctx.Err() != nil {
 		return
