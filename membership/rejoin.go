@@ -36,11 +36,10 @@ func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 		if g.joinAnew {
 			state, g.joinAnew = joining{}, false
 		}
-		alive, dead := g.tab.addresses()
-		state.alone, state.disputed = len(alive) == 0, g.disputed
+		state.alone, state.disputed = len(g.tab.peers()) == 0, g.disputed
 		g.mu.Unlock()
 		if state.due(time.Now(), g.cfg.RejoinInterval) {
-			state = g.attempt(ctx, ml, state, alive, dead)
+			state = g.attempt(ctx, ml, state)
 		}
 		if !wait.Tick(ctx, tick) {
 			return nil
@@ -49,7 +48,10 @@ func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 }
 
 // attempt joins once and returns what that makes of the state.
-func (g *Gossip) attempt(ctx context.Context, ml *memberlist.Memberlist, state joining, alive map[netip.AddrPort]bool, dead []netip.AddrPort) joining {
+func (g *Gossip) attempt(ctx context.Context, ml *memberlist.Memberlist, state joining) joining {
+	g.mu.Lock()
+	alive, dead := g.tab.addresses()
+	g.mu.Unlock()
 	var candidates []netip.AddrPort
 	limit := maxSeeds
 	all, lost := state.disputed, false

@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"time"
 )
 
@@ -22,7 +21,8 @@ type member struct {
 	name  string
 	ip    net.IP
 	port  uint16
-	pmax  uint8 // highest memberlist protocol it speaks: packets to it are checksummed from 5 on
+	addr  string // both as text, since timers list all members
+	pmax  uint8  // highest memberlist protocol it speaks: packets to it are checksummed from 5 on
 	meta  Meta
 	state State
 	since time.Time
@@ -37,13 +37,6 @@ type member struct {
 	relSince time.Time
 	sent     Hint
 	sentAt   time.Time
-}
-
-func (m *member) addr() string {
-	if m.ip == nil {
-		return ""
-	}
-	return net.JoinHostPort(m.ip.String(), strconv.Itoa(int(m.port)))
 }
 
 // sighting is a member as memberlist shows it, copied.
@@ -96,6 +89,7 @@ func (t *table) seen(s sighting, now time.Time) hearing {
 	}
 	before, fresh := *m, false
 	m.ip, m.port, m.pmax, m.meta, m.suspended = s.ip, s.port, s.pmax, s.meta, false
+	m.addr = s.key().addr
 	if s.name != t.self && m.rec.Boot != m.meta.Boot {
 		// Another process has the name now: what the former one said is void, what this one said early counts.
 		m.rec = record{}
@@ -261,7 +255,7 @@ func (t *table) list() []Member {
 	out := make([]Member, 0, len(t.members))
 	for _, m := range t.sorted {
 		out = append(out, Member{
-			Name: m.name, Addr: m.addr(), Meta: m.meta, Hint: m.rec.Hint, Votes: slices.Clone(m.rec.Votes),
+			Name: m.name, Addr: m.addr, Meta: m.meta, Hint: m.rec.Hint, Votes: slices.Clone(m.rec.Votes),
 			State: m.state, Since: m.since, Self: m.name == t.self,
 		})
 	}
