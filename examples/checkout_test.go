@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"ringside/internal/local/childproc"
+	"ringside/internal/display"
 	"ringside/internal/rig"
 )
 
@@ -50,7 +50,7 @@ func newCheckout(t *testing.T) checkout {
 		write(t, filepath.Join(dir, file), read(t, "..", file), 0o644)
 	}
 	goCommand := filepath.Join(t.TempDir(), "go")
-	program := childproc.CommandLine(rig.Program(t))
+	program := display.ShellLine(rig.Program(t))
 	write(t, goCommand, fmt.Sprintf(fakeGo, program, hostPlatform), 0o755)
 	// The make that runs the tests must not hand down its variables, and no test may install outside its own folders.
 	return checkout{dir, []string{

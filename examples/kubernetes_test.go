@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.yaml.in/yaml/v3"
 
+	"ringside/internal/display"
 	"ringside/internal/local/childproc"
 	"ringside/internal/local/realpg"
 	"ringside/internal/local/realpgbouncer"
@@ -186,7 +187,7 @@ func (n *namespace) start(t *testing.T, deployment, name string) *pod {
 	for _, v := range p.Env {
 		term.env = append(term.env, v.Name+"="+v.Value)
 	}
-	program := childproc.CommandLine(rig.Program(t))
+	program := display.ShellLine(rig.Program(t))
 	checked := term.run(t, program+" check-config "+local.Replace(p.Args[len(p.Args)-1]))
 	if strings.Contains(checked, "warning") || strings.Contains(checked, ".svc") || strings.Contains(checked, "0.0.0.0") {
 		t.Fatalf("check-config warns, or an address was not replaced:\n%s", checked)

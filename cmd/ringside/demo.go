@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/local/childproc"
+	"ringside/internal/display"
 	"ringside/internal/local/localcluster"
 	"ringside/internal/nearcache"
 	"ringside/sidecar/admin"
@@ -269,7 +269,7 @@ func (r demoReady) keep() error {
 
 // hint says what to try, as lines that a shell takes as they are; program is as the user called it.
 func (r demoReady) hint(program string, spareIsFree bool) string {
-	line, first := childproc.CommandLine, r.Sidecars[0]
+	line, first := display.ShellLine, r.Sidecars[0]
 	_, port, _ := strings.Cut(first.Redis, ":")
 	var b strings.Builder
 	if r.Rows > 0 {

@@ -1,6 +1,7 @@
 package childproc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -51,11 +52,7 @@ func Start(o Options) (*Process, error) {
 	cmd.Dir, cmd.Env = o.Dir, o.Env
 	cmd.Stdout, cmd.Stderr = p.output, p.output
 	cmd.WaitDelay, cmd.ExtraFiles = outputGrace, o.Files
-	death := o.DeathSignal
-	if death == 0 {
-		death = syscall.SIGKILL
-	}
-	cmd.SysProcAttr = attributes(o.Credential, death)
+	cmd.SysProcAttr = attributes(o.Credential, cmp.Or(o.DeathSignal, syscall.SIGKILL))
 
 	started := make(chan error)
 	go func() {

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/display"
-	"ringside/internal/local/childproc"
 	"ringside/internal/local/realpg"
 	"ringside/internal/local/realredis"
+	"ringside/internal/wait"
 )
 
 // Options say how large the cluster is. The zero value of a number is a mistake; start from DefaultOptions.
@@ -353,12 +353,7 @@ func (c *Cluster) Watch(ctx context.Context) {
 			gone[name] = false
 		}
 	}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for wait.Tick(ctx, tick) {
 		for _, s := range slices.Concat(c.Caches, c.Spares) {
 			look(s.Name, s.Done(), s.Command())
 		}
@@ -366,7 +361,7 @@ func (c *Cluster) Watch(ctx context.Context) {
 			look(s.Name, s.Done(), s.Command())
 		}
 		for _, s := range c.Sidecars {
-			look(s.Name, s.proc.Done(), childproc.CommandLine(s.Binary, "serve", "-c", s.ConfigFile))
+			look(s.Name, s.proc.Done(), display.ShellLine(s.Binary, "serve", "-c", s.ConfigFile))
 		}
 	}
 }

@@ -45,10 +45,8 @@ type Sidecar struct {
 
 // Process is a launched sidecar. Its methods are those of childproc.Process.
 type Process interface {
+	childproc.Child
 	PID() int
-	Done() <-chan struct{}
-	Err() error
-	Output() string
 	Signal(syscall.Signal) error
 	Stop(sig syscall.Signal, grace time.Duration) error
 	Kill() error
@@ -187,32 +185,28 @@ func (s *Sidecar) Start(ctx context.Context) error {
 func (s *Sidecar) AwaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	for {
-		if s.answers(ctx) {
-			return nil
-		}
-		select {
-		case <-s.proc.Done():
-			return fmt.Errorf("sidecar %s ended: %w", s.Name, errors.Join(s.proc.Err(), errors.New(s.proc.Output())))
-		case <-ctx.Done():
-			return fmt.Errorf("sidecar %s is not ready: %w: %s", s.Name, ctx.Err(), s.proc.Output())
-		case <-time.After(20 * time.Millisecond):
-		}
+	err := childproc.AwaitReady(ctx, s.proc, 20*time.Millisecond, func() error { return s.askReady(ctx) })
+	if err != nil {
+		return fmt.Errorf("sidecar %s: %w", s.Name, err)
 	}
+	return nil
 }
 
-func (s *Sidecar) answers(ctx context.Context) bool {
+func (s *Sidecar) askReady(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.Admin+"/readyz", nil)
 	if err != nil {
-		return false
+		return err
 	}
 	req.Close = true
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return false
+		return err
 	}
 	_ = res.Body.Close() // the status says it all
-	return res.StatusCode == http.StatusOK
+	if res.StatusCode != http.StatusOK {
+		return errors.New(res.Status)
+	}
+	return nil
 }
 
 // PID is the process id.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"sync"
 	"time"
 
@@ -43,23 +42,13 @@ type message struct {
 	} `json:"error,omitempty"`
 }
 
-// find returns the program, as scripts/setup installs it.
-func find() (string, error) {
-	for _, name := range []string{
-		"chromium", "chromium-browser", "google-chrome", "/Applications/Chromium.app/Contents/MacOS/Chromium", "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
-	} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", errors.New("there is no Chromium: run scripts/setup page")
-}
-
 // Start starts a browser with a profile of its own.
 func Start() (*Browser, error) {
-	path, err := find()
-	if err != nil {
-		return nil, err
+	path, found := childproc.Find("chromium", "chromium-browser", "google-chrome",
+		"/Applications/Chromium.app/Contents/MacOS/Chromium",
+		"/Applications/Google Chrome.app/Contents/MacOS/Google Chrome")
+	if !found {
+		return nil, errors.New("there is no Chromium: run scripts/setup page")
 	}
 	profile, err := os.MkdirTemp("", "ringside-browser-")
 	if err != nil {

@@ -15,13 +15,13 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/internal/local/childproc"
 )
 
 const (
 	startLimit = time.Minute      // for a server to accept connections, crash recovery included, unless the context ends before
 	stopGrace  = 10 * time.Second // between the request to end and SIGKILL
-	portTries  = 5                // ports to try when the caller leaves the choice to us
 )
 
 // Options of a server. The zero value is a server on a free port, in a temporary directory.
@@ -59,7 +59,7 @@ type Server struct {
 // Start starts a PostgreSQL server and returns when it accepts connections and its database app exists. The context bounds the
 // start only; Stop ends the server.
 func Start(ctx context.Context, o Options) (*Server, error) {
-	s := &Server{port: o.Port, settings: maps.Clone(o.Settings), log: o.Log, namespace: o.Namespace}
+	s := &Server{settings: maps.Clone(o.Settings), log: o.Log, namespace: o.Namespace}
 	err := s.create(ctx, o)
 	if err != nil {
 		return nil, errors.Join(err, s.Stop())
@@ -92,19 +92,11 @@ func (s *Server) create(ctx context.Context, o Options) (err error) {
 	return s.createApp(ctx)
 }
 
-func (s *Server) startOnSomePort(ctx context.Context, wanted int) (err error) {
-	if wanted != 0 {
+func (s *Server) startOnSomePort(ctx context.Context, wanted int) error {
+	return childproc.OnSomePort(ctx, wanted, func(port int) error {
+		s.port = port
 		return s.start(ctx)
-	}
-	for range portTries {
-		if s.port, err = childproc.FreePort(); err != nil {
-			return err
-		}
-		if err = s.start(ctx); err == nil || ctx.Err() != nil {
-			return err
-		}
-	}
-	return err
+	})
 }
 
 // Port is the TCP port, the same for the life of the Server.
@@ -222,7 +214,7 @@ func (s *Server) start(ctx context.Context) error {
 	s.proc = proc
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	if err := awaitReady(ctx, s.dir, proc); err != nil {
+	if err := childproc.AwaitReady(ctx, proc, askEvery, func() error { return ask(s.dir, proc.PID()) }); err != nil {
 		return fmt.Errorf("PostgreSQL on 127.0.0.1:%d: %w", s.port, errors.Join(err, proc.KillTree()))
 	}
 	return nil
@@ -239,7 +231,7 @@ func (s *Server) Command() string {
 		words = append(words, "runuser", "-u", "postgres", "--")
 	}
 	words = append(words, filepath.Join(s.bin, "postgres"))
-	return childproc.CommandLine(append(words, s.arguments()...)...)
+	return display.ShellLine(append(words, s.arguments()...)...)
 }
 
 // arguments are ours, then the caller's, which win. Enough replication slots and senders for a shard's change stream and moves.

@@ -2,12 +2,12 @@ package realpgbouncer
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strconv"
@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	portTries  = 3
 	startLimit = time.Minute
 	stopGrace  = 5 * time.Second
 )
@@ -77,12 +76,13 @@ func New(serverDSN string, o Options) (*Pooler, error) {
 	if p.dir, err = os.MkdirTemp("/tmp", "ringside-pgbouncer-"); err != nil { // TMPDIR may be private to root
 		return nil, err
 	}
-	for range portTries {
-		if err = p.start(server, o); err == nil {
-			return p, nil
-		}
+	ctx, cancel := context.WithTimeout(context.Background(), startLimit)
+	defer cancel()
+	err = childproc.OnSomePort(ctx, 0, func(port int) error { return p.start(ctx, server, port, o) })
+	if err != nil {
+		return nil, errors.Join(err, p.Stop())
 	}
-	return nil, errors.Join(err, p.Stop())
+	return p, nil
 }
 
 // DSN is the server's DSN with the pooler's address.
@@ -103,16 +103,12 @@ func (p *Pooler) Stop() error {
 	return errors.Join(err, os.RemoveAll(p.dir))
 }
 
-func (p *Pooler) start(server *url.URL, o Options) error {
-	program, err := findProgram()
-	if err != nil {
-		return err
+func (p *Pooler) start(ctx context.Context, server *url.URL, port int, o Options) error {
+	program, found := childproc.Find("pgbouncer", "/usr/sbin/pgbouncer")
+	if !found {
+		return errors.New("PgBouncer is not installed: run scripts/setup pooler")
 	}
 	credential, err := account()
-	if err != nil {
-		return err
-	}
-	port, err := childproc.FreePort()
 	if err != nil {
 		return err
 	}
@@ -127,13 +123,18 @@ func (p *Pooler) start(server *url.URL, o Options) error {
 	if err != nil {
 		return err
 	}
-	for end := time.Now().Add(startLimit); p.proc.Running() && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if _, rest, up := strings.Cut(p.proc.Output(), "process up: "); up {
-			p.version, _, _ = strings.Cut(rest, ",")
-			return nil
+	err = childproc.AwaitReady(ctx, p.proc, 5*time.Millisecond, func() error {
+		_, rest, up := strings.Cut(p.proc.Output(), "process up: ")
+		if !up {
+			return errors.New("it does not listen yet")
 		}
+		p.version, _, _ = strings.Cut(rest, ",")
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("PgBouncer: %w", errors.Join(err, p.proc.Kill()))
 	}
-	return errors.Join(fmt.Errorf("PgBouncer did not start: %s", p.proc.Output()), p.proc.Kill())
+	return nil
 }
 
 // writeFiles writes the configuration, and returns the path of its main file.
@@ -160,15 +161,6 @@ max_client_conn = %d
 		os.Chmod(p.dir, 0o755),
 		os.WriteFile(ini, []byte(text), 0o644),
 		os.WriteFile(users, fmt.Appendf(nil, "%q %q\n", server.User.Username(), password), 0o644))
-}
-
-func findProgram() (string, error) {
-	for _, name := range []string{"pgbouncer", "/usr/sbin/pgbouncer"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", errors.New("PgBouncer is not installed: run scripts/setup pooler")
 }
 
 // account returns the user postgres if this process is root's, as which PgBouncer does not run. Otherwise it is nil.

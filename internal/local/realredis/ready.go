@@ -18,32 +18,7 @@ const (
 	askLimit = time.Second // for one answer
 )
 
-// errStranger means that the port is served by a process that is not the one just started.
-var errStranger = errors.New("another process answers on this port")
-
-// awaitAnswer returns when proc serves addr (R1), with an error when it ends or the context does.
-func awaitAnswer(ctx context.Context, ns *childproc.Namespace, addr string, proc *childproc.Process) error {
-	tick := time.NewTicker(askEvery)
-	defer tick.Stop()
-	for {
-		err := ask(ctx, ns, addr, proc.PID())
-		if err == nil || errors.Is(err, errStranger) {
-			return err
-		}
-		select {
-		case <-proc.Done():
-			if ended := proc.Err(); ended != nil {
-				return ended
-			}
-			return errors.New("it ended at once, without an error")
-		case <-ctx.Done():
-			return fmt.Errorf("no answer: %w; last try: %w", context.Cause(ctx), err)
-		case <-tick.C:
-		}
-	}
-}
-
-// ask sends INFO and compares the process id.
+// ask sends INFO and compares the process id (R1).
 func ask(ctx context.Context, ns *childproc.Namespace, addr string, pid int) error {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
@@ -90,7 +65,7 @@ func checkInfo(r *bufio.Reader, pid int) error {
 	case !ok:
 		return errors.New("the reply to INFO has no process_id")
 	case id != strconv.Itoa(pid):
-		return fmt.Errorf("%w (pid %s)", errStranger, id)
+		return fmt.Errorf("%w (pid %s)", childproc.ErrPortTaken, id)
 	case said["loading"] == "1":
 		return errors.New("it still loads what it had kept, and refuses all else")
 	}

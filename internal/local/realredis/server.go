@@ -13,13 +13,13 @@ import (
 	"syscall"
 	"time"
 
+	"ringside/internal/display"
 	"ringside/internal/local/childproc"
 )
 
 const (
 	startLimit = 20 * time.Second // for a server to answer, unless the context ends before
 	stopGrace  = 5 * time.Second  // between SIGTERM and SIGKILL
-	portTries  = 5                // ports to try when the caller leaves the choice to us
 )
 
 // Options of a server. The zero value is a server on a free port, in a temporary directory.
@@ -53,25 +53,15 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{path: path, port: o.Port, dir: o.Dir, args: o.Args, log: o.Log, temp: o.Dir == "", namespace: o.Namespace}
-	tries := 1
-	if o.Port == 0 {
-		tries = portTries
+	s := &Server{path: path, dir: o.Dir, args: o.Args, log: o.Log, temp: o.Dir == "", namespace: o.Namespace}
+	err = childproc.OnSomePort(ctx, o.Port, func(port int) error {
+		s.port = port
+		return s.start(ctx)
+	})
+	if err != nil {
+		return nil, errors.Join(err, s.Stop())
 	}
-	for range tries {
-		if o.Port == 0 {
-			if s.port, err = childproc.FreePort(); err != nil {
-				return nil, err
-			}
-		}
-		if err = s.start(ctx); err == nil {
-			return s, nil
-		}
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	return nil, errors.Join(err, s.Stop())
+	return s, nil
 }
 
 // programVariable names the server's program in place of redis-server: another version of it, or valkey-server.
@@ -191,7 +181,8 @@ func (s *Server) start(ctx context.Context) error {
 	s.proc = proc
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	if err := awaitAnswer(ctx, s.namespace, s.Addr(), proc); err != nil {
+	answers := func() error { return ask(ctx, s.namespace, s.Addr(), proc.PID()) }
+	if err := childproc.AwaitReady(ctx, proc, askEvery, answers); err != nil {
 		return fmt.Errorf("redis-server on %s: %w", s.Addr(), errors.Join(err, proc.Kill()))
 	}
 	return nil
@@ -201,7 +192,7 @@ func (s *Server) start(ctx context.Context) error {
 func (s *Server) Command() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return childproc.CommandLine(append([]string{s.path}, s.arguments()...)...)
+	return display.ShellLine(append([]string{s.path}, s.arguments()...)...)
 }
 
 // arguments are ours, then the caller's, which win. It is called with mu held.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -25,26 +24,16 @@ type Server struct {
 // ErrNotInstalled says that there is no such program here.
 var ErrNotInstalled = errors.New("twemproxy is not installed (Debian: apt-get install nutcracker; Homebrew: twemproxy)")
 
-// find looks where Debian has it too, which is not in everybody's PATH.
-func find() (string, error) {
-	for _, name := range []string{"nutcracker", "/usr/sbin/nutcracker"} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", ErrNotInstalled
-}
-
 const (
 	startLimit = 20 * time.Second
 	askLimit   = 2 * time.Second
 )
 
 // Start starts a proxy and returns when it answers. The caller must stop it.
-func Start(ctx context.Context, o Options) (*Server, error) {
-	program, err := find()
-	if err != nil {
-		return nil, err
+func Start(ctx context.Context, o Options) (_ *Server, err error) {
+	program, found := childproc.Find("nutcracker", "/usr/sbin/nutcracker") // a user's PATH may lack Debian's folder
+	if !found {
+		return nil, ErrNotInstalled
 	}
 	var ports [2]int
 	for i := range ports {
@@ -63,29 +52,12 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Process: proc, Addr: addr, Settings: o.settings()}
-	if err := s.await(ctx); err != nil {
-		return nil, errors.Join(err, proc.Kill())
-	}
-	return s, nil
-}
-
-func (s *Server) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
-	for {
-		err := ask(s.Addr)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-s.Done():
-			return fmt.Errorf("twemproxy has ended: %w", errors.Join(s.Err(), errors.New(s.Output())))
-		case <-ctx.Done():
-			return fmt.Errorf("twemproxy does not answer: %w; %s", err, s.Output())
-		case <-time.After(20 * time.Millisecond):
-		}
+	if err := childproc.AwaitReady(ctx, proc, 20*time.Millisecond, func() error { return ask(addr) }); err != nil {
+		return nil, fmt.Errorf("twemproxy: %w", errors.Join(err, proc.Kill()))
 	}
+	return &Server{Process: proc, Addr: addr, Settings: o.settings()}, nil
 }
 
 // ask wants any reply that is no error.
