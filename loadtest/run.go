@@ -73,7 +73,6 @@ const eventLimit = 2 * time.Minute
 // run is one load of one target.
 type run struct {
 	plan         Plan
-	keys         Keys
 	distribution distribution
 	values       *values
 	ledger       *ledger
@@ -95,7 +94,7 @@ func Run(ctx context.Context, target Target, plan Plan, events []Event, say func
 		return nil, err
 	}
 	r := &run{
-		plan: plan, keys: keys, distribution: newDistribution(plan.Keys, plan.Zipf), values: newValues(plan, keys), ledger: newLedger(keys, time.Now()),
+		plan: plan, distribution: newDistribution(plan.Keys, plan.Zipf), values: newValues(plan, keys), ledger: newLedger(keys, time.Now()),
 		countFound: target.CountFound, began: time.Now(),
 	}
 	if target.Warm != nil && (plan.Warm || target.Always) {

@@ -185,18 +185,13 @@ alter table acct add s serial, add i int generated always as identity, add x tex
 	db, err := fetch.Definitions(t.Context(), conn, fetch.Parts{Guards: true, Code: true})
 	rig.Must(t, err)
 	acct := db.Find("acct")
-	var numbered, sequences []string
-	for _, c := range acct.Columns {
-		if c.UsesSequence {
-			numbered = append(numbered, c.Name)
-		}
-	}
+	var sequences []string
 	for _, s := range acct.Sequences {
 		sequences = append(sequences, fmt.Sprintf("%s %s %t", s.Column, s.Quoted, s.Direct))
 	}
-	if want := []string{"s public.acct_s_seq true", "i public.acct_i_seq true", "x public.acct_s_seq false"}; !slices.Equal(
-		sequences, want) || !slices.Equal(numbered, []string{"s", "i", "x"}) {
-		t.Errorf("the sequences are %q, of the columns %q", sequences, numbered)
+	drawn := []string{"s public.acct_s_seq true", "i public.acct_i_seq true", "x public.acct_s_seq false"}
+	if !slices.Equal(sequences, drawn) {
+		t.Errorf("the sequences are %q", sequences)
 	}
 	planned := check.Layout{Sharded: []check.Sharded{{Table: "home", Column: "id", Planned: true}, layout.Sharded[0]},
 		Reference: layout.Reference}

@@ -70,8 +70,6 @@ type TableColumn struct {
 	Loose        bool   // the collation is nondeterministic
 	NotNull      bool
 	Generated    string // attgenerated: s (stored), v (virtual) or empty
-	// UsesSequence says that it is an identity column, or that its default or that of its domain calls nextval.
-	UsesSequence bool
 }
 
 // UniqueKey is a unique index, or that of an exclusion constraint.

@@ -51,11 +51,7 @@ const (
 				from base b where b.oid <> 0)
 			select b.oid from base b where b.oid <> 0 order by b.depth desc limit 1) end::int8,
 		'holdsOIDs', a.atttypid = any (array(table oid_type)), 'collation', nullif(a.attcollation, 0)::regcollation,
-		'loose', (select not l.collisdeterministic from pg_collation l where l.oid = a.attcollation),
-		'usesSequence', a.attidentity <> '' or coalesce(
-			(select f.adbin from pg_attrdef f where a.atthasdef and (f.adrelid, f.adnum) = (c.oid, a.attnum)),
-			(select y.typdefaultbin from pg_type y where a.atttypid >= 16384 and y.oid = a.atttypid))::text
-			like '%:funcid 1574 %') order by a.attnum)
+		'loose', (select not l.collisdeterministic from pg_collation l where l.oid = a.attcollation)) order by a.attnum)
 	from pg_attribute a where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped`
 
 	uniqueKeysSQL = `select json_agg(json_build_object('name', i.relname, 'quoted', quote_ident(i.relname),

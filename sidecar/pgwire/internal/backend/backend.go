@@ -101,9 +101,8 @@ type failure struct {
 // Fault says how far the server had got when a session failed. It has run no later message before the next Sync, if it
 // has told of the failure itself.
 type Fault struct {
-	Happened bool
-	At       Position
-	Told     bool // by an ErrorResponse
+	At   Position
+	Told bool // by an ErrorResponse
 }
 
 // New takes over a session that has logged in.
@@ -197,7 +196,7 @@ func (be *Backend) Fail(err error) {
 
 func (be *Backend) failAt(err error, version int) {
 	if be.failure.err == nil {
-		be.failure, be.fault = failure{err: err, version: version}, Fault{Happened: true, At: be.Answering()}
+		be.failure, be.fault = failure{err: err, version: version}, Fault{At: be.Answering()}
 	}
 }
 

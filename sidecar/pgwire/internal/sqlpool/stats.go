@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/shard"
 )
 
@@ -16,8 +17,7 @@ type Stats struct {
 	Shard, User string
 	InUse       int // sessions that a client has
 	Idle        int
-	Opening     int // sessions that are logging in
-	Closing     int
+	Opening     int           // sessions that are logging in
 	Waiting     int           // clients in the queue
 	OldestWait  time.Duration // how long the first of them has waited
 	// Limit is how many sessions all users of this sidecar together may have on the shard at present, if other
@@ -30,10 +30,9 @@ type Stats struct {
 
 // Totals are counted from a user's first request for a shard.
 type Totals struct {
-	Served  uint64        // times that a client got a session
-	Refused uint64        // times that it got an error instead
-	Waited  time.Duration // the time that clients have spent in the queue, however they left it
-	Opened  uint64        // sessions
+	Served  uint64 // times that a client got a session
+	Refused uint64 // times that it got an error instead
+	Opened  uint64 // sessions
 }
 
 // Stats returns a snapshot, by shard and user. It forgets the shards that have been removed.
@@ -60,14 +59,7 @@ func (u *userPool[C]) stats() Stats {
 		Shard: pool.name, User: u.name, Idle: len(u.idle), Waiting: u.queue.Len(), Limit: pool.grant.Keep,
 		Totals: u.totals,
 	}
-	for _, session := range u.sessions {
-		switch session.state {
-		case inUse:
-			s.InUse++
-		case closing:
-			s.Closing++
-		}
-	}
+	s.InUse = each.Count(u.sessions, func(s *session[C]) bool { return s.state == inUse })
 	if pool.opening == u {
 		s.Opening = 1
 	}

@@ -187,12 +187,10 @@ func (w *waiter[C]) finish(c C, err error) {
 }
 
 func (u *userPool[C]) dequeue(place *list.Element) *waiter[C] {
-	now := u.pool.now()
-	u.backlog.advance(now, true)
+	u.backlog.advance(u.pool.now(), true)
 	w := u.queue.Remove(place).(*waiter[C])
 	u.holders = slices.DeleteFunc(u.holders, func(holder *waiter[C]) bool { return holder == w })
 	u.pool.waiting--
-	u.totals.Waited += now.Sub(w.since)
 	return w
 }
 
