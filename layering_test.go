@@ -80,7 +80,7 @@ func floors() map[string]place {
 		"membership":                  {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":               {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
 		"shard/origin":                {2, []string{"internal/schema", "internal/sql/cacheable", "shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
-		"shard/cdc":                   {2, []string{"shard/internal/pollsql", "internal/tabletoken", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
+		"shard/cdc":                   {2, []string{"shard/internal/pollsql", "internal/tabletoken", "internal/pgcatalog/fetch", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
 		"internal/durability":         {1, nil, "it asks a Redis server what it keeps, and decides nothing"},
 		"internal/sentinel":           {1, nil, "it asks Sentinels, and decides nothing"},
 		"sidecar/internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 )
 
@@ -49,12 +50,7 @@ type Fitness struct {
 
 // Lacks says all that is missing in one line.
 func (f Fitness) Lacks() string {
-	var parts []string
-	for _, text := range []string{f.Unfit, f.NoRows, f.NoHandover, f.NoTracking} {
-		if text != "" {
-			parts = append(parts, text)
-		}
-	}
+	parts := each.Filter([]string{f.Unfit, f.NoRows, f.NoHandover, f.NoTracking}, func(s string) bool { return s != "" })
 	return strings.Join(parts, "; ")
 }
 

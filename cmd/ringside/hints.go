@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"regexp"
 	"slices"
@@ -67,10 +68,7 @@ func withHint(err error) error {
 	if !ok || parse.Context == nil {
 		return err
 	}
-	command := parse.Context.Selected()
-	if command == nil {
-		command = parse.Context.Model.Node
-	}
+	command := cmp.Or(parse.Context.Selected(), parse.Context.Model.Node)
 	mistake, _, _ := strings.Cut(err.Error(), ", did you mean ")
 	for _, h := range hints {
 		if h.applies(command) && h.mistake.MatchString(mistake) {

@@ -67,11 +67,8 @@ func locations(dsn string) []string {
 // Location names the database of a connection string, without its login and options.
 func Location(dsn config.DSN) string { return strings.Join(locations(string(dsn)), ",") }
 
-func databaseAddresses(dsns ...config.DSN) (a addresses) {
-	for _, dsn := range dsns {
-		a = append(a, digests(locations(string(dsn))...)...)
-	}
-	return a
+func databaseAddresses(dsns ...config.DSN) addresses {
+	return each.FlatMap(dsns, func(dsn config.DSN) []string { return digests(locations(string(dsn))...) })
 }
 
 func shardAddresses(sh config.Shard) addresses {

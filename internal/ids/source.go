@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/sidecar/topology"
 )
 
@@ -128,11 +129,7 @@ func (s *Source) CompleteBy(r Request, values []int64, draw func(n int) ([]int64
 		}
 		s.mu.Lock()
 		accept := s.filter(r, round)
-		for _, value := range drawn {
-			if accept(value) {
-				values = append(values, value)
-			}
-		}
+		values = append(values, each.Filter(drawn, accept)...)
 		s.mu.Unlock()
 	}
 	return values, nil

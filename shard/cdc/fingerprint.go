@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
+	"ringside/internal/pgcatalog/fetch"
 )
 
 // Why cached rows are flushed when a fingerprint differs.
@@ -75,17 +75,8 @@ func (t *term) flushMigrated(ctx context.Context, stored fingerprints) error {
 func (s *site) storedFingerprints(ctx context.Context) (fingerprints, error) {
 	ctx, done := s.bounded(ctx)
 	defer done()
-	rows, err := s.conn.Query(ctx, `select keyspace, value from ringside.fingerprint`)
-	if err != nil {
-		return nil, err
-	}
-	stored := fingerprints{}
-	var key, value string
-	_, err = pgx.ForEachRow(rows, []any{&key, &value}, func() error {
-		stored[key] = value
-		return nil
-	})
-	return stored, err
+	rows, _ := s.conn.Query(ctx, `select keyspace, value from ringside.fingerprint`)
+	return fetch.Pairs[string, string](rows)
 }
 
 func (s *site) storeFingerprint(ctx context.Context, key, value string) error {

@@ -203,10 +203,7 @@ type relation struct {
 }
 
 func (t *tableSession) relations(ctx context.Context, sql string, args ...any) ([]relation, error) {
-	rows, err := t.conn.Query(ctx, sql, args...)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := t.conn.Query(ctx, sql, args...) // CollectRows returns the error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[relation])
 }
 

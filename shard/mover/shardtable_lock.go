@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
 )
@@ -138,10 +139,7 @@ func (t *tableSession) briefly(ctx context.Context, r relation, mode lockMode, s
 
 // holders lists the transactions whose locks on a table or its partitions conflict with a mode.
 func (t *tableSession) holders(ctx context.Context, r relation, mode lockMode) ([]holder, error) {
-	rows, err := t.conn.Query(ctx, holdersSQL, r.OID, mode == blockAll)
-	if err != nil {
-		return nil, err
-	}
+	rows, _ := t.conn.Query(ctx, holdersSQL, r.OID, mode == blockAll) // CollectRows returns the error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[holder])
 }
 
@@ -208,11 +206,7 @@ func lasting(before, now []holder) []holder {
 }
 
 func holderPIDs(holders []holder) []int32 {
-	pids := make([]int32, len(holders))
-	for i, h := range holders {
-		pids[i] = h.PID
-	}
-	return pids
+	return each.Map(holders, func(h holder) int32 { return h.PID })
 }
 
 // processNames names server processes for a message; 0 stands for a prepared transaction. Pure.

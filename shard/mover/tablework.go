@@ -248,10 +248,7 @@ where c.oid >= 16384 and c.relkind in ('r', 'p') and not c.relispartition and c.
 func (m *Mover) ListTables(ctx context.Context, name string) (map[string]ListedTable, error) {
 	byName := map[string]ListedTable{}
 	err := onShard(ctx, name, m.deps, func(ctx context.Context, conn *pgx.Conn) error {
-		rows, err := conn.Query(ctx, listTablesSQL)
-		if err != nil {
-			return err
-		}
+		rows, _ := conn.Query(ctx, listTablesSQL) // CollectRows returns the error
 		all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[ListedTable])
 		for _, t := range all {
 			byName[t.Name] = t

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -102,10 +103,9 @@ func (p *Progress) WayOut(h HandoverProgress) string {
 
 // MoveAdvice returns the commands that move the numbered databases to a server of the operator's choice.
 func MoveAdvice(numbers []int) string {
-	commands := make([]string, len(numbers))
-	for i, n := range numbers {
-		commands[i] = fmt.Sprintf("`ringside database move %d --to SERVER`", n)
-	}
+	commands := each.Map(numbers, func(n int) string {
+		return fmt.Sprintf("`ringside database move %d --to SERVER`", n)
+	})
 	return strings.Join(commands, " or ") + " with a server that can take the database"
 }
 

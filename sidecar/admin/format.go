@@ -3,10 +3,9 @@ package admin
 import (
 	"fmt"
 	"html/template"
-	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
+
+	"ringside/internal/display"
 )
 
 // formats are the ways in which the page's templates write numbers and keys.
@@ -29,10 +28,10 @@ func grouped(n any) string {
 
 // readable writes a text that anybody could have chosen: as it is, or quoted where people could not read it.
 func readable(text string) string {
-	if !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return strconv.Quote(text)
+	if text == "" {
+		return ""
 	}
-	return text
+	return display.Printable(text)
 }
 
 // span is a piece of a message.

@@ -44,9 +44,7 @@ func (r readings) addTo(v *view) {
 	for i := range v.Members {
 		r.addToMember(&v.Members[i])
 	}
-	for _, p := range r.pools {
-		v.Pools = append(v.Pools, poolRow{p, poolMark(p)})
-	}
+	v.Pools = each.Map(r.pools, func(p Pool) poolRow { return poolRow{p, poolMark(p)} })
 	v.Figures = r.figures
 }
 

@@ -41,11 +41,8 @@ type destination struct {
 
 // destinations lists the new owners of a hand-over: those of database 0, then one for each other database.
 func (c *Carrier) destinations(t *topology.Topology, h topology.Handover) ([]*destination, error) {
-	var all []*destination
 	ledger, servers := t.Ledger(h)
-	for _, name := range servers {
-		all = append(all, &destination{c: c, name: name, ledger: ledger})
-	}
+	all := each.Map(servers, func(name string) *destination { return &destination{c: c, name: name, ledger: ledger} })
 	for _, db := range t.MovingDatabases(h) {
 		ledger := fmt.Sprintf("%s%d:%s:db%d", topology.LedgerPrefix, h.Since, h.From, db)
 		all = append(all, &destination{c: c, name: serverOf(t, db), db: db, ledger: ledger})

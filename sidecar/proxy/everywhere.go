@@ -12,8 +12,8 @@ type everywhere struct {
 	r       *request
 	frames  [][]byte
 	waiting int
-	err     error
-	done    func(w *worker, r *request, frames [][]byte)
+	partFailure
+	done func(w *worker, r *request, frames [][]byte)
 }
 
 // everywhere begins such a request. done must complete it; it is not called when a server could not be asked.
@@ -36,12 +36,6 @@ func (e *everywhere) send(w *worker, servers []*upstream, args [][]byte) {
 		u.sendCommand(e.r, int32(i), args...)
 	}
 	e.came(w)
-}
-
-func (e *everywhere) fail(err error) {
-	if e.err == nil {
-		e.err = err
-	}
 }
 
 func (e *everywhere) replied(w *worker, _ *upstream, part int32, frame []byte) {

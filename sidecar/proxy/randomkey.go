@@ -20,7 +20,7 @@ type randomKeyTask struct {
 	found    [][]byte
 	round    int
 	waiting  int // replies
-	err      error
+	partFailure
 
 	scanning int // how many servers have been scanned, the present one included; 0: none yet
 	first    int // the one that was scanned first
@@ -68,12 +68,6 @@ func (k *randomKeyTask) ask(w *worker, server int, part int32, args ...string) {
 	k.waiting++
 	words := each.Map(args, func(a string) []byte { return []byte(a) })
 	u.sendCommand(k.r, part, words...)
-}
-
-func (k *randomKeyTask) fail(err error) {
-	if k.err == nil {
-		k.err = err
-	}
 }
 
 func (k *randomKeyTask) refused(w *worker, _ int32, err error) {

@@ -74,8 +74,8 @@ type join struct {
 	kind    joinKind
 	proto   int
 	waiting int // parts still to come
-	err     error
-	sum     int64
+	partFailure
+	sum int64
 
 	part  []int32 // joinValues: by key, the part that brings its value; rowKey: rows has it
 	parts []gathered
@@ -351,10 +351,12 @@ func (j *join) holdsPlain(part int32) bool {
 	return n > 0
 }
 
-// fail keeps the first error.
-func (j *join) fail(err error) {
-	if j.err == nil {
-		j.err = err
+// partFailure keeps the first error of a request that is answered in parts. The other parts go on.
+type partFailure struct{ err error }
+
+func (f *partFailure) fail(err error) {
+	if f.err == nil {
+		f.err = err
 	}
 }
 

@@ -28,7 +28,7 @@ type sweep struct {
 	rounds   []sweepRound // still to come, the present one included
 	parts    []sweepPart  // of the present one
 	open     int          // scans and deletions under way
-	err      error
+	partFailure
 
 	count int64
 	names map[string]struct{} // KEYS: a scan may show a name twice. DBSIZE: what former owners have shown
@@ -365,13 +365,6 @@ func (s *sweep) late(w *worker) error {
 		return tooLong(limit, ": the names are counted one by one, and there are too many")
 	default:
 		return tooLong(limit, ": use SCAN")
-	}
-}
-
-// fail keeps the first error. A flush goes on with the other servers.
-func (s *sweep) fail(err error) {
-	if s.err == nil {
-		s.err = err
 	}
 }
 

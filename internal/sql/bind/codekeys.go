@@ -371,14 +371,7 @@ func (s *codeSearch) expandRows(query *ast.SelectStmt, in *frame) {
 func (s *codeSearch) provesOneKey(tree *ast.Node) bool {
 	outliner := NewOutliner(new(syntax.Scanned), nil)
 	outline := outliner.Outline(tree)
-	var relations []Name
-	syntax.Walk(tree, func(node syntax.Message) bool {
-		if r, ok := node.(*ast.RangeVar); ok {
-			relations = outliner.Mention(relations, r)
-		}
-		_, aliases := node.(*ast.LockingClause)
-		return !aliases
-	})
+	relations := outliner.mentionAll(tree)
 	outline.inCode = true
 	proof := outline.Prove(s.schema, nil, relations)
 	return proof.Failure.Reason == "" && proof.setsKey == nil && !slices.ContainsFunc(proof.keys, func(k keyOperand) bool {

@@ -40,13 +40,13 @@ func (b *schemaBuilder) markCode() {
 	}
 }
 
-func (s *codeSearch) begin(own *relation) {
-	s.own, s.did, s.called, s.visited = own, conduct{}, map[call]bool{}, map[*object]bool{}
+func (s *codeSearch) begin() {
+	s.own, s.did, s.called, s.visited = nil, conduct{}, map[call]bool{}, map[*object]bool{}
 }
 
 func (s *codeSearch) markFunction(o *object) {
 	f := o.function.overloads[0]
-	s.begin(nil)
+	s.begin()
 	s.function(o, nil)
 	s.schema.notifies = s.schema.notifies || strings.Contains(strings.ToLower(f.Source), "notify")
 	if s.did.trivial() {
@@ -83,12 +83,12 @@ func (s *codeSearch) markRelation(o *object) {
 		r.children = append(r.children, child.relation)
 	}
 	if o.row.Kind == "v" {
-		s.begin(nil)
+		s.begin()
 		s.relation(o)
 		r.dynamic = s.did.dynamic != ""
 	}
 	for _, p := range o.row.Policies {
-		s.begin(nil)
+		s.begin()
 		if s.uses(p.Uses); s.did.byKey || s.did.sharded != "" {
 			r.beforeInsert = "the policy " + p.Name
 		}
@@ -101,7 +101,7 @@ func (s *codeSearch) markRelation(o *object) {
 		}
 	}
 	for i := range code {
-		if s.begin(nil); r.kind == shardedRelation {
+		if s.begin(); r.kind == shardedRelation {
 			s.own = r
 		}
 		s.tableCode(o, &code[i])

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sqlc-dev/oliphant/ast"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -170,19 +171,24 @@ func (o *Outline) Prove(schema *Schema, path []string, relations []Name) Proof {
 func ProveQuery(schema *Schema, path []string, text *syntax.Scanned, query *ast.Node) (Proof, bool) {
 	o := NewOutliner(text, nil)
 	outline := o.Outline(query)
-	var relations []Name
-	syntax.Walk(query, func(node syntax.Message) bool {
+	relations := o.mentionAll(query)
+	if slices.ContainsFunc(relations, func(n Name) bool { return schema.relation(path, n.Schema, n.Name) == nil }) {
+		return Proof{}, false
+	}
+	proof := outline.Prove(schema, path, relations)
+	return proof, proof.Failure.Reason == ""
+}
+
+// mentionAll is Mention for each relation of a statement. FOR UPDATE OF names aliases, which are none.
+func (o *Outliner) mentionAll(tree *ast.Node) (relations []Name) {
+	syntax.Walk(tree, func(node syntax.Message) bool {
 		if r, ok := node.(*ast.RangeVar); ok {
 			relations = o.Mention(relations, r)
 		}
 		_, aliases := node.(*ast.LockingClause)
 		return !aliases
 	})
-	if slices.ContainsFunc(relations, func(n Name) bool { return schema.relation(path, n.Schema, n.Name) == nil }) {
-		return Proof{}, false
-	}
-	proof := outline.Prove(schema, path, relations)
-	return proof, proof.Failure.Reason == ""
+	return relations
 }
 
 func (p *prover) fail(v Verdict, t *Table) {
@@ -273,11 +279,8 @@ func (c *choice) consider(keys []keyOperand, ok bool) {
 }
 
 // valuesOf returns the number of literals and parameters that operands stand for.
-func valuesOf(keys []keyOperand) (n int) {
-	for _, k := range keys {
-		n += 1 + len(k.operand.repeats)
-	}
-	return n
+func valuesOf(keys []keyOperand) int {
+	return each.Sum(keys, func(k keyOperand) int { return 1 + len(k.operand.repeats) })
 }
 
 // confines reports whether a test confines an access once the returned operands have joined K.

@@ -1,6 +1,10 @@
 package bind
 
-import "slices"
+import (
+	"slices"
+
+	"ringside/internal/each"
+)
 
 // query resolves one level within the scope of the levels around it, and returns its columns.
 func (p *prover) query(q *query, outer *scope) []column {
@@ -349,11 +353,7 @@ func (p *prover) test(c *condition, in *scope) *test {
 }
 
 func (p *prover) tests(conditions []*condition, in *scope) []*test {
-	tests := make([]*test, len(conditions))
-	for i, c := range conditions {
-		tests[i] = p.test(c, in)
-	}
-	return tests
+	return each.Map(conditions, func(c *condition) *test { return p.test(c, in) })
 }
 
 // membership resolves row IN (subquery). Rows of the subquery that equal no row outside can only decide between false

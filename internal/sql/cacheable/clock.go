@@ -1,6 +1,10 @@
 package cacheable
 
-import "ringside/internal/sql/syntax"
+import (
+	"slices"
+
+	"ringside/internal/sql/syntax"
+)
 
 // ReadsClock reports whether a literal or a parameter may be read as the present time or date. The types are not
 // known here, so any value with such a word counts.
@@ -16,12 +20,7 @@ func ReadsClock(text *syntax.Scanned, params [][]byte) bool {
 			return true
 		}
 	}
-	for _, value := range params {
-		if hasTimeWord(value) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(params, hasTimeWord)
 }
 
 // hasTimeWord splits a value into runs of letters, as the server's parser of dates does. It passes over backslashes

@@ -143,10 +143,9 @@ func (r *stagedRun) runStage(stage scatter.Stage) error {
 
 // describe returns the columns that some statements have on the home shard.
 func (r *stagedRun) describe(queries []string, a wire.Arguments) ([]partColumns, error) {
-	described := make([]*Cursor, len(queries))
-	for i, sql := range queries {
-		described[i] = r.home.Describe(&wire.Statement{SQL: []byte(sql), Types: a.Types})
-	}
+	described := each.Map(queries, func(sql string) *Cursor {
+		return r.home.Describe(&wire.Statement{SQL: []byte(sql), Types: a.Types})
+	})
 	err := r.Sessions.Settle(r.home)
 	parts := make([]partColumns, len(queries))
 	for i := 0; i < len(parts) && err == nil; i++ {

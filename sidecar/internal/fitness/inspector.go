@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/internal/pgpool"
@@ -56,16 +56,12 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 	home := t.ShardIndex(t.Home())
 	shards = slices.Insert(slices.Delete(shards, home, home+1), 0, t.Shards[home])
 	all := make([]shardFacts, len(shards))
-	var wg sync.WaitGroup
-	for i, sh := range shards {
-		wg.Go(func() {
-			all[i].Name = sh.Name
-			if err := in.readShard(ctx, sh, d, i == 0, &all[i]); err != nil {
-				all[i].err = fmt.Errorf("shard %s: %w", sh.Name, err)
-			}
-		})
-	}
-	wg.Wait()
+	each.Parallel(shards, func(i int, sh topology.Shard) {
+		all[i].Name = sh.Name
+		if err := in.readShard(ctx, sh, d, i == 0, &all[i]); err != nil {
+			all[i].err = fmt.Errorf("shard %s: %w", sh.Name, err)
+		}
+	})
 	return all
 }
 

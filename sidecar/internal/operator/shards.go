@@ -73,11 +73,8 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	if deps.Caches.inspector = s.inspector; s.feed.Catalog() == nil {
 		return s, nil
 	}
-	ofKeyspaces := func() (all []string) {
-		for _, ks := range s.shardedKeyspaces() {
-			all = append(all, ks.Table)
-		}
-		return all
+	ofKeyspaces := func() []string {
+		return each.Map(s.shardedKeyspaces(), func(ks *keyspace.Keyspace) string { return ks.Table })
 	}
 	var err error
 	moving := mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL, Look: feed.RareInterval}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/each"
 	"ringside/internal/failpoint"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
@@ -202,10 +203,7 @@ func (r *Resolver) deleteCompleted(ctx context.Context, name string) {
 		completed, s.completed = s.completed, nil
 		return false
 	})
-	var ids []string
-	for _, d := range r.withoutPrepared(ctx, completed) {
-		ids = append(ids, d.ID)
-	}
+	ids := each.Map(r.withoutPrepared(ctx, completed), func(d origin.Decision) string { return d.ID })
 	if err := r.backend.Fleet.DeleteDecisions(ctx, name, ids); err != nil {
 		r.deps.Log.Debug("decisions are left until they are overdue", "shard", name, "error", err)
 	}

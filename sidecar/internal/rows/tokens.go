@@ -31,11 +31,8 @@ func (s *Service) EndCatalog(ctx context.Context, r *origin.Report) error {
 
 // tokenKeys returns the keys of the tokens in a report. It goes by what the shard has told, and not by the enrolment in
 // this sidecar's topology, which may be older than the trigger.
-func tokenKeys(r *origin.Report) (keys []keyspace.Key) {
-	for _, id := range r.Tokens() {
-		keys = append(keys, id.Key())
-	}
-	return keys
+func tokenKeys(r *origin.Report) []keyspace.Key {
+	return each.Map(r.Tokens(), tabletoken.ID.Key)
 }
 
 // countCommit counts a commit for the tables whose tokens are among keys.

@@ -105,13 +105,6 @@ func (i interval) histograms(name string, key func(labels) string) map[string]bu
 	return out
 }
 
-// merge adds the observations of another histogram with the same bounds.
-func (b buckets) merge(o buckets) {
-	for bound, n := range o {
-		b[bound] += n
-	}
-}
-
 // quantile estimates the q-quantile, in seconds, by linear interpolation within its bucket. It returns false if the
 // histogram is empty.
 func (b buckets) quantile(q float64) (float64, bool) {

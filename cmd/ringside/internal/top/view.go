@@ -167,8 +167,8 @@ func (k *hotKey) addVerdict(samples []sample) {
 func totalsOf(i interval) totals {
 	all := func(labels) string { return "" }
 	statements, latency := i.histograms("sql_statement_duration_seconds", all)[""], buckets{}
-	latency.merge(statements)
-	latency.merge(i.histograms("request_duration_seconds", all)[""])
+	sumInto(latency, statements)
+	sumInto(latency, i.histograms("request_duration_seconds", all)[""])
 	return totals{
 		Requests:    i.rate("commands_total") + statements[math.Inf(1)]/max(i.seconds(), 1e-3),
 		Errors:      i.rate("error_replies_total") + i.rate("upstream_error_replies_total") + i.rate("sql_statement_errors_total"),
@@ -188,7 +188,7 @@ func (t *totals) add(o totals) {
 	t.Clients, t.Waiting, t.RowOps = t.Clients+o.Clients, t.Waiting+o.Waiting, t.RowOps+o.RowOps
 	t.hits, t.misses = t.hits+o.hits, t.misses+o.misses
 	t.NearHits, t.hasBeenNear = t.NearHits+o.NearHits, t.hasBeenNear || o.hasBeenNear
-	t.latency.merge(o.latency)
+	sumInto(t.latency, o.latency)
 }
 
 // derive computes the hit ratio and the quantiles, which cannot be summed over sidecars.
@@ -212,7 +212,7 @@ func addCaches(rows map[string]*cacheRow, i interval) {
 	for name, c := range rows {
 		c.Votes = max(c.Votes, votes[name]) // every sidecar counts the same votes
 		c.Degraded += degraded[name]
-		c.probes.merge(probes[name])
+		sumInto(c.probes, probes[name])
 	}
 }
 
@@ -233,12 +233,12 @@ func addShards(rows map[string]*shardRow, i interval) {
 		s.Requests, s.Shed = s.Requests+admitted[name], s.Shed+shed[name]
 		s.InUse, s.Limit, s.Waiting = s.InUse+inUse[name], s.Limit+limit[name], s.Waiting+waiting[name]
 		s.Oldest, s.Outbox = max(s.Oldest, 1000*oldest[name]), max(s.Outbox, outbox[name])
-		s.loads.merge(durations["load "+name])
-		s.writes.merge(durations["write "+name])
+		sumInto(s.loads, durations["load "+name])
+		sumInto(s.writes, durations["write "+name])
 	}
 }
 
-func sumInto(sums, values map[string]float64) {
+func sumInto[K comparable](sums, values map[K]float64) {
 	for key, v := range values {
 		sums[key] += v
 	}

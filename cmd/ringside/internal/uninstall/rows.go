@@ -154,10 +154,7 @@ order by t.sharded desc, 1`
 // tableWithRows returns one of a shard's tables that has rows; empty if there is none. Of the home shard every table
 // counts. So does one whose rows the role may not see.
 func (db *database) tableWithRows(ctx context.Context, sharded []string, home bool) (string, error) {
-	rows, err := db.conn.Query(ctx, tablesSQL, sharded, home) // with the role's search_path, as keyspaces are resolved
-	if err != nil {
-		return "", err
-	}
+	rows, _ := db.conn.Query(ctx, tablesSQL, sharded, home) // with the role's search_path, as keyspaces are resolved
 	tables, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return "", err

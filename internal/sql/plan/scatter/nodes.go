@@ -98,9 +98,7 @@ func target(name string, value *ast.Node) *ast.Node {
 // newSelect returns SELECT values FROM items WHERE conditions.
 func newSelect(values, items, conditions []*ast.Node) *ast.SelectStmt {
 	q := &ast.SelectStmt{Op: ast.SetOperation_SETOP_NONE, FromClause: items, WhereClause: and(conditions...)}
-	for _, v := range values {
-		q.TargetList = append(q.TargetList, target("", v))
-	}
+	q.TargetList = each.Map(values, func(v *ast.Node) *ast.Node { return target("", v) })
 	return q
 }
 

@@ -1,6 +1,7 @@
 package commit
 
 import (
+	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/wire"
@@ -117,11 +118,7 @@ func (b *Branch) observe() observed {
 }
 
 func observeEach(branches []*Branch) []observed {
-	all := make([]observed, len(branches))
-	for i, b := range branches {
-		all[i] = b.observe()
-	}
-	return all
+	return each.Map(branches, (*Branch).observe)
 }
 
 func (b *Branch) likelyWriter() bool { return b.observe().likelyWriter() }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/panics"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
@@ -186,11 +187,7 @@ func (r *run) on(name string) *Branch {
 }
 
 func (r *run) onEach(names []string) []*Branch {
-	branches := make([]*Branch, len(names))
-	for i, name := range names {
-		branches[i] = r.on(name)
-	}
-	return branches
+	return each.Map(names, r.on)
 }
 
 // alters reports whether the transaction has run DDL. A shard may tell of that only during the commit.

@@ -29,11 +29,8 @@ type column struct {
 }
 
 func typed(oid uint32, size int16) func(names ...string) []column {
-	return func(names ...string) (columns []column) {
-		for _, name := range names {
-			columns = append(columns, column{name, oid, size})
-		}
-		return columns
+	return func(names ...string) []column {
+		return each.Map(names, func(name string) column { return column{name, oid, size} })
 	}
 }
 

@@ -3,6 +3,7 @@ package ddl
 import (
 	"bytes"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
@@ -75,11 +76,7 @@ func NewAudit(st *exec.Statement, code *bind.CodeRun, method plan.Method, verdic
 
 // shardedTables returns the parameter for the sharded tables of the home shard.
 func shardedTables(schema *bind.Schema) []byte {
-	var elements [][]byte
-	for _, oid := range schema.ShardedOIDs() {
-		elements = append(elements, wire.Int4(oid))
-	}
-	return wire.Array(wire.OIDOID, elements)
+	return wire.Array(wire.OIDOID, each.Map(schema.ShardedOIDs(), wire.Int4))
 }
 
 // MayHaveCursors reports whether audited code may have opened a cursor, which reads at FETCH.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ringside/internal/check"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
@@ -272,11 +273,7 @@ func describeIn(sessions []*backend.Backend, queries ...*wire.Statement) (values
 	}
 	for _, s := range sessions {
 		err = cmp.Or(err, s.Await())
-		var of [][]byte
-		for _, row := range s.TakeRows() {
-			of = append(of, row[0])
-		}
-		values = append(values, of)
+		values = append(values, each.Map(s.TakeRows(), func(row [][]byte) []byte { return row[0] }))
 	}
 	return values, err
 }

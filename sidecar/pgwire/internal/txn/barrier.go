@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/internal/wait"
@@ -105,10 +106,7 @@ func (b *readBarrier) close() (failed *Session, err error) {
 
 // takeTurn returns the first session on whose shard the barrier is not closed, or nil.
 func (b *readBarrier) takeTurn() (*Session, error) {
-	tries := make([]*backend.Answer, len(b.sessions))
-	for i, s := range b.sessions {
-		tries[i] = b.sendClose(s, commit.BarrierTry)
-	}
+	tries := each.Map(b.sessions, func(s *Session) *backend.Answer { return b.sendClose(s, commit.BarrierTry) })
 	errs := backend.SettleEach(b.sessions)
 	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 		return b.sessions[i], errs[i]

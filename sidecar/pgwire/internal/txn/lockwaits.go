@@ -115,9 +115,7 @@ func (w *LockWaits) Clients() (all []deadlock.Client) {
 		if c.tx != nil {
 			described.Began = c.tx.began.UnixNano()
 		}
-		for _, s := range c.held {
-			described.Sessions = append(described.Sessions, s.lockName())
-		}
+		described.Sessions = each.Map(c.held, (*Session).lockName)
 		all = append(all, described)
 	}
 	return all
