@@ -92,6 +92,8 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 		"max_connections": "100", "wal_level": "replica",
 		"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",
 	}}, true)
+	// A shard has a machine of its own elsewhere. At the pods' priority it would wait behind a hundred of them.
+	f.niceness = 10
 	f.admin(0, `create extension pg_stat_statements`)
 	f.grow(1, true)
 	watchedSQL := f.growWatched(true)
