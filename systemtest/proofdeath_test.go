@@ -52,9 +52,16 @@ func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *
 	if err := r.seen(victim); err != nil {
 		t.Fatal(err)
 	}
-	if v, err := dial(t, victim.Redis).ask([]string{"HSET", key, "name", "after"}); err == nil {
-		t.Fatalf("the write was answered with %s", show(v[0]))
-	}
+	// The victim has just started. On a busy machine its first session for a write can take longer than
+	// shard_queue_wait, and a write that is refused for that has changed nothing.
+	writer := dial(t, victim.Redis)
+	rig.Await(t, "the write gets a session", func() bool {
+		v, err := writer.ask([]string{"HSET", key, "name", "after"})
+		if err == nil && !strings.HasPrefix(show(v[0]), "-OVERLOADED") {
+			t.Fatalf("the write was answered with %s", show(v[0]))
+		}
+		return err != nil
+	})
 	killed := time.Now()
 	rig.Await(t, "the sidecar has died", func() bool { return !victim.Running() })
 	if err := r.heal(); err != nil {
