@@ -65,6 +65,9 @@ func (l *Loop) newConn(h Handler) *Conn {
 	return c
 }
 
+// Loop returns the loop that the connection belongs to. It may be called on any goroutine.
+func (c *Conn) Loop() *Loop { return c.loop }
+
 // Closed says that nothing can be sent or received any more; OnClose comes or came.
 func (c *Conn) Closed() bool { return c.state == connClosed }
 

@@ -3,10 +3,22 @@ package evloop
 import (
 	"context"
 	"io"
+	"math"
 	"time"
 
 	"ringside/internal/dial"
 )
+
+// Dial is DialFunc with dial.Context, for a "tcp" address or a "unix" path. Only a positive timeout counts.
+func (l *Loop) Dial(network, addr string, timeout time.Duration, h Handler) *Conn {
+	if timeout <= 0 {
+		timeout = math.MaxInt64
+	}
+	open := func(ctx context.Context) (io.ReadWriteCloser, error) { return dial.Context(ctx, network, addr) }
+	c := l.DialFunc(addr, timeout, open, h)
+	c.remote = dialAddr{network, addr}
+	return c
+}
 
 // DialFunc calls open on a goroutine of its own, and returns at once. open must obey its context, which ends after
 // timeout and when the Conn is closed. addr is for RemoteAddr only. OnOpen comes when open has succeeded, else OnClose

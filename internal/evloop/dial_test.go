@@ -1,10 +1,7 @@
 package evloop
 
 import (
-	"context"
 	"errors"
-	"io"
-	"math"
 	"net"
 	"strings"
 	"syscall"
@@ -12,8 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"ringside/internal/dial"
 )
 
 // dialOnce dials on l and returns what came first: an open connection or the error.
@@ -218,15 +213,4 @@ func TestStreamOptions(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Dial is DialFunc with dial.Context, for a "tcp" address or a "unix" path. Only a positive timeout counts.
-func (l *Loop) Dial(network, addr string, timeout time.Duration, h Handler) *Conn {
-	if timeout <= 0 {
-		timeout = math.MaxInt64
-	}
-	open := func(ctx context.Context) (io.ReadWriteCloser, error) { return dial.Context(ctx, network, addr) }
-	c := l.DialFunc(addr, timeout, open, h)
-	c.remote = dialAddr{network, addr}
-	return c
 }

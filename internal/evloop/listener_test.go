@@ -23,7 +23,7 @@ func TestAcceptForOtherLoops(t *testing.T) {
 			next++
 			if !w.Submit(func() {
 				c, err := w.Adopt(a, echo())
-				if err != nil || c.loop != w {
+				if err != nil || c.Loop() != w {
 					t.Errorf("Adopt: %v", err)
 				}
 				if _, err := w.Adopt(a, echo()); !errors.Is(err, ErrTaken) {

@@ -51,9 +51,9 @@ func (h *whimsical) OnData(c *Conn, in []byte) int {
 		case 0:
 			resume()
 		case 1:
-			c.loop.Submit(resume)
+			c.Loop().Submit(resume)
 		default:
-			c.loop.AfterFunc(time.Duration(h.rng.IntN(2000))*time.Microsecond, resume)
+			c.Loop().AfterFunc(time.Duration(h.rng.IntN(2000))*time.Microsecond, resume)
 		}
 	}
 	return n

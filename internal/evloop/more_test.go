@@ -35,7 +35,7 @@ func TestMoreFollows(t *testing.T) {
 		}, "ab", false},
 		{"the connection is closed", func(c *Conn) { c.Close(errors.New("test")) }, "a", true},
 		{"it is closed after what was written", func(c *Conn) { c.CloseAfterFlush(patience) }, "a", true},
-		{"the loop ends", func(c *Conn) { c.loop.Stop() }, "a", true},
+		{"the loop ends", func(c *Conn) { c.Loop().Stop() }, "a", true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			l := startLoop(t, Config{MoreWait: time.Hour})
@@ -91,7 +91,7 @@ func TestBatch(t *testing.T) {
 	}{
 		{"until all is read", time.Hour, func(*Conn) {}, turns},
 		{"until its time is over", time.Millisecond, func(*Conn) { time.Sleep(2 * time.Millisecond) }, 2},
-		{"not while others run", time.Hour, func(c *Conn) { c.loop.Yield() }, 1},
+		{"not while others run", time.Hour, func(c *Conn) { c.Loop().Yield() }, 1},
 		{"not at all", -1, func(*Conn) {}, 1},
 	} {
 		t.Run(test.name, func(t *testing.T) {
