@@ -39,6 +39,10 @@ func TestSessionsNeverExceedTheLimit(t *testing.T) {
 		}
 		// What was admitted before the limit became smaller finishes, also when its caller has gone.
 		rig.Await(t, "nothing is under way", func() bool { return f.Pools()[0].InUse == 0 })
+		// The poller keeps its own session until its next round, and a caller would open another beside it.
+		pool, err := f.pool("s1")
+		rig.Must(t, err)
+		rig.Await(t, "the poller shares", func() bool { return limit > 1 || pool.sessions.Usable() == pool.sessions.Held() })
 		rig.Await(t, "surplus sessions are closed", func() bool { return f.sessions() <= limit })
 		ctx, cancel := context.WithCancel(t.Context())
 		var served atomic.Int64
