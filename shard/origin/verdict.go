@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/each"
 )
 
 // verdict is how the statement of a write judges its own result.
@@ -44,10 +46,7 @@ func verdictOf(err error) verdict {
 	if !ok || pg.Code != codeInvalidText || pg.Where != "" {
 		return ""
 	}
-	for _, v := range [...]verdict{verdictOutdated, verdictUnwritten, verdictRekeyed, verdictHidden} {
-		if strings.Contains(pg.Message, string(v)) {
-			return v
-		}
-	}
-	return ""
+	known := []verdict{verdictOutdated, verdictUnwritten, verdictRekeyed, verdictHidden}
+	v, _ := each.Find(known, func(v verdict) bool { return strings.Contains(pg.Message, string(v)) })
+	return v
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/redisinfo"
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -83,8 +84,5 @@ func countWhole(ctx context.Context, conn *redis.Conn, t *topology.Topology, ser
 		return 0, err
 	}
 	all, err := redisinfo.Databases(info)
-	for _, db := range numbers {
-		keys += all[db].Keys
-	}
-	return keys, err
+	return each.Sum(numbers, func(db int) int64 { return all[db].Keys }), err
 }

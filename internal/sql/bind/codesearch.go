@@ -79,9 +79,7 @@ func (s *codeSearch) markRelation(o *object) {
 	if r.kind == shardedRelation {
 		s.schema.shardedOIDs = append(s.schema.shardedOIDs, o.row.OID)
 	}
-	for _, child := range o.children {
-		r.children = append(r.children, child.relation)
-	}
+	r.children = each.Map(o.children, func(child *object) *relation { return child.relation })
 	if o.row.Kind == "v" {
 		s.begin()
 		s.relation(o)

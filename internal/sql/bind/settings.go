@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -53,12 +54,8 @@ func (c *SettingChanges) add(name string) {
 // without repetitions.
 func AppendCustomSettings(names []string, code string) []string {
 	r := readSettings(code, nil, false)
-	for _, name := range r.lasting.With(r.local).Names {
-		if strings.Contains(name, ".") && !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names
+	custom := each.Filter(r.lasting.With(r.local).Names, func(name string) bool { return strings.Contains(name, ".") })
+	return each.AppendNew(names, custom...)
 }
 
 // Settings returns the custom settings that functions set by name. The slice is shared: read only.

@@ -97,9 +97,7 @@ func (x *Execution) evaluate(q insert.Query) (result insert.Result, err error) {
 		err = sqlerr.Refuse(sqlerr.NotSupported, "Insert fewer rows at a time, or use COPY.",
 			"an INSERT on several shards cannot take more than %d MiB of rows from a query", maxGathered>>20)
 	}
-	for _, c := range columns {
-		result.Types = append(result.Types, c.OID)
-	}
+	result.Types = each.Map(columns, func(c wire.Column) uint32 { return c.OID })
 	for _, row := range rows {
 		result.Rows = append(result.Rows, row.Values(make([][]byte, 0, len(columns))))
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"ringside/internal/each"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/syntax"
@@ -44,12 +45,9 @@ func (p *prepared) size() int { return p.Size() + len(p.text) + 4*len(p.result) 
 
 // find returns nil if no plan is kept for the statement.
 func (c *plans) find(st *Statement, source planSource) *prepared {
-	for _, p := range c.byShape[st.Plan] {
-		if p.source.equal(source) && p.Fits(&st.Scanned) {
-			return p
-		}
-	}
-	return nil
+	fits := func(p *prepared) bool { return p.source.equal(source) && p.Fits(&st.Scanned) }
+	p, _ := each.Find(c.byShape[st.Plan], fits)
+	return p
 }
 
 // keep enters a plan that has not been used yet. described is the home shard's description of the statement.

@@ -3,6 +3,7 @@ package rows
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"ringside/shard"
@@ -162,10 +163,6 @@ func (w *write) locateOn(name string) (location, error) {
 
 // hasLostCopy reports whether one of the row's copies is on a lost server.
 func (loc *location) hasLostCopy() bool {
-	for _, c := range loc.copies.Clean[:loc.copies.Cleans] {
-		if loc.lost(&loc.By.Caches[c.Server]) {
-			return true
-		}
-	}
-	return false
+	lost := func(c topology.Copy) bool { return loc.lost(&loc.By.Caches[c.Server]) }
+	return slices.ContainsFunc(loc.copies.Clean[:loc.copies.Cleans], lost)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/each"
 	"ringside/internal/evloop"
 	"ringside/internal/pgpool"
 	"ringside/internal/sql/bind"
@@ -138,12 +139,8 @@ func (s *Session) isIdle() bool { return s.Status() == wire.StatusIdle }
 
 // onShard returns the session of a list that is on a shard, or nil.
 func onShard(list []*Session, shard string) *Session {
-	for _, s := range list {
-		if s.Shard() == shard {
-			return s
-		}
-	}
-	return nil
+	s, _ := each.Find(list, func(s *Session) bool { return s.Shard() == shard })
+	return s
 }
 
 // settleAll settles sessions in one round trip, and returns the first error.
