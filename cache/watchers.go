@@ -93,5 +93,9 @@ func (s *Servers) Onlookers(ctx context.Context, server string) ([]Onlooker, err
 // those that gossip does not reach. ctx bounds it.
 func (s *Servers) Watching(ctx context.Context, server string) ([]string, error) {
 	all, err := s.Onlookers(ctx, server)
-	return each.Map(all, func(o Onlooker) string { return o.Process }), err
+	var names []string
+	for _, o := range all {
+		names = append(names, o.Process)
+	}
+	return names, err
 }
