@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -20,8 +19,6 @@ type fleet struct {
 	withSQL []string // the section postgres
 	pods    atomic.Pointer[[]*pod]
 	nextID  int64
-
-	niceness int // of the pods that grow starts
 }
 
 // A pod is a sidecar with an application, which owns one row of users.
@@ -69,9 +66,6 @@ func (f *fleet) grow(n int, sql bool) (added []*pod) {
 		f.nextID++
 		p := &pod{Sidecar: f.AddNamed(fmt.Sprintf("pod-%03d", f.nextID)), sql: sql, id: f.nextID}
 		rig.Must(f, p.Launch())
-		if f.niceness != 0 {
-			rig.Must(f, syscall.Setpriority(syscall.PRIO_PGRP, p.PID(), f.niceness)) // its group has all its threads
-		}
 		added = append(added, p)
 	}
 	for _, p := range added {

@@ -88,12 +88,17 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	rig.Alone(t)
 	// All pods and their servers share one machine. So few start at once, and they poll less often than by default.
 	const surge, viewTTL = 3, "3s"
-	f := startFleet(t, plan{maxConnections: 64, viewTTL: viewTTL, config: "invalidation: off", settings: map[string]string{
+	// With when_shard_unreachable: serve, that machine turns a brief stall into a lasting one:
+	//
+	//  1. Confirmations expire, and each pod asks five peers every second, over new connections.
+	//  2. Those take the processors, so logins to the shards time out, and no confirmation is renewed.
+	const config = "invalidation: off\nwhen_shard_unreachable: refuse"
+	f := startFleet(t, plan{maxConnections: 64, viewTTL: viewTTL, config: config, settings: map[string]string{
 		"max_connections": "100", "wal_level": "replica",
 		"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",
 	}}, true)
-	// A shard has a machine of its own elsewhere. At the pods' priority it would wait behind a hundred of them.
-	f.niceness = 10
+	// Go's scheduler spins on a second processor after each wake-up, and a hundred pods have none to spare.
+	f.Plan.Env = append(f.Plan.Env, "GOMAXPROCS=1")
 	f.admin(0, `create extension pg_stat_statements`)
 	f.grow(1, true)
 	watchedSQL := f.growWatched(true)
