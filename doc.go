@@ -76,6 +76,7 @@
 //	   internal/movepause                 holds new transactions back for a cut-over
 //	   internal/pgcatalog/fetch           the statements of pgcatalog, run on a connection
 //	   internal/pgpool                    PostgreSQL sessions: set-up, admission, budget
+//	   internal/enrolment                 what a topology records of cached tables
 //	   internal/resultcache               lookups, entries and the budget of cached results
 //	   internal/schema                    the one watcher of the shards' system catalogs
 //	   internal/sentinel                  what Redis Sentinels say

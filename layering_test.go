@@ -74,7 +74,8 @@ func floors() map[string]place {
 		"shard/keyspace":              {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":             {1, nil, "the event loop knows no Redis and no ring"},
 		"internal/tabletoken":         {1, []string{"ring", "shard/keyspace"}, "readers, writers and the shards agree on its names"},
-		"sidecar/topology":            {2, []string{"internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
+		"internal/enrolment":          {1, []string{"internal/tabletoken"}, "it is pure: the records of a topology"},
+		"sidecar/topology":            {2, []string{"internal/enrolment", "internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
 		"sidecar/config":              {2, []string{"shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
 		"cache":                       {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":                  {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
@@ -189,7 +190,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables": {5, []string{
 			"sidecar/internal/fitness",
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
-			"sidecar/internal/feed", "internal/tabletoken",
+			"sidecar/internal/feed", "internal/tabletoken", "internal/enrolment",
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
 			"it chooses the servers of whole databases, and knows no client and no operator"},

@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+
+	"ringside/internal/enrolment"
 )
 
 // The formats of a cluster. A sidecar refuses a topology of a format that its build does not know, so a cluster keeps
@@ -17,8 +19,9 @@ const (
 	// Format2 adds the cluster's id, the modes of plain keys, and hand-overs that copy before they switch.
 	Format2 = 2
 	// Format3 adds cached results. Every sidecar of such a cluster ends the tokens of the tables that it changes.
-	Format3      = 3
-	NewestFormat = Format3
+	Format3 = 3
+	// NewestFormat is 4, which copies tokens to every cache server, adds keyed columns, and seals results.
+	NewestFormat = enrolment.KeyedFormat
 )
 
 // Identity says which cluster a topology belongs to.

@@ -3,54 +3,28 @@ package topology
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/tabletoken"
 )
 
 // CacheState says whether results that read a table are cached.
-type CacheState string
+type CacheState = enrolment.State
 
-// The states of a CachedTable. Readers use its token only in CacheOn, and it has its trigger in all but CachePaused.
+// The states of a CachedTable.
 const (
-	CacheOn      CacheState = "on"
-	CacheLeaving CacheState = "leaving" // SettleResults deletes the record
-	CachePausing CacheState = "pausing" // SettleResults makes it CachePaused
-	CachePaused  CacheState = "paused"  // it was written more than read
+	CacheOn      = enrolment.On
+	CacheLeaving = enrolment.Leaving
+	CachePausing = enrolment.Pausing
+	CachePaused  = enrolment.Paused
 )
 
-// CachedTable is the record of a table that `ringside table cache` has enrolled.
-//
-// Sidecars hear of a topology at different times, and writers must do their part for as long as any reader relies on
-// it. So a change takes two epochs, as one of Near does: the first stops readers or prolongs the writers' wait, and
-// SettleResults does the rest.
-type CachedTable struct {
-	Name  string     `json:"name"` // schema.table, unquoted
-	State CacheState `json:"state"`
+// CachedTable is the record of a table that `ringside table cache` has enrolled. SettleResults completes its changes.
+type CachedTable = enrolment.Table
 
-	Near       time.Duration `json:"near,omitempty"`        // the lease that is wanted; 0: it is not near
-	NearReads  time.Duration `json:"near_reads,omitempty"`  // the lease that readers use; never above NearWrites
-	NearWrites time.Duration `json:"near_writes,omitempty"` // how long writers wait
-
-	Pauses      int   `json:"pauses,omitempty"`       // how many it has had since it was enrolled
-	PausedUntil int64 `json:"paused_until,omitempty"` // in Unix seconds; of CachePausing and CachePaused
-}
-
-// HasTrigger reports whether the shards must report the table's changes.
-func (c CachedTable) HasTrigger() bool { return c.State != CachePaused }
-
-// Settled reports whether SettleResults has nothing to do for the record.
-func (c CachedTable) Settled() bool {
-	return (c.State == CacheOn || c.State == CachePaused) && c.NearReads == c.Near && c.NearWrites == c.Near
-}
-
-// Results is what a topology of format 3 records of cached SELECT results.
-type Results struct {
-	Tables []CachedTable `json:"tables,omitempty"` // sorted by name
-	Since  uint64        `json:"since,omitempty"`  // the epoch in which Tables last changed
-	Flush  uint64        `json:"flush,omitempty"`  // the epoch in which all results were last flushed
-}
+// Results is what a topology records of cached SELECT results, from format 3 on.
+type Results = enrolment.Results
 
 // resultIndex is what follows from Results.
 type resultIndex struct {
@@ -105,9 +79,9 @@ func CacheTables(t *Topology, near time.Duration, names ...string) (*Topology, e
 	}
 	return changeResults(t, func(r *Results) {
 		for _, name := range names {
-			c := r.enrol(name)
+			c := r.Enrol(name)
 			c.State, c.Pauses, c.PausedUntil = CacheOn, 0, 0
-			c.setNear(near)
+			c.SetNear(near)
 		}
 	})
 }
@@ -116,7 +90,7 @@ func CacheTables(t *Topology, near time.Duration, names ...string) (*Topology, e
 func UncacheTables(t *Topology, names ...string) (*Topology, error) {
 	return changeCached(t, names, func(c *CachedTable) {
 		c.State, c.PausedUntil = CacheLeaving, 0
-		c.setNear(0)
+		c.SetNear(0)
 	})
 }
 
@@ -145,10 +119,7 @@ func SettleResults(t *Topology) (*Topology, error) {
 	return changeResults(t, func(r *Results) {
 		r.Tables = slices.DeleteFunc(r.Tables, func(c CachedTable) bool { return c.State == CacheLeaving })
 		for i := range r.Tables {
-			c := &r.Tables[i]
-			if c.NearReads, c.NearWrites = c.Near, c.Near; c.State == CachePausing {
-				c.State = CachePaused
-			}
+			r.Tables[i].Settle()
 		}
 	})
 }
@@ -169,25 +140,10 @@ func FoundResults(t *Topology, names []string) (*Topology, error) {
 	}
 	c := t.Content()
 	for _, name := range names {
-		c.Results.enrol(name)
+		c.Results.Enrol(name)
 	}
 	c.Results.Since = t.Epoch
 	return newBeside(c, t)
-}
-
-func (c *CachedTable) setNear(lease time.Duration) {
-	c.Near, c.NearReads, c.NearWrites = lease, min(c.NearReads, lease), max(c.NearWrites, lease)
-}
-
-// enrol returns the record of a table, which it adds if there is none.
-func (r *Results) enrol(name string) *CachedTable {
-	at, found := slices.BinarySearchFunc(r.Tables, name, func(c CachedTable, name string) int {
-		return strings.Compare(c.Name, name)
-	})
-	if !found {
-		r.Tables = slices.Insert(r.Tables, at, CachedTable{Name: name, State: CacheOn})
-	}
-	return &r.Tables[at]
 }
 
 func changeCached(t *Topology, names []string, change func(*CachedTable)) (*Topology, error) {

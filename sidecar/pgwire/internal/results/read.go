@@ -48,6 +48,10 @@ type Answer struct {
 	// Bypass is why there was no lookup. If it is empty and there is no hit, the caller must call End.
 	Bypass string
 	Pure   bool // see cacheable.Verdict
+	// Narrowed names the keyed columns whose tokens the lookup has used, as in "public.a.x, public.b.y".
+	Narrowed string
+	// InvalidatedBy is the table whose write has caused a miss. It is empty if the cache had no result.
+	InvalidatedBy string
 }
 
 // Read serves the statements of one worker, one at a time.
