@@ -123,6 +123,9 @@ func cacheColumns(c *admin.TableCache) (state, problem string) {
 	case admin.TablePaused:
 		state += " until " + c.PausedUntil.Local().Format(time.TimeOnly)
 	}
+	if c.KeyedBy != "" {
+		state += ", " + c.Keying()
+	}
 	if c.Waiting != "" {
 		return state, "waits for " + c.Waiting
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/sidecar/admin/internal/payload"
 	"ringside/sidecar/topology"
 )
 
@@ -17,15 +18,7 @@ const (
 )
 
 // TableCache says how the results that read a table are cached.
-type TableCache struct {
-	State       string    `json:"state"`
-	NearMS      float64   `json:"near_ms,omitempty"` // the lease that is wanted
-	PausedUntil time.Time `json:"paused_until,omitzero"`
-	// Waiting says what its last change still waits for; empty: the change is complete, or has a Problem.
-	Waiting string `json:"waiting,omitempty"`
-	// Problem says why its results are not cached until an operator acts, with the cure.
-	Problem string `json:"problem,omitempty"`
-}
+type TableCache = payload.TableCache
 
 // NewTableCache returns what a record says by itself.
 func NewTableCache(c topology.CachedTable) TableCache {
@@ -37,6 +30,8 @@ func NewTableCache(c topology.CachedTable) TableCache {
 		out.State, out.PausedUntil = TablePaused, time.Unix(c.PausedUntil, 0).UTC()
 	case c.Near > 0:
 		out.State = TableNear
+	default:
+		out.KeyedBy, out.KeyedOnly = string(c.Keyed.Columns), c.Keyed.Only
 	}
 	if !c.Settled() {
 		out.Waiting = "all sidecars to act on the change"
@@ -55,25 +50,23 @@ func cachedRows(t *topology.Topology) []cachedRow {
 		row := cachedRow{Name: record.Name, State: c.State}
 		switch c.State {
 		case TableCached:
-			plain = append(plain, row)
-			continue
+			row.Detail = c.Keying()
 		case TableNear:
 			row.Detail = "with a lease of " + record.Near.String()
 		case TablePaused:
 			row.Detail = "until " + c.PausedUntil.Format("15:04 MST") + ", because it was written more than read"
 		}
-		notable = append(notable, row)
+		if row.State == TableCached && row.Detail == "" {
+			plain = append(plain, row)
+		} else {
+			notable = append(notable, row)
+		}
 	}
 	return append(notable, plain...)
 }
 
 // CacheRequest names tables whose results are to be cached, or no longer. All of them are changed, or none.
-type CacheRequest struct {
-	Tables []string `json:"tables,omitempty"` // each as name or schema.name
-	All    bool     `json:"all,omitempty"`    // in place of Tables
-	Near   string   `json:"near,omitempty"`   // a lease, such as 5ms; empty: they are not near
-	DryRun bool     `json:"dry_run,omitempty"`
-}
+type CacheRequest = payload.CacheRequest
 
 // CacheChange is what came of a CacheRequest that was accepted.
 type CacheChange struct {

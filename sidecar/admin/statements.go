@@ -7,8 +7,9 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
+
+	"ringside/sidecar/admin/internal/payload"
 )
 
 const (
@@ -41,28 +42,10 @@ type Statements struct {
 }
 
 // Statement is the statements of one shape.
-type Statement struct {
-	ID   string `json:"id"`
-	Text string `json:"text"` // without literals, parameters and comments
-	StatementSums
-	Routes    map[string]uint64 `json:"routes"`               // calls by route
-	SQLState  string            `json:"sqlstate,omitempty"`   // of a recent error
-	Refused   string            `json:"refused,omitempty"`    // why, at a recent refusal
-	NotCached string            `json:"not_cached,omitempty"` // why, at a recent bypass of the cache
-}
+type Statement = payload.Statement
 
 // StatementSums are the sums over some statements.
-type StatementSums struct {
-	Calls     uint64  `json:"calls"`
-	Errors    uint64  `json:"errors"`
-	Rows      uint64  `json:"rows"` // returned or changed
-	Hits      uint64  `json:"hits"`
-	Misses    uint64  `json:"misses"`
-	HitRatio  float64 `json:"hit_ratio"` // of all calls, 0 to 1; -1: none was looked up in the cache
-	TimeMS    float64 `json:"time_ms"`
-	LongestMS float64 `json:"longest_ms"`
-	SavedMS   float64 `json:"saved_ms"` // of the database's time, by the hits
-}
+type StatementSums = payload.StatementSums
 
 // StatementQuestion asks a sidecar for its first N shapes.
 type StatementQuestion struct {
@@ -70,37 +53,13 @@ type StatementQuestion struct {
 	N  int            `json:"n"`
 }
 
-// MeanMS returns the time of one call.
-func (s StatementSums) MeanMS() float64 { return s.TimeMS / float64(max(s.Calls, 1)) }
-
-func (s *StatementSums) add(o StatementSums) {
+func addSums(s *StatementSums, o StatementSums) {
 	s.Calls, s.Errors, s.Rows = s.Calls+o.Calls, s.Errors+o.Errors, s.Rows+o.Rows
 	s.Hits, s.Misses = s.Hits+o.Hits, s.Misses+o.Misses
 	s.TimeMS, s.LongestMS, s.SavedMS = s.TimeMS+o.TimeMS, max(s.LongestMS, o.LongestMS), s.SavedMS+o.SavedMS
 	if s.HitRatio = unknown; s.Hits+s.Misses > 0 {
 		s.HitRatio = float64(s.Hits) / float64(max(s.Calls, s.Hits))
 	}
-}
-
-// Route names the routes that the calls have taken, the most frequent first.
-func (s Statement) Route() string {
-	return strings.Join(slices.SortedFunc(maps.Keys(s.Routes), func(a, b string) int {
-		return cmp.Or(cmp.Compare(s.Routes[b], s.Routes[a]), cmp.Compare(a, b))
-	}), ", ")
-}
-
-// Remark says why the statement is refused, fails or is not cached. It is empty if nothing of that has happened.
-func (s Statement) Remark() string {
-	var remarks []string
-	if s.Refused != "" {
-		remarks = append(remarks, "refused: "+s.Refused)
-	} else if s.SQLState != "" {
-		remarks = append(remarks, "last error: "+s.SQLState)
-	}
-	if s.NotCached != "" {
-		remarks = append(remarks, "not cached: "+s.NotCached)
-	}
-	return strings.Join(remarks, "; ")
 }
 
 // Top returns what q asks for. It reorders the statements of s.
@@ -127,20 +86,26 @@ func mergeStatements(answers map[string]Statements, silent []string) Statements 
 	merged := Statements{Statements: []Statement{}, Sidecars: len(answers), Silent: append([]string{}, silent...)}
 	merged.All.HitRatio = unknown
 	at := map[string]int{}
+	mostMisses := map[string]uint64{} // by shape, among the sidecars that name an invalidating table
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
-		merged.All.add(answers[name].All)
+		addSums(&merged.All, answers[name].All)
 		for _, s := range answers[name].Statements {
 			if _, ok := at[s.ID]; !ok {
 				at[s.ID] = len(merged.Statements)
 				merged.Statements = append(merged.Statements, Statement{ID: s.ID, Text: s.Text, Routes: map[string]uint64{}})
 			}
 			sum := &merged.Statements[at[s.ID]]
-			sum.add(s.StatementSums)
+			addSums(&sum.StatementSums, s.StatementSums)
 			for route, calls := range s.Routes {
 				sum.Routes[route] += calls
 			}
 			sum.SQLState, sum.Refused = cmp.Or(sum.SQLState, s.SQLState), cmp.Or(sum.Refused, s.Refused)
 			sum.NotCached = cmp.Or(sum.NotCached, s.NotCached)
+			sum.NarrowedBy = cmp.Or(sum.NarrowedBy, s.NarrowedBy)
+			if s.InvalidatedBy != "" && s.Misses > mostMisses[s.ID] {
+				sum.InvalidatedBy = s.InvalidatedBy
+				mostMisses[s.ID] = s.Misses
+			}
 		}
 	}
 	return merged

@@ -60,6 +60,19 @@ func TestStatementsOfAllSidecarsAreAddedUp(t *testing.T) {
 	}
 }
 
+func TestTheSidecarWithMostMissesNamesTheInvalidatingTable(t *testing.T) {
+	answer := func(misses uint64, column, table string) Statements {
+		sums := StatementSums{Misses: misses}
+		return Statements{Statements: []Statement{{StatementSums: sums, NarrowedBy: column, InvalidatedBy: table}}}
+	}
+	merged := mergeStatements(map[string]Statements{
+		"a1": answer(10, "", "s.a"), "a2": answer(90, "s.a.x", "s.b"), "a3": answer(20, "", "s.c"),
+	}, nil)
+	if got, want := merged.Statements[0].Remark(), "narrowed by s.a.x; invalidated by writes to s.b"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // A quoted identifier may hold anything. It stays text as the page is first sent, and as its script refreshes it.
 func TestStatementsStayTextInABrowser(t *testing.T) {
 	rig.Soak(t)

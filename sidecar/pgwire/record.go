@@ -159,6 +159,12 @@ func (r *recorder) Hit(rows int, saved time.Duration) {
 // Miss says that the statement was looked up in the cache, and not found.
 func (r *recorder) Miss() { r.last().Lookup, r.last().Reason = sqlstats.Miss, "" }
 
+// lookedUp notes what a lookup of the statement's result has found: see results.Answer.
+func (r *recorder) lookedUp(narrowed, invalidatedBy string) {
+	e := r.last()
+	e.Narrowed, e.InvalidatedBy = narrowed, invalidatedBy
+}
+
 // Bypass says why the statement is not looked up in the cache. reason must hold no literal of the statement.
 func (r *recorder) Bypass(reason string) { r.last().Reason = reason }
 

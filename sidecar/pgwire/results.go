@@ -85,6 +85,7 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	case !a.Hit:
 		w.record.Miss()
 	}
+	w.record.lookedUp(a.Narrowed, a.InvalidatedBy)
 	return a, nil
 }
 

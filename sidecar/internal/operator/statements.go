@@ -25,6 +25,7 @@ func (r *Reporter) Statements(q admin.StatementQuestion) admin.Statements {
 		out.Statements[i] = admin.Statement{
 			ID: fmt.Sprintf("%016x", s.ID), Text: s.Text, StatementSums: sumsOf(&s.Sums), Routes: routes,
 			SQLState: s.State, Refused: s.Refusal, NotCached: s.Bypass,
+			NarrowedBy: s.Narrowed, InvalidatedBy: s.InvalidatedBy(),
 		}
 	}
 	return out.Top(q)

@@ -65,6 +65,12 @@ func (s *Sums) merge(more Sums) {
 	s.State, s.Refusal, s.Bypass = cmp.Or(s.State, more.State), cmp.Or(s.Refusal, more.Refusal), cmp.Or(s.Bypass, more.Bypass)
 }
 
+func (s *Shape) merge(more *Shape) {
+	s.Sums.merge(more.Sums)
+	s.Narrowed = cmp.Or(s.Narrowed, more.Narrowed)
+	s.causes.merge(&more.causes)
+}
+
 // MergeShapes adds up the tables of several event loops.
 func MergeShapes(parts []Shapes) (out Shapes) {
 	places := map[uint64]int{}
@@ -73,7 +79,7 @@ func MergeShapes(parts []Shapes) (out Shapes) {
 		out.Forms, out.Queries = append(out.Forms, part.Forms...), out.Queries+part.Queries
 		for _, s := range part.Kept {
 			if i, known := places[s.ID]; known {
-				out.Kept[i].merge(s.Sums)
+				out.Kept[i].merge(&s)
 			} else {
 				places[s.ID], out.Kept = len(out.Kept), append(out.Kept, s)
 			}

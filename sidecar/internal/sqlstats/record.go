@@ -51,6 +51,9 @@ type Record struct {
 	State  string        // the SQLSTATE; empty: it has succeeded
 	Reason string        // why it was refused, or else not cached; without literals
 
+	Narrowed      string // the keyed columns that its lookup has used
+	InvalidatedBy string // the table whose write has caused its miss
+
 	Keys     int // how many shard keys it has named
 	firstKey [64]byte
 	keyBytes uint8

@@ -23,9 +23,22 @@ type Shape struct {
 	ID   uint64 // a hash of the whole text, equal on all sidecars
 	Text string
 	Sums
+	Narrowed string // that of its last lookup
 
+	causes missCauses
 	listed bool   // it is in the table
 	used   uint64 // the table's number of its last record
+}
+
+// InvalidatedBy returns the table whose writes keep invalidating the shape's results, or "".
+func (s *Shape) InvalidatedBy() string { return s.causes.leading() }
+
+func (s *Shape) add(r *Record) {
+	s.Sums.add(r)
+	if r.Lookup != NoLookup {
+		s.Narrowed = r.Narrowed
+		s.causes.add(r)
+	}
 }
 
 // Sums are those of some records.
@@ -150,7 +163,7 @@ func (t *Table) makeRoom() {
 	}
 	for _, r := range all {
 		if s := r.shape; !s.listed {
-			s.Sums = Sums{}
+			s.Sums, s.Narrowed, s.causes = Sums{}, "", missCauses{}
 			delete(t.byID, s.ID)
 		}
 	}
