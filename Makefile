@@ -106,7 +106,7 @@ staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results'; SQL across shards, SCATTER='--scale 0.1'
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'
 	@scripts/setup bench pooler
 	missed=; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest) || missed=1; \

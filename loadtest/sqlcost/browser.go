@@ -2,15 +2,8 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"hash"
-	"hash/fnv"
-	"math/rand/v2"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
-	"ringside/internal/local/childproc"
 	"ringside/internal/local/realpg"
 	"ringside/loadtest/internal/bench"
 )
@@ -21,19 +14,16 @@ const pagesPerSecond = 50
 // A browser sends the statements of the tracker's pages as an ORM does: many small prepared ones, one after the other.
 // All browsers ask for the same pages in the same order.
 type browser struct {
-	conn, admin *pgx.Conn
-	random      *rand.Rand
-	answers     hash.Hash64 // of all rows so far
-	statements  int
-	edits       int
-	err         error // the first; no statement is sent after it
+	*client
+	meter serverMeter
+	edits int
 }
 
 // newBrowser connects to dsn, which leads to server.
 func newBrowser(ctx context.Context, r *bench.Runner, dsn string, server *realpg.Server) (b *browser, err error) {
-	b = &browser{random: rand.New(rand.NewPCG(1, 1)), answers: fnv.New64()}
-	if b.conn, err = r.Connect(ctx, dsn); err == nil {
-		b.admin, err = r.Connect(ctx, server.AdminDSN())
+	b = &browser{}
+	if b.client, err = newClient(ctx, r, dsn, 1); err == nil {
+		b.meter, err = newServerMeter(ctx, r, server)
 	}
 	return b, err
 }
@@ -42,47 +32,15 @@ func newBrowser(ctx context.Context, r *bench.Runner, dsn string, server *realpg
 // server's processes have spent meanwhile, in microseconds for each statement.
 func (b *browser) browse(ctx context.Context, pages int) (statements, each float64, _ error) {
 	b.statements = 0
-	read := func() (map[int]time.Duration, error) { return b.serverTimes(ctx) }
-	before, after, err := bench.Around(read, func() error {
+	cost, err := b.meter.during(ctx, func() error {
 		pace := time.NewTicker(time.Second / pagesPerSecond)
 		defer pace.Stop()
-		for i := 0; i < pages && b.err == nil; i++ {
+		return b.repeat(pages, func() {
 			<-pace.C
 			b.page(ctx)
-		}
-		return b.err
+		})
 	})
-	for pid, used := range after {
-		each += float64((used - before[pid]).Microseconds()) / float64(b.statements) // a new process began at 0
-	}
-	return float64(b.statements), each, err
-}
-
-// serverTimes returns what each of the server's processes has used so far, also the WAL sender, by process id.
-func (b *browser) serverTimes(ctx context.Context) (map[int]time.Duration, error) {
-	rows, _ := b.admin.Query(ctx, "select pid from pg_stat_activity where pid <> pg_backend_pid()") // rows has the error
-	pids, err := pgx.CollectRows(rows, pgx.RowTo[int])
-	times := map[int]time.Duration{}
-	for _, pid := range pids {
-		if used, err := childproc.ProcessorTime(pid); err == nil { // it may just have ended
-			times[pid] = used
-		}
-	}
-	return times, err
-}
-
-func (b *browser) ask(ctx context.Context, sql string, args ...any) {
-	if b.err != nil {
-		return
-	}
-	b.statements++
-	rows, _ := b.conn.Query(ctx, sql, args...) // rows has the error
-	for rows.Next() {
-		fmt.Fprintf(b.answers, "%x\n", rows.RawValues())
-	}
-	if err := rows.Err(); err != nil {
-		b.err = fmt.Errorf("%s: %w", sql, err)
-	}
+	return float64(b.statements), cost.per(b.statements).whole, err
 }
 
 // page sends what every page needs, and then a list, an issue, an overview or, once in twenty, an edit.

@@ -12,7 +12,7 @@ type options struct {
 	gauge.Options
 	BasePort int    `default:"19000" help:"First of the ports of the cluster."`
 	Profiles string `type:"existingdir" placeholder:"DIR" help:"Also write a profile of the sidecar for each measure."`
-	Baseline string `type:"existingfile" placeholder:"PATH" help:"A ringside program that replaces PgBouncer in the cells."`
+	Baseline string `type:"existingfile" placeholder:"PATH" help:"Another ringside as the peer of cells, hits and commits."`
 }
 
 func main() {
@@ -20,7 +20,7 @@ func main() {
 	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
 		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true,
-		Groups: append(cellGroups, "results"),
+		Groups: append(cellGroups, "results", "busy"),
 		// The rig's come last, because it keeps its ports until the end.
 		Measures: slices.Concat(cells(&r.Runner, &r.o), results{&r.Runner, &r.o}.measures(), bench.OnDemand(r.start,
 			r.selects("simple"), r.selects("extended"), gauge.Measure{Name: "idle", Run: r.idleClients},

@@ -50,7 +50,7 @@ func clusterOptions(r *bench.Runner, basePort int) localcluster.Options {
 	return o
 }
 
-// sidecar is the only one of its cluster.
+// sidecar is the first one of its cluster.
 type sidecar struct {
 	*localcluster.Sidecar
 	cluster bench.Cluster

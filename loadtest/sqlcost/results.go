@@ -38,6 +38,11 @@ func (r results) measures() []gauge.Measure {
 		r.runner.Scoped("results-misses", r.misses),
 		r.runner.Scoped("results-tpcb", r.pausedTables),
 		r.runner.Scoped("results-pages", r.pages),
+		r.runner.Scoped("results-hit", r.hitCost),
+		r.runner.Scoped("busy-timeline", r.busy(timeline())),
+		r.runner.Scoped("busy-tenants", r.busy(tenants())),
+		r.runner.Scoped("busy-wiki", r.busy(wiki())),
+		r.runner.Scoped("busy-commits", r.commits),
 	}
 }
 
@@ -60,6 +65,25 @@ func (r results) startPair(ctx context.Context, w workload) (ours, uncached side
 		uncached, err = r.servers(w).startRingside(ctx, r.o.BasePort+secondCluster)
 	}
 	return ours, uncached, err
+}
+
+// dropIn describes the smallest cluster of the program under test.
+func (r results) dropIn(tables workload) dropIn {
+	return dropIn{
+		binary: r.runner.Binary, basePort: r.o.BasePort, caches: 1, sidecars: 1, tables: tables, pprof: r.o.Profiles != "",
+	}
+}
+
+// startBuilds starts such a cluster, and a second one for the program of --baseline, if there is one.
+func (r results) startBuilds(ctx context.Context, tables workload) ([]sidecar, error) {
+	d := r.dropIn(tables)
+	ours, err := d.start(ctx, r.runner)
+	if err != nil || r.o.Baseline == "" {
+		return []sidecar{ours}, err
+	}
+	d.binary, d.basePort = r.o.Baseline, r.o.BasePort+secondCluster
+	baseline, err := d.start(ctx, r.runner)
+	return []sidecar{ours, baseline}, err
 }
 
 // startDirect starts PostgreSQL alone, and returns it with the clients' DSN.

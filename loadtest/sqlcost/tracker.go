@@ -1,9 +1,6 @@
 package main
 
-import (
-	"context"
-	"fmt"
-)
+import "fmt"
 
 // The size of an issue tracker.
 const (
@@ -51,10 +48,7 @@ create index on journals (issue_id)`
 
 // tracker is the tables of an issue tracker. Its loads are the scripts below, and a browser.
 func tracker() workload {
-	return workload{name: "tracker", create: func(ctx context.Context, dsn string, _ bool) error {
-		_, err := ask(ctx, dsn, fmt.Sprintf(trackerSchema, trackerUsers, trackerProjects, trackerIssues))
-		return err
-	}}
+	return tablesOf(fmt.Sprintf(trackerSchema, trackerUsers, trackerProjects, trackerIssues))
 }
 
 const issueJoin = `select i.id, i.subject, s.name, u.name

@@ -36,6 +36,14 @@ type workload struct {
 	invariant []string
 }
 
+// tablesOf returns a workload that only creates and fills its tables.
+func tablesOf(schema string) workload {
+	return workload{create: func(ctx context.Context, dsn string, _ bool) error {
+		_, err := ask(ctx, dsn, schema)
+		return err
+	}}
+}
+
 // table is one that can be cached and sharded.
 type table struct{ name, key, shardBy string }
 

@@ -90,11 +90,16 @@ func Restart(ctx context.Context, s *localcluster.Sidecar) error {
 
 // Change runs an operator's command through the first sidecar, with --wait.
 func (c Cluster) Change(ctx context.Context, args ...string) error {
-	s := c.Sidecars[0]
-	command := exec.CommandContext(ctx, s.Binary, append(args, "--wait", "--admin", s.Admin)...)
-	command.Env = append(os.Environ(), "RINGSIDE_TOKEN="+c.Token)
-	_, err := Output(command)
+	_, err := c.Command(ctx, append(args, "--wait")...)
 	return err
+}
+
+// Command runs an operator's command through the first sidecar, and returns what it prints.
+func (c Cluster) Command(ctx context.Context, args ...string) (string, error) {
+	s := c.Sidecars[0]
+	command := exec.CommandContext(ctx, s.Binary, append(args, "--admin", s.Admin)...)
+	command.Env = append(os.Environ(), "RINGSIDE_TOKEN="+c.Token)
+	return Output(command)
 }
 
 // Page returns a page of a sidecar's admin port.
