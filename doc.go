@@ -76,7 +76,6 @@
 //	   internal/movepause                 holds new transactions back for a cut-over
 //	   internal/pgcatalog/fetch           the statements of pgcatalog, run on a connection
 //	   internal/pgpool                    PostgreSQL sessions: set-up, admission, budget
-//	   internal/enrolment                 what a topology records of cached tables
 //	   internal/resultcache               lookups, entries and the budget of cached results
 //	   internal/schema                    the one watcher of the shards' system catalogs
 //	   internal/sentinel                  what Redis Sentinels say
@@ -94,6 +93,7 @@
 //	0  internal/dial                      connections to servers: names, lost packets, vanished peers
 //	   internal/display                   tables and quoting for terminals
 //	   internal/each                      loops over slices: map, filter, in parallel
+//	   internal/enrolment                 what a topology records of cached tables
 //	   internal/failpoint                 named points at which tests make a program fail; empty in the product
 //	   internal/nearcache                 settings, store and lease of the near cache
 //	   internal/panics                    recovers, logs and counts the panics that clients meet

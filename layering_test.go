@@ -27,7 +27,8 @@ func together() map[string][]string {
 
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
 func common() []string {
-	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display", "internal/each"}
+	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display", "internal/each",
+		"internal/enrolment"}
 }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
@@ -74,8 +75,8 @@ func floors() map[string]place {
 		"shard/keyspace":              {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":             {1, nil, "the event loop knows no Redis and no ring"},
 		"internal/tabletoken":         {1, []string{"ring", "shard/keyspace"}, "readers, writers and the shards agree on its names"},
-		"internal/enrolment":          {1, []string{"internal/tabletoken"}, "it is pure: the records of a topology"},
-		"sidecar/topology":            {2, []string{"internal/enrolment", "internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
+		"internal/enrolment":          {0, nil, pure},
+		"sidecar/topology":            {2, []string{"internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
 		"sidecar/config":              {2, []string{"shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
 		"cache":                       {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":                  {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
@@ -94,7 +95,7 @@ func floors() map[string]place {
 		"internal/movepause":          {1, []string{"ring"}, "the mover and the SQL port use it, without importing each other"},
 		"sidecar/internal/vnodetable": {1, []string{"ring"}, "it packs a table and knows no topology"},
 		"internal/pgpool":             {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
-		"sidecar/internal/rowroute": {3, []string{"shard", "shard/keyspace", "cache", "sidecar/topology", "sidecar/internal/vnodetable"},
+		"sidecar/internal/rowroute": {3, []string{"internal/tabletoken", "ring", "shard", "shard/keyspace", "cache", "sidecar/topology", "sidecar/internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
 		"internal/schema":        {1, nil, "it publishes snapshots, and knows none of its subscribers"},
 		"internal/each":          {0, nil, pure},
@@ -104,6 +105,7 @@ func floors() map[string]place {
 		"internal/resultcache":   {1, []string{"shard/keyspace"}, "both front ends use it, without importing each other"},
 		"sidecar/pgwire/internal/results": {5, []string{
 			"internal/schema", "sidecar/topology", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/task", "internal/evloop", "internal/panics",
+			"internal/sql/bind", "internal/sql/plan",
 			"internal/resultcache", "internal/tabletoken", "internal/sql/cacheable", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire",
 		}, "it knows statements and tokens, and no transaction"},
 		"internal/sql/plan":         {2, append([]string{"internal/sql/cacheable"}, bound...), "it is pure: a statement in, its effects and its route out"},
@@ -191,7 +193,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables": {5, []string{
 			"sidecar/internal/fitness",
 			"ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/mover", "sidecar/topology",
-			"sidecar/internal/feed", "internal/tabletoken", "internal/enrolment",
+			"sidecar/internal/feed", "internal/tabletoken",
 		}, "it keeps the records of tables and knows no cache, no client and no operator"},
 		"sidecar/internal/databases": {5, []string{"ring", "cache", "shard/catalog", "sidecar/topology", "sidecar/internal/feed"},
 			"it chooses the servers of whole databases, and knows no client and no operator"},
@@ -240,6 +242,7 @@ func floors() map[string]place {
 		"internal/rig/refpage":              {beside, nil, "it writes pages from what tests hand it"},
 		"internal/dial":                     {0, nil, "every package that reaches a server connects through it"},
 		"internal/redisinfo":                {0, nil, pure},
+		"systemtest/internal/keying":        {beside, []string{"internal/rig", "sidecar/topology"}, "it changes the catalog for tests"},
 		"internal/rig/...": {beside, []string{
 			"internal/rig/internal/slots", "internal/local/relay", "internal/failpoint", "internal/local/localcluster", "internal/local/realpg", "internal/local/realredis",
 		}, "every package's tests import it, and it must not share the mistakes of what they test"},
@@ -319,7 +322,7 @@ func outsides() []outside {
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/dial", "internal/local/childproc", "internal/local/realredis", "internal/local/realpg", "cmd/ringside/internal/top", "cmd/ringside/internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop, in the dialer and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
-		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"internal/rig", "internal/rig/bubble", "internal/rig/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
+		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"systemtest/internal/keying", "internal/rig", "internal/rig/bubble", "internal/rig/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
 	}
 }
 

@@ -2,7 +2,7 @@ package shard
 
 // ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
 const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,forwarding,key_ownership,load,move,` +
-	`incarnation,restore_point,home_catalog,owner_moving,` +
+	`incarnation,restore_point,home_catalog,owner_moving,result_secret,` +
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_digest,owner_summary,ownership,part,` +
 	`plain_vnode,reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,` +
 	`key_stamp,shard_column_number,table_change,view,watcher,` +
@@ -25,7 +25,8 @@ const (
 	ownTriggerFunction = `exists (select from pg_catalog.pg_proc rs_p
 	join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_p.pronamespace
 	where rs_p.oid = tgfoid and rs_n.nspname = 'ringside'
-		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'note_unique', 'report', 'report_change'))`
+		and rs_p.proname in ('guard', 'guard_truncate', 'guard_reference', 'note_unique', 'report', 'report_change',
+			'report_values'))`
 )
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or

@@ -53,7 +53,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.caches.Adopter.Run)
 	start(s.follower.Run)
 	start(s.shards.Run)
-	start(s.backoff.Run)
+	start(s.tuner.Run)
 	start(s.balancer.Run)
 	start(s.outbox.Run)
 	start(s.ids.Run)

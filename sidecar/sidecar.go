@@ -66,7 +66,7 @@ type Sidecar struct {
 	caches   *operator.Caches
 	shards   *operator.Shards
 	supplier *tables.Supplier
-	backoff  *tables.Backoff
+	tuner    *tables.Tuner
 	balancer *balancer.Balancer
 	reporter *operator.Reporter
 	admin    *admin.Server

@@ -214,8 +214,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		},
 		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history, Keyspaces: cfg.Set(),
 	}
+	usage := &tabletoken.Usage{}
 	s.follower, err = rows.NewFollower(rows.FollowerConfig{
 		Sidecar: cfg.Name, Keyspaces: cfg.Set(), Off: cfg.Invalidation == "off", OwnsShard: identity.OwnsShard,
+		Usage: usage,
 	}, backend, s.feed, reg, log)
 	if err != nil {
 		return nil, err
@@ -225,7 +227,6 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	heat := rows.NewHeat(held, proxy.HotHalfLife)
 	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
 	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
-	usage := &tabletoken.Usage{}
 	rowsCfg.Usage = usage
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Update: s.feed.Update, Log: log}
 	s.outbox.Flusher = rowsCfg.Flusher
@@ -331,9 +332,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }
 	}
 	counts := peers.NewQuery(s.peers, peers.TopicUsage, func(struct{}) tables.Usage {
-		return tables.Usage{Boot: boot, Totals: usage.Totals()}
+		return tables.Usage{Boot: boot, Totals: usage.Totals(), Reads: usage.Reads()}
 	})
-	s.backoff = &tables.Backoff{Topology: held, Ask: counts.Ask, Update: s.feed.Update, Rank: s.peers.Rank, Log: log}
+	s.tuner = &tables.Tuner{
+		Topology: held, Ask: counts.Ask, ReadCatalogs: s.fleet.ReadCatalogs, Update: s.feed.Update, Rank: s.peers.Rank, Log: log,
+	}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
 		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,

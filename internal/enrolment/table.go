@@ -1,10 +1,6 @@
 package enrolment
 
-import (
-	"time"
-
-	"ringside/internal/tabletoken"
-)
+import "time"
 
 // State says whether results that read a table are cached.
 type State string
@@ -33,9 +29,9 @@ type Table struct {
 	PausedUntil int64 `json:"paused_until,omitempty"` // in Unix seconds; of Pausing and Paused
 
 	// Keyed has the tokens that readers may use, as far as they find the triggers to report those.
-	Keyed tabletoken.Keying `json:"keyed,omitzero"`
+	Keyed Keying `json:"keyed,omitzero"`
 	// Reported has the tokens that the triggers must report. It includes Keyed.
-	Reported tabletoken.Keying `json:"reported,omitzero"`
+	Reported Keying `json:"reported,omitzero"`
 }
 
 // HasTrigger reports whether the shards must report the table's changes.
@@ -61,12 +57,12 @@ func (t *Table) Settle() {
 func (t *Table) SetNear(lease time.Duration) {
 	t.Near, t.NearReads, t.NearWrites = lease, min(t.NearReads, lease), max(t.NearWrites, lease)
 	if lease > 0 {
-		t.SetKeying(tabletoken.Keying{})
+		t.SetKeying(Keying{})
 	}
 }
 
 // SetKeying takes the first step to other keyed columns.
-func (t *Table) SetKeying(k tabletoken.Keying) {
+func (t *Table) SetKeying(k Keying) {
 	t.Keyed = k
 	t.Reported = t.Reported.Union(k)
 }

@@ -12,7 +12,8 @@ import (
 // them, so a reader that has described them once leaves them out.
 
 // generatedSQL is the condition that ringside.generate replaces the body of the function p, and nothing else of it.
-const generatedSQL = `(p.pronamespace = 'ringside'::regnamespace and p.proname in ('guard', 'report', 'sound_tables'))`
+const generatedSQL = `(p.pronamespace = 'ringside'::regnamespace
+	and p.proname in ('guard', 'report', 'report_values', 'sound_tables'))`
 
 // fixedStampSQL gives Snapshot.Fixed.
 const fixedStampSQL = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()),

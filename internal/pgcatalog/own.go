@@ -35,6 +35,8 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
 	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
 	token_of(oid) keeps_definitions() keeps_relations()
+	count_row(text) drop_values_trigger(regclass,name,bigint) key_table(regclass,text,text[],bigint) report_values()
+	stays_at(bigint) value_tokens(oid,record,record,text[],text[])
 	failover_state() sequences_raised() overdue() describe_table(text,text[])
 	sight(text,text,text,text,text,text,boolean)
 	await_prepared(int) close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()

@@ -13,6 +13,9 @@ type ResultFacts struct {
 	Hooks string
 	// Defaults changes with the default settings of the database and its roles.
 	Defaults string
+	UTF8     bool // is the database's encoding
+	// LooseEquality says that a user's cast or operator may make values of built-in types equal whose texts differ.
+	LooseEquality bool
 }
 
 // ResultRelation completes a Relation.
@@ -23,6 +26,8 @@ type ResultRelation struct {
 	Unlogged   bool
 	Subscribed bool   // logical replication writes it, and fires no statement trigger
 	Token      string // the id that it reports; empty: its trigger is missing or does not work
+	Keyed      string // the columns whose values it reports, with commas between
+	KeyedOnly  bool   // it reports its own id only with its bulk token
 	Hooked     bool   // a user's code casts or compares it, or one of its columns
 	// NamesRelations says that it has a regclass or a regtype, whose text changes with DDL of any other relation.
 	NamesRelations bool

@@ -34,15 +34,14 @@ const sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextende
 	union all select v.xmin::text from (` + sharedObjectsSQL + `) v
 ) versions (version)`
 
-// relationVersionSQL gives ResultRelation.Version of the relation r, whose trigger is t. Row versions, unlike contents,
+// relationVersionSQL gives ResultRelation.Version of the relation r, whose triggers are t. Row versions, unlike contents,
 // also show a change that was undone between two readings.
-const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.xmin,
+const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.version,
 	array(select a.xmin from pg_attribute a where a.attrelid = r.oid and a.attnum > 0 order by a.attnum),
 	(select w.xmin from pg_rewrite w where r.relkind = 'v' and w.ev_class = r.oid and w.ev_type = '1'),
 	(select k.oid from pg_constraint k where k.conrelid = r.oid and k.contype = 'p')), 0)`
 
-// resultsSQL gives the JSON of ResultFacts. It needs the relations of describeSQL. The trigger counts as it does for
-// ringside.token_of, which an older shard lacks.
+// resultsSQL gives the JSON of ResultFacts. It needs the relations of describeSQL.
 //
 // A hook is a user's code that a statement can call without naming it: a cast, or a comparison as in IN, DISTINCT and
 // ORDER BY. It spoils the users' types that it takes, and all that contain them.
@@ -75,7 +74,8 @@ const resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
 )
 select json_build_object('version', (` + sharedVersionSQL + `),
 	'relations', (select json_object_agg(r.oid, json_build_object('version', ` + relationVersionSQL + `,
-		'partition', r.relispartition, 'unlogged', r.relpersistence = 'u', 'token', left(encode(t.tgargs, 'escape'), 16),
+		'partition', r.relispartition, 'unlogged', r.relpersistence = 'u', 'token', t.token,
+		'keyed', split_part(t.arguments, ' ', 4), 'keyedOnly', t.arguments <> '' and split_part(t.arguments, ' ', 3) = '',
 		'subscribed', exists (select from pg_subscription_rel s where s.srrelid = r.oid),
 		'hooked', r.reltype in (select oid from hooked),
 		'namesRelations', r.reltype in (select oid from naming),
@@ -83,16 +83,17 @@ select json_build_object('version', (` + sharedVersionSQL + `),
 			from pg_attribute a, lateral (select * from pg_type x where x.oid = a.atttypid offset 0) y
 			where a.attrelid = r.oid and a.attnum > 0 and (y.typcategory = 'D' or y.typelem = 1266)),
 		'view', case when r.relkind = 'v' then (` + viewFactsSQL + `) end))
-		from readable r left join lateral (select g.xmin, g.tgargs from pg_trigger g
-			where g.tgrelid = r.oid and g.tgname = 'ringside_report_any_change' and g.tgenabled = 'A' and g.tgtype = 60
-				and g.tgqual is null and cardinality(g.tgattr::int2[]) = 0
-				and g.tgfoid = (select to_regprocedure('ringside.report_change()')) offset 0) t on true),
+		from readable r left join lateral (` + TokenTriggersSQL + `) t on true),
 	'operators', (select json_agg(distinct o.oprname) from own_operator o where not o.compares),
 	'types', (select json_object_agg(t.name, t.plain) from (
 		select y.typname, bool_and(coalesce(e.typtype, y.typtype) in ('e', 'b') and y.oid not in (select oid from hooked))
 		from pg_type y left join pg_type e on e.oid = y.typelem and y.typlen = -1
 		where y.oid >= 16384 and not pg_is_other_temp_schema(y.typnamespace) group by 1) t(name, plain)),
 	'defaults', (select string_agg(s.xmin::text, ' ' order by s.xmin::text) from (` + RoleDefaultsSQL + `) s),
+	'utf8', getdatabaseencoding() = 'UTF8',
+	'looseEquality', exists (select from pg_cast c where c.oid >= 16384 and c.castsource < 16384 and c.casttarget < 16384)
+		or exists (select from pg_operator o where o.oid >= 16384 and o.oprname = '=' and not exists (
+			select from pg_type y where y.oid in (o.oprleft, o.oprright) and y.oid >= 16384 and y.typtype <> 'd')),
 	'hooks', (select min(h.name) from hook h where h.a < 16384 and h.b < 16384))`
 
 // ProfileSQL describes a client's session. The digest has what no catalog of the database tells: the settings

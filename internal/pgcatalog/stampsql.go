@@ -46,8 +46,8 @@ const lastingSchemasSQL = `schema as (select n.oid, n.xmin from pg_namespace n w
 // trigger of a cached table is dropped only at the epoch that says so.
 const SetUpStampSQL = `select concat(count(*), '/', sum(hashtext(v.version))) from (
 	select t.xmin::text from pg_trigger t where not t.tgisinternal
-	union all select concat(c.oid, c.relname, c.relnamespace, c.relowner, c.relacl) from pg_class c
-		where c.relkind in ('r', 'p', 'f') and c.oid >= 16384 and c.relpersistence <> 't'
+	union all select concat(c.oid, c.relname, c.relnamespace, c.relowner, c.relacl, c.relrowsecurity, c.relpersistence)
+		from pg_class c where c.relkind in ('r', 'p', 'f') and c.oid >= 16384 and c.relpersistence <> 't'
 	union all select x.xmin::text from pg_index x where x.indexrelid >= 16384 and (x.indisunique or x.indisexclusion)
 	union all select h.xmin::text from pg_inherits h
 	union all select n.xmin::text from pg_namespace n
@@ -55,7 +55,8 @@ const SetUpStampSQL = `select concat(count(*), '/', sum(hashtext(v.version))) fr
 	union all select concat(r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_roles r
 	union all select exists (select from ringside.owner_changed)::text
 	union all select w.epoch::text from ringside.view w
-		where exists (select from pg_trigger t where t.tgname = 'ringside_report_any_change')) v (version)`
+		where exists (select from pg_trigger t
+			where t.tgname = 'ringside_report_any_change' or t.tgname like 'ringside_report_%_values')) v (version)`
 
 // ActivitySQL gives a text that stays the same for as long as no transaction ends on the server, apart from those that
 // the WAL reader has counted as its own (CountedReportSQL). Until then no catalog can have changed. Each transaction

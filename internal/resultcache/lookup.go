@@ -13,6 +13,16 @@ const LeaseLife = 3 * time.Second
 type Token struct {
 	Key  keyspace.Key
 	Near time.Duration // the lease of its near copy; 0: it has none
+	// Table is the one whose writes end it; empty: it is that of the catalogs.
+	Table string
+}
+
+// Place is where a lookup has found its first token.
+type Place struct {
+	Server string
+	// Generation is the epoch since which the server has had the lookup's vnode, so that writers have cleaned it.
+	Generation uint64
+	Epoch      uint64 // of the oldest view that the lookup has gone by
 }
 
 // Outcome is how a request of a Link has ended.
@@ -34,12 +44,21 @@ type Lookup struct {
 	Key    [32]byte // of the result; zero: only the tokens are wanted
 	// Since is the epoch that every shard must have reached. Flush is the one that Key was made with.
 	Since, Flush uint64
+	// Vnode is that of the result. It chooses the copies of the tokens that every server has.
+	Vnode    uint16
+	HomeOnly bool  // no other shard's view counts
+	Seal     *Seal // nil before cluster format 4
+	// Admit returns why a server may not get one more token of a value, or "". That token lives for ValueLife.
+	Admit     func(server string) string
+	ValueLife time.Duration
 
 	Outcome Outcome
 	Reason  string
 	Stamps  []byte
 	Result  Result // valid until the next request, or until the task waits
 	Server  string // that takes the result
+	Place   Place
+	Ended   *Token // after a Miss of Find: the first that has invalidated the result; nil: there was none
 }
 
 // Link serves one Lookup on the cache servers. Its methods are called on the event loop, and never block. Find, Claim

@@ -3,6 +3,7 @@ package schema
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -107,6 +108,18 @@ func (w *Watcher) noteShadowing() {
 func (w *Watcher) SetUpStamp(ctx context.Context, shard string) (string, error) {
 	r := reader{Shards: w.Shards, shard: shard}
 	return w.shard(shard).setUp.renew(ctx, r, func() (string, error) { return r.text(ctx, pgcatalog.SetUpStampSQL) })
+}
+
+// ResultSecret returns the secret under which results are sealed. It is in no snapshot, since those are copied.
+func (w *Watcher) ResultSecret(ctx context.Context, home string) (string, error) {
+	secret, err := reader{Shards: w.Shards, shard: home}.text(ctx, pgcatalog.SecretSQL)
+	if strings.HasPrefix(pgcatalog.SQLState(err), "42") {
+		err = fmt.Errorf("%w: start a sidecar as the role that owns the schema ringside, and let this role read that table", err)
+	}
+	if err != nil {
+		return "", fmt.Errorf("reading ringside.result_secret on shard %s: %w", home, err)
+	}
+	return secret, nil
 }
 
 func (s *watched) refresh(ctx context.Context, flight *Flight, r reader) (*Snapshot, error) {

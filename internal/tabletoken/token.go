@@ -4,7 +4,11 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
+	"strconv"
+	"strings"
 
+	"ringside/internal/enrolment"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 )
@@ -25,9 +29,11 @@ const Prefix = keyspace.Reserved + "token:"
 const (
 	// Trigger is on each cached table and its partitions. Its argument is the table's ID.
 	Trigger = "ringside_report_any_change"
-	// NoticeCode is the SQLSTATE of the notice to a sidecar's session. Its message is the ID.
+	// ValuesTriggerPattern is a pattern for LIKE that matches the row trigger of a keyed table.
+	ValuesTriggerPattern = "ringside_report_%_values"
+	// NoticeCode is the SQLSTATE of the notice to a sidecar's session. Its message is one or more IDs.
 	NoticeCode = "RS106"
-	// MessagePrefix is that of the message in the write-ahead log. Its content is the ID.
+	// MessagePrefix is that of the message in the write-ahead log. So is its content.
 	MessagePrefix = "ringside_token"
 )
 
@@ -43,7 +49,46 @@ var space = &keyspace.Keyspace{Name: Prefix, Table: Prefix}
 // Key returns the key of the token.
 func (id ID) Key() keyspace.Key {
 	text := []byte(Prefix + id)
-	return keyspace.Key{Keyspace: space, Text: text, CacheVnode: ring.NewHasher().Vnode(text), Home: true}
+	k := keyspace.Key{Keyspace: space, Text: text, Home: true}
+	if id.IsValue() {
+		vnode, _ := strconv.ParseUint(string(id[:4]), 16, 16) // no reader uses a token that has other characters
+		k.CacheVnode = uint16(vnode)
+	} else {
+		k.CacheVnode = ring.NewHasher().Vnode(text)
+	}
+	return k
+}
+
+// At returns a key without a text that is placed as a token of that vnode is. It stands for a result.
+func At(vnode uint16) keyspace.Key {
+	return keyspace.Key{Keyspace: space, CacheVnode: vnode, Home: true}
+}
+
+// Split returns the IDs in a notice or in a message of the log; none unless it is made of whole ones.
+func Split(message []byte) (ids []ID) {
+	if len(message)%IDLength != 0 {
+		return nil
+	}
+	for id := range slices.Chunk(message, IDLength) {
+		ids = append(ids, ID(id))
+	}
+	return ids
+}
+
+// TriggerArguments returns those of a table's row trigger, with spaces between; none if it is unkeyed.
+func (id ID) TriggerArguments(k enrolment.Keying) string {
+	if k.Columns == "" {
+		return ""
+	}
+	own := id
+	if k.Only {
+		own = ""
+	}
+	arguments := []string{"ringside.rows_" + string(id), string(id.Bulk() + id), string(own), string(k.Columns)}
+	for _, name := range k.Columns.Names() {
+		arguments = append(arguments, string(id.Column(name)))
+	}
+	return strings.Join(arguments, " ")
 }
 
 // Is reports whether ks is that of a token's key.

@@ -117,8 +117,11 @@ func (a *assembler) emitted(m emittedMsg) {
 	case MoverOrigin:
 		a.moved = true
 	case tabletoken.MessagePrefix:
-		if !a.moved && len(m.content) == tabletoken.IDLength {
-			k := tabletoken.ID(m.content).Key()
+		if a.moved {
+			return
+		}
+		for _, id := range tabletoken.Split(m.content) {
+			k := id.Key()
 			a.keys = append(a.keys, Key{Keyspace: k.Keyspace, Text: k.Text})
 		}
 	case heartbeatPrefix:

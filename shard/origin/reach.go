@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 
-	"ringside/internal/tabletoken"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -47,7 +46,7 @@ type reach struct {
 // less than shard.OwnTriggerSQL would. That of a cached table counts, so that the write takes its notice.
 const writingTriggerSQL = `g.tgenabled <> 'D' and case
 	when g.tgisinternal then g.tgfoid = any ('{1646,1647,1650,1651,1652,1653}')
-	when g.tgname = '` + tabletoken.Trigger + `' then true
+	when ` + tokenTriggerSQL + ` then true
 	else not (g.tgname ^@ 'ringside_guard' or g.tgname ^@ 'ringside_report_') end`
 
 // reachSQL is the reach of the table $1 among the tables $2, as JSON. It locks none of them.
@@ -62,7 +61,7 @@ select pg_catalog.json_build_object(
 	'volatile', called.volatile is true, 'runsCode', called.functions > 0
 		or exists (select from pg_catalog.pg_attribute a where a.attrelid = any (own.ids) and a.atttypid >= 16384)
 		or exists (select from pg_catalog.pg_trigger g
-			where g.tgrelid = any (own.ids) and g.tgname <> '` + tabletoken.Trigger + `' and ` + writingTriggerSQL + `),
+			where g.tgrelid = any (own.ids) and not ` + tokenTriggerSQL + ` and ` + writingTriggerSQL + `),
 	'trees', (select pg_catalog.json_object_agg(x.name, x.ids) from (
 		select name, pg_catalog.array_agg(id::bigint order by id) from tree where id is not null group by name
 	) x(name, ids)))

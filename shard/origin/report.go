@@ -71,6 +71,9 @@ type changes struct {
 // Note takes a NoticeResponse of the client's session. It reports whether the notice is ringside's, which the client
 // is not to see. It keeps none of its arguments.
 func (r *Report) Note(code, message, detail []byte) bool {
+	if string(code) == tabletoken.NoticeCode {
+		return r.noteTokens(tabletoken.Split(message))
+	}
 	if len(message) != reporterIDLength {
 		return false
 	}
@@ -81,8 +84,6 @@ func (r *Report) Note(code, message, detail []byte) bool {
 		}
 	case codeReportedMany:
 		r.addMany(message)
-	case tabletoken.NoticeCode:
-		r.EndToken(tabletoken.ID(message))
 	default:
 		return false
 	}

@@ -2,6 +2,7 @@ package origin
 
 import (
 	"context"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -12,39 +13,75 @@ import (
 	"ringside/internal/tabletoken"
 )
 
-// mostTokens bounds the tokens of a Report. Beyond it the token of the catalogs stands for all.
-const mostTokens = 1024
+// The bounds of a Report's tokens. The triggers' own bound is lower, but starts anew after a rollback to a savepoint.
+const (
+	mostValueTokens = 1024 // beyond it a table's bulk token stands for its values
+	mostTokens      = 3072 // beyond it, which takes a thousand tables, the token of the catalogs stands for all
+)
 
 // EndToken notes that the transaction has changed what a token stands for.
 func (r *Report) EndToken(id tabletoken.ID) {
-	if len(r.tokens) >= mostTokens {
+	switch {
+	case len(r.tokens) >= mostTokens:
 		id = tabletoken.Catalog
+	case len(r.tokens) >= mostValueTokens && id.IsValue():
+		id = id.Bulk()
 	}
 	r.tokens = each.AppendNew(r.tokens, id)
+}
+
+func (r *Report) noteTokens(ids []tabletoken.ID) bool {
+	if len(ids) == 0 {
+		return false
+	}
+	for _, id := range ids {
+		r.EndToken(id)
+	}
+	r.notices++
+	return true
 }
 
 // Tokens returns the tokens that the transaction must end.
 func (r *Report) Tokens() []tabletoken.ID { return r.tokens }
 
-// tokenNeedsSQL lists EndpointNeed. $1, $2: the tables that must report their changes, and their ids. $3: the epoch of
-// the topology that says so. It takes no lock on a table of the application.
+// tokenTriggerSQL is the condition that the trigger g ends tokens.
+const tokenTriggerSQL = `(g.tgname = '` + tabletoken.Trigger + `' or g.tgname like '` + tabletoken.ValuesTriggerPattern + `')`
+
+// tokenNeedsSQL lists EndpointNeed. $1, $2, $4: the tables that must report their changes, their ids, and the arguments
+// of their row triggers. $3: the epoch of the topology that says so. It takes no lock on a table of the application.
 const tokenNeedsSQL = `
-with recursive member (root, oid, id) as (
-	select c.oid, c.oid, w.id from unnest($1::text[], $2::text[]) w(name, id)
+with recursive member (root, oid, id, arguments) as (
+	select c.oid, c.oid, w.id, w.arguments from unnest($1::text[], $2::text[], $4::text[]) w(name, id, arguments)
 	join (pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace)
 		on n.nspname || '.' || c.relname = w.name and c.relkind in ('r', 'p') and not c.relispartition
 	union all
-	select m.root, c.oid, m.id from member m join pg_catalog.pg_inherits h on h.inhparent = m.oid
+	select m.root, c.oid, m.id, m.arguments from member m join pg_catalog.pg_inherits h on h.inhparent = m.oid
 	join pg_catalog.pg_class c on c.oid = h.inhrelid and c.relispartition and c.relkind in ('r', 'p')
+), row_trigger (tbl, name, id) as (
+	select tgrelid, tgname, pg_catalog.substr(tgname, 17, 16) collate "default" from pg_catalog.pg_trigger
+	where tgname like '` + tabletoken.ValuesTriggerPattern + `' and tgparentid = 0
+), state as (
+	select r.*, (r.root, r.id) in (select tbl, id from row_trigger) as is_keyed,
+		(t.token, t.arguments) is distinct from (r.id, r.arguments) as differs
+	from member r left join lateral (` + pgcatalog.TokenTriggersSQL + `) t on true
 ), need (what, without, sql, tbl, exclusive) as (
 	select 'the trigger ` + tabletoken.Trigger + `', 'results that read it are not cached',
-		pg_catalog.format('select ringside.report_changes(%s::oid, %L)', m.oid, m.id), m.oid, false
-	from member m where ringside.token_of(m.oid) is distinct from m.id
+		pg_catalog.format('select ringside.report_changes(%s::oid, %L)', s.oid, s.id), s.oid, false
+	from state s where s.differs and s.arguments = '' and not s.is_keyed
+	union all
+	select distinct pg_catalog.format('the keyed columns (%s)', pg_catalog.split_part(s.arguments, ' ', 4)),
+		'fewer of its results are cached', pg_catalog.format('select ringside.key_table(%s::oid, %L, %L, %s)',
+			s.root, s.id, pg_catalog.string_to_array(s.arguments, ' '), $3::bigint), s.root, s.arguments = ''
+	from state s where case when s.arguments = '' then s.is_keyed else s.differs end
 	union all
 	select 'the removal of the trigger ` + tabletoken.Trigger + `', 'its writes cost as much as if it were cached',
 		pg_catalog.format('select ringside.stop_reporting(%s::oid, %s)', t.tgrelid, v.epoch), t.tgrelid, true
 	from pg_catalog.pg_trigger t, ringside.view v
 	where t.tgname = '` + tabletoken.Trigger + `' and t.tgrelid not in (select oid from member) and v.epoch = $3
+	union all
+	select 'the removal of the trigger ' || t.name, 'its writes cost as much as if it were cached',
+		pg_catalog.format('select ringside.drop_values_trigger(%s::oid, %L, %s)', t.tbl, t.name, v.epoch), t.tbl, true
+	from row_trigger t, ringside.view v where (t.tbl, t.id) not in (select root, id from member) and v.epoch = $3
 )
 select d.what || ' on table ' || t.name, d.without, d.sql, d.tbl, t.name,
 	case when pg_catalog.pg_has_role(c.relowner, 'usage') then '' else pg_catalog.format(
@@ -55,17 +92,22 @@ from need d join pg_catalog.pg_class c on c.oid = d.tbl and c.relpersistence <> 
 where t.name is not null`
 
 // TokenNeeds is EndpointNeeds for cached results: these tables, named as schema.table, must report their changes, and
-// no others. epoch is that of the topology which says so.
+// no others. epoch is that of the topology which says so. The name of a keyed table is followed by a zero byte and
+// the arguments of its row trigger.
 func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, epoch uint64) (needs []EndpointNeed, err error) {
 	p, err := f.pool(name)
 	if err != nil {
 		return nil, err
 	}
-	ids := each.Map(tables, func(table string) string { return string(tabletoken.Of(table)) })
+	names, ids, arguments := make([]string, len(tables)), make([]string, len(tables)), make([]string, len(tables))
+	for i, table := range tables {
+		names[i], arguments[i], _ = strings.Cut(table, "\x00")
+		ids[i] = string(tabletoken.Of(names[i]))
+	}
 	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		var batch pgx.Batch
 		batch.Queue(`select pg_catalog.set_config('jit', 'off', true)`) // the planner overestimates recursive queries
-		batch.Queue(tokenNeedsSQL, tables, ids, int64(epoch)).Query(func(rows pgx.Rows) (err error) {
+		batch.Queue(tokenNeedsSQL, names, ids, int64(epoch), arguments).Query(func(rows pgx.Rows) (err error) {
 			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
 			return err
 		})

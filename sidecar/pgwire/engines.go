@@ -55,7 +55,7 @@ func newEngines(cfg Config, deps Deps) (*engines, error) {
 		panics:  panics.NewReporter(deps.Registerer, deps.Log),
 	}
 	watcher := schema.WatcherOf(deps.Shards, deps.Shards)
-	all.catalogs = &results.Catalogs{Watcher: watcher}
+	all.catalogs = results.NewCatalogs(watcher)
 	all.schemas = schemas.New(deps.Topology, watcher, deps.HomeCatalog, all.panics)
 	if deps.Broadcast == nil {
 		deps.Broadcast = func(_ context.Context, message []byte) { all.receive(message) }

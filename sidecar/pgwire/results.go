@@ -123,9 +123,12 @@ func (r *resultRead) explain(st *exec.Statement, b *wire.Binding) (string, error
 	if !r.applies(st) {
 		return "", nil
 	}
-	why, err := r.read.Explain(r.w.c.Client, results.Request{Statement: st, Binding: b})
-	if why != "" {
-		return "; its result is not cached: " + why, err
+	a, err := r.read.Explain(r.w.c.Client, results.Request{Statement: st, Binding: b})
+	switch {
+	case a.Bypass != "":
+		return "; its result is not cached: " + a.Bypass, err
+	case a.Narrowed != "":
+		return "; its result is cached, by " + a.Narrowed, err
 	}
 	return "; its result is cached", err
 }

@@ -3,17 +3,21 @@ package proxy
 import (
 	"time"
 
-	"ringside/cache"
 	"ringside/internal/nearcache"
 	"ringside/internal/resultcache"
+	"ringside/sidecar/internal/rowroute"
 )
 
 // A token's near copy is that of its entry, as a row's is. A result needs no tracking, since it counts only beside the
-// tokens that are its stamps. It is kept under the bytes of its key.
+// tokens that are its stamps. It is kept under the bytes of its key, and stays sealed: the seal binds it to the
+// generation of its vnode, which a token's copy lacks.
 
 // findNear answers the lookup from the loop's memory, and reports whether it has. It fetches the tokens that are
 // missing there for later reads. The freshness rule has allowed all of them.
 func (l *resultLink) findNear() bool {
+	if !l.near {
+		return false
+	}
 	w, q := l.worker, l.lookup
 	at := w.near.clock() // after the confirmations: see nearRow
 	found := at-time.Duration(w.now) <= w.server.rule.ViewTTL/2
@@ -24,7 +28,7 @@ func (l *resultLink) findNear() bool {
 	if !found || !w.near.store.Get(q.Key[:], &c) || at >= c.Until {
 		return false
 	}
-	if q.Result, found = resultcache.Decode(c.Value, q.Stamps); found {
+	if q.Result, found = l.decode(c.Value); found {
 		q.Outcome = resultcache.NearHit
 	}
 	return found
@@ -36,15 +40,18 @@ func (l *resultLink) stampNear(i int, at time.Duration) bool {
 	if target.By != w.routes.topology {
 		return false // a link reaches only the process that the present topology names
 	}
-	link, generation := w.near.link(int(target.Copy.Server)), target.Copy.Generation
-	var c nearcache.Copy
-	if w.near.store.Get(token.Key.Text, &c) && c.Source == link.source && at < c.Until &&
-		c.Place.Topology == w.near.topologies && c.Place.Generation == generation {
-		return link.up.trust.Allows(generation, w.loop.Now()) && link.covers(at, token.Near) && l.stamp(i, c.Value)
+	link, key := w.near.link(int(target.Copy.Server)), keyOfName(l.name(i))
+	place := nearcache.Place{Lease: token.Near, Topology: w.near.topologies}
+	if !rowroute.OnEveryServer(target.By, &token.Key) {
+		place.Generation = target.Copy.Generation
 	}
-	if w.near.store.Admit(token.Key.Text) {
-		link.fetch(token.Key.Text, cache.AppendName(nil, generation, 0, token.Key.Text),
-			nearcache.Place{Lease: token.Near, Topology: w.near.topologies, Generation: generation})
+	var c nearcache.Copy
+	if w.near.store.Get(key, &c) && c.Source == link.source && at < c.Until &&
+		c.Place.Topology == place.Topology && c.Place.Generation == place.Generation {
+		return link.up.trust.Allows(target.Copy.Generation, w.loop.Now()) && link.covers(at, token.Near) && l.stamp(i, c.Value)
+	}
+	if w.near.store.Admit(key) {
+		link.fetch(key, l.name(i), place)
 	}
 	return false
 }

@@ -2,8 +2,6 @@ package proxy
 
 import (
 	"crypto/rand"
-	"encoding/base64"
-	"encoding/binary"
 	"hash/crc32"
 	"strconv"
 	"time"
@@ -11,9 +9,8 @@ import (
 	"ringside/cache"
 	"ringside/internal/evloop"
 	"ringside/internal/resultcache"
+	"ringside/internal/tabletoken"
 	"ringside/resp"
-	"ringside/ring"
-	"ringside/sidecar/internal/rowroute"
 )
 
 const (
@@ -38,18 +35,9 @@ type resultLink struct {
 	timer  *evloop.Timer
 	round  *resultRound // nil after one that has timed out, whose replies may still come
 
-	targets []rowroute.Target // for each token, one for each shard
-	entries []resultEntry     // the tokens, and then the result
-	names   []byte
-	value   []byte // of the result's entry
-	near    bool   // all tokens are near
-}
-
-// resultEntry is an entry that a link asks for.
-type resultEntry struct {
-	up         *upstream
-	from, to   int  // its name in names
-	asked, has bool // has: the token's value is among the stamps
+	resultPlaces
+	value []byte // of the result's entry
+	codec resultcache.Codec
 }
 
 // resultRound is the commands of one round trip. It implements task.
@@ -75,9 +63,13 @@ func (l *resultLink) Find() {
 	if !w.delivering { // see Reader.Read
 		w.turn()
 	}
-	q.Outcome, q.Reason = resultcache.Miss, ""
+	q.Outcome, q.Reason, q.Ended = resultcache.Miss, "", nil
+	l.value = l.value[:0]
 	q.Stamps = append(q.Stamps[:0], make([]byte, len(q.Tokens)*resultcache.StampSize)...)
-	if !l.locate() || l.near && l.findNear() || !l.connect() {
+	if !l.locate(w, q) {
+		l.bypass(unconfirmedToken)
+	}
+	if q.Outcome == resultcache.Bypass || l.findNear() || !l.connect() {
 		l.finish()
 		return
 	}
@@ -89,53 +81,15 @@ func (l *resultLink) Find() {
 	}
 }
 
-// locate applies the freshness rule to each token.
-func (l *resultLink) locate() bool {
-	w, q := l.worker, l.lookup
-	l.targets, l.value, l.near = l.targets[:0], l.value[:0], q.Key != [32]byte{}
-	for _, token := range q.Tokens {
-		var ok bool
-		l.targets, ok = w.server.rule.LocateToken(
-			w.routes.rows, w.routes.confirmations, &token.Key, q.Since, q.Flush, w.loop.Now(), l.targets)
-		if l.near = l.near && token.Near > 0; !ok {
-			l.bypass(unconfirmedToken)
-			return false
-		}
-	}
-	return true
-}
-
-// targetsOf returns those of a token.
-func (l *resultLink) targetsOf(token int) []rowroute.Target {
-	shards := len(l.targets) / len(l.lookup.Tokens)
-	return l.targets[token*shards:][:shards]
-}
-
-// connect names the entries, and finds the connections on which to ask for them.
+// connect finds the connections on which to ask for the entries.
 func (l *resultLink) connect() bool {
-	w, q := l.worker, l.lookup
-	l.entries, l.names = l.entries[:0], l.names[:0]
-	for i, token := range q.Tokens {
+	w := l.worker
+	for i := range l.entries {
 		at, upstreams := &l.targetsOf(i)[0], w.routes.upstreams
 		if at.By != w.routes.topology {
 			upstreams = w.earlierUpstreams(at.By)
 		}
-		from := len(l.names)
-		l.names = cache.AppendName(l.names, at.Copy.Generation, 0, token.Key.Text)
-		l.entries = append(l.entries, resultEntry{up: upstreams[at.Copy.Server][0], from: from, to: len(l.names)})
-	}
-	if q.Key != [32]byte{} {
-		t, vnode, from := w.routes.topology, binary.BigEndian.Uint16(q.Key[:]), len(l.names)
-		entry := resultEntry{from: from}
-		if i := t.CacheOf(vnode); i != ring.None {
-			entry.up, q.Server = w.routes.upstreams[i][0], t.Caches[i].Name
-		}
-		l.names = append(cache.AppendName(l.names, t.Generation(vnode), 0, nil), resultcache.Prefix...)
-		l.names = base64.RawURLEncoding.AppendEncode(l.names, q.Key[:])
-		entry.to = len(l.names)
-		l.entries = append(l.entries, entry)
-	}
-	for i := range l.entries {
+		l.entries[i].up = upstreams[at.Copy.Server][0]
 		if !l.usable(l.entries[i].up) {
 			l.bypass(unreachableToken)
 			return false
@@ -154,10 +108,6 @@ func (l *resultLink) usable(u *upstream) bool {
 		oldest = &u.waiting
 	}
 	return oldest.len() == 0 || l.worker.now-max(oldest.front().sent, u.heard) < int64(resultWait)
-}
-
-func (l *resultLink) name(entry int) []byte {
-	return l.names[l.entries[entry].from:l.entries[entry].to]
 }
 
 // askFrom sends one MGET for an entry and the later ones of its server.
@@ -243,8 +193,8 @@ func (l *resultLink) stampOf(token int) []byte {
 // write. So it gets a value that it has never had, unless another reader or a writer has been faster.
 func (l *resultLink) makeTokens() {
 	for i := 0; i < len(l.lookup.Tokens) && l.lookup.Outcome != resultcache.Bypass; i++ {
-		if e := l.entries[i]; !e.has && !l.usable(e.up) {
-			l.bypass(unreachableToken)
+		if why := l.whyNotMade(i); why != "" {
+			l.bypass(why)
 		}
 	}
 	for i := 0; i < len(l.lookup.Tokens) && l.lookup.Outcome != resultcache.Bypass; i++ {
@@ -255,13 +205,36 @@ func (l *resultLink) makeTokens() {
 			l.begin((*resultLink).takeMade, (*resultLink).conclude)
 		}
 		_, _ = rand.Read(l.stampOf(i)) // never fails
-		now := l.worker.loop.Now()
-		entry := cache.AppendValue(nil, now, now.Add(tokenLife), l.stampOf(i))
-		l.ask(i, i, []byte("SET"), l.name(i), entry, []byte("NX"), []byte("GET"), []byte("PX"), millisecondsOf(tokenLife))
+		now, life := l.worker.loop.Now(), tokenLife
+		if l.isValue(i) {
+			life = l.lookup.ValueLife
+		}
+		entry := cache.AppendValue(nil, now, now.Add(life), l.stampOf(i))
+		l.ask(i, i, []byte("SET"), l.name(i), entry, []byte("NX"), []byte("GET"), []byte("PX"), millisecondsOf(life))
 	}
 	if l.round.owed == 0 {
 		l.conclude()
 	}
+}
+
+func (l *resultLink) isValue(token int) bool {
+	return !tabletoken.HasCopies(&l.lookup.Tokens[token].Key)
+}
+
+// whyNotMade returns what keeps an absent token from being made, or "".
+func (l *resultLink) whyNotMade(token int) string {
+	switch e := l.entries[token]; {
+	case e.has:
+	case !l.usable(e.up):
+		return unreachableToken
+	case l.isValue(token):
+		return l.lookup.Admit(e.up.name)
+	}
+	return ""
+}
+
+func (l *resultLink) decode(entry []byte) (resultcache.Result, bool) {
+	return l.codec.Decode(l.lookup, l.resultName(), entry)
 }
 
 func (l *resultLink) takeMade(u *upstream, token int, frame []byte) {
@@ -278,9 +251,11 @@ func (l *resultLink) takeMade(u *upstream, token int, frame []byte) {
 func (l *resultLink) conclude() {
 	q := l.lookup
 	if q.Outcome != resultcache.Bypass {
-		if result, ok := resultcache.Decode(l.value, q.Stamps); ok {
+		if result, ok := l.decode(l.value); ok {
 			q.Outcome, q.Result = resultcache.Hit, result
 			l.keepNear(l.value, result.Expires)
+		} else {
+			q.Ended = q.FirstEnded(l.value)
 		}
 	}
 	l.finish()
@@ -329,7 +304,7 @@ func (l *resultLink) takeLease(_ *upstream, part int, frame []byte) {
 }
 
 func (l *resultLink) concludeLease() {
-	if _, found := resultcache.Decode(l.value, l.lookup.Stamps); found && l.lookup.Outcome == resultcache.Claimed {
+	if _, found := l.decode(l.value); found && l.lookup.Outcome == resultcache.Claimed {
 		l.Release()
 	}
 	l.conclude()
@@ -337,7 +312,7 @@ func (l *resultLink) concludeLease() {
 
 // leaseName has the stamps, so that a reader does not wait for an execution that has begun before the last write.
 func (l *resultLink) leaseName() []byte {
-	name := append(append([]byte(nil), l.name(len(l.entries)-1)...), ':')
+	name := append(append([]byte(nil), l.resultName()...), ':')
 	return strconv.AppendUint(name, uint64(crc32.ChecksumIEEE(l.lookup.Stamps)), 36)
 }
 
@@ -351,9 +326,9 @@ func (l *resultLink) Release() { l.tell([]byte("DEL"), l.leaseName()) }
 
 // Store implements resultcache.Link.
 func (l *resultLink) Store(r resultcache.Result) {
-	l.value = r.Append(l.value[:0], l.lookup.Stamps)
+	l.value = l.codec.Append(l.value[:0], l.lookup, l.resultName(), r)
 	life := max(r.Expires.Sub(l.worker.loop.Now()), time.Millisecond)
-	l.tell([]byte("SET"), l.name(len(l.entries)-1), l.value, []byte("PX"), millisecondsOf(life))
+	l.tell([]byte("SET"), l.resultName(), l.value, []byte("PX"), millisecondsOf(life))
 	l.keepNear(l.value, r.Expires)
 }
 

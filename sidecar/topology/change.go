@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ringside/internal/each"
+	"ringside/internal/enrolment"
 )
 
 // Refusal says why a change makes no sense in the state that the cluster is in. Nothing was changed.
@@ -262,6 +263,8 @@ func RaiseFlush(t *Topology, shardName string) (*Topology, error) {
 		next.flushResults()
 		if shardName == t.Home() {
 			next.flushHomeTables()
+		} else if next.Format >= enrolment.KeyedFormat && len(next.Results.Tables) > 0 {
+			next.Results.Remote = enrolment.RemoteFlush{Epoch: next.Epoch, Home: t.Results().HomeFlush()}
 		}
 	})
 }

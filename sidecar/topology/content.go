@@ -254,17 +254,24 @@ func (d Digest) compare(other Digest) int { return bytes.Compare(d[:], other[:])
 type encoding struct {
 	Epoch  uint64 `json:"epoch"`
 	Format int    `json:"format,omitempty"`
-	// Guard is set from format 3 on, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
+	// Guard is set in format 3, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
 	// Identify stops at it, before the id, so they take the shards for another cluster's and open no session there.
 	Guard bool `json:"needs_a_build_that_knows_format_3,omitempty"`
+	// Guard4 does the same to the builds of format 3 too.
+	Guard4 bool `json:"needs_a_build_that_knows_format_4,omitempty"`
 	Content
 }
 
-// guardField is the name of encoding.Guard.
-const guardField = "needs_a_build_that_knows_format_3"
+// The names of encoding.Guard and encoding.Guard4.
+const (
+	guardField  = "needs_a_build_that_knows_format_3"
+	guard4Field = "needs_a_build_that_knows_format_4"
+)
 
 func (c Content) encode() ([]byte, Digest) {
-	body, err := json.Marshal(encoding{Epoch: c.Epoch, Format: c.Format, Guard: c.Format >= Format3, Content: c})
+	body, err := json.Marshal(encoding{
+		Epoch: c.Epoch, Format: c.Format, Guard: c.Format == Format3, Guard4: c.Format > Format3, Content: c,
+	})
 	if err != nil {
 		panic("topology content cannot fail to encode: " + err.Error()) // only numbers and strings
 	}

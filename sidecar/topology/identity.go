@@ -97,7 +97,7 @@ func Identify(encoded []byte) (Identity, error) {
 			err = dec.Decode(&id.Epoch)
 		case "format":
 			err = dec.Decode(&id.Format)
-		case guardField:
+		case guardField, guard4Field:
 			err = dec.Decode(new(bool))
 		case "id":
 			err = dec.Decode(&id.ID)
@@ -149,13 +149,14 @@ func Upgrade(t *Topology, id string, modes map[string]Mode, met map[string]Proce
 		return t, nil
 	}
 	if t.Format() >= Format2 {
-		return t.next(func(next *Content) { next.Format = NewestFormat })
+		return t.next((*Content).raiseFormat)
 	}
 	if err := t.settledFirst(); err != nil {
 		return nil, err
 	}
 	return t.next(func(next *Content) {
-		next.Format, next.ID, next.Upgraded = NewestFormat, id, next.Epoch
+		next.raiseFormat()
+		next.ID, next.Upgraded = id, next.Epoch
 		for i := range next.Caches {
 			c := &next.Caches[i]
 			c.PlainKeys = modes[c.Name].stored()
@@ -167,6 +168,14 @@ func Upgrade(t *Topology, id string, modes map[string]Mode, met map[string]Proce
 			}
 		}
 	})
+}
+
+// raiseFormat also flushes the results. The flush's phase Preparing outlasts the writers that end one copy of a token.
+func (c *Content) raiseFormat() {
+	c.Format = NewestFormat
+	if len(c.Shards) > 0 {
+		c.Results.Upgraded = c.Epoch
+	}
 }
 
 // needsFormat2 refuses what a topology of format 1 cannot record.

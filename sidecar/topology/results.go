@@ -36,10 +36,11 @@ func (c *Content) indexResults() (x resultIndex) {
 	if len(c.Results.Tables) == 0 {
 		return x
 	}
-	x.byToken, x.flush = map[tabletoken.ID]CachedTable{}, c.Results.Flush
+	x.byToken, x.flush = map[tabletoken.ID]CachedTable{}, max(c.Results.Flush, c.Results.Upgraded)
 	catalog := CachedTable{State: CachePaused}
 	for _, table := range c.Results.Tables {
-		x.byToken[tabletoken.Of(table.Name)] = table
+		id := tabletoken.Of(table.Name)
+		x.byToken[id], x.byToken[id.Bulk()] = table, table
 		catalog.NearReads = max(catalog.NearReads, table.NearReads)
 		catalog.NearWrites = max(catalog.NearWrites, table.NearWrites)
 		if table.HasTrigger() {
@@ -66,7 +67,12 @@ func (t *Topology) Results() Results {
 
 // Token returns the record of the table that has a token, or the zero value. That of tabletoken.Catalog is CacheOn
 // while any table has its trigger.
-func (t *Topology) Token(id tabletoken.ID) CachedTable { return t.results.byToken[id] }
+func (t *Topology) Token(id tabletoken.ID) CachedTable {
+	if id.IsValue() {
+		id = id.Bulk()
+	}
+	return t.results.byToken[id]
+}
 
 // CachesResults reports whether any sidecar may be serving results.
 func (t *Topology) CachesResults() bool { return t.Token(tabletoken.Catalog).State == CacheOn }
@@ -170,7 +176,11 @@ func (c *Content) checkResults() error {
 	}
 	for _, table := range c.Results.Tables {
 		known := slices.Contains([]CacheState{CacheOn, CacheLeaving, CachePausing, CachePaused}, table.State)
-		if !known || table.NearReads < 0 || table.NearReads > table.Near || table.Near > table.NearWrites {
+		keyingFits := table.Reported == table.Reported.Union(table.Keyed) && table.Keyed.Valid() && table.Reported.Valid()
+		if c.Format < enrolment.KeyedFormat {
+			keyingFits = keyingFits && table.Reported.Columns == ""
+		}
+		if !known || !keyingFits || table.NearReads < 0 || table.NearReads > table.Near || table.Near > table.NearWrites {
 			return fmt.Errorf("the record of the cached table %s is broken", table.Name)
 		}
 	}

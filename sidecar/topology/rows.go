@@ -83,7 +83,7 @@ func (t *Topology) RowFlushFrom(ks *keyspace.Keyspace, ofVnode uint64) uint64 {
 // KeyspaceFlush returns the epoch in which a keyspace was last flushed by itself, or 0.
 func (t *Topology) KeyspaceFlush(name string) uint64 {
 	if name == tabletoken.Prefix {
-		return t.results.flush
+		return t.Results().HomeFlush()
 	}
 	for i := range t.content.Flushes {
 		if f := &t.content.Flushes[i]; f.Keyspace == name {
@@ -133,7 +133,7 @@ func (t *Topology) StandIns() []*keyspace.Keyspace {
 
 // flushesTables reports whether a table, a keyspace or the cached results were flushed after the given epoch.
 func (t *Topology) flushesTables(from uint64) bool {
-	return t.content.Results.Flush > from ||
+	return max(t.content.Results.Flush, t.content.Results.Upgraded) > from ||
 		slices.ContainsFunc(t.content.Tables, func(table Table) bool { return table.Flush > from }) ||
 		slices.ContainsFunc(t.content.Flushes, func(f KeyspaceFlush) bool { return f.Epoch > from })
 }

@@ -22,6 +22,10 @@ func (p *Params) IsBinary(index int) bool {
 	return index < len(p.Formats) && p.Formats[index] != 0
 }
 
+func (p *Params) hasType(index int) bool {
+	return index < len(p.Types) && p.Types[index] != 0 && p.Types[index] != OIDUnknown
+}
+
 // input is a value, or an array of values, as the client has sent it.
 type input struct {
 	class  valueClass
@@ -35,7 +39,7 @@ func (p *Params) input(index int, context valueClass, array bool) (input, keyRes
 		return input{}, keyMatchesNone
 	}
 	in := input{class: context, binary: p.IsBinary(index), data: p.Values[index]}
-	if index < len(p.Types) && p.Types[index] != 0 && p.Types[index] != OIDUnknown {
+	if p.hasType(index) {
 		oid := p.Types[index]
 		if array {
 			oid = elementOfType(oid)

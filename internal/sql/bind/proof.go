@@ -58,6 +58,10 @@ type access struct {
 	*relation
 	rules    []rule
 	confined bool
+
+	// These are only for Narrow.
+	mention int
+	keys    []keyOperand // its own K
 }
 
 // lineage is all that the value of a column can be, besides NULL. It is empty if that is unknown.
@@ -122,7 +126,10 @@ type prover struct {
 	tables []*relation
 	inCode bool
 
-	accesses   []*access // by index in Names.Relations
+	narrows   bool // see narrow.go
+	paramUses []paramUse
+
+	accesses   []*access // by index in Names.Relations, unless it narrows
 	outerJoins []*outerJoin
 	stored     []storedKey
 	results    map[*query][]column // of the WITH queries and subqueries that are resolved
@@ -130,6 +137,19 @@ type prover struct {
 	// steps is what remains of a budget that is linear in the statement's size. Plans are made on the event loop, and a
 	// few WITH queries can double the number of columns each.
 	steps int
+}
+
+func (o *Outline) newProver(schema *Schema, path []string) *prover {
+	return &prover{
+		schema: schema, path: path, inCode: o.inCode, results: map[*query][]column{}, nextSource: 1, steps: 200_000 + 8*o.size,
+	}
+}
+
+// solve confines all accesses that it can.
+func (p *prover) solve(root *query) {
+	p.query(root, nil)
+	for p.confineMore() {
+	}
 }
 
 // Prove seeks the keys of a statement. relations are all its mentions of relations, as numbered by Outliner.Mention.
@@ -140,13 +160,9 @@ func (o *Outline) Prove(schema *Schema, path []string, relations []Name) Proof {
 			tables[i] = r
 		}
 	}
-	p := prover{
-		schema: schema, path: path, tables: tables, inCode: o.inCode, accesses: make([]*access, len(tables)),
-		results: map[*query][]column{}, nextSource: 1, steps: 200_000 + 8*o.size,
-	}
-	p.query(o.root, nil)
-	for p.confineMore() {
-	}
+	p := o.newProver(schema, path)
+	p.tables, p.accesses = tables, make([]*access, len(tables))
+	p.solve(o.root)
 	for i, r := range tables {
 		switch {
 		case r == nil:
@@ -257,10 +273,15 @@ func (p *prover) confineMore() (progress bool) {
 		for _, r := range a.rules {
 			best.consider(p.confines(r.test, r.discards, a))
 		}
-		if best.found {
-			a.confined, progress = true, true
+		switch {
+		case !best.found, p.narrows && best.values > MaxValues:
+			continue
+		case p.narrows:
+			a.keys = best.keys
+		default:
 			p.keys = append(p.keys, best.keys...)
 		}
+		a.confined, progress = true, true
 	}
 	return progress
 }
@@ -320,6 +341,7 @@ func within(value lineage, t *Table, as keyType, use keyUse) (keys []keyOperand,
 			if !o.access.confined || !sameText {
 				return nil, false
 			}
+			keys = append(keys, o.access.keys...)
 		case o.array:
 			keys = append(keys, keyOperand{o.operand, as, comparedAny, t})
 		case o.operand != nil:

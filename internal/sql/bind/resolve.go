@@ -92,6 +92,9 @@ func (p *prover) item(it *item, outer, left *scope) *scope {
 // table returns the relation that an item names, if the schema has it, and its columns. It begins its access.
 func (p *prover) table(it *item) (*relation, []column) {
 	r := p.schema.relation(p.path, it.relation.Schema, it.relation.Name)
+	if p.narrows {
+		return r, p.columnAccesses(it, r)
+	}
 	if p.tables[it.mention] == nil {
 		return r, unknownColumns
 	}
@@ -294,6 +297,9 @@ func (p *prover) expr(e expr, in *scope) lineage {
 	case operandExpr, arrayExpr:
 		return lineage{{operand: e.operand, array: e.kind == arrayExpr}}
 	case nullExpr:
+		if p.narrows {
+			return nil // transform_null_equals makes "= NULL" a test for NULL, which has no token
+		}
 		return lineage{{}}
 	case columnExpr:
 		return p.cast(p.lookup(e.column, in), e.cast)
@@ -347,6 +353,8 @@ func (p *prover) test(c *condition, in *scope) *test {
 		right = append(right, value...)
 	}
 	if len(c.right) == 1 {
+		p.noteParamUse(left, right)
+		p.noteParamUse(right, left)
 		return allTests([]*test{equal(left, right), equal(right, left)})
 	}
 	return equal(left, right)

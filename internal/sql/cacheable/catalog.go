@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"ringside/internal/each"
+	"ringside/internal/enrolment"
 	"ringside/internal/pgcatalog"
 )
 
@@ -23,6 +25,8 @@ type Relation struct {
 	Parents      []uint32
 	RowSecurity  bool
 	Columns      map[string]Class
+
+	keyable []pgcatalog.Column // see Named.Columns
 }
 
 // Class is what matters of a column's type.
@@ -53,7 +57,7 @@ func CatalogOf(s pgcatalog.Snapshot) *Catalog {
 		if readable || r.Schema == "ringside" {
 			c.Relations = append(c.Relations, Relation{
 				ResultRelation: facts, OID: r.OID, Schema: r.Schema, Name: r.Name, Kind: r.Kind, Parents: r.Parents,
-				RowSecurity: r.RowSecurity, Columns: classesOf(r.Columns, facts.Times),
+				RowSecurity: r.RowSecurity, Columns: classesOf(r.Columns, facts.Times), keyable: keyableOf(r, s.Results),
 			})
 		}
 	}
@@ -70,6 +74,21 @@ func CatalogOf(s pgcatalog.Snapshot) *Catalog {
 	}
 	c.Functions = slices.Collect(maps.Values(byName))
 	return c
+}
+
+const oidText, oidVarchar = 25, 1043
+
+// keyableOf returns Named.Columns. A trigger is not given the value of a virtual generated column.
+func keyableOf(r pgcatalog.Relation, facts *pgcatalog.ResultFacts) []pgcatalog.Column {
+	return each.Map(r.Columns, func(c pgcatalog.Column) pgcatalog.Column {
+		if r.Kind == "v" || c.Generated || facts.LooseEquality || !enrolment.CanKey(c.Name) {
+			c.Type = 0
+		}
+		if isText := c.Type == oidText || c.Type == oidVarchar; isText && !facts.UTF8 {
+			c.Type = 0 // the trigger would hash other bytes than a reader
+		}
+		return c
+	})
 }
 
 func classesOf(columns []pgcatalog.Column, times map[string]bool) map[string]Class {

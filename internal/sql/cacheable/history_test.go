@@ -1,6 +1,7 @@
 package cacheable
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -12,11 +13,12 @@ func TestAShapeBacksOffByItsHits(t *testing.T) {
 		perSecond   int
 		hitOneIn    int // 0: never
 		least, most int // lookups
+		miss        func(*History)
 	}{
-		{"never hits", 10_000, 0, reads / sampleOf, reads / 40},
-		{"never hits, but is rare", missRate, 0, reads, reads},
-		{"one in ten hits", 10_000, 10, reads / sampleOf, reads / 25},
-		{"one in three hits", 10_000, 3, reads, reads},
+		{"never hits", 10_000, 0, reads / sampleOf, reads / 40, (*History).Miss},
+		{"never hits, but is rare", missRate, 0, reads, reads, (*History).Miss},
+		{"one in ten hits", 10_000, 10, reads / sampleOf, reads / 25, (*History).Invalidated},
+		{"one in three hits", 10_000, 3, reads, reads, (*History).Invalidated},
 	} {
 		var h History
 		now, lookups := time.Unix(0, 0), 0
@@ -27,7 +29,7 @@ func TestAShapeBacksOffByItsHits(t *testing.T) {
 			if lookups++; c.hitOneIn > 0 && lookups%c.hitOneIn == 0 {
 				h.Hit()
 			} else {
-				h.Miss()
+				c.miss(&h)
 			}
 		}
 		if lookups < c.least || lookups > c.most {
@@ -48,5 +50,45 @@ func TestOnlySlowShapesShareAnExecution(t *testing.T) {
 		if h.Ran(c.took, c.stored); h.Slow() != c.want {
 			t.Errorf("%+v", c)
 		}
+	}
+}
+
+func TestAColdCacheIsNotTakenForAUselessOne(t *testing.T) {
+	for _, keys := range []int{3000, 50_000} {
+		var h History
+		now, random := time.Unix(0, 0), rand.New(rand.NewPCG(1, 2))
+		for _, when := range []string{"at first", "after a loss"} {
+			stored, queries := map[int]bool{}, 0
+			for range 5 * keys {
+				switch key := random.IntN(keys); {
+				case !h.Wants(now, func() uint32 { return uint32(key) }):
+					queries++
+				case stored[key]:
+					h.Hit()
+				default:
+					h.Miss()
+					stored[key] = true
+					queries++
+				}
+			}
+			if queries > keys*115/100 {
+				t.Errorf("%s, %d keys have cost %d queries", when, keys, queries)
+			}
+		}
+	}
+}
+
+func TestAShapeThatNeverGetsWarmBacksOff(t *testing.T) {
+	var h History
+	now, lookups := time.Unix(0, 0), 0
+	for ; lookups < 2*warmingMisses && h.Wants(now, func() uint32 { return 1 }); lookups++ {
+		if lookups%10 == 0 {
+			h.Hit()
+		} else {
+			h.Miss()
+		}
+	}
+	if !h.backedOff() {
+		t.Errorf("with one hit in ten, it goes on after %d lookups", lookups)
 	}
 }

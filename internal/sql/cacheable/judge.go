@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"weak"
+
+	"ringside/internal/pgcatalog"
 )
 
 // MaxTables bounds the tables of a cacheable statement.
@@ -25,6 +27,17 @@ type Verdict struct {
 	// Pure says that it does nothing but read tables, whether or not these are cached. So it takes no lock that the
 	// client could rely on, and changes no setting.
 	Pure bool
+
+	Named      []Named // the relations in its own text
+	UnderViews []int   // the Tables that it reads through a view
+}
+
+// Named is a relation that a statement names.
+type Named struct {
+	Schema, Name string
+	Table        int // among Verdict.Tables; -1: it is a view
+	// Columns are in their order. The Type of one that cannot be keyed, whatever its type is, is 0.
+	Columns []pgcatalog.Column
 }
 
 // judged is the last result of Judge.
@@ -39,9 +52,14 @@ func (s *Select) Refusal() string { return s.refusal }
 
 // Judge returns the verdict. It does not allocate while its arguments stay the same.
 func (s *Select) Judge(schema *Schema, session *Session) *Verdict {
-	if s.last.schema != schema.self || s.last.session != session {
-		j := judge{Select: s, schema: schema, session: session}
-		s.last = judged{schema.self, session, j.verdict()}
+	last := s.last
+	if last.schema == schema.self && last.session.UTC == session.UTC && slices.Equal(last.session.Path, session.Path) {
+		return last.verdict
+	}
+	j := judge{Select: s, schema: schema, session: session}
+	s.last = judged{schema.self, session, j.verdict()}
+	if last.verdict != nil && last.schema != schema.self && last.verdict.Version != s.last.verdict.Version {
+		s.History.forgive()
 	}
 	return s.last.verdict
 }
@@ -81,10 +99,31 @@ func (j *judge) verdict() *Verdict {
 	case len(v.Tables) > MaxTables:
 		v.Refusal = "it reads more than 16 tables"
 	default:
+		j.describeMentions(v)
 		return v
 	}
 	v.Tables = nil
 	return v
+}
+
+func (j *judge) describeMentions(v *Verdict) {
+	for _, r := range j.named {
+		named := Named{Schema: r.Schema, Name: r.Name, Table: r.enrolled, Columns: r.keyable}
+		if r.View != nil {
+			named.Table = -1
+		}
+		v.Named = append(v.Named, named)
+	}
+	for _, view := range j.reached {
+		if view.View == nil {
+			continue
+		}
+		for _, oid := range view.View.Relations {
+			if r := j.schema.byOID[oid]; r.View == nil {
+				v.UnderViews = append(v.UnderViews, r.enrolled)
+			}
+		}
+	}
 }
 
 // resolve finds the relations. A name that is also that of a WITH query counts as both.

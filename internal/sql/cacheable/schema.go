@@ -6,6 +6,7 @@ import (
 	"weak"
 
 	"ringside/internal/each"
+	"ringside/internal/enrolment"
 )
 
 // Enrolled is a table that `ringside table cache` has recorded.
@@ -13,6 +14,7 @@ type Enrolled struct {
 	Name     string // schema.table
 	Token    string // its id
 	Obstacle string // why readers may not use it now, to follow its name; empty: they may
+	Keyed    enrolment.Keying
 }
 
 // Schema is a Catalog with an index, and with the verdict on each table. It is immutable.
@@ -24,7 +26,11 @@ type Schema struct {
 	operators []string
 	types     map[string]bool
 	hooks     string
+	keyings   []enrolment.Keying // by enrolled table
 }
+
+// Keying returns the tokens of an enrolled table that its record allows, and that all its triggers report.
+func (s *Schema) Keying(table int) enrolment.Keying { return s.keyings[table] }
 
 // relation is a Relation with what follows from the others.
 type relation struct {
@@ -50,6 +56,12 @@ func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 	}
 	for _, c := range others {
 		there := index(c, enrolled)
+		for i, k := range there.keyings {
+			if c.LooseEquality || c.UTF8 != home.UTF8 {
+				k.Columns = ""
+			}
+			s.keyings[i] = s.keyings[i].Intersection(k)
+		}
 		for _, r := range s.byOID {
 			root := s.root(r)
 			other := there.byName[name{root.Schema, root.Name}]
@@ -81,6 +93,7 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 	records := make(map[string]int, len(enrolled))
 	for i, e := range enrolled {
 		records[e.Name] = i
+		s.keyings = append(s.keyings, e.Keyed)
 	}
 	for i := range c.Relations {
 		if root := s.byOID[c.Relations[i].OID]; root.View == nil && s.root(root) == root {
@@ -96,6 +109,10 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 			}
 			for _, r := range tree {
 				r.enrolled, r.obstacle, r.impure, r.version = at, obstacle, impure, root.version
+				if known {
+					reported := enrolment.Keying{Columns: enrolment.Columns(r.Keyed), Only: r.KeyedOnly}
+					s.keyings[at] = s.keyings[at].Intersection(reported)
+				}
 			}
 		}
 	}

@@ -18,6 +18,10 @@ type Select struct {
 	// ASCII says that its names mean the same in every encoding.
 	ASCII   bool
 	History History
+	// ParamUses says how often it has each parameter, by its number.
+	ParamUses map[int32]int
+	// BeyondHome says that it has last read a table that is not only on the home shard. The caller keeps it.
+	BeyondHome bool
 
 	refusal string // whatever the schema is
 
@@ -107,6 +111,11 @@ func (s *Select) note(node syntax.Message) string {
 		s.noteOperator(n.OperName)
 	case *ast.SortBy:
 		s.noteOperator(n.UseOp)
+	case *ast.ParamRef:
+		if s.ParamUses == nil {
+			s.ParamUses = map[int32]int{}
+		}
+		s.ParamUses[n.Number]++
 	case *ast.LockingClause:
 		return locksRows
 	case *ast.SQLValueFunction:
@@ -116,7 +125,7 @@ func (s *Select) note(node syntax.Message) string {
 	case *ast.InsertStmt, *ast.UpdateStmt, *ast.DeleteStmt, *ast.MergeStmt, *ast.IntoClause:
 		return "it writes"
 	case *ast.Node, *ast.List, *ast.String, *ast.Integer, *ast.Float, *ast.Boolean, *ast.BitString, *ast.A_Const,
-		*ast.A_Star, *ast.A_Indices, *ast.A_ArrayExpr, *ast.ParamRef, *ast.TypeName, *ast.CollateClause,
+		*ast.A_Star, *ast.A_Indices, *ast.A_ArrayExpr, *ast.TypeName, *ast.CollateClause,
 		*ast.SelectStmt, *ast.WithClause, *ast.JoinExpr, *ast.RangeSubselect, *ast.RangeFunction, *ast.WindowDef,
 		*ast.GroupingSet, *ast.GroupingFunc, *ast.BoolExpr, *ast.NullTest, *ast.BooleanTest, *ast.CaseExpr,
 		*ast.CaseWhen, *ast.CoalesceExpr, *ast.MinMaxExpr, *ast.RowExpr, *ast.NamedArgExpr:

@@ -76,11 +76,12 @@ type Statement struct {
 	Own           OwnObjects
 
 	names        bind.Names
-	unread       string         // the part of names.Body whose names are not among the others
-	fromCalls    bind.Effects   // those that it has only for calling functions whose names tell nothing
-	method       Method         // that fits its syntax
-	rowCalls     []bind.Name    // in the only row of an INSERT's VALUES, which they may turn into several
-	created      bind.Name      // the relation that DDL creates, which is among relations too
+	unread       string       // the part of names.Body whose names are not among the others
+	fromCalls    bind.Effects // those that it has only for calling functions whose names tell nothing
+	method       Method       // that fits its syntax
+	rowCalls     []bind.Name  // in the only row of an INSERT's VALUES, which they may turn into several
+	created      bind.Name    // the relation that DDL creates, which is among relations too
+	dependencies dependencies
 	outline      *bind.Outline  // nil if no key can confine the statement
 	unconfined   bind.Verdict   // why none can, with %s for the table
 	home         string         // what needs the home shard, whatever the names stand for

@@ -1,6 +1,7 @@
 -- Generated code. PL/pgSQL keeps a plan only for what its text names, and plans an EXECUTE anew each time. So the
--- names of the key columns are written into ringside.guard and ringside.report, and the OIDs of the keyspaces' tables
--- into ringside.sound_tables. The functions keep their own names and OIDs, by which older sidecars know the triggers.
+-- names of the key columns are written into ringside.guard, ringside.report and ringside.report_values, and the OIDs
+-- of the keyspaces' tables into ringside.sound_tables. The functions keep their own names and OIDs, by which older
+-- sidecars know the triggers.
 --
 -- The code saves time and decides nothing: for a column or a table that it lacks, each function has a slower way.
 
@@ -34,6 +35,15 @@ declare
 		operator(pg_catalog.<>) pg_catalog.concat(new."%1$s")$code$;
 	hex constant text := $code$pg_catalog.encode(
 		pg_catalog.convert_to(pg_catalog.left(pg_catalog.concat(%s), 1025), 'UTF8'), 'hex')$code$;
+	values_branch constant text := $code$if tg_argv[3] operator(pg_catalog.=) '%s' then
+		ids := pg_catalog.concat(%s);
+		if tg_op operator(pg_catalog.=) 'UPDATE' and (%s) then
+			ids := pg_catalog.concat(ids, %s);
+		end if;
+	$code$;
+	value_token constant text := $code$case when %1$s is not null then pg_catalog.textcat(pg_catalog.left(pg_catalog.encode(
+		pg_catalog.sha256(pg_catalog.decode(pg_catalog.replace(pg_catalog.concat(%1$s) collate pg_catalog."C",
+		pg_catalog.chr(92), pg_catalog.repeat(pg_catalog.chr(92), 2)), 'escape')), 'hex'), 8), tg_argv[%2$s]) end$code$;
 begin
 	return query
 	select d.wanted
@@ -50,6 +60,20 @@ begin
 					string_agg(format(differs, c.name), ' or ' order by c.n),
 					string_agg(format(hex, format('old."%s"', c.name)), comma order by c.n))
 				from unnest(t.columns) with ordinality c(name, n)) b(code))),
+		(to_regprocedure('ringside.report_values()'), (
+			select string_agg(b.code, 'els' order by t.tables desc, t.columns) || 'end if;'
+			from (
+				select a.columns, count(*) from pg_trigger g join pg_class c on c.oid = g.tgrelid and c.relpersistence <> 't',
+					split_part(encode(g.tgargs, 'escape'), $zero$\000$zero$, 4) a(columns)
+				where g.tgfoid = to_regprocedure('ringside.report_values()') and g.tgparentid = 0
+					and a.columns collate "C" ~ '^[A-Za-z0-9_]{1,63}(,[A-Za-z0-9_]{1,63}){0,7}$'
+				group by 1 order by 2 desc, 1 limit 100
+			) t(columns, tables), lateral (
+				select format(values_branch, t.columns,
+					string_agg(format(value_token, format('coalesce(new."%1$s", old."%1$s")', c.name), c.n + 3), ', ' order by c.n),
+					string_agg(format(differs, c.name), ' or ' order by c.n),
+					string_agg(format(value_token, format('old."%s"', c.name), c.n + 3), ', ' order by c.n))
+				from string_to_table(t.columns, ',') with ordinality c(name, n)) b(code))),
 		('ringside.sound_tables()', (
 			select string_agg(distinct format(', %L::oid', t.tgrelid), '')
 			from pg_trigger t join pg_class c on c.oid = t.tgrelid and c.relpersistence <> 't'

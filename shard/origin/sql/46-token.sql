@@ -2,7 +2,8 @@
 -- 41-report.sql apply.
 --
 -- The table and each of its partitions have one statement trigger, which fires in every session. The local setting
--- ringside.ended has the ids that the transaction has told of, so a rollback to a savepoint takes it back too.
+-- ringside.ended has the ids that the transaction has told of, so a rollback to a savepoint takes it back too. A keyed
+-- table (46-values.sql) gives several ids in a row wherever these functions take one.
 
 -- end_token(id) writes the id to the log, for the WAL reader. That needs no publication and no replica identity, so it
 -- keeps no statement of the application from working. A sidecar's session also gets the notice RS106.
@@ -90,7 +91,7 @@ begin
 			when c.relkind in ('v', 'c', 'f') then true
 			-- Without a lock, as after REVOKE, the table may get its trigger before the commit.
 			when c.oid <> all (locked) then true
-			-- TRUNCATE ends the table's own token, which is enough while its results stay cacheable.
+			-- TRUNCATE ends the table's own token or its bulk token, which is enough while its results stay cacheable.
 			when f.token is not null then f.new_columns or f.new_name or c.relrowsecurity or c.relpersistence <> 'p'
 				or dropped_constraint or (strpos(current_setting('ringside.ended', true), f.token) > 0) is not true
 			-- Another object may use its row type, or be hidden by its name.
@@ -163,10 +164,12 @@ language sql stable as $$
 $$;
 
 -- report_changes(table, id) puts the trigger on one table, or repairs it. It runs as its caller, which must own that.
+-- It leaves a keyed table to key_table, since its caller may have decided before the table was keyed.
 create or replace function ringside.report_changes(tbl regclass, id text) returns void
 language plpgsql volatile as $$
 begin
-	if ringside.token_of(tbl) is distinct from id then
+	if ringside.token_of(tbl) is distinct from id and not exists (select from pg_catalog.pg_trigger t
+		where t.tgrelid = tbl and t.tgname = 'ringside_report_' || id || '_values') then
 		if pg_catalog.current_setting('wal_level') = 'logical' then -- fails here, rather than in each write of the table
 			perform pg_catalog.pg_logical_emit_message(true, 'ringside_trial', '');
 		end if;

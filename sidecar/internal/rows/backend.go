@@ -21,6 +21,8 @@ type Backend struct {
 	Inbox     *feed.Inbox
 	History   *feed.History
 	Keyspaces *keyspace.Set
+
+	written rowroute.Entries
 }
 
 func (b *Backend) current() *topology.Topology { return b.Rule.Topologies.Current() }

@@ -10,7 +10,6 @@ import (
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
-	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 
@@ -36,13 +35,15 @@ type commit struct {
 func (c *commit) add(intent cache.Intent, keys []keyspace.Key) error {
 	for i := range keys {
 		k := &keys[i]
-		copies := c.loc.By.RowCopies(c.loc.View, topology.RowOf(k))
-		if copies.Frozen {
+		lists, frozen := c.written.Of(nil, c.loc.By, c.loc.View, k)
+		if frozen {
 			return c.stale()
 		}
-		entries := rowroute.Written(c.loc.By, &copies, k)
-		intent.Add(entries)
-		c.keys, c.entries = append(c.keys, *k), append(c.entries, entries...)
+		for _, entries := range lists {
+			intent.Add(entries)
+			c.entries = append(c.entries, entries...)
+		}
+		c.keys = append(c.keys, *k)
 	}
 	return nil
 }
@@ -101,7 +102,9 @@ func (c *commit) finish(ctx context.Context, intent cache.Intent, err error) err
 	//  3. A ring change begins, and the warmer copies that entry to server B.
 	//  4. W cleans A only. After the change, readers find the old row on B.
 	by, err := c.guard(ctx)
-	c.countCommit(c.keys)
+	for _, table := range countersOf(c.cfg.Usage, c.current(), c.keys) {
+		table.Commits.Add(1)
+	}
 	if err == nil {
 		c.notBefore = c.acknowledgeAfter(nearWait(by, c.current(), c.keys))
 	}
@@ -165,9 +168,10 @@ func (c *commit) guard(ctx context.Context) (*topology.Topology, error) {
 		}
 		var added [][]cache.Ref
 		for i := range c.keys {
-			copies := t.RowCopies(view, topology.RowOf(&c.keys[i]))
-			entries := rowroute.Written(t, &copies, &c.keys[i])
-			added = append(added, slices.DeleteFunc(entries, func(r cache.Ref) bool { return cleaned[r] }))
+			lists, _ := c.written.Of(nil, t, view, &c.keys[i])
+			for _, entries := range lists {
+				added = append(added, slices.DeleteFunc(entries, func(r cache.Ref) bool { return cleaned[r] }))
+			}
 		}
 		if err := c.Cache.CleanRows(ctx, added); err != nil {
 			return nil, err

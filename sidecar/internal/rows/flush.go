@@ -51,7 +51,11 @@ func planFlush(t *topology.Topology, name string, keyspaces []string, view shard
 
 // flushCovers reports whether t has a flush that covers every row of the shard. It does if the shard has none.
 func flushCovers(t *topology.Topology, name string, view shard.View) bool {
-	if results := t.Results(); t.ShardIndex(name) < 0 || len(results.Tables) > 0 && !covers(results.Flush, view) {
+	results := t.Results()
+	if name == t.Home() {
+		results.Flush = results.HomeFlush()
+	}
+	if t.ShardIndex(name) < 0 || len(results.Tables) > 0 && !covers(results.Flush, view) {
 		return false
 	}
 	for _, vnode := range t.Holding(name) {

@@ -25,6 +25,7 @@ type Follower struct {
 	keyspaces *keyspace.Set
 	off       bool // invalidation: off
 	followers *cdc.Followers
+	usage     *tabletoken.Usage
 }
 
 // FollowerConfig says what a Follower follows.
@@ -34,13 +35,14 @@ type FollowerConfig struct {
 	Off       bool // invalidation: off
 	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
 	OwnsShard func(topology []byte) error
+	Usage     *tabletoken.Usage // may be nil
 }
 
 // NewFollower returns a Follower without shards; Apply adds them. It commits flushes through topologies.
 func NewFollower(
 	cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger,
 ) (*Follower, error) {
-	f := &Follower{backend: b, keyspaces: cfg.Keyspaces, off: cfg.Off}
+	f := &Follower{backend: b, keyspaces: cfg.Keyspaces, off: cfg.Off, usage: cfg.Usage}
 	streams := cdc.Config{Sidecar: cfg.Sidecar, Keyspaces: cfg.Keyspaces.Keyspaces(), Polled: true, NoLog: cfg.Off}
 	if err := streams.Validate(); err != nil {
 		return nil, fmt.Errorf("following changes: %w", err)
@@ -112,8 +114,13 @@ func (f *Follower) invalidate(ctx context.Context, changed []cdc.Key) error {
 	}
 	var errs []error
 	for name, keys := range byShard {
-		_, err := f.backend.Invalidate(ctx, name, keys)
-		errs = append(errs, err)
+		if _, err := f.backend.Invalidate(ctx, name, keys); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		for _, table := range countersOf(f.usage, t, keys) {
+			table.Logged.Add(1)
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -11,7 +11,6 @@ import (
 	"ringside/internal/failpoint"
 	"ringside/shard"
 	"ringside/shard/keyspace"
-	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/topology"
 )
 
@@ -53,15 +52,13 @@ func (b *Backend) invalidate(
 		}
 		var added [][]cache.Ref
 		for i := range keys {
-			copies := t.RowCopies(view, topology.RowOf(&keys[i]))
-			gone[i] = !copies.Frozen
-			refs := rowroute.Written(t, &copies, &keys[i])
-			if copies.Frozen {
-				refs = rowroute.Frozen(b.Rule.Topologies.At(view.From), t, &keys[i])
-			}
-			if refs = without(refs, cleaned[i]); len(refs) > 0 {
-				added = append(added, refs)
-				cleaned[i] = append(cleaned[i], refs...)
+			lists, frozen := b.written.Of(b.Rule.Topologies.At(view.From), t, view, &keys[i])
+			gone[i] = !frozen
+			for _, refs := range lists {
+				if refs = without(refs, cleaned[i]); len(refs) > 0 {
+					added = append(added, refs)
+					cleaned[i] = append(cleaned[i], refs...)
+				}
 			}
 		}
 		failpoint.At(failpoint.Forgetting)

@@ -99,7 +99,7 @@ func (r *Resolver) commitOrphan(
 	intent := b.Cache.BeginBatch(ctx, batchTime(len(keys)))
 	if view, by, _, err := b.recentView(ctx, name); err == nil {
 		// The branch holds the view, if it has keys.
-		c := commit{loc: source{shard: name}}
+		c := commit{Service: &Service{Backend: b}, loc: source{shard: name}}
 		c.loc.View, c.loc.By = view, by
 		if c.add(intent, keys) == nil {
 			_ = intent.Poison() // see above

@@ -35,16 +35,19 @@ func tokenKeys(r *origin.Report) []keyspace.Key {
 	return each.Map(r.Tokens(), tabletoken.ID.Key)
 }
 
-// countCommit counts a commit for the tables whose tokens are among keys.
-func (s *Service) countCommit(keys []keyspace.Key) {
+// countersOf returns the counters of the tables that have tokens among keys, each once. usage may be nil.
+func countersOf(usage *tabletoken.Usage, t *topology.Topology, keys []keyspace.Key) []*tabletoken.Counter {
+	var tables []string
 	for i := range keys {
-		if !tabletoken.Is(keys[i].Keyspace) || s.cfg.Usage == nil {
+		if usage == nil || !tabletoken.Is(keys[i].Keyspace) {
 			continue
 		}
-		if id, _ := tabletoken.Parse(keys[i].Text); s.current().Token(id).Name != "" {
-			s.cfg.Usage.Of(id).Commits.Add(1)
+		id, _ := tabletoken.Parse(keys[i].Text)
+		if name := t.Token(id).Name; name != "" {
+			tables = each.AppendNew(tables, name)
 		}
 	}
+	return each.Map(tables, func(name string) *tabletoken.Counter { return usage.Of(tabletoken.Of(name)) })
 }
 
 // anyElsewhere reports whether t has the row of one of the keys on another shard than the named one.

@@ -1,110 +1,54 @@
 package tables
 
-import (
-	"context"
-	"log/slog"
-	"time"
-
-	"ringside/internal/tabletoken"
-	"ringside/internal/wait"
-	"ringside/sidecar/internal/feed"
-	"ringside/sidecar/topology"
-)
+import "time"
 
 const (
-	// backoffRound is the time between two looks at the sidecars' counts.
-	backoffRound = 10 * time.Second
-	// A table is paused after losingRounds rounds in a row with busyCommits commits a second, and with fewer hits.
-	losingRounds = 3
-	busyCommits  = 10
+	// A table is paused after losingWindows windows in a row in which it had fewer than hitsPerCommit hits for each
+	// commit: a commit that ends tokens costs the database about as much more as two simple reads. A window has at least
+	// windowCommits commits, however long those take, and lasts at least windowTime.
+	losingWindows = 3
+	hitsPerCommit = 2
+	windowCommits = 100
+	windowTime    = 10 * time.Second
+	// A window does not count if it has more than warmingGain times the best rate of hits so far: the cache is filling.
+	warmingGain = 1.2
+
 	// Each pause of a table is twice as long as the one before.
 	firstPause   = 5 * time.Minute
 	longestPause = time.Hour
 )
 
-// Usage is a sidecar's answer to a Backoff.
-type Usage struct {
-	Boot   string                              `json:"boot"` // tells its process from other runs
-	Totals map[tabletoken.ID]tabletoken.Counts `json:"totals"`
-}
-
-// Backoff pauses the cached tables that are written more than read, since their commits pay for results that hardly
-// anybody gets. Every sidecar runs one, and that of the first sidecar acts. Set the fields before Run.
-type Backoff struct {
-	Topology *topology.Holder
-	// Ask returns the answers of all live sidecars by name, and the names of those that gave none.
-	Ask    func(ctx context.Context, _ struct{}) (answers map[string]Usage, silent []string)
-	Update func(context.Context, feed.Change) (*topology.Topology, error)
-	Rank   func() int // this sidecar's position among the live ones, from 0
-	Log    *slog.Logger
-}
-
-// Run works until ctx ends.
-func (b *Backoff) Run(ctx context.Context) error {
-	var seen losses
-	for wait.Sleep(ctx, backoffRound) == nil {
-		if b.Rank() != 0 || !b.Topology.Current().CachesResults() {
-			seen = losses{}
-			continue
-		}
-		answers, silent := b.Ask(ctx, struct{}{})
-		t, now := b.Topology.Current(), time.Now()
-		var due []string
-		if seen, due = seen.after(t.Results().Tables, answers, len(silent) > 0, now); len(due) == 0 {
-			continue
-		}
-		next, err := b.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
-			return topology.PauseTables(t, now, pauseLength, due...)
-		})
-		if err != nil { // the next round tries again
-			b.Log.Debug("tables that are written more than read are not paused yet", "tables", due, "error", err)
-			continue
-		}
-		for _, name := range due {
-			b.Log.Info("a cached table is paused, because it is written more than read", "table", name,
-				"until", time.Unix(next.Token(tabletoken.Of(name)).PausedUntil, 0))
-		}
-	}
-	return nil
-}
-
 // pauseLength returns the length of a table's pause, which has had so many earlier ones.
 func pauseLength(earlier int) time.Duration { return min(firstPause<<min(earlier, 8), longestPause) }
 
-// losses is what a Backoff remembers of the last round that all sidecars answered.
+// losses tells whether a table costs more than it saves. The zero value has seen no traffic.
 type losses struct {
-	at      time.Time
-	answers map[string]Usage
-	rounds  map[string]int // by table: in how many rounds in a row it was written more than read
+	windows int     // that it has lost in a row
+	best    float64 // the most hits for a commit in one of those
+
+	// Of the open window.
+	commits, hits uint64
+	took          time.Duration
 }
 
-// after adds a round, and returns the tables that are to be paused. A round does not count if it lacks an answer, or
-// has a sidecar's first one: the counts that are not known may be the hits.
-func (l losses) after(
-	tables []topology.CachedTable, answers map[string]Usage, incomplete bool, now time.Time,
-) (next losses, due []string) {
-	if incomplete {
-		return l, nil
+// add takes a round, and reports whether the table is to be paused.
+func (l *losses) add(t traffic, took time.Duration) bool {
+	l.commits += t.commits()
+	l.hits += t.Hits
+	l.took += took
+	if l.commits >= windowCommits && l.took >= windowTime {
+		*l = l.closed()
 	}
-	for name, answer := range answers {
-		if before, known := l.answers[name]; !known || before.Boot != answer.Boot {
-			return losses{now, answers, l.rounds}, nil
-		}
+	return l.windows >= losingWindows
+}
+
+func (l losses) closed() losses {
+	switch rate := float64(l.hits) / float64(l.commits); {
+	case rate >= hitsPerCommit:
+		return losses{}
+	case l.windows > 0 && rate > warmingGain*l.best:
+		return losses{windows: l.windows, best: rate}
+	default:
+		return losses{windows: l.windows + 1, best: max(l.best, rate)}
 	}
-	next = losses{now, answers, map[string]int{}}
-	for _, table := range tables {
-		id := tabletoken.Of(table.Name)
-		var commits, hits uint64
-		for name, answer := range answers {
-			is, was := answer.Totals[id], l.answers[name].Totals[id]
-			commits, hits = commits+is.Commits-was.Commits, hits+is.Hits-was.Hits
-		}
-		if table.State != topology.CacheOn || commits <= hits || float64(commits) < busyCommits*now.Sub(l.at).Seconds() {
-			continue
-		}
-		if next.rounds[table.Name] = l.rounds[table.Name] + 1; next.rounds[table.Name] >= losingRounds {
-			due = append(due, table.Name)
-		}
-	}
-	return next, due
 }

@@ -19,44 +19,43 @@ func TestWhichRoundPausesATable(t *testing.T) {
 	type round struct {
 		commits, hits     uint64
 		silent, restarted bool // b
-		state             topology.CacheState
 	}
-	losing, idle := round{commits: 100, hits: 99}, round{}
+	losing, idle := round{commits: 100, hits: 199}, round{}
 	silent, restarted := round{commits: 100, silent: true}, round{commits: 100, restarted: true}
+	var warming []round
+	for _, hits := range []uint64{10, 30, 60, 100, 150, 210} {
+		warming = append(warming, round{commits: 100, hits: hits})
+	}
 	for name, test := range map[string]struct {
 		rounds []round
 		due    int // the first round that pauses it, from 1; 0: none
 	}{
-		"three in a row":              {[]round{losing, losing, losing}, 3},
-		"as many hits as commits":     {slices.Repeat([]round{{commits: 500, hits: 500}}, 4), 0},
-		"fewer than ten a second":     {slices.Repeat([]round{{commits: 99}}, 4), 0},
-		"a quiet round begins anew":   {[]round{losing, losing, idle, losing, losing, losing}, 6},
-		"a silent sidecar":            {[]round{losing, silent, silent, losing, losing}, 5},
-		"it had the hits":             {[]round{losing, losing, {commits: 100, hits: 900, silent: true}, losing, losing}, 0},
-		"the rate covers its silence": {[]round{losing, losing, {silent: true}, losing}, 0},
-		"a restart":                   {[]round{losing, restarted, losing, losing}, 4},
-		"it is paused already":        {slices.Repeat([]round{{commits: 500, state: topology.CachePausing}}, 4), 0},
+		"three in a row":           {[]round{losing, losing, losing}, 3},
+		"two hits for each commit": {slices.Repeat([]round{{commits: 500, hits: 1000}}, 4), 0},
+		"nine commits a second":    {slices.Repeat([]round{{commits: 90, hits: 90}}, 9), 6},
+		"one in ten seconds":       {slices.Repeat([]round{{commits: 1}}, 400), 300},
+		"a cache that is filling":  {warming, 0},
+		"hits between the commits": {[]round{losing, losing, {hits: 50}, losing, losing, losing, losing}, 7},
+		"a silent sidecar":         {[]round{losing, silent, silent, losing, losing}, 5},
+		"it had the hits":          {[]round{losing, losing, {commits: 100, hits: 900, silent: true}, losing, losing}, 0},
+		"a restart":                {[]round{losing, restarted, losing, losing}, 4},
 	} {
 		id, now := tabletoken.Of("public.t"), time.Unix(0, 0)
+		var polls meter
 		var seen losses
 		a, b, boot, got := tabletoken.Counts{Commits: 1e6}, tabletoken.Counts{Hits: 5}, "1", 0
 		for i, r := range append([]round{idle}, test.rounds...) {
-			a.Commits, b.Hits, now = a.Commits+r.commits, b.Hits+r.hits, now.Add(backoffRound)
+			a.Commits, b.Hits, now = a.Commits+r.commits, b.Hits+r.hits, now.Add(idleRound)
 			if r.restarted {
 				b, boot = tabletoken.Counts{}, "2"
 			}
-			answers := map[string]Usage{"a": {"1", map[tabletoken.ID]tabletoken.Counts{id: a}}}
+			answers := map[string]Usage{"a": {Boot: "1", Totals: map[tabletoken.ID]tabletoken.Counts{id: a}}}
 			if !r.silent {
-				answers["b"] = Usage{boot, map[tabletoken.ID]tabletoken.Counts{id: b}}
+				answers["b"] = Usage{Boot: boot, Totals: map[tabletoken.ID]tabletoken.Counts{id: b}}
 			}
-			tables := []topology.CachedTable{
-				{Name: "public.quiet", State: topology.CacheOn}, {Name: "public.t", State: cmp.Or(r.state, topology.CacheOn)},
-			}
-			var due []string
-			if seen, due = seen.after(tables, answers, r.silent, now); got == 0 && len(due) > 0 {
-				if got = i; !slices.Equal(due, []string{"public.t"}) {
-					t.Errorf("%s: %q are paused", name, due)
-				}
+			counted, whole := polls.read(answers, r.silent, now)
+			if whole && seen.add(counted.of("public.t"), counted.took) {
+				got = cmp.Or(got, i)
 			}
 		}
 		if got != test.due {
@@ -80,7 +79,7 @@ func TestOnlyTheFirstSidecarAsksAndOnlyWhileTablesAreCached(t *testing.T) {
 		asked  int
 		state  topology.CacheState
 	}{
-		"the first":         {0, []string{"public.t"}, 4, topology.CachePausing},
+		"the first":         {0, []string{"public.t"}, 6, topology.CachePausing},
 		"the second":        {1, []string{"public.t"}, 0, topology.CacheOn},
 		"nothing is cached": {0, nil, 0, ""},
 	} {
@@ -94,7 +93,7 @@ func TestOnlyTheFirstSidecarAsksAndOnlyWhileTablesAreCached(t *testing.T) {
 			}
 			held, id, asked := &topology.Holder{}, tabletoken.Of("public.t"), 0
 			held.Publish(top)
-			b := &Backoff{
+			b := &Tuner{
 				Topology: held, Rank: func() int { return test.rank }, Log: slog.New(slog.DiscardHandler),
 				Update: func(_ context.Context, change feed.Change) (*topology.Topology, error) {
 					next, err := change(held.Current())

@@ -4,8 +4,8 @@
 // that operators have recorded: sharding a table, which includes distributing its rows, making reference tables, and
 // detaching either. It also gives a new shard its copies of the reference tables. A Follower changes the records of
 // the tables that a migration has dropped or renamed. A Supplier adds the triggers and grants that the SQL endpoint and
-// the cascades of row writes need. A CacheSurvey says which tables' results can be cached, and a Backoff pauses those
-// that are written more than read.
+// the cascades of row writes need. A CacheSurvey says which tables' results can be cached, and a Tuner chooses
+// their keyed columns and pauses.
 //
 // # Invariants
 //

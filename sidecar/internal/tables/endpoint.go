@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/tabletoken"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -158,8 +159,12 @@ func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string)
 	}
 	var cached []string
 	for _, table := range t.Results().Tables {
-		if table.HasTrigger() {
+		switch arguments := tabletoken.Of(table.Name).TriggerArguments(table.Reported); {
+		case !table.HasTrigger():
+		case arguments == "":
 			cached = append(cached, table.Name)
+		default:
+			cached = append(cached, table.Name+"\x00"+arguments)
 		}
 	}
 	more, err := s.TokenNeeds(ctx, name, cached, t.Epoch)

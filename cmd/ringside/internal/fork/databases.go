@@ -37,6 +37,10 @@ func (p *Plan) rewriteView(ctx context.Context, conn *pgx.Conn) error {
 	if err == nil { // the new cluster has never had a slot, and so has not lost one
 		_, err = conn.Exec(ctx, `delete from ringside.cdc; insert into ringside.cdc default values`)
 	}
+	if err == nil { // the copy's users are not to open the original's results; an older schema has no secret
+		_, err = conn.Exec(ctx, `do $$ begin update ringside.result_secret set secret = default;
+	exception when undefined_table then null; end $$`)
+	}
 	return err
 }
 

@@ -54,7 +54,7 @@ var (
 		newForm(`(founding|driver:\d+|carry:.*)`, token, true),
 		newForm(`copy:replicas`, `\d+$`, false),
 		newForm(`carrying:.+`, ``, true),
-		newForm(resultName, `R\x01`, true),
+		newForm(resultName, `R[\x01\x02]`, true),
 		newForm(resultName+`:[0-9a-z]+`, `1$`, true), // its lease
 	}
 )

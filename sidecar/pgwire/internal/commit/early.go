@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -105,7 +106,13 @@ type keyPlace struct {
 func (o Operands) placesOf(notices []keyNotice) (places []keyPlace) {
 	for _, n := range notices {
 		if n.code == tabletoken.NoticeCode {
-			places = append(places, keyPlace{code: n.code, reporter: n.reporter})
+			for _, id := range tabletoken.Split([]byte(n.reporter)) {
+				place, found := o.placeOfToken(id)
+				if !found {
+					return nil
+				}
+				places = append(places, place)
+			}
 		}
 		for key := range strings.FieldsSeq(n.keys) {
 			place := keyPlace{code: n.code, reporter: n.reporter}
@@ -125,6 +132,27 @@ func (o Operands) placesOf(notices []keyNotice) (places []keyPlace) {
 	return places
 }
 
+// placeOfToken finds no bulk token: a wrong guess of one would invalidate all results of its table.
+func (o Operands) placeOfToken(id tabletoken.ID) (place keyPlace, found bool) {
+	place = keyPlace{code: tabletoken.NoticeCode, reporter: string(id)}
+	if !id.IsValue() {
+		return place, !id.IsBulk()
+	}
+	for i, operand := range slices.Backward(o) {
+		if tokenLike(id, operand) == id {
+			place.operands = []int{i}
+			return place, true
+		}
+	}
+	return place, false
+}
+
+// tokenLike returns the token of an operand in the column of another value's token.
+func tokenLike(other tabletoken.ID, operand string) tabletoken.ID {
+	value, _ := hex.DecodeString(operand) // operandsOf has encoded it
+	return other.ColumnOfValue().Of(value)
+}
+
 // at is the reverse of placesOf.
 func (o Operands) at(places []keyPlace) (notices []keyNotice) {
 	for _, place := range places {
@@ -134,6 +162,9 @@ func (o Operands) at(places []keyPlace) (notices []keyNotice) {
 				return nil
 			}
 			columns[i] = o[operand]
+		}
+		if place.code == tabletoken.NoticeCode && len(columns) > 0 {
+			place.reporter, columns = string(tokenLike(tabletoken.ID(place.reporter), columns[0])), nil
 		}
 		notices = append(notices, keyNotice{place.code, place.reporter, strings.Join(columns, ",")})
 	}

@@ -61,32 +61,26 @@ type Cache struct {
 	cfg  Config
 	deps Deps
 
-	snapshots snapshots
+	snapshots [scopes]*snapshots
 	asking    map[*profileEntry]*shared // the profiles that a client of this loop is reading
 	verifier  verifier
-
-	degraded     bool
-	degradedAsOf time.Time
+	narrowed  lists
 }
 
 // New returns a Cache that has read nothing. It asks no server before the first lookup.
 func New(cfg Config, deps Deps) *Cache {
 	c := &Cache{cfg: cfg, deps: deps, asking: map[*profileEntry]*shared{}}
-	c.snapshots.deps, c.verifier.cache = &c.deps, c
+	c.verifier.cache = c
+	for of := range scopes {
+		c.snapshots[of] = newSnapshots(&c.deps, of)
+	}
 	return c
 }
 
-// degradedLife spares most lookups the followers' locks. It is short beside the lag from which a shard is degraded.
-const degradedLife = 50 * time.Millisecond
-
-func (c *Cache) anyDegraded(t *topology.Topology, now time.Time) bool {
-	if now.Sub(c.degradedAsOf) >= degradedLife {
-		c.degraded, c.degradedAsOf = false, now
-		for _, s := range t.Shards {
-			c.degraded = c.degraded || c.deps.Degraded(s.Name)
-		}
-	}
-	return c.degraded
+// admitToken is resultcache.Lookup.Admit.
+func (c *Cache) admitToken(server string) string {
+	used, limit := c.deps.Memory(server)
+	return c.deps.Budget.TakeToken(c.deps.Runner.Now(), server, used, limit)
 }
 
 // shareWait is how long after its start a load may keep other statements waiting.

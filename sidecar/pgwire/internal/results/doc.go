@@ -3,14 +3,15 @@
 // Catalogs has what all clients share: a snapshot of the catalogs, by which package cacheable judges statements, and a
 // profile of each role under its settings. Read is one worker's lookup:
 //
-//  1. It fetches the tokens of the statement's tables, that of the catalogs, and the result, in one round.
+//  1. It fetches the tokens that the statement needs (needs.go), and the result, in one round.
 //  2. If the result's stamps are the tokens, it is a hit.
 //  3. Otherwise the statement goes to its shards, and its answer is stored with the tokens of step 1.
 //
 // # Invariants
 //
 //   - A result is stored only with tokens that were fetched before its statement was sent, none of them poison.
-//   - A snapshot is read after the token of the catalogs, and judges only for readers that find that token unchanged.
+//   - A snapshot is read after the token of the catalogs, and judges only for readers that find their cache
+//     server's copy of it unchanged.
 //   - A key has all else that the answer depends on: text, values, formats, role, settings, the last flush, and the
 //     versions of the definitions that it uses. So only a role's own success can give it a result.
 //   - Any failure of the cache sends the statement to its shards.

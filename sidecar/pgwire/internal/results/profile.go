@@ -130,7 +130,7 @@ func (c *Cache) askProfile(client Client, snap *snapshot, key profileKey, entry 
 	if last := entry.last.Load().profile; last != nil && last.digest == next.digest {
 		next = last // by which the verdicts are kept
 	} else if last != nil {
-		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in Catalogs.after
+		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in checker.after
 	}
 	entry.last.Store(&datedProfile{next, schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)})
 	return nil

@@ -13,6 +13,7 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/task"
+	"ringside/sidecar/topology"
 )
 
 // Client is the client whose statement is looked up. *txn.Client is one.
@@ -58,6 +59,7 @@ type Answer struct {
 type Read struct {
 	cache *Cache
 
+	needs   needs
 	lookup  resultcache.Lookup
 	link    resultcache.Link
 	waiter  *task.Task // for the link; nil: none
@@ -76,6 +78,8 @@ type Read struct {
 // NewRead returns the memory for one worker's lookups.
 func (c *Cache) NewRead() *Read {
 	r := &Read{cache: c}
+	// A token must outlast most of the results that are stamped with it.
+	r.lookup.Admit, r.lookup.ValueLife = c.admitToken, 2*c.cfg.TTL
 	r.link = c.deps.NewLink(&r.lookup, func() {
 		if r.pending = false; r.waiter != nil {
 			r.waiter.Wake()
@@ -86,7 +90,7 @@ func (c *Cache) NewRead() *Read {
 
 // Size returns the bytes that r keeps for its next use.
 func (r *Read) Size() int {
-	return max(cap(r.scratch), cap(r.capture.Messages), len(r.lookup.Result.Messages))
+	return max(cap(r.scratch), cap(r.capture.Messages), r.needs.size(), len(r.lookup.Result.Messages))
 }
 
 // call makes a request of the link, and waits for its end.
@@ -101,18 +105,30 @@ func (r *Read) call(t *task.Task, request func(resultcache.Link)) {
 
 // plan is what a lookup is made by.
 type plan struct {
+	by       *topology.Topology
 	snapshot *snapshot
 	profile  *profile
 	verdict  *cacheable.Verdict
+	homeOnly bool // its tables are on no other shard
 }
 
-// Explain returns why a statement's result would not be cached, or "".
-func (r *Read) Explain(c Client, q Request) (string, error) {
+// Explain returns the Bypass and Narrowed of a statement, without a lookup.
+func (r *Read) Explain(c Client, q Request) (Answer, error) {
 	if why := refusal(c, q); why != "" {
-		return why, nil
+		return Answer{Bypass: why}, nil
 	}
-	_, a, err := r.judge(c, q)
-	return a.Bypass, err
+	p, a, err := r.judge(c, q)
+	if err == nil && a.Bypass == "" {
+		r.findNeeds(c, q, p, &a)
+	}
+	return a, err
+}
+
+func (r *Read) findNeeds(c Client, q Request, p plan, a *Answer) {
+	a.Bypass = r.needs.find(p, q, c.Dialect().UTF8)
+	if a.Bypass == "" {
+		a.Narrowed = r.cache.narrowed.join(r.needs.narrowed)
+	}
 }
 
 // refusal returns the reasons for a bypass that need no snapshot.
@@ -138,11 +154,34 @@ func refusal(c Client, q Request) string {
 
 const oidTimetz = 1266
 
-// judge returns the plan, unless the answer has a Bypass.
+// judge returns the plan, unless the answer has a Bypass. Only a verdict tells the scope, so it tries the last one first.
 func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
+	shape := q.Statement.Plan.Select
+	for range scopes {
+		t, tried := r.cache.deps.Topology.Current(), homeShard
+		if shape.BeyondHome {
+			tried = allShards
+		}
+		p, a, err = r.judgeIn(r.cache.snapshots[tried], t, c, q)
+		if p.verdict == nil {
+			shape.BeyondHome = false // the home shard may do by now
+		}
+		if err != nil || a.Bypass != "" {
+			return p, a, err
+		}
+		p.homeOnly = p.snapshot.onlyHome(t, p.verdict.Tables)
+		shape.BeyondHome = !p.homeOnly && len(t.Shards) > 1
+		if shape.BeyondHome == (tried == allShards) {
+			return p, a, nil
+		}
+	}
+	return p, Answer{Bypass: beingRead}, nil
+}
+
+func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
 	cache, st := r.cache, q.Statement
-	t := cache.deps.Topology.Current()
-	if p.snapshot, a.Bypass = cache.snapshots.get(t, c.Task()); a.Bypass != "" {
+	p.by = t
+	if p.snapshot, a.Bypass = snapshots.get(t, c.Task()); a.Bypass != "" {
 		return p, a, nil
 	}
 	if p.profile, a.Bypass, err = cache.profileOf(c, p.snapshot); p.profile == nil {
@@ -160,9 +199,9 @@ func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 		a.Bypass = "its isolation level is above READ COMMITTED"
 	case cacheable.ReadsClock(&st.Scanned, params):
 		a.Bypass = cacheable.UsesClock
-	case c.HasSessionBefore(cache.snapshots.sessionsFrom):
+	case c.HasSessionBefore(snapshots.sessionsFrom):
 		a.Bypass = "its session may have outdated defaults"
-	case cache.anyDegraded(t, cache.deps.Runner.Now()):
+	case snapshots.anyDegraded():
 		a.Bypass = "the WAL reader of a shard is absent or late"
 	}
 	return p, a, nil
@@ -188,13 +227,12 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	r.cached = nil
 	switch outcome := r.lookup.Outcome; outcome {
 	case resultcache.Bypass:
+		r.needs.count(0)
 		a.Bypass = r.lookup.Reason
 		return a, nil
 	case resultcache.Hit, resultcache.NearHit:
 		shape.History.Hit()
-		for _, i := range p.verdict.Tables {
-			p.snapshot.tables[i].usage.Hits.Add(1)
-		}
+		r.needs.count(cacheable.Worth(r.lookup.Result.Took))
 		if outcome == resultcache.NearHit || !r.cache.verifier.wants(r.lookup.Result.Took) {
 			if deps.Counts.ResultHits++; outcome == resultcache.NearHit {
 				deps.Counts.ResultNearHits++
@@ -207,12 +245,24 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 		r.renewal = deps.Runner.AfterFunc(resultcache.LeaseLife/3, r.renew)
 		fallthrough
 	default:
-		shape.History.Miss()
+		a.InvalidatedBy = r.countMiss(shape)
 	}
 	deps.Counts.ResultMisses++
 	r.shape, r.began, r.capture.Limit = shape, deps.Runner.Now(), resultcache.MaxSize
 	out.Capture(&r.capture)
 	return a, nil
+}
+
+// countMiss returns Answer.InvalidatedBy.
+func (r *Read) countMiss(shape *cacheable.Select) string {
+	r.needs.count(0)
+	ended := r.lookup.Ended
+	if ended == nil || ended.Table == "" {
+		shape.History.Miss()
+		return ""
+	}
+	shape.History.Invalidated()
+	return ended.Table
 }
 
 // fetch gets the tokens and the result, under a snapshot that the token of the catalogs confirms.
@@ -222,25 +272,40 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 		if p, a, err = r.judge(c, q); err != nil || a.Bypass != "" {
 			return p, a, err
 		}
-		snap, results := p.snapshot, r.cache.deps.Topology.Current().Results()
-		if results.Since != snap.since { // it has changed during a wait
+		if p.by != r.cache.deps.Topology.Current() { // it has changed during a wait
 			continue
 		}
-		l.Tokens, l.Since, l.Flush = append(l.Tokens[:0], &snap.catalog), snap.since, results.Flush
-		for _, i := range p.verdict.Tables {
-			l.Tokens = append(l.Tokens, &snap.tables[i].token)
+		r.findNeeds(c, q, p, &a)
+		if a.Bypass != "" {
+			r.needs.count(0)
+			return p, a, nil
 		}
-		l.Key = r.key(p, l.Flush)
+		r.aim(p)
 		if r.call(c.Task(), resultcache.Link.Find); l.Outcome == resultcache.Bypass {
 			q.Statement.Plan.Select.History.Miss()
 			return p, a, nil
 		}
-		if bytes.HasPrefix(l.Stamps, snap.token) {
+		if p.snapshot.copies.confirm(catalogCopyOf(l)) {
 			return p, a, nil
 		}
-		r.cache.snapshots.outdate(snap)
+		r.cache.snapshots[p.snapshot.scope].outdate(p.snapshot, l.Vnode)
 	}
 	return p, Answer{Bypass: beingRead}, nil
+}
+
+// aim fills in the lookup's question. A result lives with its first value, so that a hit asks one server.
+func (r *Read) aim(p plan) {
+	l, results := &r.lookup, p.by.Results()
+	l.Tokens, l.Seal, l.HomeOnly = r.needs.tokens, p.snapshot.seal, p.homeOnly
+	l.Since, l.Flush = results.Since, results.Flush
+	if p.homeOnly {
+		l.Flush = results.HomeFlush()
+	}
+	l.Key = r.key(p, l.Flush)
+	l.Vnode = binary.BigEndian.Uint16(l.Key[:])
+	if values := r.needs.values; len(values) > 0 {
+		l.Vnode = values[0].Key.CacheVnode
+	}
 }
 
 // keyHead is the room before a request, for the verdict's version, the profile's digest and the flush.
@@ -337,7 +402,7 @@ func (r *Read) store() (bypass string) {
 }
 
 // entryOverhead is about what a cache server needs for an entry besides its stamps and messages.
-const entryOverhead = 200
+const entryOverhead = 230
 
 // answerIn returns the part of a batch's output that follows BindComplete, and its rows. It reports false unless that
 // is a SELECT's whole answer.

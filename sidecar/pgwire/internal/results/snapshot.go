@@ -1,14 +1,11 @@
 package results
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
-	"ringside/internal/resultcache"
-	"ringside/internal/tabletoken"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/topology"
 )
@@ -16,21 +13,42 @@ import (
 // retryAfter is the pause after a check that has failed.
 const retryAfter = 250 * time.Millisecond
 
-// snapshots keeps one event loop's snapshot up to date while statements ask for it.
+// snapshots keeps one event loop's snapshot of one scope up to date while statements ask for it.
 type snapshots struct {
-	deps *Deps
+	deps  *Deps
+	scope scope
 
 	current *snapshot // nil: none
 	stale   bool      // a reader has found another token than that of current
+	staleAt uint16    // the vnode of the last such reader
 	// sessionsFrom is when the roles' default settings were last seen to change. Older sessions may have other ones.
 	sessionsFrom time.Time
 
 	check    shared
 	failed   time.Time
 	obstacle string // of the last check
-	lookup   resultcache.Lookup
-	link     resultcache.Link
+	copies   copyFetcher
 	by       *topology.Topology // of the check under way
+
+	degraded     bool
+	degradedAsOf time.Time
+}
+
+func newSnapshots(deps *Deps, of scope) *snapshots {
+	s := &snapshots{deps: deps, scope: of}
+	s.copies = copyFetcher{newLink: deps.NewLink, done: s.gotCopies}
+	return s
+}
+
+// degradedLife spares most lookups the followers' locks. It is short beside the lag from which a shard is degraded.
+const degradedLife = 50 * time.Millisecond
+
+// anyDegraded reports whether direct writes on one of the current snapshot's shards may be noticed late.
+func (s *snapshots) anyDegraded() bool {
+	if now := s.deps.Runner.Now(); now.Sub(s.degradedAsOf) >= degradedLife {
+		s.degraded, s.degradedAsOf = slices.ContainsFunc(s.current.shards, s.deps.Degraded), now
+	}
+	return s.degraded
 }
 
 const beingRead = "the system catalogs are being read"
@@ -56,35 +74,35 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 	}
 }
 
-// outdate notes that a reader has found another token than that of old.
-func (s *snapshots) outdate(old *snapshot) { s.stale = s.stale || s.current == old }
+// outdate notes that the reader of a result in a vnode has found a copy of the token that old does not confirm.
+func (s *snapshots) outdate(old *snapshot, vnode uint16) {
+	if s.current == old {
+		s.stale, s.staleAt = true, vnode
+	}
+}
 
 // begin starts a check, with the token.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
-	if s.link == nil {
-		s.link = s.deps.NewLink(&s.lookup, s.gotToken)
-		s.lookup.Tokens = []*resultcache.Token{{Key: tabletoken.Catalog.Key()}}
-	}
 	if now.Sub(s.failed) > 4*retryAfter {
 		s.obstacle = "" // it is too old to keep a statement from waiting
 	}
-	s.check.began, s.by, s.lookup.Since = now, t, t.Results().Since
-	s.link.Find()
+	s.check.began, s.by = now, t
+	s.copies.fetch(t, s.scope == homeShard, s.staleAt)
 }
 
-func (s *snapshots) gotToken() {
-	if s.lookup.Outcome == resultcache.Bypass {
-		s.fail(s.lookup.Reason)
+func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
+	if len(fetched) == 0 {
+		s.fail(obstacle)
 		return
 	}
 	if s.deps.Runner.Abandoned() {
 		return
 	}
-	t, token := s.by, bytes.Clone(s.lookup.Stamps)
+	t, checker := s.by, &s.deps.Catalogs.checkers[s.scope]
 	s.deps.Runner.Go(func(ctx context.Context) {
 		var next *snapshot
 		var err error
-		if p := s.deps.Panics.Run(func() { next, err = s.deps.Catalogs.after(ctx, token, t, s.deps.Services) }); p != nil {
+		if p := s.deps.Panics.Run(func() { next, err = checker.after(ctx, fetched, t, s.deps.Services) }); p != nil {
 			err = p
 		}
 		s.deps.Runner.Submit(func() { s.install(next, err) })

@@ -49,7 +49,13 @@ func (v *verifier) compare(cached, fresh []byte, of *resultcache.Lookup, shape [
 	if v.link == nil {
 		v.link = deps.NewLink(&v.lookup, v.conclude)
 	}
-	v.suspect, v.shape, v.lookup.Tokens = bytes.Clone(of.Stamps), shape, slices.Clone(of.Tokens)
+	v.suspect, v.shape = bytes.Clone(of.Stamps), shape
+	v.lookup = resultcache.Lookup{Vnode: of.Vnode, HomeOnly: of.HomeOnly, Admit: of.Admit, ValueLife: of.ValueLife}
+	for _, token := range of.Tokens {
+		own := *token
+		own.Key.Text = bytes.Clone(own.Key.Text) // the reader uses its memory again
+		v.lookup.Tokens = append(v.lookup.Tokens, &own)
+	}
 	deps.Runner.AfterFunc(verifyGrace, v.link.Find)
 }
 

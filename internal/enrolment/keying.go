@@ -1,4 +1,4 @@
-package tabletoken
+package enrolment
 
 import (
 	"regexp"
@@ -37,6 +37,12 @@ type Keying struct {
 	Columns Columns `json:"columns,omitempty"`
 	// Only says that the table's own token is off, so that a read which no column confines is not cached.
 	Only bool `json:"only,omitempty"`
+}
+
+// Valid reports whether a record may have k.
+func (k Keying) Valid() bool {
+	hasToken := k.Columns != "" || !k.Only
+	return hasToken && !slices.ContainsFunc(k.Columns.Names(), func(name string) bool { return !CanKey(name) })
 }
 
 // Sorted returns k with its columns in the order of their names.

@@ -1,0 +1,35 @@
+package pgcatalog
+
+// TokenTriggersSQL is a lateral subquery that describes the triggers by which the relation r ends its tokens. It has no
+// row unless they work. It calls none of ringside's functions, which an older shard lacks. Its columns are:
+//
+//	token      the id of the table
+//	arguments  those of the row trigger (sql/46-values.sql of package origin), with spaces between; empty: it is unkeyed
+//	version    changes with either trigger
+const TokenTriggersSQL = `select a.token, pg_catalog.concat_ws(' ', g.xmin, v.xmin) as version,
+	coalesce(pg_catalog.rtrim(pg_catalog.replace(pg_catalog.encode(v.tgargs, 'escape'), $zero$\000$zero$, ' ')), '') as arguments
+from pg_catalog.pg_trigger g
+cross join lateral pg_catalog.substr(pg_catalog.encode(g.tgargs, 'escape'), case g.tgtype when 60 then 1 else 17 end, 16) a(token)
+left join lateral (select x.xmin, x.tgargs from pg_catalog.pg_trigger x
+	where g.tgtype = 32 and x.tgrelid = g.tgrelid and x.tgname = ('ringside_report_' || a.token || '_values')::name
+		and x.tgenabled = 'A' and x.tgtype = 29 and pg_catalog.cardinality(x.tgattr::int2[]) = 0
+		and x.tgfoid = (select pg_catalog.to_regprocedure('ringside.report_values()')) offset 0) v on true
+where g.tgrelid = r.oid and g.tgname = 'ringside_report_any_change' and g.tgenabled = 'A' and g.tgqual is null
+	and (g.tgtype = 60 or v.xmin is not null) and pg_catalog.cardinality(g.tgattr::int2[]) = 0
+	and g.tgfoid = (select pg_catalog.to_regprocedure('ringside.report_change()')) offset 0`
+
+// SecretSQL gives the secret under which results are sealed.
+const SecretSQL = `select secret from ringside.result_secret`
+
+// ColumnValuesSQL gives a JSON object with the estimated number of distinct values in each column of a table, whose
+// name as schema.table replaces the verb. A column without statistics has the planner's default, unless it is unique.
+const ColumnValuesSQL = `select convert_to(coalesce(json_object_agg(a.attname, case
+	when exists (select from pg_index x where x.indrelid = c.oid and x.indisunique and x.indnkeyatts = 1
+		and x.indkey[0] = a.attnum and x.indpred is null) then greatest(c.reltuples, 200) + 1
+	when s.n_distinct < 0 then -s.n_distinct * c.reltuples
+	else coalesce(nullif(s.n_distinct, 0), 200) end), '{}')::text, 'UTF8')
+from pg_class c join pg_namespace n on n.oid = c.relnamespace
+join pg_attribute a on a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped
+left join lateral (select x.n_distinct from pg_stats x
+	where (x.schemaname, x.tablename, x.attname) = (n.nspname, c.relname, a.attname) limit 1) s on true
+where c.relkind in ('r', 'p') and n.nspname || '.' || c.relname = convert_from(decode('%x', 'hex'), 'UTF8')`
