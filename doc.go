@@ -86,6 +86,7 @@
 //	   shard/internal/ownership           what the shards serve, compared with the shard map
 //	   shard/internal/pollsql             the part of a poll that tells of the WAL reader
 //	   sidecar/admin/internal/payload     JSON types of the admin API
+//	   sidecar/config/internal/section    types of the configuration file
 //	   sidecar/internal/fleetinfo         INFO and CONFIG GET of many cache servers, combined
 //	   sidecar/internal/sqlstats          snapshots, statement shapes and metrics of the SQL endpoint
 //	   sidecar/internal/vnodetable        packed tables by vnode

@@ -33,6 +33,8 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   #   key: server.key
   cached_tables: [users]          # default: none. A new cluster caches the results that read only these tables;
                                   # later, `ringside table cache` and `uncache` change that
+  cache_new_tables: false         # true: a new cluster caches all tables, also those made or renamed later, as after
+                                  # `ringside table cache --all --follow`
   max_clients: 10000              # including those that are logging in; then SQLSTATE 53300
   max_other_clients: 32           # of those, in other databases of the home shard's server; then 53300. 0 refuses all
   max_waiting: 10000              # clients of one event loop that wait for a session of one shard; then 53300

@@ -198,6 +198,10 @@ func (s *Sidecar) takeOver(ctx context.Context, next *config.Config, asked bool)
 	if touches(changed, "postgres.cached_tables") {
 		s.log.Info("postgres.cached_tables counts only in a new cluster: use `ringside table cache` and `table uncache`")
 	}
+	if touches(changed, "postgres.cache_new_tables") {
+		s.log.Info("postgres.cache_new_tables counts only in a new cluster: " +
+			"use `ringside table cache --all --follow` and `table uncache --all`")
+	}
 	if !slices.Equal(before.Gossip.Keys, next.Gossip.Keys) {
 		if err := s.SetGossipKeys(next.Gossip.Keys); err != nil {
 			return changed, fmt.Errorf("this affects only gossip.keys; the other changes were applied: %w", err)

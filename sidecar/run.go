@@ -56,6 +56,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.tuner.Run)
 	start(s.balancer.Run)
 	start(s.outbox.Run)
+	start(s.enroller.Run)
 	start(s.ids.Run)
 	start(s.failover.Run)
 	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })

@@ -66,6 +66,7 @@ type Sidecar struct {
 	caches   *operator.Caches
 	shards   *operator.Shards
 	supplier *tables.Supplier
+	enroller *tables.Enroller
 	tuner    *tables.Tuner
 	balancer *balancer.Balancer
 	reporter *operator.Reporter

@@ -323,10 +323,14 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
+	s.enroller = tables.NewEnroller(tables.EnrollerDeps{
+		Topology: held, ReadStamp: catalogs.Watcher.SetUpStamp, Survey: registry.SurveyCache, Update: s.feed.Update,
+		Rank: s.peers.SQLRank, Log: log,
+	})
 	s.supplier = tables.NewSupplier(tables.SupplierDeps{
 		Topology: held, Changed: inbox.Changed, Keyspaces: cfg.Set(), Rank: s.peers.SQLRank,
 		Needs: s.fleet.EndpointNeeds, CascadeNeeds: s.fleet.CascadeNeeds, TokenNeeds: s.fleet.TokenNeeds,
-		UniqueNeeds: uniques.Needs, Stamp: catalogs.Watcher.SetUpStamp, Supply: s.shards.Supply, Log: log,
+		UniqueNeeds: uniques.Needs, Stamp: s.enroller.Stamp, Supply: s.shards.Supply, Log: log,
 	})
 	if s.postgres != nil {
 		s.supplier.Users = func() []string { return slices.Sorted(maps.Keys(postgresConfig(loaded.current()).Users)) }

@@ -25,7 +25,7 @@ func settingsOfInit(t *testing.T) settings {
 
 	// localcluster writes these for its own servers.
 	local := []string{"data_dir", "redis", "admin", "gossip", "caches", "catalog", "shards", "postgres"}
-	localInPostgres := []string{"listen", "database", "users"}
+	localInPostgres := []string{"listen", "database", "users", "cache_new_tables"} // each proof names its cached tables
 
 	s := settings{postgres: map[string]string{}}
 	section := ""

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,9 +16,12 @@ import (
 func TestInitForASQLApplication(t *testing.T) {
 	t.Parallel()
 	pg := rig.OwnPostgres(t, map[string]string{"max_connections": "100", "max_slot_wal_keep_size": "1GB"})
-	propose := func(t *testing.T, db realpg.Owned) (*served, string, result, *config.Config) {
+	withTables := func(t *testing.T, db realpg.Owned) realpg.Owned {
 		runSQL(t, db.DSN, applicationSchema)
 		runSQL(t, db.SuperuserDSN, fmt.Sprintf(othersSchema, db.Owner))
+		return db
+	}
+	propose := func(t *testing.T, db realpg.Owned) (*served, string, result, *config.Config) {
 		dsn := fmt.Sprintf("postgres://%s@127.0.0.1:%d/%s?sslmode=disable", db.Owner, pg.Port(), db.Name)
 		s, path, got := proposed(t, nil, "--sql", "--sql-listen", freeAddr(t), "--redis", rig.Redis(t).Addr(), "--postgres", dsn)
 		text, err := os.ReadFile(path)
@@ -35,13 +37,13 @@ func TestInitForASQLApplication(t *testing.T) {
 
 	t.Run("followed", func(t *testing.T) {
 		db := pg.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
-		s, path, got, cfg := propose(t, db)
+		s, path, got, cfg := propose(t, withTables(t, db))
 		want := []string{
 			"billing.invoice", "Accounts", "audit", "coupon", "customer", "event", "film", "film_actor", "optional",
 			"order items", "payment", "tag",
 		}
-		if !slices.Equal(cfg.Postgres.CachedTables, want) {
-			t.Errorf("the cached tables are %q, want %q", cfg.Postgres.CachedTables, want)
+		if !cfg.Postgres.CacheNewTables || len(cfg.Postgres.CachedTables) > 0 {
+			t.Errorf("%v", got)
 		}
 		wantSaid(t, got.stdout, "scratch: it is unlogged", "secret: it has row security", "lent: ringside's role may not")
 		wantSaid(t, ringside(t, nil, "doctor", "-c", path).stdout, "0 faults", "trigger on each cached table", "a replication slot")
@@ -52,7 +54,9 @@ func TestInitForASQLApplication(t *testing.T) {
 			t.Errorf("the SQL port answers %q", title)
 		}
 		env := map[string]string{"RINGSIDE_TOKEN": string(cfg.Admin.Token)}
-		if list := ringside(t, env, "table", "list", "--wait", "--admin", s.admin); strings.Count(list.stdout, " cached") != len(want) {
+		list := ringside(t, env, "table", "list", "--wait", "--admin", s.admin)
+		wantSaid(t, list.stdout, append(want, "new tables are cached")...)
+		if strings.Count(list.stdout, "  cached") != len(want) {
 			t.Errorf("%v", list)
 		}
 		if refused := ringside(t, env, "table", "cache", "lent", "--admin", s.admin); !strings.Contains(refused.stderr, `run "grant `) {
@@ -60,11 +64,34 @@ func TestInitForASQLApplication(t *testing.T) {
 		}
 	})
 
+	t.Run("an empty database, and then a role that owns no table", func(t *testing.T) {
+		db := pg.OwnedDatabase(t, realpg.OwnedOptions{Replication: true})
+		s, path, _, cfg := propose(t, db)
+		s.start(t, path)
+		env := map[string]string{"RINGSIDE_TOKEN": string(cfg.Admin.Token)}
+		await := func(command string, parts ...string) {
+			t.Helper()
+			rig.Eventually(t, func() error {
+				got := ringside(t, env, append(strings.Fields(command), "--admin", s.admin)...)
+				if !rig.ContainsAll(got.stdout, parts...) {
+					return fmt.Errorf("want %q: %v", parts, got)
+				}
+				return nil
+			})
+		}
+		await("status --json", `"warning_details":[]`)
+		runSQL(t, db.SuperuserDSN, "create table feeds (n int)")
+		await("status", "no result is cached", "public.feeds", "may not put a trigger")
+		runSQL(t, db.SuperuserDSN, "alter table feeds owner to "+db.Owner)
+		await("table list --wait", "public.feeds", "  cached")
+		await("status --json", `"warning_details":[]`)
+	})
+
 	t.Run("not followed", func(t *testing.T) {
-		_, _, got, cfg := propose(t, pg.OwnedDatabase(t, realpg.OwnedOptions{}))
-		if len(cfg.Postgres.CachedTables) > 0 {
+		_, _, got, cfg := propose(t, withTables(t, pg.OwnedDatabase(t, realpg.OwnedOptions{})))
+		if cfg.Postgres.CacheNewTables || len(cfg.Postgres.CachedTables) > 0 {
 			t.Errorf("%v", got)
 		}
-		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --wait -c ringside.yaml")
+		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --follow --wait -c ringside.yaml")
 	})
 }

@@ -188,6 +188,7 @@ func printTables(env *environment, list admin.TableList) error {
 	if len(list.Tables) == 0 {
 		others = "every table"
 	}
-	_, err := fmt.Fprintf(env.stdout, "%s has all its rows on the home shard, %s\n", others, display.Printable(list.Home))
+	_, err := fmt.Fprintf(env.stdout, "%s has all its rows on the home shard, %s\n%s",
+		others, display.Printable(list.Home), describeFollowing(list))
 	return err
 }

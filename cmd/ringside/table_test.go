@@ -127,6 +127,17 @@ func TestRequestsAboutTablesAndShards(t *testing.T) {
 			script{"GET /tables": {distributing}, "GET /tables?wait=1": {distributing, ordersList(`"state":"unguarded"`)}},
 			result{exitDone, ordersList(`"state":"unguarded"`) + "\n",
 				"table public.orders is distributing: 3 of about 5 rows copied (s2 is down)\n"}},
+		"table list --wait=false": {
+			script{"GET /tables": {ordersList(`"kind":"home","cache":{"state":"cached","keyed_by":"a,b","keyed_only":true}`)}},
+			result{stdout: "" +
+				"TABLE          KIND  BY  STATE  ROWS (ABOUT)  COPIED  KEYSPACES  RESULTS                                            PROBLEM\n" +
+				"public.orders  home  -   -      0             -       -          cached, keyed by a, b; other reads are not cached  -\n\n" +
+				"every other table has all its rows on the home shard, s1\n"}},
+		"table cache --all --follow": {script{`POST /tables/cache {"all":true,"follow":true}`: {`{"epoch":9}`}},
+			result{stdout: "tables that are created or renamed later will be cached\n"}},
+		"table cache orders --follow": {nil, result{exitUsage, "", "ringside: --follow needs --all\n"}},
+		"table cache --all --follow --near 5ms": {nil,
+			result{exitUsage, "", "ringside: --follow has no --near: name the near tables in a second command\n"}},
 		"table shard orders --by=": {nil, result{exitUsage, "", "ringside: --by is empty\n"}},
 		"restore-point Nightly": {
 			script{`POST /restore-point {"name":"Nightly"}`: {

@@ -21,19 +21,24 @@ type tableCacheFlags struct {
 }
 
 type tableCacheCmd struct {
-	Near  *time.Duration  `placeholder:"5ms" help:"Also keep results in each sidecar's memory; each write waits this long."`
-	Flags tableCacheFlags `embed:""`
+	Near   *time.Duration  `placeholder:"5ms" help:"Also keep results in each sidecar's memory; each write waits this long."`
+	Follow bool            `help:"With --all: also cache the tables that are created or renamed later."`
+	Flags  tableCacheFlags `embed:""`
 }
 
 // Run enrols the tables. With --wait it returns when results that read them are cached.
 func (c *tableCacheCmd) Run(ctx context.Context, env *environment) error {
 	switch {
+	case c.Follow && !c.Flags.All:
+		return misusef("--follow needs --all")
+	case c.Follow && c.Near != nil:
+		return misusef("--follow has no --near: name the near tables in a second command")
 	case c.Near == nil:
-		return c.Flags.run(ctx, env, true, "")
+		return c.Flags.run(ctx, env, true, admin.CacheRequest{Follow: c.Follow})
 	case *c.Near <= 0:
 		return misusef("--near is %v: give a lease such as 5ms, or leave the flag out", *c.Near)
 	}
-	return c.Flags.run(ctx, env, true, c.Near.String())
+	return c.Flags.run(ctx, env, true, admin.CacheRequest{Near: c.Near.String()})
 }
 
 type tableUncacheCmd struct {
@@ -42,10 +47,11 @@ type tableUncacheCmd struct {
 
 // Run takes the tables out. With --wait it returns when their triggers are gone.
 func (c *tableUncacheCmd) Run(ctx context.Context, env *environment) error {
-	return c.Flags.run(ctx, env, false, "")
+	return c.Flags.run(ctx, env, false, admin.CacheRequest{})
 }
 
-func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool, near string) error {
+// run completes a request with the shared flags, and sends it.
+func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool, want admin.CacheRequest) error {
 	switch {
 	case slices.Contains(f.Tables, ""):
 		return misusef("TABLE is empty")
@@ -62,7 +68,8 @@ func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool
 	if cached {
 		request = client.CacheTables
 	}
-	answer, err := request(ctx, admin.CacheRequest{Tables: f.Tables, All: f.All, Near: near, DryRun: f.DryRun})
+	want.Tables, want.All, want.DryRun = f.Tables, f.All, f.DryRun
+	answer, err := request(ctx, want)
 	if err != nil {
 		return err
 	}
@@ -78,11 +85,11 @@ func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool
 	if f.Change.JSON {
 		return writeJSON(env.stdout, answer.JSON)
 	}
-	_, err = io.WriteString(env.stdout, f.describe(change, cached, near))
+	_, err = io.WriteString(env.stdout, f.describe(change, cached, want))
 	return err
 }
 
-func (f *tableCacheFlags) describe(change admin.CacheChange, cached bool, near string) string {
+func (f *tableCacheFlags) describe(change admin.CacheChange, cached bool, want admin.CacheRequest) string {
 	var text strings.Builder
 	for _, note := range change.Notes {
 		fmt.Fprintf(&text, "note: %s\n", display.Printable(display.OneLine(note)))
@@ -97,8 +104,8 @@ func (f *tableCacheFlags) describe(change admin.CacheChange, cached bool, near s
 	switch {
 	case !cached:
 		outcome = "uncached"
-	case near != "":
-		outcome = "cached, and near with a lease of " + near
+	case want.Near != "":
+		outcome = "cached, and near with a lease of " + want.Near
 	}
 	for _, name := range change.Tables {
 		fmt.Fprintf(&text, "table %s %s %s\n", display.Printable(name), verb, outcome)
@@ -106,6 +113,10 @@ func (f *tableCacheFlags) describe(change admin.CacheChange, cached bool, near s
 	switch {
 	case f.DryRun:
 		text.WriteString("dry run: nothing was changed\n")
+	case want.Follow:
+		text.WriteString("tables that are created or renamed later will be cached\n")
+	case len(change.Tables) == 0 && f.All:
+		text.WriteString("no table was cached\n")
 	case len(change.Tables) == 0:
 		text.WriteString("nothing was changed\n")
 	}
@@ -130,4 +141,15 @@ func cacheColumns(c *admin.TableCache) (state, problem string) {
 		return state, "waits for " + c.Waiting
 	}
 	return state, c.Problem
+}
+
+// describeFollowing returns the last line of table list, or "" if new tables are not cached.
+func describeFollowing(list admin.TableList) string {
+	switch {
+	case !list.CachesNew:
+		return ""
+	case len(list.Excluded) == 0:
+		return "new tables are cached\n"
+	}
+	return "new tables are cached; taken out: " + display.Printable(strings.Join(list.Excluded, ", ")) + "\n"
 }

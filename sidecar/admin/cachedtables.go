@@ -81,6 +81,9 @@ func (s *Server) cacheTables(ctx context.Context, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if want.Follow && (!want.All || want.Near != "") {
+		return nil, &bodyError{"follow needs all, and has no near"}
+	}
 	var near time.Duration
 	if want.Near != "" {
 		if near, err = time.ParseDuration(want.Near); err != nil || near <= 0 {
@@ -101,6 +104,8 @@ func (s *Server) uncacheTables(ctx context.Context, body []byte) (any, error) {
 		return nil, err
 	case want.Near != "":
 		return nil, &bodyError{"uncache has no near"}
+	case want.Follow:
+		return nil, &bodyError{"uncache has no follow: all ends it"}
 	case s.deps.Tables.Uncache == nil:
 		return nil, errNotOffered
 	}

@@ -141,7 +141,7 @@ const (
 	TableMisplaced ProblemKind = "table_misplaced"
 	// A shard cannot get its copies of the reference tables.
 	TableUncopied ProblemKind = "table_uncopied"
-	// Warning: a cached table is missing or unfit, or has lacked its trigger for 30 s.
+	// Warning: a cached table is missing or unfit, or has lacked its trigger for 30 s; or none is cached as asked.
 	TableUncached ProblemKind = "table_uncached"
 	// Warning: a whole database may be evicted, or has keys on other servers.
 	DatabaseAtRisk ProblemKind = "database_at_risk"

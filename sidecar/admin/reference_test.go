@@ -183,7 +183,7 @@ var postRoutes = map[string]struct{ command, notes string }{
 	"/tables/shard":     {"table shard", "Takes `table` or `tables`."},
 	"/tables/reference": {"table reference", "Takes `table` or `tables`."},
 	"/tables/detach":    {"table detach", "Takes `table` or `tables`."},
-	"/tables/cache":     {"table cache", "Takes `tables` or `all`."},
+	"/tables/cache":     {"table cache", "Takes `tables` or `all`. With `all`, `follow` also caches later tables."},
 	"/tables/unique":    {"table unique", "With `per_shard` false, the index holds in the cluster again."},
 	"/tables/uncache":   {"table uncache", "Takes `tables` or `all`."},
 	"/flush":            {"flush", "`keyspace` may name a cached table."},

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"ringside/internal/wait"
+
+	"ringside/sidecar/admin/internal/payload"
 )
 
 // Tables does what operators ask for about tables and their cached rows. The functions are called by many goroutines;
@@ -51,26 +53,10 @@ const (
 )
 
 // TableList is the answer of /tables.
-type TableList struct {
-	Home   string  `json:"home"` // the home shard
-	Tables []Table `json:"tables"`
-}
+type TableList = payload.TableList
 
 // Table is how the rows of one table are placed.
-type Table struct {
-	Name      string   `json:"name"` // with its schema
-	Kind      string   `json:"kind"`
-	Column    string   `json:"column"` // the shard key; empty unless it is sharded
-	State     string   `json:"state"`
-	Keyspaces []string `json:"keyspaces"`
-	Rows      int64    `json:"rows"`   // an estimate
-	Copied    int64    `json:"copied"` // rows, while it is distributed
-	ToCopy    int64    `json:"to_copy"`
-	// Problem says what work under way waits for. Of a home table that is ready, it says why a change was called off.
-	Problem string `json:"problem"`
-	// Cache is nil unless the table is enrolled for cached results, or still has the trigger for that.
-	Cache *TableCache `json:"cache,omitempty"`
-}
+type Table = payload.Table
 
 // ResultsFlushed is the Changed.State of a flush that has named a cached table.
 const ResultsFlushed = "results flushed"

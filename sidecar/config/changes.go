@@ -74,7 +74,7 @@ func changeable(path string) bool {
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
 		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes") ||
 		strings.HasPrefix(path, "redis.users") || strings.HasPrefix(path, "default_cache.") ||
-		strings.HasPrefix(path, "postgres.cached_tables") // which counts only in a new cluster
+		strings.HasPrefix(path, "postgres.cached_tables") || path == "postgres.cache_new_tables" // only for a new cluster
 }
 
 // differences collects the paths of the values that differ. A list that has another length differs as a whole.

@@ -153,9 +153,7 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 		d.list(n, v, path)
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		if e, ok := v.Interface().(element); ok {
-			e.setDefaults()
-		}
+		setDefaults(v)
 		d.value(n, v.Elem(), path)
 	case reflect.String:
 		v.SetString(d.plain(n, path))
@@ -322,8 +320,17 @@ func kind(n *yaml.Node) string {
 	return "a value with a tag"
 }
 
-// element is a list's element, or an optional section, that has defaults of its own.
-type element interface{ setDefaults() }
+// setDefaults is given a pointer to a list's element or to an optional section, which may have defaults of its own.
+func setDefaults(pointer reflect.Value) {
+	switch target := pointer.Interface().(type) {
+	case *Postgres:
+		setPostgresDefaults(target)
+	case *PostgresUser:
+		setUserDefaults(target)
+	case interface{ setDefaults() }:
+		target.setDefaults()
+	}
+}
 
 func (d *decoder) list(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind != yaml.SequenceNode {
@@ -332,9 +339,7 @@ func (d *decoder) list(n *yaml.Node, v reflect.Value, path string) {
 	}
 	v.Set(reflect.MakeSlice(v.Type(), len(n.Content), len(n.Content)))
 	for i, item := range n.Content {
-		if e, ok := v.Index(i).Addr().Interface().(element); ok {
-			e.setDefaults()
-		}
+		setDefaults(v.Index(i).Addr())
 		d.value(item, v.Index(i), fmt.Sprintf("%s[%d]", path, i))
 	}
 }

@@ -5,82 +5,33 @@ import (
 	"cmp"
 	"crypto/tls"
 	"fmt"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"ringside/sidecar/config/internal/section"
 )
 
 // Postgres is the SQL endpoint.
-type Postgres struct {
-	Listen     string         `yaml:"listen"`      // IP:port, or unix: and the path of the socket file
-	SocketMode FileMode       `yaml:"socket_mode"` // permissions of the Unix socket
-	Database   string         `yaml:"database"`    // the name that clients ask for; default: the first shard's
-	Users      []PostgresUser `yaml:"users"`
-	TLS        *ServerTLS     `yaml:"tls"` // nil: plain text only
-
-	// CachedTables are enrolled in a new cluster's first topology, each as name or schema.name.
-	CachedTables []string `yaml:"cached_tables"`
-
-	MaxClients      int           `yaml:"max_clients"`
-	MaxWaiting      int           `yaml:"max_waiting"`      // clients that wait for a session of one shard
-	QueryWait       time.Duration `yaml:"query_wait"`       // how long one of them waits
-	LockWait        time.Duration `yaml:"lock_wait"`        // for a commit in doubt; 0: QueryWait
-	IdleTransaction time.Duration `yaml:"idle_transaction"` // 0: no limit
-	MaxMessage      Size          `yaml:"max_message"`
-	MaxMemory       Size          `yaml:"max_memory"`     // of all statements together
-	MaxStatements   int           `yaml:"max_statements"` // prepared, per client
-
-	// MaxOtherClients bounds the clients of other databases on the home shard's server. 0 refuses them.
-	MaxOtherClients int `yaml:"max_other_clients"`
-
-	// ConsistentReads keeps every read from seeing half of a transaction.
-	ConsistentReads bool `yaml:"consistent_reads"`
-
-	ResultTTL  time.Duration `yaml:"result_ttl"`  // of a cached result
-	ResultRate Size          `yaml:"result_rate"` // of the results that this sidecar stores in a second
-}
+type Postgres = section.Postgres
 
 // PostgresUser is a role that clients log in as, and the sidecar in turn on the shards.
-type PostgresUser struct {
-	Name     string `yaml:"name"`
-	Password Secret `yaml:"password"`
-	PoolMode string `yaml:"pool_mode"` // transaction or session
-}
+type PostgresUser = section.PostgresUser
 
 // ServerTLS names the PEM files of a listener's certificate. Paths are as in TLS.
-type ServerTLS struct {
-	Cert string `yaml:"cert"`
-	Key  string `yaml:"key"`
+type ServerTLS = section.ServerTLS
 
-	certificate *tls.Certificate // what the files held when the configuration was read
-}
-
-func (p *Postgres) setDefaults() {
+func setPostgresDefaults(p *Postgres) {
 	p.Listen, p.SocketMode = "127.0.0.1:"+postgresPort, ownerOnly
 	p.MaxClients, p.MaxWaiting, p.MaxMessage, p.MaxStatements = 10000, 10000, 64*mib, 10000
 	p.QueryWait, p.IdleTransaction, p.MaxMemory = 3*time.Second, 5*time.Minute, 256*mib
 	p.ResultTTL, p.ResultRate, p.MaxOtherClients = 10*time.Minute, 512<<10, 32
 }
 
-func (u *PostgresUser) setDefaults() { u.PoolMode = "transaction" }
-
-// Certificate returns the certificate as it was when the configuration was read, or nil without tls.
-func (p *Postgres) Certificate() *tls.Certificate {
-	if p == nil || p.TLS == nil {
-		return nil
-	}
-	return p.TLS.certificate
-}
-
-// Exposed reports whether other machines can connect.
-func (p *Postgres) Exposed() bool {
-	addr, err := netip.ParseAddrPort(p.Listen)
-	return err == nil && !addr.Addr().IsLoopback() // an error: a Unix socket
-}
+func setUserDefaults(u *PostgresUser) { u.PoolMode = "transaction" }
 
 func certificateRenewed(before, next *Postgres) bool {
 	a, b := before.Certificate(), next.Certificate()
@@ -148,10 +99,10 @@ func (c *Config) checkPostgres(d *decoder) {
 	case unix && p.TLS != nil:
 		d.fault("postgres.tls", "postgres.tls is for TCP, since clients use no TLS on a Unix socket: remove the key")
 	case p.TLS != nil:
-		p.TLS.load(d, "postgres.tls")
+		loadCertificate(d, "postgres.tls", p.TLS)
 	}
-	p.checkUsers(d)
-	p.checkCachedTables(d)
+	checkPostgresUsers(d, p)
+	checkCachedTables(d, p)
 	checkRange(d, "postgres.max_clients", p.MaxClients, 1, maxClients)
 	checkRange(d, "postgres.max_other_clients", p.MaxOtherClients, 0, maxClients)
 	checkRange(d, "postgres.max_waiting", p.MaxWaiting, 1, maxClients)
@@ -200,7 +151,7 @@ func checkDatabaseName(d *decoder, name string) {
 	}
 }
 
-func (p *Postgres) checkCachedTables(d *decoder) {
+func checkCachedTables(d *decoder, p *Postgres) {
 	for i, name := range p.CachedTables {
 		path := fmt.Sprintf("postgres.cached_tables[%d]", i)
 		parts := strings.Split(name, ".")
@@ -213,7 +164,7 @@ func (p *Postgres) checkCachedTables(d *decoder) {
 // verifier matches what PostgreSQL stores of a password, and what PgBouncer's auth_file may hold in its place.
 var verifier = regexp.MustCompile(`^SCRAM-SHA-256\$[0-9]+:\S+\$\S+:\S+$|^md5[0-9a-f]{32}$`)
 
-func (p *Postgres) checkUsers(d *decoder) {
+func checkPostgresUsers(d *decoder, p *Postgres) {
 	if len(p.Users) == 0 {
 		d.fault("postgres.users", "postgres.users is missing: list the roles that may log in, each with name and password")
 	}
@@ -235,8 +186,8 @@ func (p *Postgres) checkUsers(d *decoder) {
 	}
 }
 
-// load reads the files, so that check-config and a reload find what is wrong with them before a client does.
-func (t *ServerTLS) load(d *decoder, path string) {
+// loadCertificate reads the files, so that check-config and a reload find their faults before a client does.
+func loadCertificate(d *decoder, path string, t *ServerTLS) {
 	if d.failed[path] {
 		return
 	}
@@ -267,7 +218,7 @@ func (t *ServerTLS) load(d *decoder, path string) {
 			strings.TrimPrefix(err.Error(), "tls: "))
 		return
 	}
-	t.certificate = &pair
+	section.SetCertificate(t, &pair)
 	if end := pair.Leaf.NotAfter; time.Now().After(end) {
 		d.doubts[path+".cert"] = "it expired on " + end.Format(time.DateOnly) + ": clients that verify it cannot connect"
 	}

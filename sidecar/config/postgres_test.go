@@ -61,6 +61,7 @@ postgres:
   users:
     - {name: App, password: '***', pool_mode: transaction}
     - {name: batch, password: '***', pool_mode: session}
+  cache_new_tables: false
   max_clients: 10000
   max_waiting: 10000
   query_wait: 3s

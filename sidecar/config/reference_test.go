@@ -85,7 +85,7 @@ func TestReferenceShowsTheDefaults(t *testing.T) {
 	compare(reflect.ValueOf(*c), reflect.ValueOf(*Default()), "")
 
 	postgres := Postgres{Database: c.Postgres.Database, Users: c.Postgres.Users, CachedTables: c.Postgres.CachedTables}
-	postgres.setDefaults()
+	setPostgresDefaults(&postgres)
 	compare(reflect.ValueOf(*c.Postgres), reflect.ValueOf(postgres), "postgres (section)")
 
 	// What a list's elements have by default.

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ringside/sidecar/config/internal/section"
 )
 
 // durationPart matches a number and its unit at the beginning of a text.
@@ -89,7 +91,7 @@ func formatDuration(d time.Duration) string {
 }
 
 // Size is a number of bytes, written 64MiB, "200 GB", 1.5Ti, or as a plain number.
-type Size int64
+type Size = section.Size
 
 const (
 	kib Size = 1 << 10
@@ -114,20 +116,8 @@ func parseSize(text string) (Size, error) {
 	return Size(n), nil
 }
 
-func (s Size) String() string {
-	for _, unit := range []struct {
-		factor Size
-		name   string
-	}{{gib, "GiB"}, {mib, "MiB"}, {kib, "KiB"}} {
-		if s >= unit.factor && s%unit.factor == 0 {
-			return fmt.Sprintf("%d%s", s/unit.factor, unit.name)
-		}
-	}
-	return strconv.FormatInt(int64(s), 10)
-}
-
 // FileMode holds the permission bits of a file. It is always written in octal, as for chmod: 660, 0660 or 0o660.
-type FileMode uint32
+type FileMode = section.FileMode
 
 // ownerOnly lets a file's owner, and no other user, read and write it.
 const ownerOnly FileMode = 0o600
@@ -142,5 +132,3 @@ func parseFileMode(text string) (FileMode, error) {
 	bits, err := strconv.ParseUint(m[1], 8, 32)
 	return FileMode(bits), err
 }
-
-func (m FileMode) String() string { return fmt.Sprintf("%04o", uint32(m)) }

@@ -6,26 +6,15 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"ringside/sidecar/config/internal/section"
 )
 
 // masked stands for a secret wherever one would be printed.
-const masked = "***"
+const masked = section.Masked
 
 // Secret is text that must not be printed: every formatting verb, and JSON and YAML, show it masked. string(s) is the secret.
-type Secret string
-
-func (s Secret) String() string {
-	if s == "" {
-		return ""
-	}
-	return masked
-}
-
-// Format masks for every verb; %x and %#v would print the bytes otherwise.
-func (s Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(s.String())) }
-
-// MarshalText is what encoders use.
-func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+type Secret = section.Secret
 
 // DSN is a PostgreSQL connection string. It prints itself with its passwords masked. string(d) is the whole.
 type DSN string

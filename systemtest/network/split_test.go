@@ -74,8 +74,8 @@ func startServing(t *testing.T) *cluster {
 	c := newCluster(t, layout{})
 	c.editConfig("when_shard_unreachable: refuse", "when_shard_unreachable: serve")
 	c.editConfig("ttl: 10m }", "ttl: 10m, sql_reads: cached, near: 20ms }")
-	c.editConfig("    - users\n", "") // of cached_tables
 	c.start()
+	c.pods[0].ringside("table", "uncache", "users", "--wait").Succeeds()
 	return c
 }
 

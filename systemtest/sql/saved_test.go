@@ -34,7 +34,8 @@ var affectsInstallation = regexp.MustCompile(`(?i)\b(users|orders|notes|grant|re
 
 // saved returns the saved cluster that the plan can start from, or nil.
 func (p plan) saved() func(testing.TB) *savedCluster {
-	cachesTables := strings.Contains(strings.Join(p.endpoint, "\n"), "cached_tables")
+	cachesTables := strings.Contains(strings.Join(p.endpoint, "\n"), "cached_tables") ||
+		slices.Contains(p.endpoint, "cache_new_tables: true")
 	switch {
 	case !strings.Contains(p.config, "invalidation: off"), len(p.keyspaces) > 0:
 		return nil // the first WAL reader, or a new keyspace, could flush the cache during the test

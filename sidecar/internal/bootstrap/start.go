@@ -156,6 +156,11 @@ func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*
 			return nil, err
 		}
 	}
+	if p := s.Config.Postgres; p != nil && p.CacheNewTables {
+		if t, err = s.Tables.FoundFollowing(ctx, t); err != nil {
+			return nil, err
+		}
+	}
 	if t, err = topology.FoundNear(t, s.Config.NearSettings()); err != nil {
 		return nil, err
 	}

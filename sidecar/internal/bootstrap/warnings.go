@@ -53,10 +53,14 @@ func (s *Starter) warnOfDifferences(t *topology.Topology) {
 	}
 }
 
-// noteUncached logs the tables of postgres.cached_tables that the cluster does not cache.
+// noteUncached logs what the configuration would cache and the cluster does not.
 func (s *Starter) noteUncached(t *topology.Topology) {
 	if s.Config.Postgres == nil {
 		return
+	}
+	if s.Config.Postgres.CacheNewTables && !t.Results().Follows {
+		s.Log.Warn("new tables are not cached, since postgres.cache_new_tables counts only in a new cluster",
+			"cure", tables.FollowCure(t))
 	}
 	uncached := slices.DeleteFunc(slices.Clone(s.Config.Postgres.CachedTables), func(name string) bool {
 		return len(tables.CachedNamed(t, name)) > 0

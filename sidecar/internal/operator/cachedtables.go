@@ -56,6 +56,9 @@ func (c *CachedTables) cache(
 	if err != nil {
 		return out, err
 	}
+	if want.Follow {
+		return c.follow(ctx, t, want.DryRun)
+	}
 	if _, err := topology.CacheTables(t, near); err != nil { // the format, before anything is said of the tables
 		return out, err
 	}
@@ -67,22 +70,52 @@ func (c *CachedTables) cache(
 	if out, err = planCache(t, survey, want, near); err != nil {
 		return out, err
 	}
-	out.Warnings = unfollowedWarnings(c.Shards.Caches.Config.Invalidation == "off", survey.NotLogical, c.Following())
+	out.Warnings = c.warnings(survey)
 	return c.commit(ctx, t, out, want.DryRun, func(t *topology.Topology) (*topology.Topology, error) {
 		return topology.CacheTables(t, near, out.Tables...)
 	})
+}
+
+// follow is cache for all present and later tables. The database may have none yet.
+func (c *CachedTables) follow(ctx context.Context, t *topology.Topology, dryRun bool) (admin.CacheChange, error) {
+	if err := tables.CheckFollowing(t); err != nil {
+		return admin.CacheChange{}, err
+	}
+	survey := c.Shards.Tables.SurveyCache(ctx, t, nil)
+	if survey.Err != nil {
+		return admin.CacheChange{}, survey.Err
+	}
+	out := planAll(survey)
+	out.Warnings = c.warnings(survey)
+	for _, record := range t.Results().Tables {
+		if admin.NewTableCache(record).State == admin.TablePaused {
+			out.Notes = append(out.Notes, record.Name+" stays paused")
+		}
+	}
+	return c.commit(ctx, t, out, dryRun, func(t *topology.Topology) (*topology.Topology, error) {
+		return tables.StartFollowing(t, out.Tables)
+	})
+}
+
+func (c *CachedTables) warnings(survey tables.CacheSurvey) []string {
+	return unfollowedWarnings(c.Shards.Caches.Config.Invalidation == "off", survey.NotLogical, c.Following())
+}
+
+func planAll(survey tables.CacheSurvey) (out admin.CacheChange) {
+	var passed map[string][]string
+	out.Tables, passed = survey.AllCacheable()
+	out.Notes = []string{"passed over ringside's own tables"}
+	for _, why := range slices.Sorted(maps.Keys(passed)) {
+		out.Notes = append(out.Notes, fmt.Sprintf("passed over %s (%s)", admin.FewNames(passed[why]), why))
+	}
+	return out
 }
 
 func planCache(
 	t *topology.Topology, survey tables.CacheSurvey, want admin.CacheRequest, near time.Duration,
 ) (out admin.CacheChange, err error) {
 	if want.All {
-		var passed map[string][]string
-		out.Tables, passed = survey.AllCacheable()
-		out.Notes = []string{"passed over ringside's own tables"}
-		for _, why := range slices.Sorted(maps.Keys(passed)) {
-			out.Notes = append(out.Notes, fmt.Sprintf("passed over %s (%s)", admin.FewNames(passed[why]), why))
-		}
+		out = planAll(survey)
 	}
 	for _, name := range want.Tables {
 		full, err := survey.Cacheable(name)
@@ -136,7 +169,11 @@ func (c *CachedTables) uncache(ctx context.Context, want admin.CacheRequest) (ou
 		return out, err
 	}
 	if want.All {
-		out.Tables = cachedNames(t)
+		out.Tables = tables.CachedNames(t)
+		if t.Results().Follows {
+			out.Notes = []string{"this also ends the caching of new tables"}
+		}
+		return c.commit(ctx, t, out, want.DryRun, tables.UncacheAll)
 	}
 	for _, name := range want.Tables {
 		// The records come first, since the table may have been dropped, and a shard may be down.
@@ -146,17 +183,21 @@ func (c *CachedTables) uncache(ctx context.Context, want admin.CacheRequest) (ou
 		}
 		if len(named) == 0 {
 			survey := c.Shards.Tables.SurveyCache(ctx, t, []string{name})
-			if _, err := survey.Resolve(name); err != nil {
+			switch table, err := survey.Resolve(name); {
+			case err != nil:
 				return out, cmp.Or(survey.Err, err)
+			case t.Results().Follows: // the enroller may be about to add it
+				named = []string{table.Name}
+			default:
+				out.Notes = append(out.Notes, name+" is not cached")
 			}
-			out.Notes = append(out.Notes, name+" is not cached")
 		}
 		out.Tables = append(out.Tables, named...)
 	}
 	slices.Sort(out.Tables)
 	out.Tables = slices.Compact(out.Tables)
 	return c.commit(ctx, t, out, want.DryRun, func(t *topology.Topology) (*topology.Topology, error) {
-		return topology.UncacheTables(t, out.Tables...)
+		return tables.Uncache(t, out.Tables)
 	})
 }
 
@@ -172,21 +213,18 @@ func (c *CachedTables) commit(
 	return out, nil
 }
 
-func cachedNames(t *topology.Topology) (names []string) {
-	for _, record := range t.Results().Tables {
-		names = append(names, record.Name)
-	}
-	return names
-}
-
 // list adds to the list of Shards how each table is cached.
 func (c *CachedTables) list(ctx context.Context) (admin.TableList, error) {
 	list, err := c.Shards.listTables(ctx)
 	t := c.Shards.topology.Current()
-	if err != nil || t.Results().Since == 0 {
+	if err != nil {
 		return list, err
 	}
-	for _, name := range cachedNames(t) {
+	list.CachesNew, list.Excluded = t.Results().Follows, t.Results().Excluded
+	if t.Results().Since == 0 {
+		return list, nil
+	}
+	for _, name := range tables.CachedNames(t) {
 		if !slices.ContainsFunc(list.Tables, func(table admin.Table) bool { return table.Name == name }) {
 			list.Tables = append(list.Tables, admin.Table{Name: name, Kind: admin.TableHome, State: admin.TableReady})
 		}
@@ -194,9 +232,20 @@ func (c *CachedTables) list(ctx context.Context) (admin.TableList, error) {
 	survey := c.Shards.Tables.SurveyCache(ctx, t, nil)
 	for i := range list.Tables {
 		table := &list.Tables[i]
-		table.Cache = describeCache(t.Token(tabletoken.Of(table.Name)), survey.Table(table.Name), survey.Err)
+		table.Cache = describeCache(shownRecord(t, survey, table.Name), survey.Table(table.Name), survey.Err)
 	}
 	return list, nil
+}
+
+// shownRecord returns the record of a table, or the zero value. One that the enroller is about to take out is shown as
+// leaving, since it needs no operator.
+func shownRecord(t *topology.Topology, survey tables.CacheSurvey, name string) topology.CachedTable {
+	record := t.Token(tabletoken.Of(name))
+	lapsed := record.Name != "" && survey.Err == nil && survey.Table(name).Lapsed()
+	if lapsed && t.Results().Follows {
+		record.State = topology.CacheLeaving
+	}
+	return record
 }
 
 // describeCache returns nil for a table that has neither a record nor a trigger. silent is the error of a shard that
@@ -232,18 +281,18 @@ func dropWait(on tables.CacheCandidate) string {
 	return "its trigger to be dropped on shard " + admin.FewNames(on.Triggered)
 }
 
-// inspectCachedTables warns of cached tables whose results are not cached. It asks no shard while there are none.
+// inspectCachedTables warns of cached tables whose results are not cached.
 func (o *Overseer) inspectCachedTables() (f findings) {
 	t := o.reporter.Topology.Current()
-	names := cachedNames(t)
+	names := tables.CachedNames(t)
 	if len(names) == 0 {
-		return f
+		return o.inspectNothingCached(t)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
 	defer cancel()
 	if survey := o.reporter.Tables.SurveyCache(ctx, t, names); survey.Err == nil { // a silent shard is reported anyway
-		for _, record := range t.Results().Tables {
-			f.warn(cachedTableWarnings(record, survey.Table(record.Name), o.reporter.Feed.Age())...)
+		for _, name := range names {
+			f.warn(cachedTableWarnings(shownRecord(t, survey, name), survey.Table(name), o.reporter.Feed.Age())...)
 		}
 	}
 	return f

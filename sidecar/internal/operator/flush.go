@@ -35,7 +35,7 @@ func (s *Shards) flush(ctx context.Context, name string) (admin.Changed, error) 
 	}
 	names := each.Map(s.keyspaces.Keyspaces(), func(ks *keyspace.Keyspace) string { return ks.Name })
 	reason := fmt.Sprintf("there is no keyspace %q (known: %s)", name, cmp.Or(strings.Join(names, ", "), "none"))
-	if cached := cachedNames(t); len(cached) > 0 {
+	if cached := tables.CachedNames(t); len(cached) > 0 {
 		reason += fmt.Sprintf(", and no cached table of that name (known: %s)", admin.FewNames(cached))
 	}
 	return admin.Changed{}, &topology.Refusal{Unknown: true, Reason: reason}

@@ -30,6 +30,8 @@ type CacheCandidate struct {
 	visible   bool   // there, its name without the schema leads to it too
 	own       bool   // ringside's
 	extension string
+	whole     bool // there, it is a permanent table, and no partition
+	unsuited  bool // there, its definition rules caching out, whatever rights ringside has
 	// Reason and Cure are origin.RelationFacts.Uncacheable of the first shard that has any.
 	Reason, Cure string
 	// Of the shards that have the table, Lacking names those where a part of it lacks the trigger, and Triggered those
@@ -75,6 +77,8 @@ func (s *CacheSurvey) add(shard string, answer origin.Relations) {
 		}
 		if shard == s.home {
 			c.OnHome, c.visible, c.own, c.extension = true, f.Visible, f.Own, f.Extension
+			c.whole = (f.Kind == "r" || f.Kind == "p") && f.Root == "" && !f.Temporary
+			c.unsuited = f.Foreign || f.Unlogged || f.Inheritance || f.RowSecurity
 		}
 		if reason, cure := f.Uncacheable(); reason != "" && (c.Reason == "" || shard == s.home) {
 			if c.Reason, c.Cure = reason, cure; shard != s.home {
@@ -99,6 +103,20 @@ func (s CacheSurvey) Table(name string) CacheCandidate {
 		return *c
 	}
 	return CacheCandidate{}
+}
+
+// Lapsed reports whether a migration has dropped or renamed the table, or has made it one that cannot be cached.
+func (c CacheCandidate) Lapsed() bool { return !c.whole || c.unsuited }
+
+// ApplicationTables returns the home shard's permanent tables by name, without partitions and without those of ringside
+// and of extensions.
+func (s CacheSurvey) ApplicationTables() (all []CacheCandidate) {
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		if c := s.tables[name]; c.whole && !c.own && c.extension == "" {
+			all = append(all, *c)
+		}
+	}
+	return all
 }
 
 // Resolve finds a table of the home shard as a keyspace's table is found. The error is a *topology.Refusal.

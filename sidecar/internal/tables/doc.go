@@ -7,6 +7,8 @@
 // the cascades of row writes need. A CacheSurvey says which tables' results can be cached, and a Tuner chooses
 // their keyed columns and pauses.
 //
+// An Enroller caches the tables that are created or renamed after `table cache --all --follow`.
+//
 // # Invariants
 //
 //	T1  Requests are routed by the record, never by a sidecar's file, so all sidecars look for a row on one shard.

@@ -214,7 +214,9 @@ func followCached(t *topology.Topology, home *pgcatalog.Definitions, vacated map
 		if !ok || cached.State == topology.CacheLeaving || goneRecord(t, cached.Name) == nil {
 			continue
 		}
-		if now := home.Table(oid); now != nil && !now.Partition && !staysCached(t, now.Plain()) {
+		now := home.Table(oid)
+		renamed := now != nil && !now.Partition
+		if renamed && !staysCached(t, now.Plain()) && !t.Results().Excludes(now.Plain()) {
 			return topology.CacheTables(t, cached.Near, now.Plain())
 		}
 		return topology.UncacheTables(t, cached.Name)

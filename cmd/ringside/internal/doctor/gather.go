@@ -111,6 +111,11 @@ func firstTopology(cfg *config.Config) (*topology.Topology, error) {
 	if err != nil || cfg.Postgres == nil {
 		return t, err
 	}
+	content := t.Content()
+	content.Results.Follows = cfg.Postgres.CacheNewTables
+	if t, err = topology.New(content); err != nil {
+		return nil, err
+	}
 	return topology.FoundResults(t, cfg.Postgres.CachedTables) // the names are only shown, so they need no schema
 }
 
@@ -134,6 +139,7 @@ func (f *facts) listServers() {
 				db.keyspaces = append(db.keyspaces, ks)
 			}
 		}
+		db.cachesNew = f.topology.Results().Follows
 		for _, table := range f.topology.Results().Tables {
 			db.cached = append(db.cached, table.Name)
 		}
@@ -169,7 +175,9 @@ func (f *facts) follows(db *database) bool {
 }
 
 // isCached reports whether rows of the database, or results from it, are cached.
-func (db *database) isCached() bool { return len(db.keyspaces)+len(db.cached) > 0 }
+func (db *database) isCached() bool { return len(db.keyspaces) > 0 || db.cachesResults() }
+
+func (db *database) cachesResults() bool { return len(db.cached) > 0 || db.cachesNew }
 
 // entry names the element i of a list in the file; the list itself if it has no such element.
 func entry(list string, i int) string {

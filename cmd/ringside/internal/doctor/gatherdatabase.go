@@ -40,6 +40,7 @@ type database struct {
 	budget         int
 	keyspaces      []*keyspace.Keyspace // whose tables it must have
 	cached         []string             // the cluster's cached tables
+	cachesNew      bool                 // the cluster caches every table that it can
 
 	err    error    // that ended the gathering
 	failed endpoint // where connecting has failed; the zero value if err is of a statement

@@ -13,6 +13,7 @@ import (
 	"ringside/internal/deployment"
 	"ringside/internal/display"
 	"ringside/internal/each"
+	"ringside/internal/enrolment"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -64,6 +65,12 @@ func (f *facts) judge() *Report {
 
 // judgeFormat warns of a file that asks for cached results in a cluster that cannot have them.
 func (f *facts) judgeFormat(all *findings) {
+	if p := f.cfg.Postgres; p != nil && p.CacheNewTables && f.identity().Format < enrolment.KeyedFormat {
+		all.add(Warning, "format", "", "postgres.cache_new_tables has no effect, since it needs cluster format 4").
+			shell("", f.command("cluster", "upgrade"), f.command("table", "cache", "--all", "--follow")).
+			remark("once all sidecars run this build")
+		return
+	}
 	if p := f.cfg.Postgres; p != nil && len(p.CachedTables) > 0 && f.identity().Format < topology.Format3 {
 		all.add(Warning, "format", "", "postgres.cached_tables has no effect, since cached results need cluster format 3").
 			shell("", f.command("cluster", "upgrade"), f.command("table", "cache", "--all")).
@@ -266,7 +273,9 @@ func (f *facts) installs(usable []*database) []Install {
 			if f.cfg.Postgres == nil && db.mayCascade() {
 				add(db.name, "triggers on those tables of keyspaces that your foreign keys and triggers change")
 			}
-			if len(db.cached) > 0 {
+			if db.cachesNew {
+				add(db.name, "a trigger on each cached table: all that can be cached, also later ones")
+			} else if len(db.cached) > 0 {
 				add(db.name, "a statement trigger on each cached table: "+abridge(db.cached, shownItems))
 			}
 			if db.Role == "ringside" {

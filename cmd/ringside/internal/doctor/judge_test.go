@@ -182,6 +182,16 @@ func TestJudge(t *testing.T) {
 			c.Format, f.cfg.Postgres = topology.Format2, &config.Postgres{CachedTables: []string{"users"}}
 			f.topology, f.topologyErr = topology.New(c)
 		}, []string{"warning format : ringside cluster upgrade ringside table cache --all"}},
+		{"new tables need the WAL, also in an empty database", func(f *facts) {
+			db := &f.databases[1]
+			db.keyspaces, db.cachesNew, db.WALLevel = nil, true, "replica"
+		}, []string{"fault wal_level s2: alter system set wal_level = logical;"}},
+		{"new tables need format 4", func(f *facts) {
+			onBoth(func(db *database) { db.MaxPrepared = 10 })(f)
+			c := f.topology.Content()
+			c.Format, f.cfg.Postgres = topology.Format3, &config.Postgres{CacheNewTables: true}
+			f.topology, f.topologyErr = topology.New(c)
+		}, []string{"warning format : ringside cluster upgrade ringside table cache --all --follow"}},
 		{"the port lacks the servers' password", func(f *facts) { f.cfg.Redis.Password = "" },
 			[]string{`warning no_password : password: "env:RINGSIDE_PASSWORD"`}},
 		{"a wrong password is corrected in the file", func(f *facts) { refusePassword(&f.databases[0]) },

@@ -11,7 +11,7 @@ func (f *facts) judgeFunctions(all *findings, db *database) {
 		return
 	}
 	use := check.Use{
-		Shards: len(f.topology.Shards), Follows: f.follows(db), Results: len(db.cached) > 0, Replicas: len(db.replicas) > 0,
+		Shards: len(f.topology.Shards), Follows: f.follows(db), Results: db.cachesResults(), Replicas: len(db.replicas) > 0,
 	}
 	levels := map[check.Level]Level{check.Wrong: Fault, check.Conditional: Warning, check.Note: Note}
 	for _, feature := range check.Lost(db.Server) {

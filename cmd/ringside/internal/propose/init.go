@@ -196,7 +196,7 @@ func (d *draft) summary() string {
 		text += ", and a copy of a cluster's database"
 	} else if d.app() != nil {
 		text += fmt.Sprintf(", and %s, %d of them to be cached",
-			display.Count(len(db.app.cacheable)+len(db.app.passed), "table"), len(db.cachedFromStart()))
+			display.Count(db.app.cacheable+len(db.app.passed), "table"), db.cachedFromStart())
 	} else if db != nil {
 		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
 		text += fmt.Sprintf(", and %s, %d of them with a keyspace",

@@ -23,7 +23,7 @@ const (
 	// ownSessions is what one sidecar may open beside the budget: see docs/operate/deploy.md#shard-connections.
 	ownSessions = 11
 	// cacheAllCommand enrols the tables of a running cluster.
-	cacheAllCommand = "ringside table cache --all --wait"
+	cacheAllCommand = "ringside table cache --all --follow --wait"
 )
 
 // sqlApp is the part of a draft that `init --sql` adds, for an application that sends all its SQL through the sidecar.
@@ -32,7 +32,7 @@ type sqlApp struct {
 	password               string // as it stands in the text
 	madePassword           bool   // the role has none, so the text has one for the clients
 
-	cacheable []string // tables, as the role names them
+	cacheable int      // tables
 	passed    []string // the other tables, each with the reason
 }
 
@@ -92,7 +92,7 @@ func (d *draft) surveySQL(ctx context.Context, conn *pgx.Conn, dsn string) error
 	if err == nil && outlook.Hindrance != "" {
 		db.unfollowed = cmp.Or(db.walCure(), outlook.Advice, outlook.Hindrance)
 		d.warnf("no table is cached yet, because changes that other programs make cannot be followed: %s. Then run `%s`",
-			db.unfollowed, d.command("table", "cache", "--all", "--wait"))
+			db.unfollowed, d.command("table", "cache", "--all", "--follow", "--wait"))
 	}
 	return err
 }
@@ -107,18 +107,19 @@ func (a *sqlApp) sortTables(relations []origin.RelationFacts) {
 		case f.Own, f.Temporary, f.Extension != "", f.Root != "", f.Kind == "v":
 		case reason != "":
 			a.passed = append(a.passed, fmt.Sprintf("%s: %s: %s.", name, reason, cure))
-		case strings.Contains(name, "*"): // the file would take it for a pattern
-			a.passed = append(a.passed, name+": its name has a *: use `ringside table cache`.")
 		default:
-			a.cacheable = append(a.cacheable, name)
+			a.cacheable++
 		}
 	}
 }
 
-// cachedFromStart returns the tables that the file enrols.
-func (db *database) cachedFromStart() []string {
-	if db.unfollowed != "" || db.cluster != nil {
-		return nil
+// cachesFromStart reports whether the file has the tables cached.
+func (db *database) cachesFromStart() bool { return db.unfollowed == "" && db.cluster == nil }
+
+// cachedFromStart returns how many of the present tables the file enrols.
+func (db *database) cachedFromStart() int {
+	if !db.cachesFromStart() {
+		return 0
 	}
 	return db.app.cacheable
 }
@@ -133,13 +134,10 @@ func (db *database) renderSQL(p *page) {
 	p.linef("    - { name: %s, password: %s }", word(a.role), a.password)
 	p.linef("  query_wait: 60s  # for a free connection, so that a burst is slow rather than refused")
 	p.linef("  lock_wait: 3s    # for a commit on several shards that is in doubt; deadlocks end without it")
-	if tables := db.cachedFromStart(); len(tables) > 0 {
-		p.comment("  ", "A SELECT that reads only these tables is answered from the cache (docs/guides/caching.md). Each "+
-			"gets a trigger. The list counts at the first start; later, use `ringside table cache` and `table uncache`.")
-		p.linef("  cached_tables:")
-		for _, name := range tables {
-			p.linef("    - %s", word(name))
-		}
+	if db.cachesFromStart() {
+		p.comment("  ", "SELECTs are answered from the cache (docs/guides/caching.md). Each table gets a trigger, also those "+
+			"made later. This counts at the first start; then use `ringside table cache` and `table uncache`.")
+		p.linef("  cache_new_tables: true")
 	} else {
 		p.comment("  ", "`"+cacheAllCommand+"` has SELECTs answered from the cache (docs/guides/caching.md).")
 	}
@@ -154,15 +152,12 @@ func (db *database) renderSQL(p *page) {
 // sqlSteps are those that follow the start.
 func (d *draft) sqlSteps() (steps []Step) {
 	db, a := d.database, d.database.app
-	if len(db.cachedFromStart()) == 0 {
+	if !db.cachesFromStart() {
 		why := "caches the results of SELECTs"
-		switch {
-		case db.unfollowed != "":
+		if db.unfollowed != "" {
 			why += ", after the cure in the warning"
-		case len(a.cacheable) == 0:
-			why += ", once the tables exist"
 		}
-		steps = append(steps, Step{d.command("table", "cache", "--all", "--wait"), why})
+		steps = append(steps, Step{d.command("table", "cache", "--all", "--follow", "--wait"), why})
 	}
 	target := url.URL{Scheme: "postgres", User: url.User(a.role), Host: a.listen, Path: "/" + a.database}
 	if path, ok := strings.CutPrefix(a.listen, "unix:"); ok {

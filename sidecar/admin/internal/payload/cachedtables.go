@@ -37,5 +37,6 @@ type CacheRequest struct {
 	Tables []string `json:"tables,omitempty"` // each as name or schema.name
 	All    bool     `json:"all,omitempty"`    // in place of Tables
 	Near   string   `json:"near,omitempty"`   // a lease, such as 5ms; empty: they are not near
+	Follow bool     `json:"follow,omitempty"` // with All: also cache the tables that are created or renamed later
 	DryRun bool     `json:"dry_run,omitempty"`
 }
