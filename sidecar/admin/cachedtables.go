@@ -13,7 +13,7 @@ import (
 const (
 	TableCached  = "cached"  // results that read it are cached
 	TableNear    = "near"    // and sidecars keep them in their own memory
-	TablePaused  = "paused"  // it was written more than read
+	TablePaused  = "paused"  // its writes cost more than its hits saved
 	TableLeaving = "leaving" // it was taken out, and its writers still do their part
 )
 
@@ -54,7 +54,7 @@ func cachedRows(t *topology.Topology) []cachedRow {
 		case TableNear:
 			row.Detail = "with a lease of " + record.Near.String()
 		case TablePaused:
-			row.Detail = "until " + c.PausedUntil.Format("15:04 MST") + ", because it was written more than read"
+			row.Detail = "until " + c.PausedUntil.Format("15:04 MST") + ", because its writes cost more than its hits saved"
 		}
 		if row.State == TableCached && row.Detail == "" {
 			plain = append(plain, row)
