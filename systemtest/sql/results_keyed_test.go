@@ -181,7 +181,7 @@ func TestResultsAreSealed(t *testing.T) {
 		r.want("confidential", body, 1)
 		r.want("for everyone", body, 2)
 	}
-	r.wantError("42501", "select * from ringside.result_secret")
+	newResultReader(t, s, "other").wantError("42501", "select * from ringside.result_secret")
 
 	t.Log("a new secret makes the old entries misses")
 	r.hit("confidential", body, 1)

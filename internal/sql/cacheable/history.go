@@ -27,6 +27,7 @@ const (
 type History struct {
 	trial, balance int       // below 0: a debt
 	refilled       time.Time // when time last paid
+	cold           bool      // its last miss has found no result at all
 	quick          bool      // its last execution was, or left nothing to share
 }
 
@@ -42,8 +43,11 @@ func (h *History) Wants(now time.Time, sample func() uint32) bool {
 
 func (h *History) backedOff() bool { return h.trial <= -trialMisses || h.balance <= -warmingMisses }
 
-// Hit notes a hit.
+// Hit notes a hit. A sample's hit in a cold cache begins a new trial, since it stands for the keys that were passed over.
 func (h *History) Hit() {
+	if h.cold && h.trial <= -trialMisses {
+		h.trial = 0
+	}
 	h.trial = min(h.trial+coldMissesPerHit, mostCredit)
 	h.balance = min(h.balance+missesPerHit, mostCredit)
 }
@@ -55,6 +59,7 @@ func (h *History) Miss() { h.pay(1) }
 func (h *History) Invalidated() { h.pay(coldMissesPerHit / missesPerHit) }
 
 func (h *History) pay(fromTrial int) {
+	h.cold = fromTrial == 1
 	h.trial = max(h.trial-fromTrial, -trialMisses)
 	h.balance = max(h.balance-1, -warmingMisses)
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
@@ -213,6 +214,13 @@ func (s survivors) successor(now time.Time) (*topology.Topology, error) {
 	for i := range c.Tables {
 		if c.Tables[i].Kind.OnHome() && (s.catalogWentBack() || s.shard == base.Home()) {
 			c.Tables[i].Flush = c.Epoch
+		}
+	}
+	if len(c.Results.Tables) > 0 {
+		c.Results.Flush = c.Epoch // also for a shard without vnodes
+		homeStands := s.shard != base.Home() && !s.catalogWentBack()
+		if homeStands && c.Format >= enrolment.KeyedFormat {
+			c.Results.Remote = enrolment.RemoteFlush{Epoch: c.Epoch, Home: base.Results().HomeFlush()}
 		}
 	}
 	return topology.New(c)

@@ -37,7 +37,7 @@ type distinctValues map[string]float64
 // demand is the recent traffic of one table, by which its tokens are chosen. The zero value has seen none.
 type demand struct {
 	keyed  enrolment.Keying
-	trials int // how often the table's own token was switched on again
+	trials int // how often the table's own token was switched off beside reads that need it
 
 	// These count since keyed has changed.
 	age                    time.Duration
@@ -48,7 +48,7 @@ type demand struct {
 
 // add takes a round, at whose end the table had the tokens keyed.
 func (d *demand) add(keyed enrolment.Keying, t traffic, took time.Duration) {
-	if d.keyed.Only && !keyed.Only {
+	if _, wide := d.countReads(); keyed.Only && !d.keyed.Only && wide >= leastWideHits {
 		d.trials++
 	}
 	if d.reads == nil || keyed != d.keyed {
