@@ -195,7 +195,13 @@ func TestHomeResultsOutlastAnotherShard(t *testing.T) {
 	p := resultsPlan(2, 2)
 	p.config = "verify_rate: 0"
 	c := resultsCluster(t, p)
+	for shard := range c.shards {
+		c.admin(shard, "alter table audit add primary key (what); select ringside.attach('audit', 'what')")
+	}
 	writer, r := connect(t, c.endpoint()), newResultReader(t, c.Sidecars[1], "app")
+	const unrecorded = "select count(*) from audit" // it is sharded by its guard alone
+	writer.exec("alter table audit add n int")      // all sidecars read the catalogs
+	r.hit("0", unrecorded)
 	const spares, users = "select count(*) from spare", "select count(*) from users"
 	r.hit("0", users)
 	r.hit("0", spares)
@@ -203,6 +209,9 @@ func TestHomeResultsOutlastAnotherShard(t *testing.T) {
 
 	rig.Must(t, c.shards[1].Kill())
 	rig.Await(t, "an error for the sharded table", func() bool { _, err := r.try(users); return err != nil })
+	if rows, err := r.try(unrecorded); err == nil {
+		t.Errorf("a sharded table without a record is read from the cache: %s", rows)
+	}
 	r.kept("0", spares)
 	writer.exec("insert into labels values (1, 'more')")
 	r.hit("4", labelCount)

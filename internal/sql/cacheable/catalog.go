@@ -24,6 +24,7 @@ type Relation struct {
 	Kind         string // pg_class.relkind
 	Parents      []uint32
 	RowSecurity  bool
+	Guarded      bool // it has the guard of a sharded table
 	Columns      map[string]Class
 
 	keyable []pgcatalog.Column // see Named.Columns
@@ -57,7 +58,8 @@ func CatalogOf(s pgcatalog.Snapshot) *Catalog {
 		if readable || r.Schema == "ringside" {
 			c.Relations = append(c.Relations, Relation{
 				ResultRelation: facts, OID: r.OID, Schema: r.Schema, Name: r.Name, Kind: r.Kind, Parents: r.Parents,
-				RowSecurity: r.RowSecurity, Columns: classesOf(r.Columns, facts.Times), keyable: keyableOf(r, s.Results),
+				RowSecurity: r.RowSecurity, Guarded: r.GuardedBy != "",
+				Columns: classesOf(r.Columns, facts.Times), keyable: keyableOf(r, s.Results),
 			})
 		}
 	}

@@ -27,6 +27,8 @@ type Verdict struct {
 	// Pure says that it does nothing but read tables, whether or not these are cached. So it takes no lock that the
 	// client could rely on, and changes no setting.
 	Pure bool
+	// Guarded says that one of its tables has the guard. That makes a table sharded, even if no topology records it.
+	Guarded bool
 
 	Named      []Named // the relations in its own text
 	UnderViews []int   // the Tables that it reads through a view
@@ -89,6 +91,7 @@ func (j *judge) verdict() *Verdict {
 		if r.View == nil {
 			v.Refusal, v.Pure = cmp.Or(v.Refusal, r.obstacle), v.Pure && !r.impure
 			v.Tables = append(v.Tables, r.enrolled)
+			v.Guarded = v.Guarded || r.guarded
 		}
 	}
 	slices.Sort(v.Tables)

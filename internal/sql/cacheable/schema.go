@@ -39,6 +39,7 @@ type relation struct {
 	enrolled int    // the index of the record of its tree's root
 	obstacle string // why a statement that reads it is not cached
 	version  int64  // the sum of those of its tree, on all shards
+	guarded  bool   // a part of its tree is
 	impure   bool   // reading it may run code, or change the session
 }
 
@@ -107,7 +108,9 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 			for _, partition := range tree[1:] {
 				root.version += partition.Version
 			}
+			guarded := slices.ContainsFunc(tree, func(r *relation) bool { return r.Guarded })
 			for _, r := range tree {
+				r.guarded = guarded
 				r.enrolled, r.obstacle, r.impure, r.version = at, obstacle, impure, root.version
 				if known {
 					reported := enrolment.Keying{Columns: enrolment.Columns(r.Keyed), Only: r.KeyedOnly}

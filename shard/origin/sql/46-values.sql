@@ -47,10 +47,11 @@ language plpgsql volatile security definer as $$
 declare
 	ended pg_catalog.text := coalesce(pg_catalog.current_setting('ringside.ended', true), '');
 	ids pg_catalog.text;
+	logged pg_catalog.pg_lsn;
 begin
 	if pg_catalog.octet_length(pg_catalog.current_setting(tg_argv[0], true))
 			operator(pg_catalog.<@) '[1,2000]'::pg_catalog.int4range
-		and pg_catalog.octet_length(ended) operator(pg_catalog.<) 17000 then
+		and pg_catalog.octet_length(ended) operator(pg_catalog.<) 16000 then
 		begin -- see 18-generate.sql
 			-- begin generated
 			-- end generated
@@ -63,7 +64,21 @@ begin
 	end if;
 	ids := coalesce(pg_catalog.textcat(ids,
 		case when pg_catalog.strpos(ended, tg_argv[2]) operator(pg_catalog.=) 0 then tg_argv[2] else '' end), tg_argv[1]);
-	ids := case when pg_catalog.strpos(ended, ids) operator(pg_catalog.=) 0 then ringside.end_token(ids) end;
+	if pg_catalog.strpos(ended, ids) operator(pg_catalog.>) 0 then
+		return null;
+	end if;
+	-- The rest is end_token, whose call and search path would show in the cost of a one-row commit.
+	ended := pg_catalog.set_config('ringside.ended', pg_catalog.textcat(ended, ids), true);
+	if pg_catalog.current_setting('wal_level') operator(pg_catalog.=) 'logical' then
+		logged := pg_catalog.pg_logical_emit_message(true, 'ringside_token', ids);
+	end if;
+	if pg_catalog.current_setting('ringside.endpoint', true) is not null
+		or pg_catalog.current_setting('ringside.reporting', true) operator(pg_catalog.=) 'on' then
+		raise info using errcode = 'RS106', message = ids;
+		ended := pg_catalog.set_config('ringside.reported', case
+			when pg_catalog.current_setting('ringside.reported', true) operator(pg_catalog.<>) ''
+			then pg_catalog.current_setting('ringside.reported') else '0' end, true);
+	end if;
 	return null;
 end $$;
 

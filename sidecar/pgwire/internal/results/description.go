@@ -78,9 +78,9 @@ func (d *description) describes(t *topology.Topology) bool {
 	return len(d.shards) == len(t.Shards) && !slices.ContainsFunc(t.Shards, lacks)
 }
 
-// onlyHome reports whether t has all of these tables on the home shard and nowhere else.
-func (d *description) onlyHome(t *topology.Topology, tables []int) bool {
-	return !d.byStamps && !slices.ContainsFunc(tables, func(i int) bool {
+// onlyHome reports whether t has all tables of a statement on the home shard and nowhere else.
+func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool {
+	return !d.byStamps && !v.Guarded && !slices.ContainsFunc(v.Tables, func(i int) bool {
 		record := t.Table(d.tables[i].own.Table)
 		return record != nil && (record.Kind != topology.HomeTable || record.Step != "")
 	})

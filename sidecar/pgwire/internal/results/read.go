@@ -169,7 +169,7 @@ func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 		if err != nil || a.Bypass != "" {
 			return p, a, err
 		}
-		p.homeOnly = p.snapshot.onlyHome(t, p.verdict.Tables)
+		p.homeOnly = p.snapshot.onlyHome(t, p.verdict)
 		shape.BeyondHome = !p.homeOnly && len(t.Shards) > 1
 		if shape.BeyondHome == (tried == allShards) {
 			return p, a, nil
