@@ -5,8 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/rig"
 	"ringside/sidecar/admin"
+	"ringside/systemtest/internal/keying"
 )
 
 // awaitCached waits until the cached tables are those of the test cluster's own schema, and these by their states.
@@ -73,4 +75,36 @@ func TestFollowingOutlastsTheFirstSidecar(t *testing.T) {
 	reader.hit("0", "select count(*) from later")
 	reader.exec("insert into later values (1)")
 	reader.hit("1", "select count(*) from later")
+}
+
+// The commands show a table's keyed column, and what its writes invalidate. Under a new name it begins without one.
+func TestAKeyedTableIsShownAndFollowed(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{
+		sidecars: 2, endpoint: []string{"cache_new_tables: true"}, config: "invalidation: off\nverify_rate: 0",
+		schema: "create table posts (author int)",
+	})
+	first, reader := c.First(), newResultReader(t, c.Sidecars[1], "app")
+	writer := connect(t, dsn(first.Postgres, "app", "app"))
+	keying.Set(t, c.Plan.Catalog, map[string]enrolment.Keying{"public.posts": {Columns: "author"}})
+	const narrow, wide = "select count(*) from posts where author = 1", "select count(*) from posts"
+	rig.Eventually(t, func() error {
+		return containsAll("the route", reader.exec("explain (route) "+narrow), "by public.posts.author")
+	})
+	for n := range 10 {
+		reader.hit("0", narrow)
+		reader.hit(fmt.Sprint(n), wide)
+		writer.exec("insert into posts values (2)")
+	}
+	first.Run("statements", "--by", "calls").
+		Succeeds("narrowed by public.posts.author\n", "invalidated by writes to public.posts\n")
+	first.Run("table", "list").Succeeds("cached, keyed by author")
+
+	writer.exec("alter table posts rename to articles")
+	c.awaitCached(map[string]string{"articles": "cached"})
+	const renamed = "select count(*) from articles where author = 1"
+	reader.hit("0", renamed)
+	writer.exec("insert into articles values (1)")
+	reader.hit("1", renamed)
+	writer.await("1", "select count(*) from pg_trigger where tgrelid = 'articles'::regclass")
 }

@@ -276,7 +276,7 @@ func (f *facts) installs(usable []*database) []Install {
 			if db.cachesNew {
 				add(db.name, "a trigger on each cached table: all that can be cached, also later ones")
 			} else if len(db.cached) > 0 {
-				add(db.name, "a statement trigger on each cached table: "+abridge(db.cached, shownItems))
+				add(db.name, "a trigger on each cached table: "+abridge(db.cached, shownItems))
 			}
 			if db.Role == "ringside" {
 				add(db.name, "search_path = public for the role ringside in this database, unless its path is set")
