@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"ringside/internal/tabletoken"
+	"ringside/internal/enrolment"
 	"ringside/sidecar/topology"
 )
 
@@ -22,7 +22,7 @@ func TestPageShowsCachedTables(t *testing.T) {
 	top = must(topology.CacheTables(top, 5*time.Millisecond, "a.hot"))
 	top = must(topology.PauseTables(top, time.Unix(0, 0), func(int) time.Duration { return 5 * time.Minute }, "a.busy"))
 	content := top.Content()
-	content.Results.Enrol("a.keyed").SetKeying(tabletoken.Keying{Columns: "x,y", Only: true})
+	content.Results.Enrol("a.keyed").SetKeying(enrolment.Keying{Columns: "x,y", Only: true})
 	top = must(topology.New(content))
 	body, _ := pageOfServer(t, newSetup(t, top), "/ring")
 	contains(t, body, "a.&lt;b&gt;</code></th><td>cached</td>", `a.hot</code></th><td>near <span class="dim">with a lease of 5ms`,
