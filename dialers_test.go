@@ -27,6 +27,7 @@ func TestThereIsOneDialer(t *testing.T) {
 		"cmd/ringside/internal/propose/database.go pgconn.ParseConfig":   "it only reads the DSN",
 		"cmd/ringside/internal/propose/sqlapp.go pgconn.ParseConfig":     "it only reads the DSN",
 		"cmd/ringside/internal/doctor/gathermachine.go net.Dialer":       "it looks for a sidecar at a Unix socket",
+		"cmd/ringside/internal/timeline/tables.go pgx.Connect":           "a load test connects as applications do",
 		"internal/evloop/socketpath.go unix.Connect":                     "it looks for a sidecar at a Unix socket",
 		"membership/transport.go net.Dialer":                             "gossip's streams are short, and go to numeric addresses",
 	}

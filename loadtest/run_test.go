@@ -240,3 +240,17 @@ func TestMeter(t *testing.T) {
 		was = now
 	}
 }
+
+// Guards that a statement which bypasses the cache, and so is no miss, still counts as the database's load.
+func TestStatementsAreCountedByRoute(t *testing.T) {
+	got, err := statementCountsOf(strings.NewReader(`ringside_row_hits_total 500
+ringside_sql_result_misses_total 1
+ringside_sql_statement_duration_seconds_sum{route="cache"} 0.5
+ringside_sql_statement_duration_seconds_count{route="cache"} 90
+ringside_sql_statement_duration_seconds_count{route="shard"} 7
+ringside_sql_statement_duration_seconds_count{route="gathered"} 3
+`))
+	if want := (Counts{Reads: 100, ShardReads: 10}); got != want || err != nil {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}

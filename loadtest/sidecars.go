@@ -25,13 +25,21 @@ type Sidecars struct {
 	PIDs     []int  // of their processes, if they run here
 }
 
-// Target makes a target of the sidecars.
+// Target makes a target of the sidecars. Without Redis addresses it counts the statements of their SQL ports, and the
+// caller sets its Client.
 func (s Sidecars) Target(plan Plan) Target {
 	t := Target{Name: "ringside", Addrs: s.Redis, Password: s.Password, CountFound: plan.Text}
-	if plan.Text {
+	switch {
+	case len(s.Redis) == 0:
+		m := newMeter(s.Admin, s.Token)
+		m.parse = statementCountsOf
+		t.Sample = m.sample
+		t.HitsFrom = "the sidecars' metrics: the cache's share of all SQL statements, writes included"
+		t.ShardReadsFrom = "the sidecars' metrics: all other SQL statements"
+	case plan.Text:
 		t.HitsFrom = "values found"
 		t.Warm = func(ctx context.Context) error { return fill(ctx, s.Redis, s.Password, plan) }
-	} else {
+	default:
 		m := newMeter(s.Admin, s.Token)
 		t.Warm = func(ctx context.Context) error {
 			m.settle(ctx)
@@ -69,12 +77,13 @@ type meter struct {
 	urls   []string
 	token  string
 	client *http.Client
+	parse  func(metrics io.Reader) (Counts, error)
 	last   []Counts
 	total  Counts
 }
 
 func newMeter(admin []string, token string) *meter {
-	m := &meter{token: token, last: make([]Counts, len(admin)), client: &http.Client{Timeout: sampleTimeout}}
+	m := &meter{token: token, parse: countsOf, last: make([]Counts, len(admin)), client: &http.Client{Timeout: sampleTimeout}}
 	for _, addr := range admin {
 		m.urls = append(m.urls, "http://"+addr+"/metrics")
 	}
@@ -149,7 +158,7 @@ func (m *meter) ask(ctx context.Context, url string) (Counts, error) {
 	if err != nil {
 		return Counts{}, err
 	}
-	return countsOf(bytes.NewReader(text))
+	return m.parse(bytes.NewReader(text))
 }
 
 func (m *meter) fetch(ctx context.Context, url string) ([]byte, error) {
@@ -194,6 +203,29 @@ func countsOf(text io.Reader) (Counts, error) {
 			return Counts{}, fmt.Errorf("%s is %q", name, value)
 		}
 		*into += n
+	}
+	return c, lines.Err()
+}
+
+// statementCountsOf counts SQL statements by their routes. The counter of misses would leave out those that bypass the
+// cache.
+func statementCountsOf(text io.Reader) (Counts, error) {
+	var c Counts
+	lines := bufio.NewScanner(text)
+	for lines.Scan() {
+		name, value, _ := strings.Cut(lines.Text(), " ")
+		labels, counts := strings.CutPrefix(name, "ringside_sql_statement_duration_seconds_count")
+		if !counts {
+			continue
+		}
+		n, err := strconv.ParseFloat(value, 64)
+		if err != nil {
+			return Counts{}, fmt.Errorf("%s is %q", name, value)
+		}
+		c.Reads += n
+		if labels != `{route="cache"}` {
+			c.ShardReads += n
+		}
 	}
 	return c, lines.Err()
 }

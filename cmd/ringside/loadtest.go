@@ -12,16 +12,19 @@ import (
 	"strings"
 	"time"
 
+	"ringside/cmd/ringside/internal/timeline"
 	"ringside/loadtest"
 	"ringside/loadtest/page"
 )
 
 type loadtestCmd struct {
 	Demo     string   `placeholder:"FILE" help:"Test a demo: its demo.json, or - to read the output of ringside demo --json from standard input."`
-	Addr     []string `placeholder:"HOST:PORT,..." help:"Redis addresses of the sidecars to test, instead of --demo."`
+	Addr     []string `placeholder:"HOST:PORT,..." help:"Redis addresses of the sidecars to test, instead of --demo; with --sql, postgres:// URLs."`
 	Admin    []string `placeholder:"HOST:PORT,..." help:"Their admin addresses, for hit ratio, shard reads and events."`
 	Token    string   `placeholder:"TOKEN" help:"Admin token, for events and remote metrics (default: RINGSIDE_TOKEN, or the demo's)."`
 	Password string   `placeholder:"PASSWORD" help:"Redis password of the sidecars. Prefer RINGSIDE_PASSWORD."`
+
+	SQL bool `name:"sql" help:"Load the SQL ports with cached queries and a few inserts, on tables of its own."`
 
 	Rate        *float64       `placeholder:"N" help:"Requests per second, sent without waiting for earlier replies (default: 2000)."`
 	Duration    *time.Duration `placeholder:"30s" help:"Length of the test (default: 30s)."`
@@ -60,7 +63,9 @@ func (c *loadtestCmd) plan(rows int) (loadtest.Plan, error) {
 	if c.Exercise {
 		p = loadtest.ExercisePlan()
 	}
-	if rows > 0 && !c.Text {
+	if c.SQL {
+		p = timeline.Plan()
+	} else if rows > 0 && !c.Text {
 		p.Keys = min(p.Keys, rows)
 	}
 	p.Ramp, p.Poisson, p.Text, p.Warm = c.Ramp, c.Poisson, c.Text, p.Warm || c.Warm || len(c.Compare) > 0
@@ -105,7 +110,8 @@ func given[T any](into, value *T) {
 // loaded is the cluster that is loaded.
 type loaded struct {
 	loadtest.Sidecars
-	demo demoReady // empty without --demo
+	demo     demoReady // empty without --demo
+	sqlPorts []string  // URLs, for --sql
 }
 
 func (c *loadtestCmd) cluster(env *environment) (loaded, error) {
@@ -118,7 +124,7 @@ func (c *loadtestCmd) cluster(env *environment) (loaded, error) {
 	case c.Demo == "" && len(c.Addr) == 0:
 		return l, errors.New("name what is to be loaded: --demo FILE, of ringside demo --json, or --addr HOST:PORT")
 	case c.Demo == "":
-		l.Redis, l.Admin = c.Addr, c.Admin
+		l.Redis, l.sqlPorts, l.Admin = c.Addr, c.Addr, c.Admin
 		return l, nil
 	}
 	var err error
@@ -128,6 +134,7 @@ func (c *loadtestCmd) cluster(env *environment) (loaded, error) {
 	l.Token = cmp.Or(l.Token, l.demo.Token)
 	for _, s := range l.demo.Sidecars {
 		l.Redis, l.Admin, l.PIDs = append(l.Redis, s.Redis), append(l.Admin, s.Admin), append(l.PIDs, s.PID)
+		l.sqlPorts = append(l.sqlPorts, s.Postgres)
 	}
 	return l, nil
 }
@@ -160,6 +167,9 @@ func (c *loadtestCmd) Run(ctx context.Context, env *environment) error {
 	if err != nil {
 		return misuse{err}
 	}
+	if err := c.checkSQL(cluster); err != nil {
+		return misuse{err}
+	}
 	plan, err := c.plan(cluster.demo.Rows)
 	if err != nil {
 		return misuse{err}
@@ -186,24 +196,33 @@ func (c *loadtestCmd) Run(ctx context.Context, env *environment) error {
 	if len(rivals) > 0 {
 		c.announce(env, "ringside", plan)
 	}
-	result, err := loadtest.Run(ctx, cluster.Target(plan), plan, events, c.progress(env))
-	if err != nil {
+	load := func(target loadtest.Target) error {
+		result, err := loadtest.Run(ctx, target, plan, events, c.progress(env))
+		if err != nil {
+			return err
+		}
+		result.Judged = true
+		for _, r := range append([]*loadtest.Result{result}, rivals...) {
+			report.Add(r)
+		}
+		err = c.show(env, report)
+		if c.Exercise {
+			err = errors.Join(err, cluster.tidy(ctx))
+		}
 		return err
 	}
-	result.Judged = true
-	for _, r := range append([]*loadtest.Result{result}, rivals...) {
-		report.Add(r)
+	if c.SQL {
+		return cluster.withTimeline(ctx, plan, load)
 	}
-	err = c.show(env, report)
-	if c.Exercise {
-		err = errors.Join(err, cluster.tidy(ctx))
-	}
-	return err
+	return load(cluster.Target(plan))
 }
 
 func (c *loadtestCmd) title() string {
 	if c.Exercise {
 		return "A cache server is added: modulo routing and ringside"
+	}
+	if c.SQL {
+		return "ringside loadtest: timelines through the SQL port"
 	}
 	return "ringside loadtest"
 }

@@ -155,9 +155,9 @@ func charts(r *loadtest.Report) []*chart {
 		}
 	}
 	list := []*chart{
-		draw("hits", "Hit ratio", "Share of reads that were answered without a shard.", seconds, occurred, false, percent,
+		draw("hits", "Hit ratio", "Share of reads or SQL statements answered without a shard.", seconds, occurred, false, percent,
 			seriesOf(func(s loadtest.Second) float64 { return s.HitRatio })...),
-		draw("shardreads", "Shard reads", "Rows read from the database, each second.", seconds, occurred, false, count,
+		draw("shardreads", "Shard reads", "Rows or SQL statements asked of the database, each second.", seconds, occurred, false, count,
 			seriesOf(func(s loadtest.Second) float64 { return s.ShardReads })...),
 		draw("latency", "Latency", "From when a request was due; logarithmic.", seconds, occurred, true, micros, latency...),
 		draw("answered", "Requests answered", "Without an error, each second.", seconds, occurred, false, count,
