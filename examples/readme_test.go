@@ -14,7 +14,7 @@ import (
 )
 
 // TestTheReadmeAndTheDemoRunAsPrinted runs every command of the README in its order, and then every command that the
-// demo prints. Ports are replaced, and the load test is shortened.
+// demo prints. Ports are replaced, and the load tests are shortened.
 func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	t.Parallel()
 	rig.Permit(t)
@@ -32,8 +32,7 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 		return strings.Contains(u.runClient(t, explain), "its result is cached")
 	})
 	// The demo's last hint adds the server that the README has added.
-	u.term.run(t, `bin/ringside cache drain spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
-	u.term.run(t, `bin/ringside cache remove spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
+	u.removeSpare(t)
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
 }
@@ -76,9 +75,30 @@ func (u *readmeUser) enter(t *testing.T, line string) string {
 		return u.clone.make(t, "--dry-run", "test") // it would run tests again
 	case strings.HasPrefix(line, "bin/ringside cache add "):
 		return u.term.run(t, line)
+	case strings.HasPrefix(line, "bin/ringside loadtest "):
+		return u.drawChart(t, line)
 	case line == "make demo":
 		u.demo = u.term.start(t, fmt.Sprintf("%s ARGS='--rows 5000 --base-port %d'", line, u.base))
 		return u.demo.printed(t, `(?s).*\nready .*`)[0]
 	}
 	return u.runClient(t, line)
+}
+
+func (u *readmeUser) removeSpare(t *testing.T) {
+	t.Helper()
+	u.term.run(t, `bin/ringside cache drain spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
+	u.term.run(t, `bin/ringside cache remove spare --wait -c "$TMPDIR"/ringside-*/a1.yaml`)
+}
+
+// drawChart runs the SQL load with earlier events, and makes a picture of its report.
+func (u *readmeUser) drawChart(t *testing.T, line string) string {
+	t.Helper()
+	u.removeSpare(t) // the README asks for a new demo
+	scenario := filepath.Join(u.clone.dir, "docs", "join-and-kill.yaml")
+	// The rest of the test needs c2, and resuming a process that runs does nothing.
+	shorten := strings.NewReplacer("at: 50s", "at: 0s", "at: 70s, do: kill", "at: 1s, do: resume")
+	write(t, scenario, shorten.Replace(read(t, scenario)), 0o644)
+	printed := u.term.run(t, line+" --duration 2s --rate 100")
+	said(t, u.term.run(t, "scripts/chart report.html"), "Hit ratio", ">cache add spare</text>", "Shard reads", "</svg>")
+	return printed
 }

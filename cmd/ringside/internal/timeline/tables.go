@@ -31,7 +31,7 @@ const (
 // hits.
 func Plan() loadtest.Plan {
 	p := loadtest.DefaultPlan()
-	p.Rate, p.Duration, p.Reads = 1000, time.Minute, 0.99
+	p.Rate, p.Duration, p.Reads = 1000, 90*time.Second, 0.99
 	p.Pattern, p.Keys, p.Zipf = "author:{id}", 1000, 0
 	p.VersionColumn, p.TextColumn = versionColumn, "body"
 	return p
