@@ -20,8 +20,10 @@ type ResultFacts struct {
 
 // ResultRelation completes a Relation.
 type ResultRelation struct {
-	// Version changes with its definition, its rights, its storage and the trigger that reports its changes.
-	Version    int64
+	// Version changes with its definition, its rights, its storage and the triggers that report its changes.
+	Version int64
+	// OwnVersion also changes when its own token is switched off or on, which results by value outlast.
+	OwnVersion int64
 	Partition  bool
 	Unlogged   bool
 	Subscribed bool   // logical replication writes it, and fires no statement trigger

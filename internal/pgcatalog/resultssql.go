@@ -36,7 +36,7 @@ const sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextende
 
 // relationVersionSQL gives ResultRelation.Version of the relation r, whose triggers are t. Row versions, unlike contents,
 // also show a change that was undone between two readings.
-const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.version,
+const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.lineage,
 	array(select a.xmin from pg_attribute a where a.attrelid = r.oid and a.attnum > 0 order by a.attnum),
 	(select w.xmin from pg_rewrite w where r.relkind = 'v' and w.ev_class = r.oid and w.ev_type = '1'),
 	(select k.oid from pg_constraint k where k.conrelid = r.oid and k.contype = 'p')), 0)`
@@ -75,6 +75,7 @@ const resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
 select json_build_object('version', (` + sharedVersionSQL + `),
 	'relations', (select json_object_agg(r.oid, json_build_object('version', ` + relationVersionSQL + `,
 		'partition', r.relispartition, 'unlogged', r.relpersistence = 'u', 'token', t.token,
+		'ownVersion', hashtextextended(t.version, 0),
 		'keyed', split_part(t.arguments, ' ', 4), 'keyedOnly', t.arguments <> '' and split_part(t.arguments, ' ', 3) = '',
 		'subscribed', exists (select from pg_subscription_rel s where s.srrelid = r.oid),
 		'hooked', r.reltype in (select oid from hooked),

@@ -6,10 +6,14 @@ package pgcatalog
 //	token      the id of the table
 //	arguments  those of the row trigger (sql/46-values.sql of package origin), with spaces between; empty: it is unkeyed
 //	version    changes with either trigger
+//	lineage    likewise, but outlasts a call of ringside.key_table that adds no column
 const TokenTriggersSQL = `select a.token, pg_catalog.concat_ws(' ', g.xmin, v.xmin) as version,
+	case when g.xmin = v.xmin and g.xmin::text = w.words[2] then w.words[3]
+		else pg_catalog.concat_ws(' ', g.xmin, v.xmin) end as lineage,
 	coalesce(pg_catalog.rtrim(pg_catalog.replace(pg_catalog.encode(v.tgargs, 'escape'), $zero$\000$zero$, ' ')), '') as arguments
 from pg_catalog.pg_trigger g
-cross join lateral pg_catalog.substr(pg_catalog.encode(g.tgargs, 'escape'), case g.tgtype when 60 then 1 else 17 end, 16) a(token)
+cross join lateral pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $zero$\000$zero$) w(words)
+cross join lateral pg_catalog.substr(w.words[1], case g.tgtype when 60 then 1 else 17 end, 16) a(token)
 left join lateral (select x.xmin, x.tgargs from pg_catalog.pg_trigger x
 	where g.tgtype = 32 and x.tgrelid = g.tgrelid and x.tgname = ('ringside_report_' || a.token || '_values')::name
 		and x.tgenabled = 'A' and x.tgtype = 29 and pg_catalog.cardinality(x.tgattr::int2[]) = 0

@@ -38,7 +38,11 @@ func (c *cluster) key(table string, k enrolment.Keying) {
 	direct.await(tabletoken.Of("public."+table).TriggerArguments(k.Sorted()),
 		"select t.arguments from pg_class r, lateral ("+pgcatalog.TokenTriggersSQL+") t where r.oid = $1::text::regclass", table)
 	c.First().MustRun("table", "cache", table, "--wait")
-	connect(c, c.endpoint()).exec("alter table " + table + " alter id set statistics -1") // all read the catalogs
+	// A further epoch has the sidecars read the catalogs, and ends no token.
+	epoch := keying.Set(c, c.direct(0, "ringside"), nil)
+	for _, s := range c.Sidecars {
+		rig.Await(c, s.Name+" has the topology", func() bool { return s.Metric("ringside_topology_epoch") >= float64(epoch) })
+	}
 }
 
 // awaitRoute waits until the reason of EXPLAIN (ROUTE) has a text.
@@ -133,6 +137,33 @@ func TestAWriteInvalidatesOnlyItsValues(t *testing.T) {
 	r.hit("1", "select count(*) from notes")
 	c.First().MustRun("table", "uncache", "--all", "--wait")
 	direct.want("0", "select count(*) from pg_trigger where tgname ~ '^ringside_report_(any_change|.*_values)$'")
+}
+
+// Results by value outlast a change that adds no column. No result outlasts a time in which its token was not reported.
+func TestWhichResultsOutlastOtherKeyedColumns(t *testing.T) {
+	t.Parallel()
+	c := start(t, postsPlan(1, 1))
+	r := newResultReader(t, c.First(), "app")
+	const byID, all = "select count(*) from posts where id = 1", "select count(*) from posts"
+	c.key("posts", enrolment.Keying{Columns: "id,author"})
+	r.hit("1", byID)
+	r.hit("50", all)
+	r.hit("1", postsBy, 9)
+
+	c.key("posts", enrolment.Keying{Columns: "author", Only: true})
+	r.exec("delete from posts where id = 1")
+	r.kept("1", postsBy, 9)
+	c.key("posts", enrolment.Keying{Columns: "author"})
+	r.kept("1", postsBy, 9)
+	r.hit("49", all)
+	c.key("posts", enrolment.Keying{Columns: "id,author"})
+	r.hit("0", byID)
+
+	t.Log("the sidecar repairs triggers that were off during a write")
+	r.hit("1", postsBy, 9)
+	c.admin(0, "alter table posts_low disable trigger user; delete from posts where author = 9")
+	c.key("posts", enrolment.Keying{Columns: "author"})
+	r.hit("0", postsBy, 9)
 }
 
 // The sidecars key a table that only other programs write, with no command.

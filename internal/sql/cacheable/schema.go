@@ -26,11 +26,22 @@ type Schema struct {
 	operators []string
 	types     map[string]bool
 	hooks     string
-	keyings   []enrolment.Keying // by enrolled table
+	tokens    []Tokens // by enrolled table
 }
 
-// Keying returns the tokens of an enrolled table that its record allows, and that all its triggers report.
-func (s *Schema) Keying(table int) enrolment.Keying { return s.keyings[table] }
+// Tokens are those of an enrolled table that its record allows, and that all its triggers report.
+type Tokens struct {
+	enrolment.Keying
+	OwnVersion int64 // belongs in the key of a result that depends on the table's own token
+}
+
+func (t *Tokens) restrict(to Tokens) {
+	t.Keying = t.Intersection(to.Keying)
+	t.OwnVersion += to.OwnVersion
+}
+
+// Tokens returns those of an enrolled table.
+func (s *Schema) Tokens(table int) Tokens { return s.tokens[table] }
 
 // relation is a Relation with what follows from the others.
 type relation struct {
@@ -57,11 +68,11 @@ func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 	}
 	for _, c := range others {
 		there := index(c, enrolled)
-		for i, k := range there.keyings {
+		for i, k := range there.tokens {
 			if c.LooseEquality || c.UTF8 != home.UTF8 {
 				k.Columns = ""
 			}
-			s.keyings[i] = s.keyings[i].Intersection(k)
+			s.tokens[i].restrict(k)
 		}
 		for _, r := range s.byOID {
 			root := s.root(r)
@@ -94,7 +105,7 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 	records := make(map[string]int, len(enrolled))
 	for i, e := range enrolled {
 		records[e.Name] = i
-		s.keyings = append(s.keyings, e.Keyed)
+		s.tokens = append(s.tokens, Tokens{Keying: e.Keyed})
 	}
 	for i := range c.Relations {
 		if root := s.byOID[c.Relations[i].OID]; root.View == nil && s.root(root) == root {
@@ -114,7 +125,7 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 				r.enrolled, r.obstacle, r.impure, r.version = at, obstacle, impure, root.version
 				if known {
 					reported := enrolment.Keying{Columns: enrolment.Columns(r.Keyed), Only: r.KeyedOnly}
-					s.keyings[at] = s.keyings[at].Intersection(reported)
+					s.tokens[at].restrict(Tokens{reported, r.OwnVersion})
 				}
 			}
 		}

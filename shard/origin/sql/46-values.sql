@@ -103,6 +103,10 @@ end $$;
 -- key_table(table, id, arguments, epoch) gives a table and its partitions the triggers of a keyed table or, without
 -- arguments, those of an unkeyed one. It changes all at once, since readers go on using the tokens that stay. It runs as
 -- its caller, which must own the tables and have locked them.
+--
+-- The triggers' row versions are in the keys of results, since a write may have been missed in between. Unless it adds
+-- a column, this change misses none. So the statement trigger's further arguments say that the versions of this
+-- transaction continue the former ones (pgcatalog.TokenTriggersSQL).
 create or replace function ringside.key_table(tbl regclass, id text, arguments text[], at_epoch bigint) returns void
 language plpgsql volatile as $$
 declare
@@ -110,6 +114,7 @@ declare
 	members regclass[] := array(select c.oid from ringside.report_tree(tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
 		where c.relkind in ('r', 'p') and (c.oid = tbl or c.relispartition));
 	member regclass;
+	lineages jsonb;
 begin
 	if not ringside.stays_at(at_epoch) then
 		return;
@@ -119,6 +124,13 @@ begin
 		perform ringside.report_changes(m, id) from pg_catalog.unnest(members) m;
 		return;
 	end if;
+	select pg_catalog.jsonb_object_agg(g.tgrelid, case when g.xmin = v.xmin and g.xmin::text = w.words[2] then w.words[3]
+		else pg_catalog.concat_ws(' ', g.xmin, v.xmin) end) into lineages
+	from pg_catalog.pg_trigger g join pg_catalog.pg_trigger v on v.tgrelid = g.tgrelid and v.tgname = of_rows,
+		pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $zero$\000$zero$) w(words),
+		pg_catalog.split_part(pg_catalog.encode(v.tgargs, 'escape'), $zero$\000$zero$, 4) former(columns)
+	where g.tgrelid = any (members) and g.tgname = 'ringside_report_any_change'
+		and pg_catalog.string_to_array(former.columns, ',') @> pg_catalog.string_to_array(arguments[4], ',');
 	execute pg_catalog.format('create or replace trigger %I after insert or update or delete on %s for each row
 		when ((pg_catalog.octet_length(pg_catalog.current_setting(%L, true)) operator(pg_catalog.>) 2000) is not true
 			and ringside.count_row(%L)) execute function ringside.report_values(%s)', of_rows, tbl, arguments[1], id,
@@ -126,7 +138,9 @@ begin
 			from pg_catalog.unnest(arguments) with ordinality as a(word, n)));
 	foreach member in array members loop
 		execute pg_catalog.format('create or replace trigger ringside_report_any_change after truncate on %s
-			for each statement execute function ringside.report_change(%L)', member, arguments[2]);
+			for each statement execute function ringside.report_change(%L%s)', member, arguments[2],
+			case when lineages ? member::oid::text then pg_catalog.format(', %L, %L',
+				pg_catalog.pg_current_xact_id()::xid, lineages ->> member::oid::text) end);
 		execute pg_catalog.format('alter table only %s enable always trigger ringside_report_any_change,
 			enable always trigger %I', member, of_rows);
 	end loop;

@@ -10,7 +10,7 @@ import (
 	"ringside/internal/enrolment"
 )
 
-// Each change of a table's tokens locks the table briefly and loses its results, so it takes evidence.
+// Each change of a table's tokens locks the table briefly, and a new column loses its results. So it takes evidence.
 const (
 	// halfLife is the time after which traffic counts half.
 	halfLife = 2 * time.Minute

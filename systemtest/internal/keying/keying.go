@@ -10,7 +10,7 @@ import (
 
 // Set gives cached tables, named as schema.table, keyed columns as the sidecars do by the traffic. dsn is that of
 // the catalog. It does not wait for the sidecars, which may choose anew later.
-func Set(t testing.TB, dsn string, keyings map[string]enrolment.Keying) {
+func Set(t testing.TB, dsn string, keyings map[string]enrolment.Keying) (epoch uint64) {
 	t.Helper()
 	ctx, conn := t.Context(), rig.Connect(t, dsn)
 	defer conn.Close(ctx)
@@ -37,4 +37,5 @@ func Set(t testing.TB, dsn string, keyings map[string]enrolment.Keying) {
 		int64(next.Epoch), next.Digest().String(), next.Encode())
 	rig.Must(t, err)
 	rig.Must(t, tx.Commit(ctx))
+	return next.Epoch
 }

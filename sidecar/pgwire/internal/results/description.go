@@ -55,10 +55,11 @@ type description struct {
 
 // table is an enrolled table.
 type table struct {
-	own, bulk resultcache.Token
-	keyed     []keyedColumn // that readers may use, the best first
-	notWide   string        // why they may not use own; empty: they may
-	usage     *tabletoken.Counter
+	own, bulk  resultcache.Token
+	ownVersion int64         // see cacheable.Tokens
+	keyed      []keyedColumn // that readers may use, the best first
+	notWide    string        // why they may not use own; empty: they may
+	usage      *tabletoken.Counter
 }
 
 type keyedColumn struct {
@@ -102,7 +103,7 @@ func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	d.schema = cacheable.NewSchema(catalogs[0], catalogs[1:], each.Map(records, enrolledOf))
 	d.catalog = resultcache.Token{Key: tabletoken.Catalog.Key(), Near: t.Token(tabletoken.Catalog).NearReads}
 	for i, record := range records {
-		d.tables = append(d.tables, tableOf(record, d.schema.Keying(i), usage))
+		d.tables = append(d.tables, tableOf(record, d.schema.Tokens(i), usage))
 	}
 }
 
@@ -118,12 +119,13 @@ func enrolledOf(record enrolment.Table) cacheable.Enrolled {
 	return e
 }
 
-func tableOf(record enrolment.Table, usable enrolment.Keying, usage *tabletoken.Usage) table {
+func tableOf(record enrolment.Table, usable cacheable.Tokens, usage *tabletoken.Usage) table {
 	id := tabletoken.Of(record.Name)
 	t := table{
-		own:   resultcache.Token{Key: id.Key(), Near: record.NearReads, Table: record.Name},
-		bulk:  resultcache.Token{Key: id.Bulk().Key(), Table: record.Name},
-		usage: usage.Of(id),
+		own:        resultcache.Token{Key: id.Key(), Near: record.NearReads, Table: record.Name},
+		bulk:       resultcache.Token{Key: id.Bulk().Key(), Table: record.Name},
+		usage:      usage.Of(id),
+		ownVersion: usable.OwnVersion,
 	}
 	columns := usable.Columns.Names()
 	for _, name := range columns {

@@ -19,6 +19,7 @@ type needs struct {
 	tokens   []*resultcache.Token
 	values   []*resultcache.Token // those of values; it keeps the memory of earlier ones beyond its length
 	narrowed []string             // the keyed columns that it uses
+	version  int64                // of the definitions, and of the triggers behind the tokens
 	tables   []tableUse
 	reads    []countedRead
 
@@ -49,6 +50,7 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 	}
 	sameSettings := st.RunsUnder == "" // otherwise its literals may be in another encoding
 	n.reader.Reset(&st.Scanned, &n.params, utf8 && sameSettings)
+	n.version = p.verdict.Version
 	n.tokens = append(n.tokens[:0], &p.snapshot.catalog)
 	n.values, n.narrowed, n.tables, n.reads = n.values[:0], n.narrowed[:0], n.tables[:0], n.reads[:0]
 
@@ -63,6 +65,7 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 			bypass = t.notWide
 		default:
 			n.tokens = append(n.tokens, &t.own)
+			n.version += t.ownVersion
 		}
 	}
 	n.tokens = append(n.tokens, n.values...)

@@ -308,12 +308,12 @@ func (r *Read) aim(p plan) {
 	}
 }
 
-// keyHead is the room before a request, for the verdict's version, the profile's digest and the flush.
+// keyHead is the room before a request, for the version of its needs, the profile's digest and the flush.
 const keyHead = 8 + sha256.Size + 8
 
 // key returns that of the request in r.scratch.
 func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
-	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(p.verdict.Version))
+	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(r.needs.version))
 	head = append(head, p.profile.digest[:]...)
 	binary.BigEndian.PutUint64(r.scratch[len(head):], flush)
 	if p.snapshot.byStamps {

@@ -10,8 +10,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// retryAfter is the pause after a check that has failed.
-const retryAfter = 250 * time.Millisecond
+// The pauses after a check that has failed at a shard, and after one that has got no token. The latter is short, since
+// each change of a cached table causes it until the shards have the new epoch, and no result is served meanwhile.
+const (
+	retryAfter   = 250 * time.Millisecond
+	refetchAfter = 20 * time.Millisecond
+)
 
 // snapshots keeps one event loop's snapshot of one scope up to date while statements ask for it.
 type snapshots struct {
@@ -25,7 +29,7 @@ type snapshots struct {
 	sessionsFrom time.Time
 
 	check    shared
-	failed   time.Time
+	retryAt  time.Time
 	obstacle string // of the last check
 	copies   copyFetcher
 	by       *topology.Topology // of the check under way
@@ -59,7 +63,7 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		now, last := s.deps.Runner.Now(), s.current
 		valid := last != nil && !s.stale && last.describes(t) && last.Valid(now)
 		wanted := !valid || last.Due(now)
-		if wanted && !s.check.running() && now.Sub(s.failed) >= retryAfter {
+		if wanted && !s.check.running() && !now.Before(s.retryAt) {
 			s.begin(t, now)
 		}
 		switch {
@@ -83,7 +87,7 @@ func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 
 // begin starts a check, with the token.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
-	if now.Sub(s.failed) > 4*retryAfter {
+	if now.Sub(s.retryAt) > 3*retryAfter {
 		s.obstacle = "" // it is too old to keep a statement from waiting
 	}
 	s.check.began, s.by = now, t
@@ -92,7 +96,7 @@ func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 
 func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 	if len(fetched) == 0 {
-		s.fail(obstacle)
+		s.fail(obstacle, refetchAfter)
 		return
 	}
 	if s.deps.Runner.Abandoned() {
@@ -109,21 +113,21 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 	})
 }
 
-func (s *snapshots) fail(obstacle string) {
-	s.failed, s.obstacle = s.deps.Runner.Now(), obstacle
+func (s *snapshots) fail(obstacle string, pause time.Duration) {
+	s.retryAt, s.obstacle = s.deps.Runner.Now().Add(pause), obstacle
 	s.check.end()
 }
 
 func (s *snapshots) install(next *snapshot, err error) {
 	if errors.Is(err, errTooOften) {
-		s.fail(beingRead)
+		s.fail(beingRead, retryAfter)
 		return
 	}
 	if err != nil {
 		if s.obstacle == "" {
 			s.deps.Log.Warn("no results are cached for now", "error", err)
 		}
-		s.fail("the system catalogs of a shard cannot be read")
+		s.fail("the system catalogs of a shard cannot be read", retryAfter)
 		return
 	}
 	if s.current == nil || !slices.Equal(s.current.defaults, next.defaults) {
