@@ -33,13 +33,14 @@ func postsPlan(sidecars, shards int) plan {
 func (c *cluster) key(table string, k enrolment.Keying) {
 	c.Helper()
 	keying.Set(c, c.direct(0, "ringside"), map[string]enrolment.Keying{"public." + table: k})
+	c.First().MustRun("table", "cache", table, "--wait") // the command has its sidecar read the catalog
 	direct := connect(c, c.direct(0, "ringside"))
 	defer direct.close()
 	direct.await(tabletoken.Of("public."+table).TriggerArguments(k.Sorted()),
 		"select t.arguments from pg_class r, lateral ("+pgcatalog.TokenTriggersSQL+") t where r.oid = $1::text::regclass", table)
-	c.First().MustRun("table", "cache", table, "--wait")
 	// A further epoch has the sidecars read the catalogs, and ends no token.
 	epoch := keying.Set(c, c.direct(0, "ringside"), nil)
+	c.First().MustRun("table", "cache", table, "--dry-run")
 	for _, s := range c.Sidecars {
 		rig.Await(c, s.Name+" has the topology", func() bool { return s.Metric("ringside_topology_epoch") >= float64(epoch) })
 	}
