@@ -46,8 +46,8 @@ func (s Step) String() string {
 
 // Marker is what a cache server says of the ring: "12 9:handed 12:open". In format 2 it goes on with
 // " id=9f86d081884c7d65 as=c1 of=catalog ring=60303ae22b998861 found=1", which sidecars of format 1 cannot read: they
-// do not use the server. From format 3 on, the id and the scope end as in "+format3", so that sidecars of format 2
-// take the server for another cluster's.
+// do not use the server. In format 3, the id and the scope end as in "+format3", so that sidecars of format 2
+// take the server for another cluster's. From format 4 on they end as in "-format4", for the sidecars of format 3.
 type Marker struct {
 	// Epoch: a sidecar whose topology is older may not use the server for plain keys.
 	Epoch uint64
@@ -65,7 +65,30 @@ type Marker struct {
 	Format int
 }
 
-const formatSuffix = "+format"
+// formatSuffix returns the end of a marker's id and scope.
+func formatSuffix(format int) string {
+	switch {
+	case format < Format3:
+		return ""
+	case format == Format3:
+		return "+format3"
+	}
+	return "-format" + strconv.Itoa(format)
+}
+
+// parseMarkerID splits a marker's id into the cluster's id and the format. It leaves the suffix of a later format than
+// this build knows in the id, so that the server counts as another cluster's.
+func parseMarkerID(text string) (cluster string, format int, err error) {
+	for format := Format3; format <= NewestFormat; format++ {
+		if cluster, found := strings.CutSuffix(text, formatSuffix(format)); found && cluster != "" {
+			return cluster, format, nil
+		}
+	}
+	if strings.Contains(text, "+format") || strings.HasPrefix(text, "-format") {
+		return "", 0, errMarker
+	}
+	return text, 0, nil
+}
 
 // Identity returns what a marker that has a Cluster says of it.
 func (m Marker) Identity() Identity { return Identity{Format: max(m.Format, Format2), ID: m.Cluster} }
@@ -95,16 +118,13 @@ func ParseMarker(text string) (Marker, error) {
 		if key, value, ok := strings.Cut(f, "="); ok {
 			switch key {
 			case "id":
-				var format string
-				if m.Cluster, format, ok = strings.Cut(value, formatSuffix); ok {
-					if m.Format, err = strconv.Atoi(format); err != nil || m.Format < Format3 || m.Cluster == "" {
-						return Marker{}, errMarker
-					}
+				if m.Cluster, m.Format, err = parseMarkerID(value); err != nil {
+					return Marker{}, err
 				}
 			case "as":
 				m.Server = value
 			case "of":
-				m.Scope, _, _ = strings.Cut(value, formatSuffix)
+				m.Scope = strings.TrimSuffix(value, formatSuffix(m.Format))
 			case "ring":
 				m.Ring = value
 			case "found":
@@ -131,10 +151,7 @@ func (m Marker) String() string {
 		fmt.Fprintf(&b, " %d:%s", since, m.Steps[since])
 	}
 	if m.Cluster != "" {
-		var suffix string
-		if m.Format >= Format3 {
-			suffix = formatSuffix + strconv.Itoa(m.Format)
-		}
+		suffix := formatSuffix(m.Format)
 		fmt.Fprintf(&b, " id=%s as=%s of=%s", m.Cluster+suffix, m.Server, m.Scope+suffix)
 		if m.Ring != "" {
 			b.WriteString(" ring=" + m.Ring)
