@@ -26,6 +26,15 @@ create table private.drafts (id int, body text, secret text);
 insert into private.drafts values (7, 'private', 'x');
 grant select on all tables in schema public to other`
 
+// sampleKeys has every table that the queries read. Readers must ignore the columns n, f8 and cost, for their types.
+var sampleKeys = []tableKey{
+	{"tenants", "id,name,home", "id = 1"}, {"facts", "hits,tenant,n,f8", "tenant = 1"},
+	{"remarks", "stars,tenant,body,cost", "tenant = 1"}, {"vacant", "tenant,v", "v = 1"},
+	{"labels", "code,weight,title", "code = 'a'"}, {"regions", "id,label", "id = 1"}, {"notes", "id", "id = 1"},
+	{"drafts", "id,body", "id = 1"}, {"links", "draft,tag", "draft = 1"}, {"spare_links", "draft,tag", "draft = 1"},
+	{"visits", "day,n", "day = 1"}, {"private.drafts", "id", "id = 1"},
+}
+
 // changingSettings are those that the generated queries can bear.
 var changingSettings = []string{
 	"set timezone = 'America/Los_Angeles'", "set timezone = 'Asia/Tokyo'", "reset timezone",
@@ -43,13 +52,14 @@ func queriesOf(sql ...string) []string { return sql }
 
 const (
 	draftTags  = "select d.id, d.body, l.tag from drafts d join links l on l.draft = d.id"
+	firstLinks = "select * from links where draft = 1"
 	visitTotal = "select count(*), sum(n) from visits"
 	factTotal  = "select count(*), sum(f.hits), max(t.name) from facts f join tenants t on t.id = f.tenant"
 )
 
 var changeScripts = []changeScript{
 	// Writes.
-	{queries: queriesOf(draftTags, "select id, link_count() from drafts"), steps: []string{
+	{queries: queriesOf(draftTags, firstLinks, "select id, link_count() from drafts"), steps: []string{
 		"insert into links values (2, 'c')", "select add_link()",
 		"with gone as (delete from links where tag = 'f' returning 1) select count(*) from gone",
 		"insert into drafts (id) values (3); insert into links values (3, 'd')", "delete from drafts where id = 3",
@@ -72,22 +82,22 @@ var changeScripts = []changeScript{
 		"create or replace view tagged as select draft, tag from spare_links", "insert into spare_links values (1, 'y')",
 		"create or replace view tagged as select draft, tag from links", "insert into links values (1, 'e')",
 	}},
-	{queries: queriesOf("select * from spare_links"), steps: []string{
+	{queries: queriesOf("select * from spare_links", "select * from spare_links where draft = 2"), steps: []string{
 		"alter table spare_links add extra int default 7", "alter table spare_links rename extra to more",
 		"alter table spare_links alter more type text using more || 'x'", "alter table spare_links drop more",
 	}},
-	{queries: queriesOf("select * from links"), steps: []string{
+	{queries: queriesOf("select * from links", firstLinks), steps: []string{
 		"alter table links rename to was; alter table spare_links rename to links", "insert into links values (1, 'x')",
 		"alter table links rename to spare_links; alter table was rename to links", "insert into links values (1, 'w')",
 	}},
-	{queries: queriesOf("select * from spare_links"), steps: []string{
+	{queries: queriesOf("select * from spare_links", "select * from spare_links where draft = 2"), steps: []string{
 		"drop table spare_links",
 		"create table spare_links (draft int, tag text); grant select on spare_links to other",
 		"insert into spare_links values (2, 'z')",
 		"alter table spare_links disable trigger user", "insert into spare_links values (2, 'v')",
 		"alter table spare_links enable trigger user",
 	}},
-	{queries: queriesOf(visitTotal), steps: []string{
+	{queries: queriesOf(visitTotal, visitTotal+" where day in (11, 12)"), steps: []string{
 		"create table late_visits (day int, n int); insert into late_visits values (11, 11)",
 		"alter table visits attach partition late_visits for values from (10) to (20)",
 		"insert into late_visits values (12, 12)", "alter table visits detach partition late_visits",
@@ -99,8 +109,20 @@ var changeScripts = []changeScript{
 	{queries: queriesOf("select tier, count(*) from tenants group by tier"), steps: []string{
 		"alter type mood rename value 'ok' to 'fine'", "alter type mood rename value 'fine' to 'ok'",
 	}},
-	{queries: queriesOf("select tag from links"), steps: []string{
+	{queries: queriesOf("select tag from links", firstLinks), steps: []string{
 		"create table more_links () inherits (links)", "insert into more_links values (1, 'u')", "drop table more_links",
+	}},
+	// A keyed column gets another type, another collation, or the name of another.
+	{queries: queriesOf("select * from spare_links where draft = 2", "select * from spare_links where tag = 'q'"), steps: []string{
+		"alter table spare_links alter draft type numeric, alter tag type char(2)", "insert into spare_links values (2.0, 'q ')",
+		"create collation blind (provider = icu, locale = 'und-u-ks-level1', deterministic = false)",
+		"alter table spare_links alter draft type int, alter tag type text collate blind",
+		"insert into spare_links values (2, 'Q')", "alter table spare_links alter tag type text; drop collation blind",
+	}},
+	{queries: queriesOf("select * from spare_links where draft = 2", "select * from spare_links where tag = 'q'"), steps: []string{
+		"alter table spare_links rename draft to was", "insert into spare_links values (2, 'q')",
+		"alter table spare_links add draft int8 default 2", "insert into spare_links values (1, 'q')",
+		"alter table spare_links drop draft; alter table spare_links rename was to draft", "delete from spare_links where tag = 'q'",
 	}},
 
 	// Rights.

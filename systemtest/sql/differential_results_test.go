@@ -8,7 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/rig"
+	"ringside/systemtest/internal/keying"
 )
 
 // Promises P3 and P10 for cached results. Every table is enrolled, each query runs three times through two sidecars,
@@ -25,15 +27,23 @@ func TestCachedResultsAnswerAsOneServer(t *testing.T) {
 		name   string
 		shards int
 		flags  []string
-	}{{"one shard", 1, nil}, {"three shards", 3, nil}, {"three shards, near", 3, []string{"--near", "20ms"}}} {
+		keys   []tableKey
+	}{
+		{"one shard, keyed", 1, nil, sampleKeys}, {"three shards", 3, nil, nil},
+		{"one shard", 1, nil, nil}, {"three shards, keyed", 3, nil, sampleKeys},
+		{"three shards, near", 3, []string{"--near", "20ms"}, nil},
+	} {
 		t.Run(layout.name, func(t *testing.T) {
-			if layout.flags != nil {
+			if i >= 2 {
 				rig.Soak(t)
 			}
 			t.Parallel()
 			c := start(t, plan{sidecars: 2, shards: layout.shards, config: "invalidation: off",
 				settings: map[string]string{"jit": "off"}})
 			d := newCachedDifferential(c, seed, layout.flags)
+			if layout.keys != nil {
+				d.key(layout.keys)
+			}
 			for n, script := range changeScripts {
 				if n%parts == i%parts {
 					d.play(script)
@@ -67,11 +77,8 @@ type cachedDifferential struct {
 	runs, canaries int
 }
 
-func newCachedDifferential(c *cluster, seed uint64, flags []string) *cachedDifferential {
-	loadSamples(c)
-	for shard := range c.shards {
-		c.admin(shard, "create role readers; grant readers to app with admin option")
-	}
+// newMirrors connects the clients. The single server must have its types.
+func newMirrors(c *cluster, seed uint64) *cachedDifferential {
 	d := &cachedDifferential{differential: newDifferential(c, seed), random: rand.New(rand.NewPCG(seed, 0))}
 	mirror := func(name, user string) mirroredClient {
 		single := singleServerAs(c, user, "single")
@@ -83,12 +90,56 @@ func newCachedDifferential(c *cluster, seed uint64, flags []string) *cachedDiffe
 	}
 	d.owner = mirror("the owner", "app")
 	d.readers = [...]mirroredClient{mirror("app", "app"), mirror("app with settings", "app"), mirror("other", "other")}
+	return d
+}
+
+func newCachedDifferential(c *cluster, seed uint64, flags []string) *cachedDifferential {
+	loadSamples(c)
+	for shard := range c.shards {
+		c.admin(shard, "create role readers; grant readers to app with admin option")
+	}
+	d := newMirrors(c, seed)
 	for sql := range strings.SplitSeq(changingSchema, ";\n") {
 		d.change(sql)
 	}
 	c.First().MustRun(append([]string{"table", "cache", "--all", "--wait"}, flags...)...)
 	d.awaitHits()
 	return d
+}
+
+// A tableKey has the keyed columns of a table, and a condition that one of them narrows.
+type tableKey struct {
+	table     string
+	columns   enrolment.Columns
+	condition string
+}
+
+// key returns when both sidecars use the keyed columns.
+func (d *cachedDifferential) key(keys []tableKey) {
+	d.Helper()
+	keyings := map[string]enrolment.Keying{}
+	for _, key := range keys {
+		name := key.table
+		if !strings.Contains(name, ".") {
+			name = "public." + name
+		}
+		keyings[name] = enrolment.Keying{Columns: key.columns}
+	}
+	keying.Set(d, d.Plan.Catalog, keyings)
+	for _, key := range keys {
+		query := trialStep{sample: sample{sql: "select * from " + key.table + " where " + key.condition}}
+		for i, s := range d.Sidecars {
+			rig.Await(d, s.Name+" narrows "+query.sql, func() bool { return d.isNarrowed(i, query) })
+		}
+	}
+	d.awaitHits()
+}
+
+// isNarrowed reports whether a sidecar says that it caches a query by a keyed column.
+func (d *cachedDifferential) isNarrowed(sidecar int, query trialStep) bool {
+	query.sql = "explain (route) " + query.sql
+	route := d.owner.sidecars[sidecar].answer(query.sample, delivery{extended: query.extended})
+	return strings.Contains(strings.Join(route.rows, "\n"), "its result is cached, by ")
 }
 
 func (d *cachedDifferential) anyDelivery() delivery {
