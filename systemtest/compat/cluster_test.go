@@ -29,20 +29,23 @@ func withAndWithoutCatalog(t *testing.T, test func(t *testing.T, catalog bool)) 
 	}
 }
 
-// newCluster has a release make a cluster, and returns it with its only sidecar, a1.
-func newCluster(t *testing.T, release *build, catalog bool) (*cluster, *rig.Sidecar) {
+// newCluster has a release make a cluster, and returns it with its only sidecar, a1. config has further lines.
+func newCluster(t *testing.T, release *build, catalog bool, config ...string) (*cluster, *rig.Sidecar) {
 	t.Helper()
-	return newClusterFor(t, release.release, release, catalog)
+	return newClusterFor(t, release.release, release, catalog, config...)
 }
 
 // newClusterFor has any build make the cluster, from the configuration that a release would get.
-func newClusterFor(t *testing.T, r release, b *build, catalog bool) (*cluster, *rig.Sidecar) {
+func newClusterFor(t *testing.T, r release, b *build, catalog bool, config ...string) (*cluster, *rig.Sidecar) {
 	t.Helper()
 	c := &cluster{catalog: catalog, format: r.format}
 	c.Cluster = rig.StartDemo(t, func(o *localcluster.Options) {
 		o.Binary, o.CachesOnly = b.binary, !catalog
 		o.Caches, o.Sidecars, o.Rows = 2, 1, loadedUsers
 		o.Config += "view_ttl: 200ms\n" // for quick changes of the ring
+		for _, line := range config {
+			o.Config += line + "\n"
+		}
 		if r.format >= 2 {
 			o.Endpoint = &localcluster.Endpoint{Keys: map[string]string{"query_wait": "20s"}}
 		}

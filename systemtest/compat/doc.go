@@ -10,7 +10,8 @@
 //	stored_test.go   each build serves what the other one stored; demo_test.go does the same for demo --dir
 //	mixed_test.go    sidecars of both builds serve one cluster; outage_test.go takes its cache servers away
 //	results_test.go  they share cached results, and a write through either ends them
-//	upgrade_test.go  cluster upgrade, and a sidecar of a release that comes back afterwards
+//	upgrade_test.go  cluster upgrade, and a sidecar of a release that comes back afterwards;
+//	                 upgraderesults_test.go has checked traffic on cached results meanwhile
 //
 // The other files hold what these share. A clone without a release's commit fails, and says how to fetch it.
 package compat

@@ -69,18 +69,21 @@ func TestClusterUpgrade(t *testing.T) {
 	})
 }
 
-// Guards the way from format 2 to 3. Only the command takes it, also when the cluster is rebuilt from the markers, and
-// until then no table is cached. Afterwards a sidecar of the release, which ends no tokens, can commit nothing.
-func TestClusterUpgradeToFormat3(t *testing.T) {
+// Guards the way from formats 2 and 3. Only the command takes it, also when the cluster is rebuilt from the markers,
+// and in format 2 no table is cached. Afterwards a sidecar of the release, which would leave tokens, can commit nothing.
+func TestClusterUpgradeFromLaterFormats(t *testing.T) {
 	rig.Soak(t)
-	t.Parallel()
+	forEachRelease(t, releases[1:], testUpgradeFromLaterFormat)
+}
+
+func testUpgradeFromLaterFormat(t *testing.T, release, present *build) {
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
-		release, present := builds(t, releases[1])
+		shardsOfFormat2 := catalog && release.format == 2
 		c, old := newCluster(t, release, catalog)
 		kept := slices.Concat(c.loaded(), c.data(1, "release", 10))
 		kept.write(t, old)
 		var indexes func() int // of tables that were sharded in format 2; the release moves rows by them
-		if catalog {
+		if shardsOfFormat2 {
 			indexes = c.createTwoTables(t)
 			c.change(t, release, old, "table", "shard", "by_release", "--by", "id")
 		}
@@ -89,18 +92,18 @@ func TestClusterUpgradeToFormat3(t *testing.T) {
 		current := c.add(t, present) // with an empty data_dir, and no peer to ask
 		c.start(t, release, old)
 		settle(t, old, current)
-		if got := rig.Decode[identity](t, current.Page("/topology")); got != before || got.Format != 2 {
+		if got := rig.Decode[identity](t, current.Page("/topology")); got != before || got.Format != release.format {
 			t.Fatalf("the cluster was %+v, and has become %+v", before, got)
 		}
 		kept.check(t, old, current)
-		if catalog {
+		if shardsOfFormat2 {
 			wantRefusal(t, c.ask(t, present, current, "table", "cache", "users"), "ringside cluster upgrade")
 		}
 		wantRefusal(t, c.ask(t, present, current, "cluster", "upgrade"), old.Name)
 
 		stop(t, old)
 		awaitDeparture(t, []string{old.Name}, current)
-		if catalog {
+		if shardsOfFormat2 {
 			c.change(t, present, current, "table", "shard", "by_present", "--by", "id")
 			if got, want := indexes(), 2*len(c.shardDSNs); got != want {
 				t.Fatalf("the shards have %d indexes of ringside's in format 2, want %d", got, want)
@@ -110,23 +113,31 @@ func TestClusterUpgradeToFormat3(t *testing.T) {
 		if id := awaitNewestFormat(t, current); id != before.ID {
 			t.Fatalf("the upgrade has changed the id from %s to %s", before.ID, id)
 		}
-		if catalog {
+		if shardsOfFormat2 {
 			rig.Await(t, "the indexes are dropped", func() bool { return indexes() == 0 })
 			c.change(t, present, current, "table", "cache", "users")
 		}
-		rig.Await(t, "markers of format 3", func() bool {
-			return !slices.ContainsFunc(c.Caches, func(server *localcluster.Cache) bool {
-				return !strings.Contains(rig.DialRedis(t, server.Addr(), 0).Try("GET", "rs:ring"), "format3")
-			})
-		})
 		rewritten := c.data(2, "upgraded", 4)
 		rewritten.write(t, current)
-		c.wantReleaseHarmless(t, release, old, rewritten, current)
-		if log := old.Printed(); !regexp.MustCompile(`format[_ ]?3`).MatchString(log) {
-			t.Errorf("the release does not say why it cannot serve:\n%s", log)
-		}
+		c.wantReleaseShutOut(t, release, old, rewritten, current)
 		slices.Concat(kept, rewritten).check(t, current)
 	})
+}
+
+// wantReleaseShutOut is wantReleaseHarmless for a release that knows of formats, whose log must name the new one.
+func (c *cluster) wantReleaseShutOut(
+	t *testing.T, release *build, old *rig.Sidecar, data dataset, serving ...*rig.Sidecar,
+) {
+	t.Helper()
+	rig.Await(t, "markers of format 4", func() bool {
+		return !slices.ContainsFunc(c.Caches, func(server *localcluster.Cache) bool {
+			return !strings.Contains(rig.DialRedis(t, server.Addr(), 0).Try("GET", "rs:ring"), "format4")
+		})
+	})
+	c.wantReleaseHarmless(t, release, old, data, serving...)
+	if log := old.Printed(); !regexp.MustCompile(`format[_ ]?4`).MatchString(log) {
+		t.Errorf("the release does not say why it cannot serve:\n%s", log)
+	}
 }
 
 // createTwoTables makes the tables by_release and by_present, and returns a count of ringside's indexes on them.
@@ -173,14 +184,14 @@ type identity struct {
 	ID     string `json:"id"`
 }
 
-// awaitNewestFormat waits until the sidecars have one topology, of format 3, and returns the cluster's id.
+// awaitNewestFormat waits until the sidecars have one topology, of format 4, and returns the cluster's id.
 func awaitNewestFormat(t *testing.T, sidecars ...*rig.Sidecar) (id string) {
 	t.Helper()
 	rig.Eventually(t, func() error {
 		id = rig.Decode[identity](t, sidecars[0].Page("/topology")).ID
 		for _, s := range sidecars {
-			if got := rig.Decode[identity](t, s.Page("/topology")); got.ID == "" || got != (identity{3, id}) {
-				return fmt.Errorf("%s has %+v, want format 3 and one id on all sidecars", s.Name, got)
+			if got := rig.Decode[identity](t, s.Page("/topology")); got.ID == "" || got != (identity{4, id}) {
+				return fmt.Errorf("%s has %+v, want format 4 and one id on all sidecars", s.Name, got)
 			}
 		}
 		return nil
