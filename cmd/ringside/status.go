@@ -93,6 +93,8 @@ func (s *clusterStatus) text() string {
 		line("", "`ringside cluster upgrade` gives it an id, and modes for plain keys")
 	case s.Format == topology.Format2 && s.Cluster != "":
 		line("", "`ringside cluster upgrade` lets it cache the results of SQL")
+	case s.Format == topology.Format3 && s.Cluster != "":
+		line("", "`ringside cluster upgrade` seals cached results, and keeps more of them through writes")
 	}
 	if s.Summary != "" && len(s.Problems) == 0 {
 		line("under way: ", s.Summary)

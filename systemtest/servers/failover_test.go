@@ -268,13 +268,13 @@ func (s *sidecar) awaitStatus(parts ...string) {
 // TestFailoversWithoutACatalogOutliveTheSentinels has Sentinels that are down, rebuilt and wrong.
 func TestFailoversWithoutACatalogOutliveTheSentinels(t *testing.T) {
 	rig.Soak(t)
-	eachCase(t, map[string]bool{"format 3": false, "format 2": true}, func(r *fixture, older bool) {
+	eachCase(t, map[string]bool{"format 4": false, "format 2": true}, func(r *fixture, older bool) {
 		set := r.newReplicaSet(2, 3).startSentinels()
 		if older { // a new sidecar takes the format from the marker
 			founder := r.start(set.plan(), 1)
 			founder.stop()
 			marker, _, _ := strings.Cut(set.primary.marker(), " ring=")
-			set.primary.do("SET", "rs:ring", strings.ReplaceAll(marker, "+format3", ""))
+			set.primary.do("SET", "rs:ring", strings.ReplaceAll(marker, "-format4", ""))
 		}
 		c := r.start(set.plan(), 2)
 		if page := c.first().Page("/changes"); strings.Contains(page, `"format":2`) != older {

@@ -134,7 +134,7 @@ func (s *server) marker() string {
 func (s *server) awaitMarker(id string) {
 	s.r.Helper()
 	rig.Eventually(s.r, func() error {
-		if m := s.marker(); !strings.Contains(m, " id="+id+"+format3 ") {
+		if m := s.marker(); !strings.Contains(m, " id="+id+"-format4 ") {
 			return fmt.Errorf("%s has the marker %q, want one with the id %s", s.addr, m, id)
 		}
 		return nil

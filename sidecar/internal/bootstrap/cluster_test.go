@@ -22,13 +22,14 @@ func TestClusterOfMarkers(t *testing.T) {
 		id      string
 		running bool
 	}{
-		"new servers":                {marked(""), marked(""), 3, "", false},
+		"new servers":                {marked(""), marked(""), 4, "", false},
 		"another sidecar was first":  {marked(""), marked("1 id=a as=c2 of=us"), 2, "a", false},
 		"its ring has changed":       {marked("4 id=a as=c1 of=us"), marked(""), 2, "a", true},
-		"another label, or catalog":  {marked("1 id=a as=c1 of=them"), marked(""), 3, "", false},
+		"another label, or catalog":  {marked("1 id=a as=c1 of=them"), marked(""), 4, "", false},
 		"a marker of format 1":       {marked("4"), marked(""), 1, "", true},
 		"of format 3":                {marked("1 id=a+format3 as=c1 of=us+format3"), marked(""), 3, "a", false},
 		"one has missed format 3":    {marked("4 id=a as=c1 of=us"), marked("4 id=a+format3 as=c2 of=us+format3"), 3, "a", true},
+		"one has missed format 4":    {marked("4 id=a+format3 of=us+format3"), marked("4 id=a-format4 of=us-format4"), 4, "a", true},
 		"one has missed the upgrade": {marked("4"), marked("5 id=a as=c2 of=us"), 2, "a", true},
 		"a released sidecar probes":  {marked("", cache.Onlooker{Cluster: cache.NoID}), marked(""), 1, "", true},
 		"it has not probed yet":      {handover.Sight{Callers: true}, marked(""), 1, "", true},
