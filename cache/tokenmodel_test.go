@@ -10,17 +10,20 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// A model of cached SELECT results: one query of one view, two shards, two cache servers, and three tokens. The view
+// A model of cached SELECT results: one query of one view, two shards, two cache servers, and their tokens. The view
 // reads the first table until DDL replaces it by one that reads the second. Every commit changes the query's answer, so
 // an answer is the set of the commits that it shows. Where a token is cached comes from the topologies of newModel, and
-// a table's record from real topologies too.
+// a table's record from real topologies too. In format 4 the query may be confined to one or two values of a column of
+// the first table.
 //
 // The model allows more than the product does, wherever that makes it smaller:
 //
 //   - No result and no snapshot of the catalogs is ever replaced or lost, and a reader may find any. That covers each
 //     sidecar's memory, late stores, and a reader that waits at a lease for another's result.
 //   - A reader may act by the phase or epoch before its shard's present one, until the next one begins.
-//   - A reader looks only at the views and outboxes of the shards that it reads, and for DDL at the home shard's.
+//   - A reader looks only at the views and outboxes of the shards that it reads, for DDL at the home shard's, and
+//     for direct writes at those of the rows' former shard.
+//   - A reader does not bypass the cache in the first phase of an upgrade.
 //   - Nobody has to take its next step, so everybody may die anywhere.
 //
 // Guards P3: a read shows every write and all DDL that was acknowledged when it began. While no poison has been lost,
@@ -31,6 +34,10 @@ const (
 	firstTable = iota
 	secondTable
 	catalogToken
+	bulkToken   // of the first table, as are the values
+	firstValue  // on the result's vnode
+	secondValue // on the other one
+	tokenCount
 )
 
 // homeShard is the first, as a set. DDL ends its token by that shard's view and outbox.
@@ -45,36 +52,51 @@ func commitsOf(k int) commits { return 3 << (2 * k) }
 type catalogStamp struct {
 	table    uint8    // which the view reads
 	triggers [2]uint8 // by shard: which installation of the tables' trigger it has; 0: none
+	reports  [2]uint8 // by shard: the first table's tokens that it reports, a set
+}
+
+// catalogCopy is what a snapshot remembers of the catalogs' token. In the product it has one for each server, which is
+// the same as several snapshots here.
+type catalogCopy struct {
+	place, token uint8
+	ringEpoch    uint8 // in which it was fetched
 }
 
 type catalogSnapshot struct {
-	exists       bool
-	token, epoch uint8 // those under which it was read
-	shards       uint8 // how many it knows
+	exists bool
+	after  catalogCopy
+	epoch  uint8 // under which it was read
+	shards uint8 // how many it knows
 	catalogStamp
 }
 
 type resultKey struct {
 	catalogStamp
 	flushed bool
+	copied  bool
+	place   uint8 // in format 4
 }
+
+// resultStamps has the random bytes of the catalogs' token, and then of the other tokens that a reader needs.
+type resultStamps [4]uint8
 
 type storedResult struct {
 	exists bool
 	key    resultKey
-	stamps [2]uint8 // the tokens of the table and of the catalogs
+	stamps resultStamps
 	answer commits
 }
 
 type tokenShard struct {
-	phase, trigger uint8
-	outbox         uint8 // the writers that have a row in it, a set
-	unaware        bool  // a confirmation from before those rows is still trusted
+	phase            uint8 // an index of the model's views
+	trigger, reports uint8 // as in catalogStamp
+	outbox           uint8 // the writers that have a row in it, a set
+	unaware          bool  // a confirmation from before those rows is still trusted
 }
 
 type tokenState struct {
-	tokens    [3][2]modelEntry // by token and server. A value's arg stands for its random bytes
-	results   [4]storedResult  // the one that is there at first, and each reader's
+	tokens    [tokenCount][placeCount]modelEntry // a value's arg stands for its random bytes
+	results   [4]storedResult                    // the one that is there at first, and each reader's
 	snapshots [2]catalogSnapshot
 	shards    [2]tokenShard
 	writers   [2]tokenWriter
@@ -92,7 +114,8 @@ type tokenState struct {
 	moves, losses    uint8
 	oldMap           bool // a reader may still take the former owner for the present one
 	poisonLost       bool
-	flushed          bool
+	flushed          uint8 // the shards, a set
+	columnMissing    bool
 }
 
 // tokenModel is one space to search.
@@ -100,15 +123,20 @@ type tokenModel struct {
 	without tokenRule // may be empty
 
 	writers       []writerKind
+	inTurn        bool // the second writer and the readers begin when the first writer is acknowledged
 	readers       int
 	losses, moves uint8
-	ring          *model
-	changing      uint8 // the shards whose views go through the change of the ring, a set
+	views         []tokenView
+	changing      uint8 // the shards that go through all the views, a set
 	reads         uint8 // the shards that the query reads, a set; 0: the owner of the rows that move
 	newShard      bool  // the second shard has been added after the first snapshot, and has no trigger yet
 	unreachable   bool  // writers may fail to reach the cache servers
 	loads         bool  // a sidecar may read a new snapshot
 	epochs        []topology.CachedTable
+
+	values  uint8 // the tokens of those to which the query is confined, a set
+	steady  bool  // the result is on the vnode that does not move
+	renames bool  // see renameColumn
 
 	near     uint8 // the token that the link tracks, if an epoch has a lease
 	slowLink bool  // the link takes all steps, not only promptSteps
@@ -119,20 +147,28 @@ type tokenModel struct {
 
 func (m *tokenModel) keeps(rule tokenRule) bool { return m.without != rule }
 
+func (m *tokenModel) placeAtFirst() resultPlace { return resultPlace{firstPlace, m.views[0].copied} }
+
 func (m *tokenModel) start() tokenState {
 	s := tokenState{losses: m.losses}
-	for token := range s.tokens {
-		s.tokens[token][x] = modelEntry{is: value}
+	for token := range uint8(tokenCount) {
+		s.tokens[token][m.placeOf(token, m.placeAtFirst())] = modelEntry{is: value}
 	}
+	reports := tokensOf(m.epochs[0].Reported)
+	s.shards[0].reports, s.shards[1].reports = reports, reports
 	if m.epochs[0].State == "" {
 		return s
 	}
-	known := catalogSnapshot{exists: true, shards: 2, catalogStamp: catalogStamp{triggers: [2]uint8{1, 1}}}
+	known := catalogSnapshot{exists: true, shards: 2, after: catalogCopy{place: m.placeOf(catalogToken, m.placeAtFirst())}}
+	known.triggers, known.reports = [2]uint8{1, 1}, [2]uint8{reports, reports}
 	if m.newShard {
 		known.shards, known.triggers[1] = 1, 0
 	}
 	s.shards[0].trigger, s.shards[1].trigger, s.installs = known.triggers[0], known.triggers[1], 1
-	s.snapshots[0], s.results[0] = known, storedResult{exists: true, key: m.keyOf(&s, known)}
+	s.snapshots[0] = known
+	s.results[0] = storedResult{
+		exists: true, key: m.keyOf(&s, known, m.placeAtFirst()), stamps: stampsFor(m.tokensRead(known, 0), 0),
+	}
 	return s
 }
 
@@ -166,9 +202,15 @@ func (m *tokenModel) search() (found string, states int) {
 		z.move()
 		z.changeRecord()
 		z.supply()
+		z.rekey()
+		z.renameColumn()
 		z.track()
 		z.load()
 		z.work()
+		if m.inTurn && z.now.acked == 0 {
+			z.write(0)
+			continue
+		}
 		for k := range m.writers {
 			z.write(k)
 		}
@@ -183,7 +225,7 @@ func (m *tokenModel) search() (found string, states int) {
 func (z *tokenSearch) by(actor int, what string, change func(n *tokenState)) {
 	z.next = z.now
 	change(&z.next)
-	if z.next.tokens[z.near][x] != z.now.tokens[z.near][x] {
+	if z.tracked(&z.next) != z.tracked(&z.now) {
 		z.next.link.changed()
 	}
 	if _, ok := z.seen[z.next]; !ok {
@@ -210,10 +252,10 @@ func (z *tokenSearch) stale(reader int) {
 // lose is an eviction or expiry.
 func (z *tokenSearch) lose() {
 	for token, copies := range z.now.tokens {
-		for server, e := range copies {
-			if z.now.losses > 0 && e.is != nothing && z.matters(token) {
+		for place, e := range copies {
+			if z.now.losses > 0 && e.is != nothing && z.matters(uint8(token)) {
 				z.step("a token is lost", func(n *tokenState) {
-					n.tokens[token][server], n.losses = modelEntry{}, n.losses-1
+					n.tokens[token][place], n.losses = modelEntry{}, n.losses-1
 					n.poisonLost = n.poisonLost || e.is == poisons
 				})
 			}
@@ -222,8 +264,10 @@ func (z *tokenSearch) lose() {
 }
 
 // matters reports whether some writer of the space ends a token.
-func (m *tokenModel) matters(token int) bool {
-	return slices.ContainsFunc(m.writers, func(w writerKind) bool { return int(w.token) == token })
+func (m *tokenModel) matters(token uint8) bool {
+	return slices.ContainsFunc(m.writers, func(w writerKind) bool {
+		return (m.tokensWritten(w, false)|m.tokensWritten(w, m.renames))&(1<<token) != 0
+	})
 }
 
 // inTransaction reports whether a writer on one of the shards has its locks: that of the table, and unless it is a
@@ -239,28 +283,21 @@ func (z *tokenSearch) inTransaction(shards uint8, alsoDirect bool) bool {
 	return false
 }
 
-// trusted returns the phases by which a reader may act while a shard is in one.
-func (m *tokenModel) trusted(phase uint8) []uint8 {
-	for earlier := uint8(phaseBefore); earlier < phase; earlier = m.ring.after(earlier) {
-		if m.ring.after(earlier) == phase {
-			return []uint8{phase, earlier}
-		}
-	}
-	return []uint8{phase}
-}
-
 func (z *tokenSearch) changeRing() {
 	for i, sh := range z.now.shards {
 		if z.changing&(1<<i) == 0 {
 			continue
 		}
 		held := z.now.oldMap || z.keeps(ruleFence) && z.inTransaction(1<<i, false)
-		if sh.phase != phaseAfter && !held {
-			z.by(i, "shard %d begins its next phase", func(n *tokenState) { n.shards[i].phase = z.ring.after(sh.phase) })
+		if int(sh.phase)+1 < len(z.views) && !held {
+			z.by(i, "shard %d begins its next phase", func(n *tokenState) { n.shards[i].phase++ })
 		}
-		old := z.now.tokens[firstTable]
-		if !z.keeps(ruleNoCarry) && sh.phase == phaseActive && old[x].is == value && old[y].is == nothing {
-			z.by(i, "shard %d's warming copies the token", func(n *tokenState) { n.tokens[firstTable][y] = old[x] })
+		old, v := z.now.tokens[firstTable], z.views[sh.phase]
+		warming := v.read == 1<<movedPlace && v.cleans != v.read
+		if !z.keeps(ruleNoCarry) && warming && old[firstPlace].is == value && old[movedPlace].is == nothing {
+			z.by(i, "shard %d's warming copies the token", func(n *tokenState) {
+				n.tokens[firstTable][movedPlace] = old[firstPlace]
+			})
 		}
 	}
 }
@@ -315,6 +352,11 @@ func (z *tokenSearch) supply() {
 	}
 }
 
+// tracked returns the entry of which the link may have a copy.
+func (m *tokenModel) tracked(s *tokenState) modelEntry { return s.tokens[m.near][m.trackedPlace()] }
+
+func (m *tokenModel) trackedPlace() uint8 { return m.placeOf(m.near, m.placeAtFirst()) }
+
 // track is the link of a sidecar to the former cache server.
 func (z *tokenSearch) track() {
 	uses := false
@@ -325,7 +367,7 @@ func (z *tokenSearch) track() {
 	next := func(l nearLink) { z.step("the link goes on", func(n *tokenState) { n.link = l }) }
 	rules := everyLinkRule
 	rules.drops, rules.flushes = z.keeps(ruleNearDrop), z.keeps(ruleNearFlush)
-	if e := z.now.tokens[z.near][x]; z.slowLink {
+	if e := z.tracked(&z.now); z.slowLink {
 		rules.steps(z.now.link, e, true, true, next)
 	} else {
 		rules.promptSteps(z.now.link, e, true, next)

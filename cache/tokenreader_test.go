@@ -2,13 +2,19 @@
 
 package cache
 
-import "ringside/sidecar/topology"
+import (
+	"math/bits"
+	"slices"
+
+	"ringside/sidecar/topology"
+)
 
 // The readers in the model of tokenmodel_test.go, and the loader of their snapshot of the catalogs.
 
 // What a reader holds in place of a token's random bytes. Those are 0 at first, and 1+k if reader k has made them.
 const (
 	madeByLoader = 8 + iota
+	notNeeded
 	notFetched
 	foundPoison
 	foundNothing
@@ -16,59 +22,60 @@ const (
 
 type resultReader struct {
 	begun, done bool
-	server      uint8
+	at          resultPlace
 	key         resultKey
-	table       uint8    // whose token it needs
-	snapshot    uint8    // the catalogs' token under which its snapshot was read
-	stamps      [2]uint8 // as in storedResult
-	floor       commits  // what its answer must show
-	early       commits  // the answer, if it is older than the tokens
+	tokens      uint8 // see tokensRead
+	snapshot    uint8 // the catalogs' token under which its snapshot was read; notNeeded: it accepts any
+	stamps      resultStamps
+	floor       commits // what its answer must show
+	early       commits // the answer, if it is older than the tokens
+}
+
+// stampsFor returns stamps that have one value for the catalogs' token and for each of a set of others.
+func stampsFor(tokens, stamp uint8) resultStamps {
+	stamps := resultStamps{stamp, notNeeded, notNeeded, notNeeded}
+	for i := range bits.OnesCount8(tokens) {
+		stamps[1+i] = stamp
+	}
+	return stamps
+}
+
+// stampOf returns that of a token which r needs.
+func (r *resultReader) stampOf(token uint8) *uint8 {
+	if token == catalogToken {
+		return &r.stamps[0]
+	}
+	return &r.stamps[1+bits.OnesCount8(r.tokens&(1<<token-1))]
 }
 
 type snapshotLoader struct {
-	begun, done  bool
-	token, epoch uint8
-	early        catalogStamp // the catalogs as they were when it began
+	begun, done bool
+	after       catalogCopy
+	epoch       uint8
+	early       catalogStamp // the catalogs as they were when it began
 }
 
-func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot) resultKey {
-	key := resultKey{catalogStamp: from.catalogStamp, flushed: s.flushed && m.keeps(ruleFlushInKey)}
+func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot, at resultPlace) resultKey {
+	key := resultKey{catalogStamp: from.catalogStamp, flushed: s.flushed != 0, copied: at.copied}
+	if at.copied {
+		key.place, _ = m.vnodes(at)
+	}
+	if homeOnly := at.copied && m.reads == homeShard; homeOnly || !m.keeps(ruleFlushOfEachShard) {
+		key.flushed = s.flushed&homeShard != 0
+	}
 	switch m.without {
+	case ruleFlushInKey:
+		key.flushed = false
+	case ruleGenerationOfResult:
+		key.place = copyBeside(key.place)
+	case ruleTriggerOfEachShard:
+		key.triggers[1] = 0
 	case ruleStampInKey:
 		key.catalogStamp = catalogStamp{}
 	case ruleTriggerInStamp:
 		key.triggers = [2]uint8{}
 	}
 	return key
-}
-
-// servers returns where a reader of some shards may look for tokens, as a set.
-func (z *tokenSearch) servers(shards uint8) uint8 {
-	if z.matters(catalogToken) && z.keeps(ruleHomeShard) {
-		shards |= homeShard
-	}
-	agreed := uint8(1<<x | 1<<y)
-	for i, sh := range z.now.shards {
-		if shards&(1<<i) == 0 {
-			continue
-		}
-		if sh.outbox != 0 && !sh.unaware && z.keeps(ruleWithhold) {
-			return 0
-		}
-		var named uint8
-		for _, phase := range z.trusted(sh.phase) {
-			if at, cached := z.ring.reads(phase); cached {
-				named |= 1 << at
-			}
-		}
-		if !z.keeps(ruleNoShardInName) {
-			return 1 << i
-		}
-		if agreed &= named; !z.keeps(ruleViewsAgree) {
-			break
-		}
-	}
-	return agreed
 }
 
 // readerEpochs calls f with each epoch by which a reader may use the table now.
@@ -84,12 +91,11 @@ func (z *tokenSearch) readerEpochs(f func(epoch uint8)) {
 	}
 }
 
-// fetch is SET NX GET of a token. One that no writer ends keeps its server, or its move would hide what the others do.
-func (z *tokenSearch) fetch(n *tokenState, token, server, maker uint8) uint8 {
-	if !z.matters(int(token)) {
-		server = x
-	}
-	switch e := &n.tokens[token][server]; {
+// fetch is SET NX GET of a token. One that no writer ends keeps its value, or its move would hide what the others do.
+func (z *tokenSearch) fetch(n *tokenState, token, place, maker uint8) uint8 {
+	switch e := &n.tokens[token][place]; {
+	case !z.matters(token):
+		return 0
 	case e.is == poisons:
 		return foundPoison
 	case e.is == value:
@@ -108,6 +114,7 @@ func (z *tokenSearch) fetch(n *tokenState, token, server, maker uint8) uint8 {
 func (z *tokenSearch) catalogs() catalogStamp {
 	s := &z.now
 	stamp := catalogStamp{triggers: [2]uint8{s.shards[0].trigger, s.shards[1].trigger}}
+	stamp.reports = [2]uint8{s.shards[0].reports, s.shards[1].reports}
 	if s.committed&z.replacing() != 0 {
 		stamp.table = secondTable
 	}
@@ -124,34 +131,55 @@ func (m *tokenModel) replacing() (all commits) {
 	return all
 }
 
+// catalogCopies returns those that the loader may fetch now.
+func (z *tokenSearch) catalogCopies() (copies []catalogCopy) {
+	for _, at := range z.places(z.shardsRead(z.now.owner())) {
+		if !at.copied {
+			copies = append(copies, catalogCopy{place: at.moving})
+		}
+	}
+	for _, v := range z.trusted(z.now.shards[0].phase, ruleCopyByView) {
+		if !v.copied {
+			continue
+		}
+		for place := range members(z.copies(v)) {
+			copies = append(copies, catalogCopy{place: place, ringEpoch: v.epoch})
+		}
+	}
+	return copies
+}
+
 // load fetches the catalogs' token, and then reads the snapshot.
 func (z *tokenSearch) load() {
 	l := z.now.loader
 	if !z.loads || l.done {
 		return
 	}
-	fetch := func(what string, then func(n *tokenState, token uint8)) {
-		z.ring.each(z.servers(z.shardsRead(z.now.owner())), func(server uint8) {
-			z.step(what, func(n *tokenState) { then(n, z.fetch(n, catalogToken, server, madeByLoader)) })
-		})
+	fetch := func(then func(n *tokenState, after catalogCopy)) {
+		for _, c := range z.catalogCopies() {
+			z.step("the catalogs' token is fetched", func(n *tokenState) {
+				c.token = z.fetch(n, catalogToken, c.place, madeByLoader)
+				then(n, c)
+			})
+		}
 	}
-	finish := func(n *tokenState, token uint8, read catalogStamp) {
+	finish := func(n *tokenState, after catalogCopy, read catalogStamp) {
 		n.loader = snapshotLoader{done: true}
-		n.snapshots[1] = catalogSnapshot{token != foundPoison, token, l.epoch, 2, read}
+		n.snapshots[1] = catalogSnapshot{after.token != foundPoison, after, l.epoch, 2, read}
 	}
 	switch inOrder := z.keeps(ruleSnapshotAfterToken); {
 	case !l.begun && inOrder:
 		z.readerEpochs(func(epoch uint8) {
-			fetch("the catalogs' token is fetched", func(n *tokenState, token uint8) {
-				n.loader = snapshotLoader{begun: true, token: token, epoch: epoch}
+			fetch(func(n *tokenState, after catalogCopy) {
+				n.loader = snapshotLoader{begun: true, after: after, epoch: epoch}
 			})
 		})
 	case inOrder:
-		z.step("a snapshot is read", func(n *tokenState) { finish(n, l.token, z.catalogs()) })
+		z.step("a snapshot is read", func(n *tokenState) { finish(n, l.after, z.catalogs()) })
 	case !l.begun:
 		z.step("a snapshot is read", func(n *tokenState) { n.loader = snapshotLoader{begun: true, early: z.catalogs()} })
 	default:
-		fetch("the catalogs' token is fetched", func(n *tokenState, token uint8) { finish(n, token, l.early) })
+		fetch(func(n *tokenState, after catalogCopy) { finish(n, after, l.early) })
 	}
 }
 
@@ -169,21 +197,46 @@ func (m *tokenModel) usable(c catalogSnapshot, epoch uint8) bool {
 		(c.epoch == epoch || !m.keeps(ruleSnapshotOfSince)) && (c.shards == 2 || !m.keeps(ruleSnapshotOfShards))
 }
 
+// expected returns the catalogs' token that a reader must find if it is to use a snapshot. Not ok: it may not use it.
+func (z *tokenSearch) expected(c catalogSnapshot, at resultPlace) (token uint8, ok bool) {
+	own, _ := z.vnodes(at)
+	switch {
+	case !z.matters(catalogToken), !z.keeps(ruleSnapshotOfToken):
+		return notNeeded, true
+	case !at.copied:
+		return c.after.token, true
+	case c.after.place != copyBeside(own):
+		return notNeeded, !z.keeps(ruleSnapshotOfCopy)
+	default:
+		return c.after.token, generationOf(own) <= c.after.ringEpoch || !z.keeps(ruleSnapshotOfGeneration)
+	}
+}
+
 func (z *tokenSearch) beginRead(k int) {
 	s := &z.now
-	servers := z.servers(z.shardsRead(s.owner()))
+	places := z.places(z.shardsRead(s.owner()))
 	if s.oldMap {
-		servers |= z.servers(z.shardsRead(3 &^ s.owner()))
+		places = append(places, z.places(z.shardsRead(3&^s.owner()))...)
 	}
 	z.readerEpochs(func(epoch uint8) {
 		for _, c := range s.snapshots {
-			if !z.usable(c, epoch) {
+			tokens := z.tokensRead(c, epoch)
+			if !z.usable(c, epoch) || tokens == 0 {
 				continue
 			}
-			z.ring.each(servers, func(server uint8) {
+			for _, at := range places {
+				expected, ok := z.expected(c, at)
+				if !ok {
+					continue
+				}
 				r := resultReader{
-					begun: true, server: server, key: z.keyOf(s, c), table: c.table, snapshot: c.token,
-					stamps: [2]uint8{notFetched, notFetched}, floor: s.acked | s.underPoison,
+					begun: true, at: at, key: z.keyOf(s, c, at), tokens: tokens, snapshot: expected,
+					stamps: stampsFor(tokens, 0), floor: s.acked | s.underPoison,
+				}
+				for token := range members(tokens | 1<<catalogToken) {
+					if z.matters(token) { // the others need no step
+						*r.stampOf(token) = notFetched
+					}
 				}
 				if !z.keeps(ruleTokensFirst) {
 					r.early = s.committed
@@ -193,7 +246,7 @@ func (z *tokenSearch) beginRead(k int) {
 				}
 				z.by(k, "reader %d begins", func(n *tokenState) { n.readers[k] = r })
 				z.beginNearRead(k, r, epoch)
-			})
+			}
 		}
 	})
 }
@@ -202,15 +255,15 @@ func (z *tokenSearch) beginRead(k int) {
 func (z *tokenSearch) beginNearRead(k int, r resultReader, epoch uint8) {
 	l := z.now.link
 	leased := l.lease.valid || !z.keeps(ruleNearLease)
-	if z.epochs[epoch].NearReads == 0 || l.copy == 0 || !leased || r.server != x && z.keeps(ruleNearByView) {
+	named := z.placeOf(z.near, r.at) == z.trackedPlace() || !z.keeps(ruleNearByView)
+	needed := (r.tokens|1<<catalogToken)&(1<<z.near) != 0
+	if z.epochs[epoch].NearReads == 0 || l.copy == 0 || !leased || !named || !needed {
 		return
 	}
 	r.floor &= z.now.acked
-	switch z.near {
-	case r.table:
-		r.stamps[0] = uint8(l.copy - 1)
-	case catalogToken:
-		r.stamps[1] = uint8(l.copy - 1)
+	*r.stampOf(z.near) = uint8(l.copy - 1)
+	if !z.keeps(ruleNearResultByName) {
+		r.key.place = firstPlace
 	}
 	z.by(k, "reader %d begins with a near token", func(n *tokenState) { n.readers[k] = r })
 }
@@ -223,15 +276,14 @@ func (z *tokenSearch) read(k int) {
 		if k == 0 || z.now.readers[k-1].begun || k == z.readers-1 {
 			z.beginRead(k)
 		}
-	case r.stamps[0] == notFetched || r.stamps[1] == notFetched:
-		for i, token := range []uint8{r.table, catalogToken} {
-			if r.stamps[i] == notFetched {
-				z.by(k, [...]string{"reader %d fetches the table's token", "reader %d fetches the catalogs' token"}[i],
-					func(n *tokenState) { n.readers[k].stamps[i] = z.fetch(n, token, r.server, uint8(1+k)) })
+	case slices.Contains(r.stamps[:], notFetched):
+		for token := range members(r.tokens | 1<<catalogToken) {
+			if *r.stampOf(token) == notFetched {
+				z.fetchStamp(k, token)
 			}
 		}
-	case (r.stamps[0] == foundPoison || r.stamps[1] == foundPoison) && z.keeps(ruleNoStampOfPoison):
-	case r.stamps[1] != r.snapshot && z.keeps(ruleSnapshotOfToken):
+	case slices.Contains(r.stamps[:], foundPoison) && z.keeps(ruleNoStampOfPoison):
+	case r.snapshot != notNeeded && r.snapshot != r.stamps[0]:
 	case k == z.readers-1:
 		z.hit(k)
 	default:
@@ -245,11 +297,27 @@ func (z *tokenSearch) read(k int) {
 	}
 }
 
+func (z *tokenSearch) fetchStamp(k int, token uint8) {
+	at := z.now.readers[k].at
+	place := z.placeOf(token, at)
+	if token == secondValue && !z.keeps(ruleOwnPlace) {
+		place = z.placeOf(firstValue, at)
+	}
+	what := "reader %d fetches a token of the table"
+	if token == catalogToken {
+		what = "reader %d fetches the catalogs' token"
+	}
+	z.by(k, what, func(n *tokenState) { *n.readers[k].stampOf(token) = z.fetch(n, token, place, uint8(1+k)) })
+}
+
 // hit checks each result that a reader with its tokens may be answered by: at once, or after it has waited for it.
 func (z *tokenSearch) hit(k int) {
 	r := z.now.readers[k]
 	for i, stored := range z.now.results {
-		current := stored.stamps[0] == r.stamps[0] && (stored.stamps[1] == r.stamps[1] || !z.keeps(ruleCatalogInStamps))
+		if !z.keeps(ruleCatalogInStamps) {
+			stored.stamps[0] = r.stamps[0]
+		}
+		current := stored.stamps == r.stamps
 		if awaited := i > 0; awaited && !z.keeps(ruleWaiterCompares) {
 			current = true
 		}

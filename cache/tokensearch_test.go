@@ -3,10 +3,13 @@
 package cache
 
 import (
+	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/rig"
 	"ringside/internal/tabletoken"
 	"ringside/sidecar/topology"
@@ -37,6 +40,7 @@ const (
 	ruleLateOutbox         tokenRule = "a failed clean also withholds the token from the rows' new shard"
 
 	ruleCutOver       tokenRule = "a token in the outbox holds up a cut-over"
+	ruleFormerShard   tokenRule = "readers heed the rows' former shard, whose WAL reader may be late"
 	ruleNoShardInName tokenRule = "all shards share a token"
 	ruleNoCarry       tokenRule = "a token is never carried"
 	ruleViewsAgree    tokenRule = "the views of all shards of a query name one entry"
@@ -66,6 +70,44 @@ const (
 	ruleWorkerWaits tokenRule = "the worker waits for one lease"
 )
 
+// The rules that format 4 adds.
+const (
+	rulePoisonEveryCopy       tokenRule = "writers poison every copy"
+	ruleCleanEveryCopy        tokenRule = "writers clean every copy"
+	ruleWorkerCleansEveryCopy tokenRule = "the worker cleans every copy"
+	ruleFormerOwners          tokenRule = "during a ring change writers end the former owners' copies"
+	ruleNewOwners             tokenRule = "during a ring change writers end the new owners' copies"
+	rulePlaceByView           tokenRule = "a result is placed by the confirmed views"
+	ruleGenerationOfResult    tokenRule = "a result's name has its vnode's generation"
+	ruleNearResultByName      tokenRule = "a near result counts only under that name"
+	ruleFlushOfEachShard      tokenRule = "only results of home tables outlast another shard's flush"
+
+	ruleSnapshotOfCopy       tokenRule = "a snapshot counts only for the copies that it has seen"
+	ruleSnapshotOfGeneration tokenRule = "a snapshot counts for no generation after the epoch of its copy"
+	ruleCopyByView           tokenRule = "that epoch is of a confirmed view"
+
+	ruleOldValue          tokenRule = "a write ends the row's old value"
+	ruleNewValue          tokenRule = "a write ends the row's new value"
+	ruleUnchangedValue    tokenRule = "a write ends a value that it leaves unchanged"
+	ruleOwnTokenToo       tokenRule = "a write ends the table's own token too"
+	ruleEndBulk           tokenRule = "a write that reports no values ends the bulk token"
+	ruleValuesInLog       tokenRule = "the WAL has the values' tokens"
+	ruleBulkInStamps      tokenRule = "a narrowed result is stamped with the bulk token"
+	ruleEveryValue        tokenRule = "a narrowed result is stamped with each of its values"
+	ruleOwnPlace          tokenRule = "a value's token is fetched from its own vnode"
+	ruleGenerationOfValue tokenRule = "the name of a value's token has its vnode's generation"
+
+	ruleKeyedByRecord      tokenRule = "readers use only the tokens of the table's record"
+	ruleKeyedByTrigger     tokenRule = "readers use only the tokens that the trigger reports"
+	ruleKeyedOnEachShard   tokenRule = "the triggers of all shards must report them"
+	ruleTriggerOfEachShard tokenRule = "the key has the version of each shard's trigger"
+	ruleRekeyUnderLock     tokenRule = "a trigger is replaced under its table's lock"
+
+	ruleUpgradeEndsSingle tokenRule = "during the upgrade writers end the token of format 3"
+	ruleUpgradeEndsCopies tokenRule = "during the upgrade writers end the new copies"
+	ruleNoOlderBuild      tokenRule = "a build that knows one copy cannot commit in format 4"
+)
+
 // A recordChange is what a command or the reconciler does to a topology.
 type recordChange func(*topology.Topology) (*topology.Topology, error)
 
@@ -89,6 +131,15 @@ func resumeTable(t *topology.Topology) (*topology.Topology, error) {
 	return topology.ResumeTables(t, time.Time{})
 }
 
+func keyTable(k enrolment.Keying) recordChange {
+	return func(t *topology.Topology) (*topology.Topology, error) {
+		next := t.Content()
+		next.Epoch++
+		next.Results.Table(modelTable).SetKeying(k)
+		return topology.New(next)
+	}
+}
+
 // recordsAfter returns the table's record in a new topology, and after each of the changes.
 func recordsAfter(t *testing.T, changes ...recordChange) []topology.CachedTable {
 	t.Helper()
@@ -104,16 +155,20 @@ func recordsAfter(t *testing.T, changes ...recordChange) []topology.CachedTable 
 	return records
 }
 
-// tokenSpaces returns the spaces of `make test-faults`, and the larger ones.
-func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
+// tokenSpaces returns the spaces of `make test-faults`, and the larger ones, in format 3 or 4.
+func tokenSpaces(t *testing.T, format int) (small, large map[string]tokenModel) {
 	type option = func(m *tokenModel)
 	const lease = time.Millisecond
 	drained, down := newModel(t, false), newModel(t, true)
-	settle := topology.SettleResults
+	settle, cached := topology.SettleResults, recordsAfter(t, cacheTable(0))[1:]
 	space := func(options ...option) tokenModel {
-		m := tokenModel{readers: 2, ring: drained, epochs: recordsAfter(t, cacheTable(0))[1:]}
+		m := tokenModel{readers: 2, views: viewsOf(drained), epochs: cached}
 		for _, o := range options {
 			o(&m)
+		}
+		upgrade := slices.IndexFunc(m.views, func(v tokenView) bool { return v.upgrading })
+		for i := range m.views {
+			m.views[i].copied = format == 4 && i >= upgrade
 		}
 		return m
 	}
@@ -126,12 +181,13 @@ func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
 	reads := func(shards uint8) option { return func(m *tokenModel) { m.reads = shards } }
 	ring := func(shards uint8) option { return func(m *tokenModel) { m.changing = shards } }
 	epochs := func(skip int, changes ...recordChange) option {
+		records := recordsAfter(t, changes...)[skip:]
 		return func(m *tokenModel) {
-			m.epochs = recordsAfter(t, changes...)[skip:]
+			m.epochs = records
 			m.loads = m.loads || len(m.epochs) > 1
 		}
 	}
-	goesDown := func(m *tokenModel) { m.ring = down }
+	goesDown := func(m *tokenModel) { m.views = viewsOf(down) }
 	outbox := func(m *tokenModel) { m.unreachable = true }
 	newShard := func(m *tokenModel) { m.newShard, m.loads = true, true }
 	slowLink := func(m *tokenModel) { m.slowLink = true }
@@ -201,20 +257,100 @@ func tokenSpaces(t *testing.T) (small, large map[string]tokenModel) {
 		"near turned on, with fills":  space(one, nearOn, losses(1)),
 		"near turned off, with fills": space(one, nearOff, losses(1)),
 	}
+	if format == 3 {
+		return small, large
+	}
+
+	returns := func(m *tokenModel) { m.views = viewsOf(drained, drained) }
+	restarts := func(m *tokenModel) { m.views = viewsOf(down, drained) }
+	upgrade := func(m *tokenModel) {
+		m.views = slices.Repeat(viewsOf(), 3)
+		m.views[1].upgrading = true
+	}
+	upgradeInRingChange := func(m *tokenModel) { m.views[1].upgrading = true }
+	inTurn := func(m *tokenModel) { m.inTurn = true }
+	steady := func(m *tokenModel) { m.steady = true }
+	renames := func(m *tokenModel) { m.renames = true }
+	byValue := func(m *tokenModel) { m.values = 1 << firstValue }
+	inList := func(m *tokenModel) { m.values = valueTokens }
+	var (
+		key, unkey  = keyTable(enrolment.Keying{Columns: modelColumn}), keyTable(enrolment.Keying{})
+		keyOnly     = keyTable(enrolment.Keying{Columns: modelColumn, Only: true})
+		keyed       = epochs(2, cacheTable(0), key)
+		only        = epochs(3, cacheTable(0), keyOnly, settle)
+		columnOn    = epochs(1, cacheTable(0), key)
+		columnAgain = epochs(2, cacheTable(0), key, unkey, settle, key)
+		ownAgain    = epochs(2, cacheTable(0), key, keyOnly, settle, key)
+		keyedToNear = epochs(2, cacheTable(0), key, cacheTable(lease), settle)
+
+		update, bulk = sidecarWriter.within(firstValue), sidecarWriter.inBulk()
+		direct       = directWriter.within(firstValue)
+		ofSecond     = by(sidecarWriter.within(secondValue))
+		across       = by(twoPhaseWriter.changing(1<<firstValue, 1<<secondValue))
+		directView   = by(replaceViewDirectly, sidecarWriter.of(secondTable))
+	)
+	maps.Copy(small, map[string]tokenModel{
+		"return":                 space(one, ring(1), returns),
+		"restart":                space(one, ring(1), restarts),
+		"return, REVOKE":         space(by(revoke), ring(1), returns),
+		"return, near":           space(one, near, ring(1), returns, readers(1)),
+		"restart, steady result": space(one, ring(1), restarts, steady),
+		"home table, ring":       space(one, reads(homeShard), ring(3)),
+		"home table, gap":        space(by(missedWriter), reads(homeShard)),
+		"gap on the other shard": space(by(missedWriter.on(2)), reads(3)),
+		"keyed, not confined":    space(by(update), keyed),
+		"value":                  space(by(update), keyed, byValue, losses(2)),
+		"row leaves the value":   space(by(sidecarWriter.changing(1<<firstValue, 0)), keyed, byValue),
+		"row gets the value":     space(by(sidecarWriter.changing(0, 1<<firstValue)), keyed, byValue),
+		"value, bulk":            space(by(bulk, update), only, byValue),
+		"value, direct writer":   space(by(direct), keyed, byValue, losses(1)),
+		"value, renamed column":  space(by(update), only, byValue, renames),
+		"value, outbox, move":    space(by(update), only, byValue, outbox, moves(1)),
+		"value, both shards":     space(by(update.on(2)), only, byValue, ring(3), reads(3)),
+		"value, direct DDL":      space(directView, keyed, byValue),
+		"bulk, restart":          space(by(bulk), only, byValue, ring(1), restarts),
+		"list":                   space(ofSecond, only, inList, losses(1)),
+		"list, two phases":       space(across, only, inList, reads(3)),
+		"list, restart":          space(ofSecond, only, inList, steady, ring(1), restarts),
+		"column on":              space(by(update.on(2)), columnOn, byValue, reads(3)),
+		"column off and on":      space(by(update.on(2)), columnAgain, byValue, reads(3), readers(1)),
+		"own token off and on":   space(by(update), ownAgain, readers(1)),
+		"upgrade":                space(by(sidecarWriter.on(2)), upgrade, ring(3), reads(3)),
+		"upgrade, ring":          space(one, upgradeInRingChange, ring(1)),
+		"upgrade, REVOKE":        space(by(revoke), upgrade, ring(1)),
+		"upgrade, near":          space(one, near, upgrade, ring(1), readers(1)),
+	})
+	maps.Copy(large, map[string]tokenModel{
+		"return, replaced view":       space(newView, ring(1), returns, inTurn),
+		"return, direct DDL":          space(directView, ring(1), returns, inTurn),
+		"return, two phases":          space(twoPhases, ring(3), returns),
+		"return, near, with fills":    space(one, near, ring(1), returns),
+		"restart, outbox":             space(one, ring(1), restarts, outbox),
+		"value, return, move":         space(by(update), only, byValue, ring(3), returns, moves(1)),
+		"list, ring, two phases":      space(across, only, inList, reads(3), ring(3)),
+		"column on, direct, move":     space(by(direct), columnOn, byValue, moves(1)),
+		"column again, with fills":    space(by(update), columnAgain, byValue),
+		"own token again, with fills": space(by(update), ownAgain),
+		"keyed table turned near":     space(by(update), keyedToNear, byValue),
+		"upgrade, outbox, move":       space(one, upgrade, ring(3), outbox, moves(1), readers(1)),
+		"upgrade, direct writer":      space(by(directWriter), upgrade, ring(3), moves(1), losses(1)),
+	})
 	return small, large
 }
 
 func TestSearchOfCachedResults(t *testing.T) {
 	rig.Slow(t)
-	small, large := tokenSpaces(t)
-	for name, m := range rig.Size(small, large) {
-		t.Run(name, func(t *testing.T) { // one at a time, for the memory that the large ones take
-			found, states := m.search()
-			if found != "" {
-				t.Error(found)
-			}
-			t.Logf("%d states", states)
-		})
+	for _, format := range []int{3, 4} {
+		for name, m := range rig.Size(tokenSpaces(t, format)) {
+			// One at a time, for the memory that the large ones take.
+			t.Run(fmt.Sprintf("format %d: %s", format, name), func(t *testing.T) {
+				found, states := m.search()
+				if found != "" {
+					t.Error(found)
+				}
+				t.Logf("%d states", states)
+			})
+		}
 	}
 }
 
@@ -228,10 +364,22 @@ func (m tokenModel) wantStale(t *testing.T) {
 	t.Logf("after %d states: %s", states, found)
 }
 
-func TestSearchNeedsEachRuleOfCachedResults(t *testing.T) {
+// wantRulesNeeded leaves out one rule at a time, in the space under whose name it is listed.
+func wantRulesNeeded(t *testing.T, format int, bySpace map[string][]tokenRule) {
 	rig.Slow(t)
-	spaces, _ := tokenSpaces(t)
-	for name, rules := range map[string][]tokenRule{
+	spaces, large := tokenSpaces(t, format)
+	maps.Copy(spaces, large)
+	for name, rules := range bySpace {
+		for _, rule := range rules {
+			m := spaces[name]
+			m.without = rule
+			t.Run(name+": "+string(rule), m.wantStale)
+		}
+	}
+}
+
+func TestSearchNeedsEachRuleOfCachedResults(t *testing.T) {
+	wantRulesNeeded(t, 3, map[string][]tokenRule{
 		"one writer": {
 			ruleTokensFirst, ruleRandom, ruleMakeToken, ruleNoStampOfPoison, ruleWaiterCompares, rulePoison, ruleClean,
 		},
@@ -260,19 +408,47 @@ func TestSearchNeedsEachRuleOfCachedResults(t *testing.T) {
 		"near, ring":             {ruleNearByView},
 		"near, REVOKE":           {ruleNearWait},
 		"near turned on, REVOKE": {ruleNearGuard},
-	} {
-		for _, rule := range rules {
-			m := spaces[name]
-			m.without = rule
-			t.Run(name+": "+string(rule), m.wantStale)
-		}
-	}
+	})
+}
+
+func TestSearchNeedsEachRuleOfKeyedResults(t *testing.T) {
+	wantRulesNeeded(t, 4, map[string][]tokenRule{
+		"ring":                   {rulePoisonEveryCopy},
+		"ring, outbox":           {ruleCleanEveryCopy, ruleWorkerCleansEveryCopy},
+		"return":                 {ruleFormerOwners, ruleNewOwners, rulePlaceByView, ruleGenerationOfResult, ruleFence},
+		"return, near":           {ruleNearResultByName, ruleNearWait},
+		"return, replaced view":  {ruleSnapshotOfCopy, ruleSnapshotOfGeneration, ruleCopyByView},
+		"home table, gap":        {ruleFlushInKey},
+		"gap on the other shard": {ruleFlushOfEachShard},
+		"keyed, not confined":    {ruleOwnTokenToo},
+		"value":                  {ruleUnchangedValue, ruleTokensFirst, ruleMakeToken},
+		"row leaves the value":   {ruleOldValue},
+		"row gets the value":     {ruleNewValue},
+		"value, bulk":            {ruleEndBulk, ruleBulkInStamps},
+		"value, direct writer":   {ruleValuesInLog},
+		"value, renamed column":  {ruleEndBulk},
+		"value, outbox, move":    {ruleWithhold, ruleCutOver},
+		"value, both shards":     {ruleViewsAgree},
+		"directly replaced view": {ruleStampInKey},
+		"bulk, restart":          {ruleWaitFrozen, ruleGenerationOfResult},
+		"list":                   {ruleEveryValue, ruleOwnPlace},
+		"list, restart":          {ruleGenerationOfValue, ruleWaitFrozen},
+		"column on":              {ruleKeyedByTrigger, ruleKeyedOnEachShard, ruleRekeyUnderLock},
+		"column off and on": {
+			ruleKeyedByRecord, ruleDropAtEpoch, ruleSnapshotOfSince, ruleViewsAtSince, ruleTriggerOfEachShard,
+		},
+		"own token off and on":   {ruleKeyedByRecord, ruleDropAtEpoch, ruleTriggerInStamp},
+		"upgrade, direct writer": {ruleFormerShard},
+		"upgrade": {
+			ruleUpgradeEndsSingle, ruleUpgradeEndsCopies, ruleNoOlderBuild, rulePlaceByView, ruleViewsAgree,
+		},
+	})
 }
 
 // Some rules are the order of a writer's steps, or of a table's records.
 func TestSearchNeedsEachOrderOfCachedResults(t *testing.T) {
 	rig.Slow(t)
-	spaces, _ := tokenSpaces(t)
+	spaces, _ := tokenSpaces(t, 4)
 	early := func(steps ...writerStep) func(m *tokenModel) {
 		return func(m *tokenModel) {
 			m.writers = slices.Concat([]writerKind{m.writers[0].early(steps...)}, m.writers[1:])
@@ -286,10 +462,12 @@ func TestSearchNeedsEachOrderOfCachedResults(t *testing.T) {
 		"the clean follows all branches":        {"two phases", early(cleanToken)},
 		"the WAL reader waits until it is seen": {"direct writer", early(readViews, cleanToken)},
 		"DDL cleans after its commit":           {"REVOKE", early(readViews, cleanToken)},
-		"DDL reads the views after its commit":  {"REVOKE, ring", early(readViews)},
+		"DDL reads the views after its commit":  {"return, REVOKE", early(readViews)},
 		"turning a table off takes two epochs":  {"off and on", inOneEpoch},
 		"turning the near cache on takes two":   {"near turned on, REVOKE", inOneEpoch},
 		"turning the near cache off takes two":  {"near turned off", inOneEpoch},
+		"giving a column up takes two":          {"column off and on", inOneEpoch},
+		"turning the own token off takes two":   {"own token off and on", inOneEpoch},
 		// No poison hides the catalogs' token, so until then a result of the new view may have the old one's tokens.
 		"DDL counts from its acknowledgement on": {"replaced view", func(m *tokenModel) { m.strictDDL = true }},
 	} {

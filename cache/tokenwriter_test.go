@@ -26,6 +26,9 @@ type writerKind struct {
 	shards   uint8 // a set; 0: the owner of the rows that move
 	fenced   bool  // it holds its shards' views until the commit
 	replaces bool  // the view
+
+	oldValue, newValue uint8 // the token of the row's keyed value, as a set; 0: the query does not read that value
+	bulk               bool  // it truncates the table, or changes too many rows to report their values
 }
 
 // The kinds of writers. A direct write counts as acknowledged when the WAL reader has dealt with it, and direct DDL
@@ -57,6 +60,18 @@ func (w writerKind) on(shards uint8) writerKind {
 	return w
 }
 
+func (w writerKind) changing(oldValue, newValue uint8) writerKind {
+	w.oldValue, w.newValue = oldValue, newValue
+	return w
+}
+
+func (w writerKind) within(token uint8) writerKind { return w.changing(1<<token, 1<<token) }
+
+func (w writerKind) inBulk() writerKind {
+	w.bulk = true
+	return w
+}
+
 // early returns the writer with a step moved ahead of its last commit.
 func (w writerKind) early(steps ...writerStep) writerKind {
 	rest := slices.DeleteFunc(slices.Clone(w.steps), func(s writerStep) bool { return slices.Contains(steps, s) })
@@ -68,55 +83,38 @@ type tokenWriter struct {
 	begun         bool
 	at            uint8 // in its steps
 	shards        uint8
-	servers, left uint8 // that have its token, and those of them that the present step has yet to reach
-	ends          bool  // the token: the trigger has fired
-	cutOff        bool  // it reaches no cache server, and relies on the outbox
-	epoch         uint8 // of the view that it has read
+	tokens        uint8        // that the triggers have reported, a set
+	entries, left tokenEntries // of those tokens, and those that the present step has yet to reach
+	cutOff        bool         // it reaches no cache server, and relies on the outbox
+	epoch         uint8        // of the view that it has read
 }
 
 type outboxWorker struct {
-	step          uint8 // idle, looked or cleaned
-	shard, phase  uint8
-	writers, left uint8 // whose rows it has seen; the servers to clean
+	step         uint8 // idle, looked or cleaned
+	shard, phase uint8
+	writers      uint8        // whose rows it has seen
+	left         tokenEntries // to clean
 }
 
 // workerIndex is the worker's place in poison and in the waits of a link, after the writers'.
 const workerIndex = 2
 
-// cleans returns where the views of some shards have a writer clean. Not ok: it has to wait for the next phase.
-func (z *tokenSearch) cleans(shards uint8) (servers uint8, ok bool) {
-	for i, sh := range z.now.shards {
-		switch {
-		case shards&(1<<i) == 0:
-		case z.ring.copies[sh.phase].Frozen && z.keeps(ruleWaitFrozen):
-			return 0, false
-		case !z.keeps(ruleNoShardInName):
-			servers |= 1 << i
-		default:
-			servers |= z.ring.cleans(sh.phase)
-		}
-	}
-	return servers, true
-}
-
 func (z *tokenSearch) beginWrite(k int) {
 	s, kind := &z.now, z.writers[k]
-	w := tokenWriter{begun: true, shards: kind.shards, ends: true}
+	w := tokenWriter{begun: true, shards: kind.shards}
 	if w.shards == 0 {
 		w.shards = s.owner()
 	}
-	for i, sh := range s.shards {
-		w.ends = w.ends && (kind.token == catalogToken || w.shards&(1<<i) == 0 || sh.trigger != 0)
-	}
+	w.tokens = z.tokensReported(kind, w.shards)
 	if z.epochs[max(s.epoch, 1)-1].State == "" && !z.keeps(ruleWhateverTopology) {
-		w.ends = false
+		w.tokens = 0
 	}
 	if kind.fenced {
 		var ok bool
-		if w.servers, ok = z.cleans(w.shards); !ok {
+		if w.entries, ok = z.entriesToEnd(w.tokens, w.shards); !ok {
 			return
 		}
-		w.left, w.epoch = w.servers, s.epoch
+		w.left, w.epoch = w.entries, s.epoch
 	}
 	z.by(k, "writer %d begins", func(n *tokenState) { n.writers[k] = w })
 }
@@ -152,13 +150,13 @@ func (z *tokenSearch) write(k int) {
 		if kind.token == catalogToken {
 			shards = homeShard
 		}
-		if servers, ok := z.cleans(shards); ok {
+		if entries, ok := z.entriesToEnd(w.tokens, shards); ok {
 			finish("writer %d reads the views", func(n *tokenState) {
-				n.writers[k].servers, n.writers[k].left, n.writers[k].epoch = servers, servers, n.epoch
+				n.writers[k].entries, n.writers[k].left, n.writers[k].epoch = entries, entries, n.epoch
 			})
 		}
 	case flushResults:
-		finish("writer %d's shard is flushed", func(n *tokenState) { n.flushed = true })
+		finish("writer %d's shard is flushed", func(n *tokenState) { n.flushed |= w.shards })
 	case renewSnapshots:
 		finish("the snapshots from before writer %d expire", func(n *tokenState) {
 			for i, c := range n.snapshots {
@@ -172,26 +170,27 @@ func (z *tokenSearch) write(k int) {
 	}
 }
 
-// reachServers poisons or cleans the token on one server after the other.
+// reachServers poisons or cleans one entry after the other.
 func (z *tokenSearch) reachServers(k int, step writerStep) {
-	w, token := z.now.writers[k], z.writers[k].token
-	reached := func(n *tokenState, servers uint8) {
-		if n.writers[k].left &^= servers; n.writers[k].left == 0 {
-			n.writers[k].at, n.writers[k].left = w.at+1, w.servers
+	w := z.now.writers[k]
+	reached := func(n *tokenState, entries tokenEntries) {
+		if n.writers[k].left &^= entries; n.writers[k].left == 0 {
+			n.writers[k].at, n.writers[k].left = w.at+1, w.entries
 		}
 	}
-	if w.left == 0 || !w.ends || w.cutOff || step == poisonToken && !z.keeps(rulePoison) ||
+	if w.left == 0 || w.cutOff || step == poisonToken && !z.keeps(rulePoison) ||
 		step == cleanToken && !z.keeps(ruleClean) {
 		z.by(k, "writer %d goes on", func(n *tokenState) { reached(n, w.left) })
 		return
 	}
-	what := "writer %d cleans"
+	what, everyCopy := "writer %d cleans", ruleCleanEveryCopy
 	if step == poisonToken {
-		what = "writer %d poisons"
+		what, everyCopy = "writer %d poisons", rulePoisonEveryCopy
 	}
-	z.ring.each(w.left, func(server uint8) {
+	for member := range members(w.left) {
 		z.by(k, what, func(n *tokenState) {
-			switch e := &n.tokens[token][server]; {
+			switch e := n.entry(member); {
+			case !z.reaches(member, everyCopy):
 			case step == poisonToken:
 				*e = poisonedBy(*e, k)
 			case z.keeps(rulePoisonIsASet):
@@ -202,9 +201,9 @@ func (z *tokenSearch) reachServers(k int, step writerStep) {
 			if step == cleanToken {
 				n.link.beginWait(k)
 			}
-			reached(n, 1<<server)
+			reached(n, 1<<member)
 		})
-	})
+	}
 	if z.unreachable {
 		z.by(k, "writer %d reaches no cache server", func(n *tokenState) {
 			if n.writers[k].cutOff = true; step == cleanToken {
@@ -242,7 +241,7 @@ func (z *tokenSearch) commit(n *tokenState, k int, shards uint8) {
 	switch {
 	case w.cutOff && (shards == 1 || z.keeps(ruleOutboxOfEachBranch)):
 		z.remember(n, k, shards)
-	case z.writers[k].fenced && w.ends && !w.cutOff && !n.poisonLost && !z.ddlUnderWay():
+	case z.writers[k].fenced && w.tokens != 0 && !w.cutOff && !n.poisonLost && !z.ddlUnderWay():
 		n.underPoison |= made
 	}
 }
@@ -262,7 +261,7 @@ func (z *tokenSearch) acknowledge(n *tokenState, k int) {
 	if z.keeps(ruleNearWait) && (z.epochs[w.epoch].NearWrites > 0 || slow && z.epochs[n.epoch].NearWrites > 0) {
 		n.link.endWait(k)
 	}
-	n.writers[k] = tokenWriter{begun: true, at: w.at}
+	n.writers[k] = tokenWriter{begun: true, at: w.at, tokens: w.tokens}
 	switch made := n.committed & commitsOf(k); {
 	case z.writers[k].replaces:
 		n.acked, n.duringDDL = n.acked|made|n.duringDDL, 0
@@ -280,24 +279,26 @@ func (z *tokenSearch) work() {
 	switch {
 	case w.step == idle:
 		for i, sh := range z.now.shards {
-			if servers, ok := z.cleans(1 << i); ok && sh.outbox != 0 {
+			var tokens uint8
+			for k := range members(sh.outbox) {
+				tokens |= z.now.writers[k].tokens
+			}
+			if entries, ok := z.entriesToEnd(tokens, 1<<i); ok && sh.outbox != 0 {
 				z.by(i, "the worker reads the outbox of shard %d", func(n *tokenState) {
-					n.worker = outboxWorker{looked, uint8(i), sh.phase, sh.outbox, servers}
+					n.worker = outboxWorker{looked, uint8(i), sh.phase, sh.outbox, entries}
 				})
 			}
 		}
 	case w.left != 0 && z.keeps(ruleWorkerCleans):
-		z.ring.each(w.left, func(server uint8) {
+		for member := range members(w.left) {
 			z.step("the worker cleans", func(n *tokenState) {
-				for k, kind := range z.writers {
-					if e := &n.tokens[kind.token][server]; w.writers&(1<<k) != 0 {
-						*e = without(*e, workerIndex)
-					}
+				if z.reaches(member, ruleWorkerCleansEveryCopy) {
+					*n.entry(member) = without(*n.entry(member), workerIndex)
 				}
-				n.worker.left &^= 1 << server
+				n.worker.left &^= 1 << member
 				n.link.beginWait(workerIndex)
 			})
-		})
+		}
 	default:
 		z.step("the worker removes the rows", func(n *tokenState) {
 			if z.keeps(ruleWorkerWaits) {
