@@ -29,12 +29,15 @@ const (
 	// slowBatch, times the readers, is longer than a batch of hits takes.
 	slowBatch = 5 * time.Millisecond
 
-	// tags is a home table without a key, and the other two are sharded.
+	// writeNumber in a counter's statements stands for how many of its writes have begun.
+	writeNumber = "$n"
+
+	// tags is a home table without a key, and users and orders are sharded.
 	tagsTable  = "create table public.tags (user_id bigint, tag text)"
 	stagedView = "create or replace view public.staged as select %d::bigint as stage, id, visits from public.users"
 )
 
-var resultTables = []string{"users", "orders", "tags"}
+var resultTables = []string{"users", "orders", "tags", shardedJobs, homeJobs}
 
 // A counter is a number in the database.
 type counter struct {
@@ -42,7 +45,10 @@ type counter struct {
 	most  atomic.Int64 // its value if all writes that have begun were made
 	// How it is raised: by SQL, whose last statement returns the new value, and by the Redis port if it can be.
 	statements, command []string
+	limit               int64 // after so many writes no writer chooses it; 0: none
 }
+
+func (c *counter) spent() bool { return c.limit > 0 && c.most.Load() >= c.limit }
 
 func (c *counter) begin() int64 { return c.most.Add(1) }
 
@@ -51,11 +57,28 @@ func (c *counter) acknowledge(value int64) {
 	}
 }
 
+// sums has the counters that each column of a result adds up.
+type sums [][]*counter
+
+func allBut(all []*counter, i int) []*counter { return slices.Concat(all[:i], all[i+1:]) }
+
 // A resultQuery has one parameter, a user's id, and returns one row.
 type resultQuery struct {
-	text    string
-	columns map[string][][]*counter // by parameter: the counters that each column adds up
-	reads   atomic.Int64
+	text     string
+	columns  map[string]sums // by parameter
+	quoted   bool            // the parameter is text
+	confined bool            // to values of one of resultKeys
+
+	reads    atomic.Int64
+	narrowed atomic.Int64 // those of sessions that found it cached by a keyed column when they began
+}
+
+// with returns the text with a literal for the parameter.
+func (q *resultQuery) with(id string) string {
+	if q.quoted {
+		id = "'" + id + "'"
+	}
+	return strings.Replace(q.text, "$1", id, 1)
 }
 
 // A staleResult is the first that a run has found.
@@ -69,13 +92,14 @@ type resultLoad struct {
 	near bool
 	// readers mostly wait for their round trips, so a long run needs many.
 	readers int
-	// readsPerWrite holds the writers back. Each write ends all results of its table, so on a slow machine a fixed
+	// readsPerWrite holds the writers back. A write may end all results of its table, so on a slow machine a fixed
 	// rate would leave the readers no hits.
 	readsPerWrite int64
 	ids           []string
 	counters      []*counter // in an order of writing that cannot deadlock
 	stage         counter    // the constant in the view
 	queries       []*resultQuery
+	bulkWrites    []bulkWrite
 
 	hits, nearHits atomic.Int64 // by the sidecars' metrics; the near ones are among the hits
 	bySQL, byRedis atomic.Int64 // acknowledged transactions
@@ -96,10 +120,12 @@ func newResultLoad(p *proof, near bool) *resultLoad {
 			fmt.Sprintf("insert into orders (tenant, id, cents) values ('%d', 1, 0)", r.id))
 	}
 	l.describe()
+	l.createJobs()
 	_, err := onSidecar(p.t.Context(), p.c.First(), setup...)
 	rig.Must(p.t, err)
 	p.c.awaitSettled(p.t)
 	p.c.First().MustRun(l.enrol(resultTables...)...)
+	rig.Must(p.t, l.keyAll())
 	return l
 }
 
@@ -128,23 +154,37 @@ func (l *resultLoad) describe() {
 		}})
 	}
 	l.counters = slices.Concat(visits, cents, tags)
-	add := func(text string, columns func(i int) [][]*counter) {
-		q := &resultQuery{text: text, columns: map[string][][]*counter{}}
-		for i, id := range l.ids {
-			q.columns[id] = columns(i)
-		}
-		l.queries = append(l.queries, q)
-	}
 	const joined = " from users u join orders o on o.tenant = u.id::text where u.id "
-	others := func(all []*counter, i int) []*counter { return slices.Concat(all[:i], all[i+1:]) }
-	add("select u.visits, o.cents"+joined+"= $1", func(i int) [][]*counter { return [][]*counter{{visits[i]}, {cents[i]}} })
-	add("select sum(u.visits), sum(o.cents)"+joined+"in ("+strings.Join(l.ids, ", ")+") and u.id <> $1",
-		func(i int) [][]*counter { return [][]*counter{others(visits, i), others(cents, i)} })
-	add("select count(*) from tags where user_id = $1", func(i int) [][]*counter { return [][]*counter{{tags[i]}} })
-	add("select max(u.visits), count(t.tag) from users u left join tags t on t.user_id = u.id where u.id = $1",
-		func(i int) [][]*counter { return [][]*counter{{visits[i]}, {tags[i]}} })
-	add("select stage, visits from staged where id = $1",
-		func(i int) [][]*counter { return [][]*counter{{&l.stage}, {visits[i]}} })
+	l.addConfined("select u.visits, o.cents"+joined+"= $1", func(i int) sums { return sums{{visits[i]}, {cents[i]}} })
+	l.addConfined("select sum(u.visits), sum(o.cents)"+joined+"in ("+strings.Join(l.ids, ", ")+") and u.id <> $1",
+		func(i int) sums { return sums{allBut(visits, i), allBut(cents, i)} })
+	l.addConfined("select count(*) from tags where user_id = $1", func(i int) sums { return sums{{tags[i]}} })
+	l.addConfined("select max(u.visits), count(t.tag) from users u left join tags t on t.user_id = u.id where u.id = $1",
+		func(i int) sums { return sums{{visits[i]}, {tags[i]}} })
+	l.add("select stage, visits from staged where id = $1",
+		func(i int) sums { return sums{{&l.stage}, {visits[i]}} })
+
+	points, homePoints := l.describeJobs(shardedJobs), l.describeJobs(homeJobs)
+	l.addConfined("select u.visits, j.points from users u join jobs j on j.user_id = u.id and j.n = 0 where u.id = $1",
+		func(i int) sums { return sums{{visits[i]}, {points[i]}} })
+	l.addConfined("select max(j.points), count(t.tag) from home_jobs j left join tags t on t.user_id = j.owner"+
+		" where j.owner = $1 and j.n = 0", func(i int) sums { return sums{{homePoints[i]}, {tags[i]}} })
+}
+
+// add adds a query, given its columns for each user.
+func (l *resultLoad) add(text string, columns func(user int) sums) *resultQuery {
+	q := &resultQuery{text: text, columns: map[string]sums{}}
+	for i, id := range l.ids {
+		q.columns[id] = columns(i)
+	}
+	l.queries = append(l.queries, q)
+	return q
+}
+
+func (l *resultLoad) addConfined(text string, columns func(user int) sums) *resultQuery {
+	q := l.add(text, columns)
+	q.confined = true
+	return q
 }
 
 // run starts the clients, and counts the hits. The proof's end stops both.
@@ -167,9 +207,16 @@ func (l *resultLoad) reads() (n int64) {
 	return n
 }
 
+func (l *resultLoad) narrowed() (n int64) {
+	for _, q := range l.queries {
+		n += q.narrowed.Load()
+	}
+	return n
+}
+
 func (l *resultLoad) String() string {
-	return fmt.Sprintf("%d stale in %d reads, %d hits, %d of them near; %d writes by SQL and %d by the Redis port",
-		l.stales.Load(), l.reads(), l.hits.Load(), l.nearHits.Load(), l.bySQL.Load(), l.byRedis.Load())
+	return fmt.Sprintf("%d stale in %d reads, %d narrowed; %d hits, %d near; %d writes by SQL and %d by the Redis port",
+		l.stales.Load(), l.reads(), l.narrowed(), l.hits.Load(), l.nearHits.Load(), l.bySQL.Load(), l.byRedis.Load())
 }
 
 // report fails the test for what the readers have found.
@@ -220,14 +267,15 @@ func (l *resultLoad) writer() {
 		if l.reads() < l.readsPerWrite*(l.bySQL.Load()+l.byRedis.Load()) {
 			continue
 		}
-		s, first := l.p.c.Sidecars[rand.IntN(len(l.p.addrs))], rand.IntN(len(l.counters))
-		switch c := l.counters[first]; {
-		case c.command != nil && rand.IntN(2) == 0:
+		counters := slices.DeleteFunc(slices.Clone(l.counters), (*counter).spent)
+		s, first := l.p.c.Sidecars[rand.IntN(len(l.p.addrs))], rand.IntN(len(counters))
+		switch c, later := counters[first], counters[first+1:]; {
+		case c.command != nil && rand.IntN(3) > 0:
 			l.writeByRedis(s, c)
-		case first+1 < len(l.counters) && rand.IntN(3) == 0: // often on two shards
-			l.writeBySQL(s, c, l.counters[first+1+rand.IntN(len(l.counters)-first-1)])
+		case len(later) > 0 && rand.IntN(3) == 0: // often on two shards
+			l.p.countSQLError(l.writeBySQL(s, nil, c, later[rand.IntN(len(later))]))
 		default:
-			l.writeBySQL(s, c)
+			l.p.countSQLError(l.writeBySQL(s, nil, c))
 		}
 	}
 }
@@ -250,19 +298,21 @@ func (l *resultLoad) writeByRedis(s *rig.Sidecar, c *counter) {
 	}
 }
 
-func (l *resultLoad) writeBySQL(s *rig.Sidecar, counters ...*counter) {
+// writeBySQL raises counters in one transaction, after some statements that return no rows.
+func (l *resultLoad) writeBySQL(s *rig.Sidecar, statements []string, counters ...*counter) error {
 	ctx, cancel := context.WithTimeout(context.Background(), l.p.patience)
 	defer cancel()
-	var statements []string
 	for _, c := range counters {
-		c.begin()
-		statements = append(statements, c.statements...)
+		number := strconv.FormatInt(c.begin(), 10)
+		for _, text := range c.statements {
+			statements = append(statements, strings.ReplaceAll(text, writeNumber, number))
+		}
 	}
 	if len(statements) > 1 {
 		statements = slices.Concat([]string{"begin"}, statements, []string{"commit"})
 	}
 	values, err := onSidecar(ctx, s, statements...)
-	switch l.p.countSQLError(err); {
+	switch {
 	case err != nil:
 	case len(values) != len(counters):
 		l.p.fault("%q gave %v", statements, values)
@@ -272,6 +322,7 @@ func (l *resultLoad) writeBySQL(s *rig.Sidecar, counters ...*counter) {
 		}
 		l.bySQL.Add(1)
 	}
+	return err
 }
 
 // reader reads through one sidecar for a while, then through another one.
@@ -287,6 +338,7 @@ type resultSession struct {
 	load     *resultLoad
 	sidecar  string
 	prepared bool
+	narrowed map[*resultQuery]bool
 }
 
 // session pauses only after a slow batch. A reader that did not would load the shards most just when they fail.
@@ -299,7 +351,8 @@ func (l *resultLoad) session(s *rig.Sidecar) error {
 	}
 	socket := conn.Conn()
 	defer socket.Close()
-	r := resultSession{pgproto3.NewFrontend(socket, socket), l, s.Name, rand.IntN(2) == 0}
+	narrowed, err := l.narrowedQueries(ctx, conn)
+	r := resultSession{pgproto3.NewFrontend(socket, socket), l, s.Name, rand.IntN(2) == 0, narrowed}
 	for i := 0; r.prepared && err == nil && i < len(l.queries); i++ {
 		_, err = conn.Prepare(ctx, strconv.Itoa(i), l.queries[i].text, nil)
 	}
@@ -344,7 +397,7 @@ func (r *resultSession) readBatch() error {
 			r.SendExecute(&pgproto3.Execute{})
 			r.SendSync(&pgproto3.Sync{})
 		} else {
-			r.SendQuery(&pgproto3.Query{String: strings.Replace(read.query.text, "$1", read.id, 1)})
+			r.SendQuery(&pgproto3.Query{String: read.query.with(read.id)})
 		}
 	}
 	err := r.Flush()
@@ -365,7 +418,11 @@ func (r *resultSession) receive(read resultRead, begun time.Duration) error {
 			rows++
 			r.check(read, m.Values, begun)
 		case *pgproto3.CommandComplete:
-			if read.query.reads.Add(1); rows != 1 {
+			read.query.reads.Add(1)
+			if r.narrowed[read.query] {
+				read.query.narrowed.Add(1)
+			}
+			if rows != 1 {
 				r.load.p.fault("%s gave %d rows for %s through %s", read.query.text, rows, read.id, r.sidecar)
 			}
 		case *pgproto3.ErrorResponse:

@@ -14,7 +14,7 @@ import (
 	"ringside/internal/tabletoken"
 )
 
-// The proof of cached results. Its load is in proofresultload_test.go.
+// The proof of cached results. Its load is in proofresultload_test.go and proofresultkeys_test.go.
 
 // The names of all entries, and of the tokens among them.
 const (
@@ -28,8 +28,8 @@ type resultGoal struct {
 	length, limit time.Duration
 	reads, writes int64
 	readsPerWrite int64   // see resultLoad
-	hits          float64 // the least share of the reads
-	changes       int     // evictions, ring changes, cut-overs and replaced views: so many of each
+	hits          float64 // the least share of the reads, and that of the near or the narrowed ones
+	changes       int     // ring changes, cut-overs, kills of cache servers and the like: so many of each
 }
 
 // resultGoalOf asks as many reads of a long run as proofGoal does. Hits are fast, so it needs a fifth of the time.
@@ -55,15 +55,25 @@ func (g resultGoal) missing(l *resultLoad, s *schedule) (lacks []string) {
 	want("reads", reads, g.reads)
 	for _, q := range l.queries {
 		want("reads of "+q.text, q.reads.Load(), g.reads/int64(10*len(l.queries)))
+		if q.confined && !l.near {
+			want("narrowed reads of "+q.text, q.narrowed.Load(), g.reads/int64(10*len(l.queries)))
+		}
 	}
 	want("hits", l.hits.Load(), int64(g.hits*float64(reads)))
+	kinds := []string{"entries are evicted", "the ring is changed", viewReplaced, writtenInBulk}
 	if l.near {
 		want("near hits", l.nearHits.Load(), int64(g.hits*float64(reads)))
+	} else {
+		want("narrowed reads", l.narrowed(), int64(g.hits*float64(reads)))
+		kinds = append(kinds, keysChosen, ownTokenOff)
 	}
 	want("writes by SQL", l.bySQL.Load(), g.writes/2)
 	want("writes by the Redis port", l.byRedis.Load(), g.writes/4)
 	want("cut-overs", int64(l.p.logged(loggedCutOver)), int64(g.changes))
-	for _, kind := range []string{"entries are evicted", "the ring is changed", viewReplaced} {
+	killed := s.succeeded("a Redis is killed") + s.succeeded("a Redis is killed, with a snapshot")
+	want("kills of cache servers", int64(killed), int64(g.changes))
+	want("kills of sidecars", int64(s.succeeded("a sidecar is killed")), int64(g.changes/3))
+	for _, kind := range kinds {
 		want("times that "+kind, int64(s.succeeded(kind)), int64(g.changes))
 	}
 	return lacks
@@ -132,10 +142,16 @@ const viewReplaced = "a view is replaced"
 
 // lanes has the failures of everyLane, but fewer of most. A result needs all of its tokens and shards, and a dead
 // writer's poison hides a whole table, so with all of them at once the run would check only the shards' answers. A
-// run of seconds meets only evictions, ring changes, moves and DDL.
+// run of seconds meets only evictions, ring changes, moves, DDL, bulk writes and other keyed columns.
 func (l *resultLoad) lanes(g resultGoal) []lane {
 	const rarer = 20
-	lanes := []lane{l.paced(lane{"views", min(8*second, g.length/2), l.replaceView}, g)}
+	lanes := []lane{
+		l.paced(lane{"views", min(8*second, g.length/2), l.replaceView}, g),
+		l.paced(lane{"bulk", min(4*second, g.length/3), l.writeInBulk}, g),
+	}
+	if !l.near {
+		lanes = append(lanes, l.paced(lane{"keys", min(8*second, g.length/2), l.rekey}, g))
+	}
 	for _, each := range everyLane {
 		switch {
 		case each.name == "evicts":
@@ -145,6 +161,8 @@ func (l *resultLoad) lanes(g resultGoal) []lane {
 		case each.name == "ring", each.name == "moves":
 			each.rest = min(5*each.rest, g.length*2/3)
 			each = l.paced(each, g)
+		case g.long && (each.name == "redis" || each.name == "sidecar"): // the goal counts their kills
+			each.rest = 25 * second
 		case g.long:
 			each.rest = rarer * max(each.rest, 3*second)
 		default:
@@ -193,7 +211,7 @@ func (l *resultLoad) turnOffAndOn(s *schedule, rnd *rand.Rand) (string, error) {
 	table := resultTables[rnd.IntN(len(resultTables))]
 	err := s.persist(rnd, "table", "uncache", table, "--wait")
 	s.pause(between(rnd, 0, second))
-	return "a table is turned off and on: " + table, errors.Join(err, s.persist(rnd, l.enrol(table)...))
+	return "a table is turned off and on: " + table, errors.Join(err, s.persist(rnd, l.enrol(table)...), l.keyAll())
 }
 
 // evictBeforeCommits has all writers wait with their poison in place, and evicts that meanwhile.
@@ -227,20 +245,49 @@ func TestProofOfResultsCanFail(t *testing.T) {
 		failpoint.SQLCommit: nil,
 	} {
 		t.Run(string(rule), func(t *testing.T) {
-			c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+quickPhases+"invalidation: \"off\"\n", withEndpoint)
-			p := newProof(t, c, r, 0)
-			l := newResultLoad(p, false)
-			rig.Must(t, r.without(rule))
-			l.run()
-			defer p.end()
-			s := &schedule{p: p, caches: c.Caches}
-			s.start(1, lanes)
-			defer s.end()
-			took := rig.Within(t, searchLimit, "a stale result is found", func() bool { return l.stale.Load() != nil })
-			t.Logf("found after %v, in %v: %s", took.Round(time.Millisecond), l, l.stale.Load().what)
-			for _, wrong := range p.faults() {
-				t.Errorf("more is wrong than that results are stale: %s", wrong)
-			}
+			wantStaleResult(t, func(l *resultLoad) []lane {
+				rig.Must(t, l.p.network.without(rule))
+				return lanes
+			})
 		})
+	}
+}
+
+// Guards the proof's keyed tables: it finds a stale result if the home shard misreports one kind of token.
+func TestProofOfKeyedResultsCanFail(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	rig.Busy(t)
+	const misreport = `do $$ begin execute replace(pg_get_functiondef('ringside.report_values'::regproc),
+	'message = ids', $new$message = replace(ids, '%s', '=nothing')$new$); end $$`
+	table := tabletoken.Of("public." + homeJobs)
+	for name, lost := range map[string]tabletoken.Column{
+		"old values": table.Column("queue"), // no query reads its new ones
+		"bulk":       table.Bulk().ColumnOfValue(),
+	} {
+		t.Run(name, func(t *testing.T) {
+			wantStaleResult(t, func(l *resultLoad) []lane {
+				rig.Must(t, onShard(l.p.c.Shards[0], fmt.Sprintf(misreport, lost)))
+				return []lane{{"bulk", second, l.writeInBulk}}
+			})
+		})
+	}
+}
+
+// wantStaleResult runs the load on a cluster that damage has changed, with the failures that it returns.
+func wantStaleResult(t *testing.T, damage func(*resultLoad) []lane) {
+	c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+quickPhases+"invalidation: \"off\"\n", withEndpoint)
+	p := newProof(t, c, r, 0)
+	l := newResultLoad(p, false)
+	lanes := damage(l)
+	l.run()
+	defer p.end()
+	s := &schedule{p: p, caches: c.Caches}
+	s.start(1, lanes)
+	defer s.end()
+	took := rig.Within(t, searchLimit, "a stale result is found", func() bool { return l.stale.Load() != nil })
+	t.Logf("found after %v, in %v: %s", took.Round(time.Millisecond), l, l.stale.Load().what)
+	for _, wrong := range p.faults() {
+		t.Errorf("more is wrong than that results are stale: %s", wrong)
 	}
 }
