@@ -106,10 +106,14 @@ func (z *tokenSearch) rekey() {
 		}
 		for decided, record := range z.epochs[:s.published+1] {
 			wanted := tokensOf(record.Reported)
+			addsColumn := wanted&^sh.reports&valueTokens != 0
 			refused := sh.reports&^wanted != 0 && decided != int(s.epoch) && z.keeps(ruleDropAtEpoch)
 			if wanted != sh.reports && !refused {
 				z.by(i, "the trigger of shard %d is replaced", func(n *tokenState) {
 					n.shards[i].trigger, n.shards[i].reports = sh.trigger+1, wanted
+					if addsColumn && z.keeps(ruleNewLineage) {
+						n.shards[i].lineage = sh.trigger + 1
+					}
 				})
 			}
 		}

@@ -53,6 +53,7 @@ type catalogStamp struct {
 	table    uint8    // which the view reads
 	triggers [2]uint8 // by shard: which installation of the tables' trigger it has; 0: none
 	reports  [2]uint8 // by shard: the first table's tokens that it reports, a set
+	lineages [2]uint8 // by shard: the last installation that has added the keyed column
 }
 
 // catalogCopy is what a snapshot remembers of the catalogs' token. In the product it has one for each server, which is
@@ -88,10 +89,10 @@ type storedResult struct {
 }
 
 type tokenShard struct {
-	phase            uint8 // an index of the model's views
-	trigger, reports uint8 // as in catalogStamp
-	outbox           uint8 // the writers that have a row in it, a set
-	unaware          bool  // a confirmation from before those rows is still trusted
+	phase                     uint8 // an index of the model's views
+	trigger, reports, lineage uint8 // as in catalogStamp
+	outbox                    uint8 // the writers that have a row in it, a set
+	unaware                   bool  // a confirmation from before those rows is still trusted
 }
 
 type tokenState struct {
@@ -166,8 +167,9 @@ func (m *tokenModel) start() tokenState {
 	}
 	s.shards[0].trigger, s.shards[1].trigger, s.installs = known.triggers[0], known.triggers[1], 1
 	s.snapshots[0] = known
+	tokens := m.tokensRead(known, 0)
 	s.results[0] = storedResult{
-		exists: true, key: m.keyOf(&s, known, m.placeAtFirst()), stamps: stampsFor(m.tokensRead(known, 0), 0),
+		exists: true, key: m.keyOf(&s, known, tokens, m.placeAtFirst()), stamps: stampsFor(tokens, 0),
 	}
 	return s
 }

@@ -55,8 +55,11 @@ type snapshotLoader struct {
 	early       catalogStamp // the catalogs as they were when it began
 }
 
-func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot, at resultPlace) resultKey {
+func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot, tokens uint8, at resultPlace) resultKey {
 	key := resultKey{catalogStamp: from.catalogStamp, flushed: s.flushed != 0, copied: at.copied}
+	if narrowed := tokens&valueTokens != 0; narrowed || !m.keeps(ruleOwnVersion) { // only the lineages count
+		key.triggers, key.reports = [2]uint8{}, [2]uint8{}
+	}
 	if at.copied {
 		key.place, _ = m.vnodes(at)
 	}
@@ -69,7 +72,7 @@ func (m *tokenModel) keyOf(s *tokenState, from catalogSnapshot, at resultPlace) 
 	case ruleGenerationOfResult:
 		key.place = copyBeside(key.place)
 	case ruleTriggerOfEachShard:
-		key.triggers[1] = 0
+		key.triggers[1], key.lineages[1] = 0, 0
 	case ruleStampInKey:
 		key.catalogStamp = catalogStamp{}
 	case ruleTriggerInStamp:
@@ -113,8 +116,10 @@ func (z *tokenSearch) fetch(n *tokenState, token, place, maker uint8) uint8 {
 
 func (z *tokenSearch) catalogs() catalogStamp {
 	s := &z.now
-	stamp := catalogStamp{triggers: [2]uint8{s.shards[0].trigger, s.shards[1].trigger}}
-	stamp.reports = [2]uint8{s.shards[0].reports, s.shards[1].reports}
+	var stamp catalogStamp
+	for i, sh := range s.shards {
+		stamp.triggers[i], stamp.reports[i], stamp.lineages[i] = sh.trigger, sh.reports, sh.lineage
+	}
 	if s.committed&z.replacing() != 0 {
 		stamp.table = secondTable
 	}
@@ -230,7 +235,7 @@ func (z *tokenSearch) beginRead(k int) {
 					continue
 				}
 				r := resultReader{
-					begun: true, at: at, key: z.keyOf(s, c, at), tokens: tokens, snapshot: expected,
+					begun: true, at: at, key: z.keyOf(s, c, tokens, at), tokens: tokens, snapshot: expected,
 					stamps: stampsFor(tokens, 0), floor: s.acked | s.underPoison,
 				}
 				for token := range members(tokens | 1<<catalogToken) {

@@ -101,6 +101,8 @@ const (
 	ruleKeyedByTrigger     tokenRule = "readers use only the tokens that the trigger reports"
 	ruleKeyedOnEachShard   tokenRule = "the triggers of all shards must report them"
 	ruleTriggerOfEachShard tokenRule = "the key has the version of each shard's trigger"
+	ruleNewLineage         tokenRule = "a trigger that adds a column begins a new lineage"
+	ruleOwnVersion         tokenRule = "only narrowed results outlast a trigger of the same lineage"
 	ruleRekeyUnderLock     tokenRule = "a trigger is replaced under its table's lock"
 
 	ruleUpgradeEndsSingle tokenRule = "during the upgrade writers end the token of format 3"
@@ -314,6 +316,7 @@ func tokenSpaces(t *testing.T, format int) (small, large map[string]tokenModel) 
 		"list, restart":          space(ofSecond, only, inList, steady, ring(1), restarts),
 		"column on":              space(by(update.on(2)), columnOn, byValue, reads(3)),
 		"column off and on":      space(by(update.on(2)), columnAgain, byValue, reads(3), readers(1)),
+		"value, own token off":   space(by(update), ownAgain, byValue, readers(1)),
 		"own token off and on":   space(by(update), ownAgain, readers(1)),
 		"upgrade":                space(by(sidecarWriter.on(2)), upgrade, ring(3), reads(3)),
 		"upgrade, ring":          space(one, upgradeInRingChange, ring(1)),
@@ -436,8 +439,9 @@ func TestSearchNeedsEachRuleOfKeyedResults(t *testing.T) {
 		"column on":              {ruleKeyedByTrigger, ruleKeyedOnEachShard, ruleRekeyUnderLock},
 		"column off and on": {
 			ruleKeyedByRecord, ruleDropAtEpoch, ruleSnapshotOfSince, ruleViewsAtSince, ruleTriggerOfEachShard,
+			ruleNewLineage,
 		},
-		"own token off and on":   {ruleKeyedByRecord, ruleDropAtEpoch, ruleTriggerInStamp},
+		"own token off and on":   {ruleKeyedByRecord, ruleDropAtEpoch, ruleOwnVersion},
 		"upgrade, direct writer": {ruleFormerShard},
 		"upgrade": {
 			ruleUpgradeEndsSingle, ruleUpgradeEndsCopies, ruleNoOlderBuild, rulePlaceByView, ruleViewsAgree,
