@@ -77,12 +77,13 @@ func TestEachCacheServerHasItsShareOfResults(t *testing.T) {
 	for _, n := range rig.Size([]int{4}, []int{4, 8}) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			t.Parallel()
-			shareOfResults(t, n)
+			shareOfResults(t, n, rig.Size(1, n))
 		})
 	}
 }
 
-func shareOfResults(t *testing.T, n int) {
+// shareOfResults adds the last of n servers, and then takes each of the first victims away and back.
+func shareOfResults(t *testing.T, n, victims int) {
 	p := postsPlan(2, 1)
 	p.config, p.defaultLimits = "verify_rate: 0", true
 	s := spread{cluster: startServers(t, p, n-1).startSidecars(p, nil)}
@@ -114,7 +115,7 @@ func shareOfResults(t *testing.T, n int) {
 	for i, calls := range commandCalls(t, s.caches, "mget") {
 		within(fmt.Sprint("lookups on c", i+1), float64(calls-before[i])/spreadResults)
 	}
-	for i, server := range s.caches[:rig.Size(1, n)] {
+	for i, server := range s.caches[:victims] {
 		name := fmt.Sprint("c", i+1)
 		loses(name, topology.Down, func() { rig.Must(t, server.Kill()) })
 		loses(name, topology.Active, func() { rig.Must(t, server.Restart(t.Context())) })
