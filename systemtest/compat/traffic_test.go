@@ -119,7 +119,7 @@ func (l *traffic) step(table *counters, conn *pgx.Conn) error {
 // awaitTraffic returns when each sidecar has had further writes and further hits.
 func awaitTraffic(t *testing.T, stage string, loads ...*traffic) {
 	t.Helper()
-	more := rig.Size[int64](8, 40)
+	const more = 20
 	for _, l := range loads {
 		writes, hits := l.writes.Load()+more, l.sidecar.Metric(resultHits)+float64(more*readsPerWrite/3)
 		rig.Await(t, "writes and hits of "+l.sidecar.Name+" "+stage, func() bool {
