@@ -100,7 +100,7 @@ func (d *keyedDifferential) read(queries []trialStep) {
 func (d *keyedDifferential) trySpellings(table string) {
 	d.refill(table)
 	var queries []trialStep
-	for _, column := range rig.Size([]string{"k", "name", "token"}, []string{"k", "ref", "name", "token"}) {
+	for _, column := range []string{"k", "ref", "name", "token"} {
 		for _, s := range spellingsOf[column] {
 			sql := "select v from " + table + " where " + strings.ReplaceAll(s.condition, "@", column)
 			query := trialStep{sample{sql: sql, arguments: s.arguments}, delivery{extended: s.arguments != nil}}
