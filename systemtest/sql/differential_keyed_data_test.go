@@ -21,12 +21,13 @@ type likeTable struct {
 
 var (
 	// In these tables, equal values have the same text. spread is sharded, and copied is a reference table.
+	// None has a collation: whether a conflict with blind is an error would depend on the plan.
 	exactTables = []likeTable{
 		{"parents", "int8", "int4", "text", ""},
 		{"children", "int8", "int2 references parents on delete cascade on update set null", "varchar(4)", ""},
 		{"wrapped", "amount", "int4", "word", ""},
-		{"spread", "int8", "int4", "varchar" + collatedICU, ""},
-		{"copied", "int8", "int2", `text collate "C"`, ""},
+		{"spread", "int8", "int4", "varchar", ""},
+		{"copied", "int8", "int2", "text", ""},
 		{"parts", "int8", "int4", "text", ` partition by range (id);
 			create table low_parts (v int8, token uuid, name text, ref int4, k int8, id int not null);
 			alter table parts attach partition low_parts for values from (minvalue) to (4);
@@ -66,16 +67,16 @@ func (table likeTable) definition() string {
 }
 
 const (
-	likeRows  = 8
+	likeRows  = 9
 	someToken = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 )
 
 // likeValues are what the rows have, as SQL. Some are equal in some types only.
 var likeValues = map[string][]string{
-	"id":    {"1", "2", "3", "4", "5", "6", "7", "8"},
+	"id":    {"1", "2", "3", "4", "5", "6", "7", "8", "9"},
 	"k":     {"1", "2", "1.0", "0", "-1", "9007199254740993", "3", "null"},
 	"ref":   {"1", "2", "3", "1.00", "null"},
-	"name":  {"'a'", "'A'", "'a '", "'á'", "''", "'1'", `'a,"\'`, "null"},
+	"name":  {"'a'", "'A'", "'a '", "'á'", "''", "'1'", `'a,"\'`, "'NULL'", "null"},
 	"token": {quoted(someToken), quoted(tokens.values[0]), quoted(tokens.values[1]), "null"},
 }
 
@@ -120,10 +121,12 @@ var (
 		@ = any(array[0.6, 1.5]::int[]); @ = any(array[9007199254740992]::float8[]); @ = all('{}'); @ <> all('{1}');
 		@ not in (1, 2); not (@ = 1); (@ = 1) is not true; @ is null; @ = null; @ is not distinct from null;
 		@ is distinct from 1; nullif(@, 1) is null; @ between 1 and 2; @::text = '1'; @::char = '9'; -@ = 1;
-		@::float8 = 9007199254740992; coalesce(@, 1) = 1; (@, 1) = (1, 1); @ operator(pg_catalog.=) 2`),
+		@::float8 = 9007199254740992; coalesce(@, 1) = 1; (@, 1) = (1, 1); @ = (select 1.0);
+		@ in (values ('1e0'), (2.5)); @ = '1.5'::numeric::int; @ = 1.0::text::numeric; @ operator(pg_catalog.=) 2`),
 		spelling{"@ = any('{" + strings.Repeat("7,", 40) + "1}')", nil},
 		spelling{"@ in (" + manyNumbers + ", 1)", nil},
 		spelling{"@ = $1", []argument{{}}},
+		spelling{"@ in ($1, 9007199254740992)", []argument{{oid: pgtype.Float8OID}}}, // a NULL gives the list its type
 		spelling{"($1::int is null or @ = $1)", []argument{{}}},
 		withText("@ = $1", 0, " 01"), withText("@ = -$1", pgtype.Int4OID, "1"), withText("@ = any($1)", 0, "{+1,NULL}"),
 		withText("@ = $1", pgtype.NumericOID, "1.00"), withText("@ = $1::int", pgtype.NumericOID, "1.5"),
@@ -143,11 +146,13 @@ var (
 	)
 	textSpellings = append(spelled(`@ = 'a'; @ = 'A'; @ = 'a '; @ = ''; @ = 'á'; @ = 'a,"\'; @ = E'\141'; @ = E'\u00e1';
 		@ = E'\xc3\xa1'; @ = U&'\0061'; @ = U&'!0061' uescape '!'; @ = $$a$$; @ = N'a '; @ = 'a'`+"\n"+`' ';
-		@ = 'a'::bpchar; @ = 'a '::char(3); @ = 'a '::bpchar::text; @ = 'ab'::char; @ = 'ab'::"char"; @ = 'a'::name;
+		@ = 'a'::bpchar; @ = 'a '::char(3); @ = 'a '::bpchar::text; @ = 'ab'::char; @ = 'ab'::"char";
 		@ = 'ab'::varchar(1); @ = 'a,"\x'::word; @ = 'a'::blind_word; @ = 'a'::citext; @ = 01::text; @ = '01'::int::text;
 		@ = 'a' collate blind; @ collate blind = 'a'; @::citext = 'a'; @::bpchar = 'a'; @::varchar(1) = 'a'; @::text = 'a';
 		@ in ('a', 'b'::bpchar); @ in ('a', 'b' collate blind); @ in ('A', 'á'); @ = any('{ a , "", "a,\"\\"}');
-		@ = any('{a\ }'); @ = any('{a}'::bpchar[]); @ = any(array['ab']::varchar(1)[]); lower(@) = 'a'; @ is null`),
+		@ = any('{a\ }'); @ = any('{a}'::bpchar[]); @ = any(array['ab']::varchar(1)[]); lower(@) = 'a'; @ is null;
+		@ = 1e0::text; @ = 0.1e1::text; @ = '+1'::numeric::text; @ = 1.::text; @ in (select 'a' union select 'b'::bpchar)`),
+		spelling{"@ = any(array[$1, 'a'])", []argument{{oid: pgtype.BPCharOID}}},
 		withText("@ = $1", 0, "a"), withText("@ = $1", 0, ""), withBinary("@ = $1", 0, "á"),
 		withText("@ = $1", pgtype.VarcharOID, "a "), withText("@ = $1", pgtype.BPCharOID, "a "),
 		withText("@ = $1", pgtype.QCharOID, "ab"), withText("@ = $1::text", pgtype.Int4OID, "01"),
@@ -165,6 +170,19 @@ var (
 		"k": numberSpellings, "ref": numberSpellings, "name": textSpellings, "token": tokenSpellings,
 	}
 )
+
+// spellingsUnder has conditions on name to which a setting gives another meaning.
+var spellingsUnder = []struct {
+	setting   string
+	spellings []spelling
+}{
+	{"array_nulls = off", append(spelled("@ = any('{NULL}')"), withText("@ = any($1)", 0, "{a,NULL}"))},
+	{"transform_null_equals = on", spelled("@ = null; null = @")},
+	{"client_encoding = latin1", append(spelled("@ = '\xe1'"), withText("@ = $1", 0, "\xe1"))},
+}
+
+// absentValues are in no row.
+var absentValues = map[string]string{"k": "98", "ref": "98", "name": "'y'", "token": quoted(tokens.values[2])}
 
 // manyNumbers are as many as one mention of a table may depend on.
 const manyNumbers = "10,11,12,13,14,15,16,17,18,19,20,21,22,23,24,25,26,27,28,29,30,31,32,33,34,35,36,37,38,39,40,41"

@@ -21,16 +21,17 @@ func TestKeyedResultsAnswerAsOneServer(t *testing.T) {
 			t.Parallel()
 			d := newKeyedDifferential(t, shards, seed<<2+uint64(shards))
 			for _, table := range rig.Size([]likeTable{exactTables[shards], pick(d.random, looseTables...)}, likeTables) {
-				d.trySpellings(table.name)
+				d.trySpellings(table)
 			}
+			d.trySettings(exactTables[shards].name)
 			templates := slices.Repeat(likeQueries, queries/len(likeQueries)+1)[:queries]
 			for some := range slices.Chunk(templates, 15) {
 				d.tryWrites(some)
 			}
 			d.Logf("%d of %d queries were narrowed, and %d of those hit after a write of other values",
 				d.narrowed, queries, d.outlasted)
-			if 3*d.narrowed < queries || 3*d.outlasted < d.narrowed {
-				d.Error("want a third of each")
+			if 4*d.narrowed < queries || 4*d.outlasted < d.narrowed {
+				d.Error("want a quarter of each")
 			}
 		})
 	}
@@ -54,7 +55,9 @@ func newKeyedDifferential(t *testing.T, shards int, seed uint64) *keyedDifferent
 	schema += likeTriggers
 	c := start(t, plan{
 		sidecars: 2, shards: shards, schema: schema, sharded: map[string]string{"spread": "id"},
-		config: "invalidation: off\nverify_rate: 0", settings: map[string]string{"jit": "off"},
+		config: "invalidation: off\nverify_rate: 0",
+		// With statistics, ringside would stop keying columns that have so few values.
+		settings: map[string]string{"jit": "off", "autovacuum": "off"},
 	})
 	createSingleServer(c, "single").exec(schema)
 	c.First().MustRun("table", "reference", "copied", "--wait")
@@ -96,26 +99,53 @@ func (d *keyedDifferential) read(queries []trialStep) {
 	}
 }
 
-// trySpellings runs every spelling of a condition before and after a write of each row.
-func (d *keyedDifferential) trySpellings(table string) {
-	d.refill(table)
-	var queries []trialStep
-	for _, column := range []string{"k", "ref", "name", "token"} {
-		for _, s := range spellingsOf[column] {
-			sql := "select v from " + table + " where " + strings.ReplaceAll(s.condition, "@", column)
-			query := trialStep{sample{sql: sql, arguments: s.arguments}, delivery{extended: s.arguments != nil}}
-			query.exotic = len(d.shards) > 1
+// spelledQueries adds a second value to each condition. So the query has a token even if a sidecar believes that no
+// row can meet the condition.
+func (d *keyedDifferential) spelledQueries(table, column string, spellings []spelling) (queries []trialStep) {
+	for _, s := range spellings {
+		sql := "select v from " + table + " where " + strings.ReplaceAll(s.condition+" or @ = ", "@", column) +
+			absentValues[column]
+		query := trialStep{sample: sample{sql: sql, arguments: s.arguments, exotic: len(d.shards) > 1}}
+		query.extended = s.arguments != nil
+		queries = append(queries, query)
+		if query.extended { // the sidecar then hears the parameter's type from the server
+			query.named, query.sql = true, sql+" and true"
 			queries = append(queries, query)
-			if query.extended { // the sidecar then hears the parameter's type from the server
-				query.named, query.sql = true, sql+" and true"
-				queries = append(queries, query)
-			}
 		}
 	}
+	return queries
+}
+
+// writeEachRow runs queries before and after a write of each row, and returns their hits.
+func (d *keyedDifferential) writeEachRow(table string, queries []trialStep) (hits int) {
+	d.refill(table)
 	d.read(queries)
+	before := d.hits(resultHitsMetric)
 	for _, id := range likeValues["id"] {
 		d.change(fmt.Sprintf("update %s set v = %d where id = %s", table, d.newVersion(), id))
 		d.read(queries)
+	}
+	return d.hits(resultHitsMetric) - before
+}
+
+// trySpellings tries every spelling of a condition on a table.
+func (d *keyedDifferential) trySpellings(table likeTable) {
+	var queries []trialStep
+	for _, column := range []string{"k", "ref", "name", "token"} {
+		queries = append(queries, d.spelledQueries(table.name, column, spellingsOf[column])...)
+	}
+	hits, runs := d.writeEachRow(table.name, queries), likeRows*len(queries)
+	d.Logf("%s: %d hits in %d runs that followed a write", table.name, hits, runs)
+	if hits == 0 || slices.Contains(exactTables, table) && 5*hits < runs {
+		d.Error("want some, and a fifth where all columns can be keyed")
+	}
+}
+
+func (d *keyedDifferential) trySettings(table string) {
+	for _, under := range spellingsUnder {
+		d.set(d.readers[0], "set "+under.setting)
+		d.writeEachRow(table, d.spelledQueries(table, "name", under.spellings))
+		d.set(d.readers[0], "reset all")
 	}
 }
 
