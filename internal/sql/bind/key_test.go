@@ -198,6 +198,9 @@ func TestOperandsThatGiveNoKey(t *testing.T) {
 		{"'abc'", nil, keyType{class: uuidClass}, compared, keyMatchesNone},
 		{"'{NULL}'", nil, integer, comparedAny, keyMatchesNone},
 		{"$1", &Params{Values: [][]byte{nil}}, integer, compared, keyMatchesNone},
+		{"$1", &Params{Types: []uint32{OIDFloat8}, Values: [][]byte{nil}}, integer, compared, keyNotUnderstood},
+		{"$1", &Params{Types: []uint32{OIDBpchar}, Values: [][]byte{nil}}, textKey, compared, keyNotUnderstood},
+		{"'{NULL}'", nil, textKey, comparedAny, keyFound},
 		{"$1", nil, integer, compared, keyMatchesNone},
 		{"$1", text("\xff", 0), textKey, compared, keyMatchesNone},
 

@@ -35,7 +35,7 @@ type input struct {
 
 // input returns the parameter at an index. If its type is not declared, it is of the class of its context.
 func (p *Params) input(index int, context valueClass, array bool) (input, keyResult) {
-	if p == nil || index < 0 || index >= len(p.Values) || p.Values[index] == nil {
+	if p == nil || index < 0 || index >= len(p.Values) {
 		return input{}, keyMatchesNone
 	}
 	in := input{class: context, binary: p.IsBinary(index), data: p.Values[index]}
@@ -48,7 +48,13 @@ func (p *Params) input(index int, context valueClass, array bool) (input, keyRes
 			return in, keyNotUnderstood
 		}
 	}
-	return in, keyFound
+	switch {
+	case in.data != nil:
+		return in, keyFound
+	case in.class == paddedClass && context != paddedClass:
+		return in, keyNotUnderstood // even a NULL gives its type to the other values of a list
+	}
+	return in, keyMatchesNone
 }
 
 func (r *KeyReader) decode(in input) (value, keyResult) {
@@ -69,7 +75,7 @@ func (r *KeyReader) decode(in input) (value, keyResult) {
 	return value{}, keyNotUnderstood
 }
 
-// arrayReader yields the elements of an array that are not NULL, in any number of dimensions.
+// arrayReader yields the elements of an array that may be other than NULL, in any number of dimensions.
 type arrayReader struct {
 	rest   input // its class is that of the elements
 	failed bool  // the array is malformed, or in a form that versions of the server read differently
@@ -152,5 +158,6 @@ func (a *arrayReader) nextText(r *KeyReader) (element []byte, found bool) {
 		return nil, false
 	}
 	element, a.rest.data = syntax.TrimBlanks(data[:end]), data[end:]
-	return element, !syntax.IsWord(element, "null")
+	mayBeText := a.rest.class == textClass || a.rest.class == paddedClass // under array_nulls = off, NULL is a word
+	return element, mayBeText || !syntax.IsWord(element, "null")
 }
