@@ -113,7 +113,7 @@ func (r *resultRead) end(succeeded bool) {
 
 // shrink frees what a large statement or result has left.
 func (r *resultRead) shrink(large bool) {
-	if large || r.read != nil && r.read.Size() > wire.MaxSpare/2 {
+	if large || r.read != nil && r.read.Size() > wire.MaxSpare {
 		*r = resultRead{w: r.w}
 	}
 }
