@@ -21,6 +21,7 @@ const configFlag = `unknown flag (-c|-f|--config|--file)`
 
 // hints are tried in order.
 var hints = []hint{
+	{isCommand("loadtest"), wholeMessage(configFlag), "name the sidecars with --addr, --admin and --token"},
 	{asksASidecar, wholeMessage(configFlag + `|unexpected argument .*\.ya?ml`), "name the configuration file with -c FILE"},
 	{isCommand("check-config"), wholeMessage(configFlag),
 		"name the file without a flag: ringside check-config FILE"},

@@ -21,7 +21,7 @@ type loadtestCmd struct {
 	Demo     string   `placeholder:"FILE" help:"Test a demo: its demo.json, or - to read the output of ringside demo --json from standard input."`
 	Addr     []string `placeholder:"HOST:PORT,..." help:"Redis addresses of the sidecars to test, instead of --demo; with --sql, postgres:// URLs."`
 	Admin    []string `placeholder:"HOST:PORT,..." help:"Their admin addresses, for hit ratio, shard reads and events."`
-	Token    string   `placeholder:"TOKEN" help:"Admin token, for events and remote metrics (default: RINGSIDE_TOKEN, or the demo's)."`
+	Token    string   `placeholder:"TOKEN" help:"Admin token, for events, --sql and remote metrics (default: RINGSIDE_TOKEN, or the demo's)."`
 	Password string   `placeholder:"PASSWORD" help:"Redis password of the sidecars. Prefer RINGSIDE_PASSWORD."`
 
 	SQL bool `name:"sql" help:"Load the SQL ports with cached queries and a few inserts, on tables of its own."`

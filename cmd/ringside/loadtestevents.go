@@ -94,6 +94,10 @@ func (l *loaded) complete(words []string) []string {
 
 // command runs a subcommand of this program on whichever sidecar is well.
 func (l *loaded) command(ctx context.Context, args []string) error {
+	return l.commandTo(ctx, io.Discard, args)
+}
+
+func (l *loaded) commandTo(ctx context.Context, stdout io.Writer, args []string) error {
 	env := &environment{
 		getenv: func(name string) string {
 			if name == "RINGSIDE_TOKEN" {
@@ -101,7 +105,7 @@ func (l *loaded) command(ctx context.Context, args []string) error {
 			}
 			return ""
 		},
-		stdout: io.Discard, stderr: io.Discard,
+		stdout: stdout, stderr: io.Discard,
 	}
 	admin := l.Admin[0]
 	for _, addr := range l.Admin {

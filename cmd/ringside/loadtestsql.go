@@ -1,13 +1,16 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 
 	"ringside/cmd/ringside/internal/timeline"
 	"ringside/loadtest"
+	"ringside/sidecar/admin"
 )
 
 // checkSQL refuses what --sql cannot work with, before any table is created.
@@ -40,20 +43,34 @@ func (c *loadtestCmd) checkSQL(cluster loaded) error {
 
 // withTimeline creates and caches the tables of the SQL load, calls load, and removes them, also after an interrupt.
 func (l *loaded) withTimeline(ctx context.Context, plan loadtest.Plan, load func(loadtest.Target) error) (err error) {
-	tables, err := timeline.Create(ctx, l.sqlPorts, plan.Keys)
+	lasting := context.WithoutCancel(ctx)
+	tables, err := timeline.Create(lasting, l.sqlPorts, plan.Keys)
 	if err != nil {
 		return err
 	}
-	lasting := context.WithoutCancel(ctx)
 	defer func() { err = errors.Join(err, tables.Drop(lasting)) }()
 	if err := l.changeTables(ctx, "cache", tables); err != nil {
-		_ = l.changeTables(lasting, "uncache", tables) // in case only the wait has failed
+		_ = l.uncache(lasting, tables) // in case only the wait has failed
 		return err
 	}
 	target := loadtest.Sidecars{Admin: l.Admin, Token: l.Token, PIDs: l.PIDs}.Target(plan)
 	target.Client = tables.Client
 	err = load(target)
-	return errors.Join(err, l.changeTables(lasting, "uncache", tables))
+	return errors.Join(err, l.uncache(lasting, tables))
+}
+
+// uncache leaves the tables to a cluster that caches new ones. That forgets them once they are dropped, but would keep
+// their names for ever after `table uncache`.
+func (l *loaded) uncache(ctx context.Context, tables *timeline.Tables) error {
+	ctx, cancel := context.WithTimeout(ctx, tidyLimit)
+	defer cancel()
+	var printed bytes.Buffer
+	var list admin.TableList
+	listed := l.commandTo(ctx, &printed, []string{"table", "list", "--json"}) == nil
+	if listed && json.Unmarshal(printed.Bytes(), &list) == nil && list.CachesNew {
+		return nil
+	}
+	return l.changeTables(ctx, "uncache", tables)
 }
 
 // changeTables runs `ringside table` with a verb.

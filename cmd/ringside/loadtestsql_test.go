@@ -58,4 +58,12 @@ func TestLoadtestOfTheSQLPorts(t *testing.T) {
 	if list := cluster.First().MustRun("table", "list"); strings.Contains(list, "loadtest_") {
 		t.Errorf("records are left:\n%s", list)
 	}
+
+	cluster.First().MustRun("table", "cache", "--all", "--follow")
+	if got = ringside(t, nil, append(args, "--duration", "1s")...); got.code != exitDone {
+		t.Fatal(got)
+	}
+	rig.Await(t, "a cluster that caches new tables has forgotten them", func() bool {
+		return !strings.Contains(cluster.First().MustRun("table", "list"), "loadtest_")
+	})
 }
