@@ -25,7 +25,7 @@ type hitTurn struct {
 	hits      float64 // in percent of the statements
 }
 
-// hitCost measures hits of three sizes. Beside a --baseline that seals no results, it shows what sealing adds, together
+// hitCost measures hits of four sizes. Beside a --baseline that seals no results, it shows what sealing adds, together
 // with all else in which the builds differ.
 func (r results) hitCost(ctx context.Context) (figures []gauge.Figure, _ error) {
 	builds, err := r.startBuilds(ctx, tablesOf(hitSchema))
@@ -38,7 +38,7 @@ func (r results) hitCost(ctx context.Context) (figures []gauge.Figure, _ error) 
 			return nil, err
 		}
 	}
-	for _, rows := range []int{1, 25, 500} {
+	for _, rows := range []int{1, 25, 250, 500} {
 		sql, size := fmt.Sprintf(hitSelect, rows), fmt.Sprint(100*rows, " bytes")
 		rounds := bench.Rounds{Count: shortTurns * r.o.Rounds, WarmUp: shortTurns, Rotate: true}
 		got, err := bench.Interleave(rounds, len(builds),
