@@ -90,7 +90,9 @@ func (b *busyRun) measure(ctx context.Context) ([]gauge.Figure, error) {
 	// PostgreSQL alone gets the warming too, so that its tables grow alike.
 	warming := make([]bench.Series[busyTurn], len(sides))
 	_, err := bench.Together(len(sides), func(i int) (err error) {
-		warming[i], err = bench.Repeat(warmTurns, func() (busyTurn, error) { return b.turn(ctx, sides[i], turnSeconds) })
+		warming[i], err = bench.Repeat(warmTurns, func() (busyTurn, error) {
+			return b.turn(ctx, sides[i], turnSeconds)
+		})
 		return err
 	})
 	if err != nil {

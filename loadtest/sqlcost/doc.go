@@ -16,8 +16,8 @@
 // The measures named results enrol all tables for cached results (results.go). Their peer is PostgreSQL itself, or a
 // second ringside that has no table enrolled. That of results-hit (hitcost.go) is the program of --baseline.
 //
-// The measures named busy start from `init --sql` (dropin.go), and leave it to ringside to key the tables. Three compare
-// an application's load with PostgreSQL itself (busy.go, mixes.go), and one what commits cost (commits.go).
+// The measures named busy start from `init --sql` (dropin.go), and leave it to ringside to key the tables. Three
+// compare an application's load with PostgreSQL itself (busy.go, mixes.go), and one what commits cost (commits.go).
 //
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.

@@ -53,8 +53,8 @@ func (r results) hitCost(ctx context.Context) (figures []gauge.Figure, _ error) 
 			r.judgeHit(size+", the sidecar's processor time", got, func(t hitTurn) float64 { return t.processor }),
 			r.judgeHit(size+", latency", got, func(t hitTurn) float64 { return t.latency }),
 			gauge.Judge(size+", % hits", gauge.Limit{Least: 99}, hits, "of the statements"))
-		err = builds[0].profileTurn(ctx, r.o.Profiles, fmt.Sprint("results-hit-", rows), script(r.runner, sql, "prepared"))
-		if err != nil {
+		run := script(r.runner, sql, "prepared")
+		if err := builds[0].profileTurn(ctx, r.o.Profiles, fmt.Sprint("results-hit-", rows), run); err != nil {
 			return nil, err
 		}
 	}

@@ -65,9 +65,11 @@ create index on posts (author, id)`
 // timeline has the sizes and weights of BenchBase's Twitter load. Unlike that, it reads the posts that it adds.
 func timeline() mix {
 	return mix{
-		schema: fmt.Sprintf(timelineSchema, timelineUsers, timelinePosts), rate: 1000, leastHits: 85, mostOfDirect: 0.25,
+		schema: fmt.Sprintf(timelineSchema, timelineUsers, timelinePosts),
+		rate:   1000, leastHits: 85, mostOfDirect: 0.25,
 		requests: []request{
-			{weight: 90, send: withDraw(timelineUsers, "select * from posts where author = $1 order by id desc limit 10")},
+			{weight: 90, send: withDraw(timelineUsers,
+				"select * from posts where author = $1 order by id desc limit 10")},
 			{weight: 7, send: func(ctx context.Context, c *client) {
 				ids := c.askIDs(ctx, "select follower from follows where followed = $1 order by 1 limit 20",
 					c.draw(timelineUsers))
@@ -101,7 +103,8 @@ create table tickets (id bigserial primary key, tenant_id int, member_id int, st
 
 insert into plans select i, 'Plan ' || i, 10 * i from generate_series(1, 3) i;
 insert into tenants select i, 'Tenant ' || i, 1 + i %% 3 from generate_series(1, %[1]d) i;
-insert into members select i, 1 + i %% %[1]d, 'Member ' || i, 'role ' || i %% 3 from generate_series(0, 10 * %[1]d - 1) i;
+insert into members select i, 1 + i %% %[1]d, 'Member ' || i, 'role ' || i %% 3
+	from generate_series(0, 10 * %[1]d - 1) i;
 insert into products select i, 1 + i %% %[1]d, 'Product ' || i, i %% 997 from generate_series(0, 20 * %[1]d - 1) i;
 insert into orders (tenant_id, product_id, state, cents)
 	select 1 + i %% %[1]d, i %% (20 * %[1]d), i %% 3, i %% 997 from generate_series(1, %[2]d) i;
@@ -227,7 +230,8 @@ func editPage(ctx context.Context, c *client) {
 	c.ask(ctx, "begin")
 	page, text := visitPage(ctx, c, title)
 	text = c.askID(ctx, "insert into texts (body) select body || '.' from texts where id = $1 returning id", text)
-	revision := c.askID(ctx, "insert into revisions values (default, $1, $2, $3, 'edited') returning id", page, text, user)
+	revision := c.askID(ctx, "insert into revisions values (default, $1, $2, $3, 'edited') returning id",
+		page, text, user)
 	c.ask(ctx, "update pages set latest = $1, changed = now() where id = $2", revision, page)
 	c.ask(ctx, "insert into changes values (default, $1, $2, $3)", page, revision, user)
 	const watchers = "select user_id from watches where title = $1 and user_id <> $2 and notified is null"

@@ -70,7 +70,8 @@ func (r results) startPair(ctx context.Context, w workload) (ours, uncached side
 // dropIn describes the smallest cluster of the program under test.
 func (r results) dropIn(tables workload) dropIn {
 	return dropIn{
-		binary: r.runner.Binary, basePort: r.o.BasePort, caches: 1, sidecars: 1, tables: tables, pprof: r.o.Profiles != "",
+		binary: r.runner.Binary, basePort: r.o.BasePort, caches: 1, sidecars: 1,
+		tables: tables, pprof: r.o.Profiles != "",
 	}
 }
 
