@@ -34,8 +34,8 @@ const sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextende
 	union all select v.xmin::text from (` + sharedObjectsSQL + `) v
 ) versions (version)`
 
-// relationVersionSQL gives ResultRelation.Version of the relation r, whose triggers are t. Row versions, unlike contents,
-// also show a change that was undone between two readings.
+// relationVersionSQL gives ResultRelation.Version of the relation r, whose triggers are t. Row versions, unlike
+// contents, also show a change that was undone between two readings.
 const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.lineage,
 	array(select a.xmin from pg_attribute a where a.attrelid = r.oid and a.attnum > 0 order by a.attnum),
 	(select w.xmin from pg_rewrite w where r.relkind = 'v' and w.ev_class = r.oid and w.ev_type = '1'),

@@ -24,8 +24,8 @@ const leastSecret = 16
 
 // Seal keeps the clients of a cache server from reading and forging results. It is immutable.
 type Seal struct {
-	// Random nonces are safe for 2^32 entries under one key, which a busy cluster stores in days. So the first byte of a
-	// result's key chooses one of several.
+	// Random nonces are safe for 2^32 entries under one key, which a busy cluster stores in days. So the first byte of
+	// a result's key chooses one of several.
 	ciphers [256]cipher.AEAD
 }
 

@@ -70,7 +70,8 @@ func TestClusterUpgrade(t *testing.T) {
 }
 
 // Guards the way from formats 2 and 3. Only the command takes it, also when the cluster is rebuilt from the markers,
-// and in format 2 no table is cached. Afterwards a sidecar of the release, which would leave tokens, can commit nothing.
+// and in format 2 no table is cached. Afterwards a sidecar of the release, which would leave tokens, can commit
+// nothing.
 func TestClusterUpgradeFromLaterFormats(t *testing.T) {
 	rig.Soak(t)
 	forEachRelease(t, releases[1:], testUpgradeFromLaterFormat)

@@ -132,8 +132,8 @@ func shareOfResults(t *testing.T, n, victims int) {
 	}
 }
 
-// Where all reads of a table are narrowed, the sidecars switch its own token off, and a commit no longer costs more with
-// more servers.
+// Where all reads of a table are narrowed, the sidecars switch its own token off, and a commit no longer costs more
+// with more servers.
 func TestANarrowedCommitCostsTheSameOnMoreServers(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

@@ -43,7 +43,8 @@ func (h *History) Wants(now time.Time, sample func() uint32) bool {
 
 func (h *History) backedOff() bool { return h.trial <= -trialMisses || h.balance <= -warmingMisses }
 
-// Hit notes a hit. A sample's hit in a cold cache begins a new trial, since it stands for the keys that were passed over.
+// Hit notes a hit. A sample's hit in a cold cache begins a new trial, since it stands for the keys that were passed
+// over.
 func (h *History) Hit() {
 	if h.cold && h.trial <= -trialMisses {
 		h.trial = 0

@@ -41,7 +41,8 @@ end $$;
 -- the transaction has written 2,000 rows of the table, or has ended 1,000 tokens. A session prepares each expression
 -- anew in each transaction, so the function has few.
 --
--- A value's bytes are hashed as they are, since a conversion can fail. Readers use a text column only if those are UTF-8.
+-- A value's bytes are hashed as they are, since a conversion can fail. Readers use a text column only if those are
+-- UTF-8.
 create or replace function ringside.report_values() returns trigger
 language plpgsql volatile security definer as $$
 declare
@@ -101,8 +102,8 @@ begin
 end $$;
 
 -- key_table(table, id, arguments, epoch) gives a table and its partitions the triggers of a keyed table or, without
--- arguments, those of an unkeyed one. It changes all at once, since readers go on using the tokens that stay. It runs as
--- its caller, which must own the tables and have locked them.
+-- arguments, those of an unkeyed one. It changes all at once, since readers go on using the tokens that stay. It runs
+-- as its caller, which must own the tables and have locked them.
 --
 -- The triggers' row versions are in the keys of results, since a write may have been missed in between. Unless it adds
 -- a column, this change misses none. So the statement trigger's further arguments say that the versions of this

@@ -76,8 +76,8 @@ type readServers struct {
 }
 
 // Of lists a key's entries under a view, whose topology is t. Each of the lists is cleaned in its order, and
-// independently of the others. If frozen is set, a sidecar's writers must wait, and the entries are those to delete when
-// another program has written: see Frozen, which is given before.
+// independently of the others. If frozen is set, a sidecar's writers must wait, and the entries are those to delete
+// when another program has written: see Frozen, which is given before.
 func (e *Entries) Of(before, t *topology.Topology, view shard.View, k *keyspace.Key) (lists [][]cache.Ref, frozen bool) {
 	copied := OnEveryServer(t, k)
 	if copied {

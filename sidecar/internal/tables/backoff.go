@@ -4,8 +4,8 @@ import "time"
 
 const (
 	// A table is paused after losingWindows windows in a row in which it had fewer than hitsPerCommit hits for each
-	// commit: a commit that ends tokens costs the database about as much more as two simple reads. A window has at least
-	// windowCommits commits, however long those take, and lasts at least windowTime.
+	// commit: a commit that ends tokens costs the database about as much more as two simple reads. A window has at
+	// least windowCommits commits, however long those take, and lasts at least windowTime.
 	losingWindows = 3
 	hitsPerCommit = 2
 	windowCommits = 100

@@ -17,7 +17,8 @@ const (
 	// A count matters from leastCount on, and if it is at least one part in smallShare of the table's reads.
 	leastCount = 100
 	smallShare = 50
-	// leastValues keeps out columns such as a status. A result lives with its value, so a few servers would get all hits.
+	// leastValues keeps out columns such as a status. A result lives with its value, so a few servers would get all
+	// hits.
 	leastValues = 8
 	// warmUp is how long the tokens stay after a change. Readers need a transition to find the new triggers, whose
 	// traffic is forgotten.
@@ -27,7 +28,8 @@ const (
 	leastWideHits = 10
 	// unusedAfter is how long a table's tokens must have stayed before a column goes for lack of reads.
 	unusedAfter = 5 * time.Minute
-	// firstRetry is how long a table's own token stays off once a trial of it has failed. It doubles up to longestPause.
+	// firstRetry is how long a table's own token stays off once a trial of it has failed. It doubles up to
+	// longestPause.
 	firstRetry = time.Minute
 )
 
@@ -124,8 +126,8 @@ func (d *demand) wantsOwnToken(servers int, all, wide float64) bool {
 	return hits >= leastWideHits && d.pays(hits, servers, all)
 }
 
-// chooseColumns gives each read to the most selective of its columns, and takes those with the most reads. A column that
-// is keyed counts double, so that two with similar counts do not take turns.
+// chooseColumns gives each read to the most selective of its columns, and takes those with the most reads. A column
+// that is keyed counts double, so that two with similar counts do not take turns.
 func (d *demand) chooseColumns(distinct distinctValues, all float64) enrolment.Columns {
 	if len(distinct) == 0 {
 		return d.keyed.Columns

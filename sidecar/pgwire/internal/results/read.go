@@ -154,7 +154,8 @@ func refusal(c Client, q Request) string {
 
 const oidTimetz = 1266
 
-// judge returns the plan, unless the answer has a Bypass. Only a verdict tells the scope, so it tries the last one first.
+// judge returns the plan, unless the answer has a Bypass. Only a verdict tells the scope, so it tries the last one
+// first.
 func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 	shape := q.Statement.Plan.Select
 	for range scopes {
