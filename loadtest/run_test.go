@@ -214,7 +214,7 @@ func TestMeter(t *testing.T) {
 		_, _ = io.WriteString(w, text)
 	}))
 	defer s.Close()
-	m := &meter{urls: []string{s.URL}, token: "secret", last: make([]Counts, 1), client: s.Client()}
+	m := &meter{urls: []string{s.URL}, token: "secret", parse: countsOf, last: make([]Counts, 1), client: s.Client()}
 	was := m.sample(t.Context())
 	for _, c := range []struct {
 		hits, loads int

@@ -25,12 +25,13 @@ type Sidecars struct {
 	PIDs     []int  // of their processes, if they run here
 }
 
-// Target makes a target of the sidecars. Without Redis addresses it counts the statements of their SQL ports, and the
-// caller sets its Client.
+// Target makes a target of the sidecars. If Redis has the URLs of their SQL ports, it counts the statements there, and
+// the caller sets its Client.
 func (s Sidecars) Target(plan Plan) Target {
 	t := Target{Name: "ringside", Addrs: s.Redis, Password: s.Password, CountFound: plan.Text}
 	switch {
-	case len(s.Redis) == 0:
+	case len(s.Redis) > 0 && strings.Contains(s.Redis[0], "://"):
+		t.Addrs = nil // they may have passwords
 		m := newMeter(s.Admin, s.Token)
 		m.parse = statementCountsOf
 		t.Sample = m.sample

@@ -53,7 +53,7 @@ func (l *loaded) withTimeline(ctx context.Context, plan loadtest.Plan, load func
 		_ = l.uncache(lasting, tables) // in case only the wait has failed
 		return err
 	}
-	target := loadtest.Sidecars{Admin: l.Admin, Token: l.Token, PIDs: l.PIDs}.Target(plan)
+	target := loadtest.Sidecars{Redis: l.sqlPorts, Admin: l.Admin, Token: l.Token, PIDs: l.PIDs}.Target(plan)
 	target.Client = tables.Client
 	err = load(target)
 	return errors.Join(err, l.uncache(lasting, tables))
