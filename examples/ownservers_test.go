@@ -122,11 +122,13 @@ return all`
 	return keys
 }
 
-// caches reports whether Redis holds a row or a result with this text.
+// caches reports whether Redis holds a row with this text, or a result, whose seal must hide it.
 func (s *ownServers) caches(t *testing.T, text string) bool {
 	t.Helper()
 	for _, key := range s.redis.Keys(t.Context(), "*").Val() {
-		if strings.Contains(s.redis.Get(t.Context(), key).Val(), text) {
+		value := s.redis.Get(t.Context(), key).Val()
+		isResult := strings.Contains(key, ":rs:result:") && strings.HasPrefix(value, "R")
+		if isResult != strings.Contains(value, text) {
 			return true
 		}
 	}

@@ -217,13 +217,13 @@ func TestTheGuardCannotBeBorrowed(t *testing.T) {
 	const definers = `select string_agg(proname || ' ' || has_function_privilege($1, oid, 'execute'),
 	', ' order by proname) from pg_proc where pronamespace = 'ringside'::regnamespace and prosecdef`
 	const want = "at_rest true, await_prepared true, " +
-		"begin_definition true, close_barrier true, decide true, defer_reports true, " +
+		"begin_definition true, close_barrier true, count_row true, decide true, defer_reports true, " +
 		"describe_branch true, fence_load true, forget_references true, function_stamp true, guard true, " +
 		"guard_reference true, guard_truncate true, hold_key_stamps true, hold_references true, hold_view true, " +
 		"id_bound true, kept_since true, key_stamps true, mute_copies true, note_draw true, " +
 		"note_owner_changed false, note_reference_row true, note_shard_columns true, note_unique true, " +
 		"open_barrier true, owns_key true, pack_row true, pass_barrier true, prepare_commit true, refuse_copy true, " +
-		"release_barrier true, remember_keys true, report true, report_change true, served_since true, " +
+		"release_barrier true, remember_keys true, report true, report_change true, report_values true, served_since true, " +
 		"serves_all true, serves_digest true, serves_epoch true, serves_key true, serves_keys true, " +
 		"serves_share true, shard_keys true, stage_references true, staged_rows true, " +
 		"staged_statement true, take_references true, unique_call true, was_given true, watch_unique true, " +
@@ -266,6 +266,18 @@ insert into t%[2]d%[1]s (id) values ('7'); update t%[2]d%[1]s set id = id; delet
 	}
 	if got := f.text(`select count(*)::text from ringside.sharded_table`); got != "4" {
 		t.Errorf("%s tables count as sharded, want the 4 permanent ones", got)
+	}
+
+	// Nor does the trigger of keyed tables, before and after it has got generated code for the role's arguments.
+	f.wantCode(other, `create table keyed (id own, checked checked)`, "")
+	for i, columns := range []string{"id,checked", "to_json", `id" || public.check_role() || "`} {
+		f.wantCode(other, fmt.Sprintf(`create trigger borrowed%d after insert or update or delete on keyed for each row
+	when (ringside.count_row('x')) execute function ringside.report_values('ringside.rows_x', 'b', '', '%s', 'c', 'd')`,
+			i, columns), "")
+	}
+	for range 2 {
+		f.wantCode(other, `insert into keyed values ('7', '7'); update keyed set id = null; delete from keyed`, "")
+		f.exec(`select ringside.generate()`)
 	}
 
 	// Neither a setting nor an index makes the functions for unique values and for migrations run the role's code.

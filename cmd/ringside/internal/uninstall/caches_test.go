@@ -25,6 +25,7 @@ func TestOwnKeys(t *testing.T) {
 		{key{"rs:1.0:user:1", "P" + header + "12345678", true}, 0, true},
 		{key{"rs:1.0:rs:result:" + strings.Repeat("a-_", 14) + "Q", "R\x01", true}, 0, true},
 		{key{"rs:1.0:rs:result:" + strings.Repeat("a-_", 14) + "Q:1z", "1", true}, 0, true},
+		{key{"rs:1.0:rs:result:" + strings.Repeat("a-_", 14) + "Q", "R\x02", true}, 0, true},
 		{key{"rs:1.0:rs:result:final", "R\x01", true}, 0, false},
 		{key{"rs:1.0:release", "Version one of the rules.", true}, 0, false},
 		{key{"rs:1.0:user:1", "V" + header, true}, 1, false},
