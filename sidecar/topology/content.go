@@ -254,11 +254,11 @@ func (d Digest) compare(other Digest) int { return bytes.Compare(d[:], other[:])
 type encoding struct {
 	Epoch  uint64 `json:"epoch"`
 	Format int    `json:"format,omitempty"`
-	// Guard is set in format 3, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
+	// Guard4 is Guard for format 4. It comes first, so that each older build names it in its error.
+	Guard4 bool `json:"needs_a_build_that_knows_format_4,omitempty"`
+	// Guard is set from format 3 on, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
 	// Identify stops at it, before the id, so they take the shards for another cluster's and open no session there.
 	Guard bool `json:"needs_a_build_that_knows_format_3,omitempty"`
-	// Guard4 does the same to the builds of format 3 too.
-	Guard4 bool `json:"needs_a_build_that_knows_format_4,omitempty"`
 	Content
 }
 
@@ -270,7 +270,7 @@ const (
 
 func (c Content) encode() ([]byte, Digest) {
 	body, err := json.Marshal(encoding{
-		Epoch: c.Epoch, Format: c.Format, Guard: c.Format == Format3, Guard4: c.Format > Format3, Content: c,
+		Epoch: c.Epoch, Format: c.Format, Guard: c.Format >= Format3, Guard4: c.Format > Format3, Content: c,
 	})
 	if err != nil {
 		panic("topology content cannot fail to encode: " + err.Error()) // only numbers and strings

@@ -18,9 +18,9 @@ func TestEachFormatShutsOutOlderBuilds(t *testing.T) {
 	}
 	third := must(t)(FoundAs(Identity{Format: Format3, ID: "ab"}, []Cache{{Name: "c1", Addr: "x:1", Weight: 1}}, nil, nil, false))
 	for start, top := range map[string]*Topology{
-		`{"epoch":1,"format":2,"id":"ab","params"`:                                          before,
-		`{"epoch":1,"format":3,"needs_a_build_that_knows_format_3":true,"id":"ab","params"`: third,
-		`{"epoch":2,"format":4,"needs_a_build_that_knows_format_4":true,"id":"ab","params"`: after,
+		`{"epoch":1,"format":2,"id":"ab","params"`:                                                                                   before,
+		`{"epoch":1,"format":3,"needs_a_build_that_knows_format_3":true,"id":"ab","params"`:                                          third,
+		`{"epoch":2,"format":4,"needs_a_build_that_knows_format_4":true,"needs_a_build_that_knows_format_3":true,"id":"ab","params"`: after,
 	} {
 		if !bytes.HasPrefix(top.JSON(), []byte(start)) {
 			t.Errorf("got %.90s, want %s", top.JSON(), start)
