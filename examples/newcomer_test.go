@@ -118,7 +118,9 @@ func TestEightCommandsLeadToTwoShards(t *testing.T) {
 	}
 	sql(addrs[3], `update "it's a Plan" set name = 'gratis'`)
 	said(t, sql(addrOf(second), `table "it's a Plan"; show search_path`), "1|gratis", `public, "My schema"`)
-	said(t, n.term.run(t, printedCommand(t, steps, "ringside table cache")), "table public.User is cached")
+	// With --follow a dropped table would leave by itself, and the cure for one could not be tried below.
+	cacheAll := strings.Replace(printedCommand(t, steps, "ringside table cache"), " --follow", "", 1)
+	said(t, n.term.run(t, cacheAll), "table public.User is cached")
 	rig.Await(t, "all is well", func() bool {
 		return strings.Contains(n.term.run(t, printedCommand(t, steps, "ringside status")+" || true"), "all is well")
 	})
