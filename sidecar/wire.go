@@ -311,6 +311,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
 		Adopter: operator.NewAdopter(s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
 		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current, Ring: s.ring,
+		ResultSecret: catalogs.Watcher.ResultSecret,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
 		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,

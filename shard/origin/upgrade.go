@@ -20,7 +20,7 @@ const (
 	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
 	// out, and they keep what older ones need.
 	schemaVersion = 16
-	// featureVersion is the first version that has all features.
+	// featureVersion is the first version that has all features of cluster format 3.
 	featureVersion = 15
 	// summaryVersion is the version that brought summary.sql, which locks ringside.owner against moves.
 	summaryVersion = 10
@@ -119,8 +119,8 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 	case code(err) == codeLockNotAvailable:
 		return fmt.Errorf("shard %s: the upgrade to version %d: %w: %w", p.name, schemaVersion, shard.ErrLocked, err)
 	case code(err) == codeNotPermitted && version >= featureVersion:
-		p.log.Info("the role may not upgrade the schema ringside, which matters only if the server withholds functions",
-			"shard", p.name, "version", version, "error", err)
+		p.log.Info("the role may not upgrade the schema ringside, which matters only for cached results in cluster "+
+			"format 4, or if the server withholds functions", "shard", p.name, "version", version, "error", err)
 		return nil
 	case code(err) == codeNotPermitted && version >= summaryVersion:
 		// Another role has installed the schema. It has all that reads and writes need, so they are served.

@@ -38,6 +38,7 @@ func TestCachedResultsStayFreshThroughAnUpgrade(t *testing.T) {
 		t.Fatal("no entry of format 3 has the label, so its absence would not show a seal")
 	}
 
+	c.wantUpgradeRefusedWithoutSecret(t, present, asked)
 	asked.MustRun("cluster", "upgrade")
 	awaitNewestFormat(t, asked, other)
 	earlier, _ := c.storedResults(t) // those of format 3 stay until they expire
@@ -58,6 +59,16 @@ func TestCachedResultsStayFreshThroughAnUpgrade(t *testing.T) {
 	data := c.data(2, "upgraded", 4)
 	data.write(t, asked)
 	c.wantReleaseShutOut(t, release, old, data, asked, other)
+}
+
+// wantUpgradeRefusedWithoutSecret hides the secret for a while, which a home shard with the released schema lacks.
+func (c *cluster) wantUpgradeRefusedWithoutSecret(t *testing.T, b *build, s *rig.Sidecar) {
+	t.Helper()
+	home := c.shardDSNs[0]
+	query(t, home, "alter table ringside.result_secret rename to hidden")
+	wantRefusal(t, c.ask(t, b, s, "cluster", "upgrade"), "the role that owns the schema ringside")
+	query(t, home, "alter table ringside.hidden rename to result_secret")
+	c.ask(t, b, s, "status").Succeeds("format 3")
 }
 
 // awaitKeyed waits until the traffic has made id a keyed column of a table.

@@ -36,6 +36,8 @@ type Caches struct {
 	Members      func() []membership.Member
 	// Unanimous reports whether all sidecars are known and have this sidecar's topology.
 	Unanimous func() bool
+	// ResultSecret is schema.Watcher.ResultSecret.
+	ResultSecret func(ctx context.Context, home string) (string, error)
 
 	inspector *fitness.Inspector // set by NewShards
 }

@@ -67,11 +67,7 @@ func (c *Caches) check(
 	case admin.WeighCache:
 		return preflight{warning: durabilityWarning(to)}, c.tryHandovers(ctx, to, nil)
 	case admin.UpgradeCluster:
-		err := c.checkNoOldSidecars(ctx, t)
-		if err == nil && c.inspector != nil && t.Format() < to.Format() {
-			err = c.inspector.Upgrading(ctx, to)
-		}
-		return preflight{}, err
+		return preflight{}, c.checkUpgrade(ctx, t, to)
 	}
 	return preflight{}, nil
 }
@@ -246,6 +242,33 @@ func checkOwnership(cluster topology.Identity, want admin.Change, s handover.Sig
 				"or with --adopt to keep its keys", want.Addr)
 	}
 	return true, nil
+}
+
+// checkUpgrade checks the change from t to next, which raises the cluster's format and cannot be undone.
+func (c *Caches) checkUpgrade(ctx context.Context, t, next *topology.Topology) error {
+	if err := c.checkNoOldSidecars(ctx, t); err != nil {
+		return err
+	}
+	if err := c.checkResultSecret(ctx, t); err != nil {
+		return err
+	}
+	if c.inspector == nil {
+		return nil
+	}
+	return c.inspector.Upgrading(ctx, next)
+}
+
+// checkResultSecret refuses an upgrade that would end the caching of results. The home shard lacks the secret that
+// seals them if the sidecars' role could not upgrade its schema.
+func (c *Caches) checkResultSecret(ctx context.Context, t *topology.Topology) error {
+	if len(t.Results().Tables) == 0 {
+		return nil
+	}
+	if _, err := c.ResultSecret(ctx, t.Home()); err != nil {
+		return topology.Refusef("no result could be cached in format %d, so nothing was changed: %v",
+			topology.NewestFormat, err)
+	}
+	return nil
 }
 
 // checkNoOldSidecars refuses an upgrade while sidecars run that may not know the newest format.
