@@ -172,7 +172,12 @@ func (s *survey) planCache(ctx context.Context, c *cacheServer) {
 			s.plan.refuse("%v cannot be searched (%v): its user needs the rights of a sidecar", c, err)
 			return
 		}
-		if c.keys[db] -= found.own; found.others > 0 {
+		if db == 0 { // the server's own count has the cached entries that have expired since
+			c.keys[db] = found.unprefixed + found.others
+		} else {
+			c.keys[db] -= found.own
+		}
+		if found.others > 0 {
 			s.plan.leave("%v: %s of yours named %s* in database %d", c, display.Count(int(found.others), "key"),
 				cache.Prefix, db)
 		}

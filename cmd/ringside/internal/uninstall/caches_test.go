@@ -111,3 +111,20 @@ func TestAClusterWithoutACatalog(t *testing.T) {
 	f.wantKeys(client, "rs:1.0:release")
 	f.wantKeys(third, "rs:ring")
 }
+
+// The server's count of its keys is older than the sweep, and cached results expire in between.
+func TestAnExpiredResultIsNoPlainKey(t *testing.T) {
+	addr, client := startRedis(t)
+	f, ctx := configure(t, addr, ""), t.Context()
+	result := "rs:1.0:rs:result:" + strings.Repeat("a", 43)
+	f.must(client.Set(ctx, result, "R\x02", time.Hour).Err())
+	f.must(client.MSet(ctx, "session", "mine", "rs:colour", "mine", "rs:1.0:release", "mine").Err())
+	s := newSurvey(f.d)
+	defer s.close(ctx)
+	s.openCaches(ctx)
+
+	f.must(client.ExpireAt(ctx, result, time.Unix(1, 0)).Err())
+	s.planCache(ctx, s.caches[0])
+	s.locateKeys()
+	f.wantLines(s.plan.Whereabouts, "3 in database 0")
+}

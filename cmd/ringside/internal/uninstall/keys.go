@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/resultcache"
 	"ringside/sidecar/topology"
 )
@@ -74,8 +75,11 @@ func (k key) own(db int) bool {
 	return slices.ContainsFunc(forms, func(f form) bool { return f.fits(k) })
 }
 
-// tally counts the keys that begin with cache.Prefix.
-type tally struct{ own, others int64 }
+// tally counts the keys that a sweep has seen.
+type tally struct {
+	own, others int64 // of those that begin with cache.Prefix
+	unprefixed  int64 // only a sweep of database 0 that removes nothing sees these
+}
 
 // sweep counts ringside's keys in one database of a server, and removes them if asked to, the marker last.
 func (s *survey) sweep(ctx context.Context, c *cacheServer, db int, remove bool) (tally, error) {
@@ -83,11 +87,15 @@ func (s *survey) sweep(ctx context.Context, c *cacheServer, db int, remove bool)
 	if db != 0 {
 		client, pattern = s.d.Cache(c.name, c.addr, db), cache.Prefix+"stage:*"
 		defer client.Close()
+	} else if !remove {
+		pattern = ""
 	}
 	var found tally
 	var marked bool
 	err := cache.EachPage(ctx, client, pattern, func(names []string) (bool, error) {
-		own, others, err := classify(ctx, client, db, names)
+		prefixed := each.Filter(names, func(name string) bool { return strings.HasPrefix(name, cache.Prefix) })
+		found.unprefixed += int64(len(names) - len(prefixed))
+		own, others, err := classify(ctx, client, db, prefixed)
 		found.own, found.others = found.own+int64(len(own)), found.others+others
 		if i := slices.Index(own, topology.MarkerName); i >= 0 {
 			own, marked = slices.Delete(own, i, i+1), true
