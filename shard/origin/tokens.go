@@ -69,7 +69,8 @@ with recursive member (root, oid, id, arguments) as (
 		pg_catalog.format('select ringside.report_changes(%s::oid, %L)', s.oid, s.id), s.oid, false
 	from state s where s.differs and s.arguments = '' and not s.is_keyed
 	union all
-	select distinct pg_catalog.format('the keyed columns (%s)', pg_catalog.split_part(s.arguments, ' ', 4)),
+	select distinct case s.arguments when '' then 'the removal of the keyed columns'
+			else pg_catalog.format('the keyed columns (%s)', pg_catalog.split_part(s.arguments, ' ', 4)) end,
 		'fewer of its results are cached', pg_catalog.format('select ringside.key_table(%s::oid, %L, %L, %s)',
 			s.root, s.id, pg_catalog.string_to_array(s.arguments, ' '), $3::bigint), s.root, s.arguments = ''
 	from state s where case when s.arguments = '' then s.is_keyed else s.differs end
