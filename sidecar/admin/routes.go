@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/pprof"
@@ -144,7 +143,7 @@ func (s *Server) recoverPanic(w http.ResponseWriter, r *http.Request) {
 // metricsHandler gathers once for scrapes that come together, and leaves out what cannot be gathered instead of all the rest.
 func (s *Server) metricsHandler() http.Handler {
 	return promhttp.HandlerFor(s.deps.Gatherer, promhttp.HandlerOpts{
-		ErrorLog:            slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
+		ErrorLog:            scrapeLog{s.log},
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: 2,
 		Timeout:             requestWithin,
