@@ -14,7 +14,7 @@ import (
 
 // Guards P3 for cached results on two real sidecars, where cache.TestSearchOfCachedResults has a model. A miss (r) and
 // a write (w) stop before each request to the shard and before each reply, and the table's token is evicted (e). After
-// every order of these steps, each read has the write, up to the first hit.
+// every order of these steps, each read has the write, up to the third hit.
 func TestNoOrderOfStepsLeavesAStaleResult(t *testing.T) {
 	t.Parallel()
 	var stepper stepper
@@ -48,7 +48,9 @@ func TestNoOrderOfStepsLeavesAStaleResult(t *testing.T) {
 		if min(read.finish(), write.finish()) < 2 {
 			t.Fatalf("in the order %s, a statement has passed the relay without stopping", order)
 		}
-		r.hit(after, count, readMark)
+		for range 3 { // the sidecars would pause a table with fewer than two hits for each commit
+			r.hit(after, count, readMark)
+		}
 		if t.Failed() {
 			t.Fatalf("the order was %s", order)
 		}
