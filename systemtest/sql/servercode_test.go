@@ -140,6 +140,20 @@ func TestServerCodeIsRightOrRefused(t *testing.T) {
 		a.want("1", "begin; delete from acct where id = {A}; select count(*) from audit")
 		a.exec("rollback")
 	})
+	const spreads = `;create function spreads() returns trigger language plpgsql as
+			$$ begin execute 'update acct set bal = bal + 1'; return null; end $$;
+		create trigger spreads after insert on audit for each row execute function spreads();
+		create constraint trigger later after insert on blocked initially deferred for each row execute function fires()`
+	a.with(t, "dynamic SQL behind other code", audit+spreads, "drop function fires, spreads cascade", func(a *accounts) {
+		const words = "the trigger spreads of public.audit may use any table"
+		before := a.exec("select sum(bal) from acct")
+		a.refuses("has used the sharded table public.acct", "insert into audit values ('direct')")
+		a.refuses(words, "delete from item where acct = {A}")
+		a.refuses(words, "delete from acct where id = {A}")
+		a.refuses(words, "insert into blocked values (3)")
+		a.want(before, "select sum(bal) from acct")
+		a.exec("update item set n = n where acct = {A}")
+	})
 	const homely = `create function homely() returns int language sql stable as $$ select count(*)::int from blocked $$;
 		alter table item alter n set default homely()`
 	a.with(t, "a default that reads a home table", homely, "drop function homely cascade", func(a *accounts) {

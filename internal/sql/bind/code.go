@@ -162,18 +162,35 @@ func (c *conduct) needs(like Code) (all []Code) {
 	return all
 }
 
-func (c *tableCode) needsOn(r *relation) []Code {
+// cause is what has led to a write. A later one outweighs an earlier one.
+type cause uint8
+
+const (
+	byStatement    cause = iota
+	byDeferredCode       // which may wait for the commit
+	byShardedTable       // by its code or its cascades
+)
+
+func (c *tableCode) needsOn(r *relation, by cause) []Code {
 	like := Code{Kind: c.Kind, Name: c.Name, Table: r.row.Schema + "." + r.row.Name, Sharded: r.kind == shardedRelation}
 	if like.Sharded {
 		like.Table = r.table.Name
 	}
 	did := c.conduct
 	// Dynamic SQL is audited while it runs on the home shard. That takes a statement which itself leaves the sharded
-	// tables alone, as the cascade of a reference table may not, and code that does not wait for the commit.
-	if did.sharded == "" && (like.Sharded || r.copied || c.Deferrable) {
+	// tables alone, as the cascade of a reference table may not, and code that does not wait for the commit. Both hold
+	// for all that has led to the write too.
+	unaudited := like.Sharded || r.copied || c.Deferrable || by != byStatement
+	if did.sharded == "" && unaudited {
 		did.sharded = did.dynamic
 	}
-	return did.needs(like)
+	needs := did.needs(like)
+	if by == byShardedTable && c.sharded == "" {
+		for i := range needs {
+			needs[i].Sharded = true // dynamic SQL counts as that of the sharded table, with its cure
+		}
+	}
+	return needs
 }
 
 // Code returns the needs of the code of all tables.
@@ -308,8 +325,22 @@ func (s *Schema) AddIndirectCode(r *CodeRun, text []byte) {
 type codeWalk struct {
 	CodeRun
 	schema *Schema
-	seen   map[*relation]pgcatalog.Events
-	ran    map[*tableCode]bool
+	cause  cause // of the present change
+	seen   map[reached[relation]]pgcatalog.Events
+	ran    map[reached[tableCode]]bool
+}
+
+// reached is a relation or its code with a cause, since the needs depend on that.
+type reached[T any] struct {
+	what *T
+	by   cause
+}
+
+// raiseCause returns the function that takes the cause back.
+func (w *codeWalk) raiseCause(to cause) (restore func()) {
+	before := w.cause
+	w.cause = max(before, to)
+	return func() { w.cause = before }
 }
 
 func (w *codeWalk) add(did *conduct, needs []Code) {
@@ -332,18 +363,23 @@ func (w *codeWalk) change(c change, routed bool) {
 		return
 	}
 	if w.seen == nil {
-		w.seen, w.ran = map[*relation]pgcatalog.Events{}, map[*tableCode]bool{}
+		w.seen, w.ran = map[reached[relation]]pgcatalog.Events{}, map[reached[tableCode]]bool{}
+	}
+	if c.kind == shardedRelation {
+		defer w.raiseCause(byShardedTable)()
 	}
 	if c.row.Kind == "p" && c.Events&pgcatalog.OnUpdate != 0 { // a row may change its partition
 		w.rows(c.relation, pgcatalog.OnInsert|pgcatalog.OnDelete)
 	}
 	w.rows(c.relation, c.Events)
 	for _, code := range c.code {
-		if code.Kind != "default" || code.Events&c.Events == 0 || c.gives(code.Name) || w.ran[code] {
+		run := reached[tableCode]{code, w.cause}
+		if code.Kind != "default" || code.Events&c.Events == 0 || c.gives(code.Name) || w.ran[run] {
 			continue
 		}
-		needs := code.needsOn(c.relation)
-		if w.ran[code] = !routed; routed && c.kind == shardedRelation {
+		needs := code.needsOn(c.relation, w.cause)
+		w.ran[run] = !routed
+		if routed && c.kind == shardedRelation {
 			needs = slices.DeleteFunc(needs, func(n Code) bool { return c.computesAtHome(n) })
 		}
 		w.add(&code.conduct, needs)
@@ -364,14 +400,14 @@ func (c change) computesAtHome(need Code) bool {
 
 // rows takes changes of a relation's rows.
 func (w *codeWalk) rows(r *relation, events pgcatalog.Events) {
-	if events &^= w.seen[r]; events == 0 {
+	written := reached[relation]{r, w.cause}
+	if events &^= w.seen[written]; events == 0 {
 		return
 	}
-	w.seen[r] |= events
+	w.seen[written] |= events
 	for _, code := range r.code {
-		if code.Kind != "default" && code.Events&events != 0 && !w.ran[code] {
-			w.ran[code] = true
-			w.add(&code.conduct, code.needsOn(r))
+		if code.Kind != "default" && code.Events&events != 0 {
+			w.run(r, code)
 		}
 	}
 	for _, child := range r.children {
@@ -390,6 +426,19 @@ func (w *codeWalk) rows(r *relation, events pgcatalog.Events) {
 			w.change(change{base, Change{Events: events}}, false)
 		}
 	}
+}
+
+// run takes a trigger, rule or constraint of a relation, once for each cause.
+func (w *codeWalk) run(r *relation, code *tableCode) {
+	run := reached[tableCode]{code, w.cause}
+	if w.ran[run] {
+		return
+	}
+	w.ran[run] = true
+	if code.Deferrable {
+		defer w.raiseCause(byDeferredCode)()
+	}
+	w.add(&code.conduct, code.needsOn(r, w.cause))
 }
 
 func (s *Schema) relationByOID(oid uint32) *relation {
