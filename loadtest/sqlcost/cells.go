@@ -11,15 +11,17 @@ import (
 
 // layout is how ringside holds a workload's tables.
 type layout struct {
-	name   string
-	shards int
-	cached bool // each table has a keyspace with sql_reads: cached
+	name    string
+	shards  int
+	sharded bool
+	cached  bool // each table has a keyspace with sql_reads: cached
+	results bool // all tables are enrolled for cached results
 }
 
 var (
 	plain   = layout{name: "plain", shards: 1}
 	cached  = layout{name: "cached", shards: 1, cached: true}
-	sharded = layout{name: "sharded", shards: 2}
+	sharded = layout{name: "sharded", shards: 2, sharded: true}
 )
 
 // cell is one comparison of throughput with PgBouncer, or with the program of --baseline.

@@ -104,9 +104,14 @@ func (s cellServers) startRingside(ctx context.Context, basePort int) (sidecar, 
 	return ours, s.distribute(ctx, ours.cluster)
 }
 
-// distribute shards the tables if there are several shards, and leaves each shard vacuumed.
+// distribute places the tables if the layout is sharded, and leaves each shard vacuumed.
 func (s cellServers) distribute(ctx context.Context, c bench.Cluster) error {
-	if len(c.Shards) > 1 {
+	if s.cell.layout.sharded {
+		for _, name := range s.cell.references {
+			if err := c.Change(ctx, "table", "reference", "public."+name); err != nil {
+				return err
+			}
+		}
 		for _, t := range s.cell.tables {
 			if err := c.Change(ctx, "table", "shard", "public."+t.name, "--by", t.shardBy); err != nil {
 				return err

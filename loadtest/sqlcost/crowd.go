@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"ringside/internal/each"
@@ -10,6 +11,9 @@ import (
 
 // A crowd is the clients of one side of a comparison. All crowds draw the same requests.
 type crowd []*client
+
+// A send is one request of a client.
+type send func(context.Context, *client)
 
 // newCrowd connects cellClients clients, to the DSNs in turn.
 func newCrowd(ctx context.Context, r *bench.Runner, dsns ...string) (_ crowd, err error) {
@@ -35,6 +39,21 @@ func (all crowd) send(ctx context.Context, m mix, seconds float64) error {
 			sendOne(ctx, c, m.requests)
 		}
 		return c.err
+	})
+	return err
+}
+
+// sendAll divides the requests among the clients, which send them without a pause.
+func (all crowd) sendAll(ctx context.Context, requests []send) error {
+	_, err := bench.Together(len(all), func(i int) error {
+		c := all[i]
+		for n := i; n < len(requests) && c.err == nil; n += len(all) {
+			requests[n](ctx, c)
+		}
+		if c.err != nil { // the other clients may be waiting for its locks
+			return errors.Join(c.err, c.conn.Close(ctx))
+		}
+		return nil
 	})
 	return err
 }

@@ -19,6 +19,9 @@
 // The measures named busy start from `init --sql` (dropin.go), and leave it to ringside to key the tables. Three
 // compare an application's load with PostgreSQL itself (busy.go, mixes.go), and one what commits cost (commits.go).
 //
+// The measures named capacity (capacity.go) and write (writes.go) give a cluster and an untouched server the same fixed
+// work, and compare the servers' processor time (trial.go). So they need no free cores. --ringside chooses the build.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.
 package main

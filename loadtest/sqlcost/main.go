@@ -17,12 +17,14 @@ type options struct {
 
 func main() {
 	r := &rig{}
+	scoped := slices.Concat(cells(&r.Runner, &r.o), results{&r.Runner, &r.o}.measures(),
+		capacities(&r.Runner, &r.o), writeCosts(&r.Runner, &r.o))
 	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
 		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true,
-		Groups: append(cellGroups, "results", "busy"),
+		Groups: append(cellGroups, "results", "busy", "capacity", "write"),
 		// The rig's come last, because it keeps its ports until the end.
-		Measures: slices.Concat(cells(&r.Runner, &r.o), results{&r.Runner, &r.o}.measures(), bench.OnDemand(r.start,
+		Measures: slices.Concat(scoped, bench.OnDemand(r.start,
 			r.selects("simple"), r.selects("extended"), gauge.Measure{Name: "idle", Run: r.idleClients},
 			// These come last, because the sidecar keeps the keyspace that they give it.
 			r.cachedSelects("cached-simple", "simple", ""), r.cachedSelects("cached-prepared", "prepared", ""),

@@ -93,3 +93,28 @@ func (m serverMeter) awaitWALSenders(ctx context.Context) error {
 		time.Sleep(time.Millisecond)
 	}
 }
+
+// serverMeters are those of all servers of a database.
+type serverMeters []serverMeter
+
+func newServerMeters(ctx context.Context, r *bench.Runner, servers ...*realpg.Server) (_ serverMeters, err error) {
+	all := make(serverMeters, len(servers))
+	for i, server := range servers {
+		if all[i], err = newServerMeter(ctx, r, server); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// during returns what each server spends on work.
+func (all serverMeters) during(ctx context.Context, work func() error) (others []serverTime, _ error) {
+	if len(all) == 0 {
+		return nil, work()
+	}
+	first, err := all[0].during(ctx, func() (err error) {
+		others, err = all[1:].during(ctx, work)
+		return err
+	})
+	return append([]serverTime{first}, others...), err
+}

@@ -29,6 +29,8 @@ type load func(ctx context.Context, dsn string, seconds float64) (transactions, 
 type workload struct {
 	name   string
 	tables []table
+	// references are more tables, of which each shard gets a copy.
+	references []string
 	// create makes the tables, on a server that has no schema ringside yet. They stay empty unless filled is set.
 	create func(ctx context.Context, dsn string, filled bool) error
 	run    load
