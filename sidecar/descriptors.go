@@ -14,8 +14,8 @@ import (
 const (
 	// The standard streams, listeners, files and name look-ups, the catalog, and some gossip and admin connections.
 	filesOfProcess = 32
-	// The poller and its wake-up descriptor.
-	filesOfLoop = 2
+	// The poller, its wake-up descriptor, and the one through which a quiet loop waits.
+	filesOfLoop = 3
 	// Outside the event loops: rows, probes and hand-overs.
 	filesOfCacheServer = 16
 	// On each event loop: commands in both protocols, tracking, the near cache, and up to eight for subscriptions.

@@ -164,7 +164,6 @@ func (l *Loop) turn() (ending bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	l.readClock()
 	l.busy = n > 0
 	for i := range n {
 		l.dispatch(l.poll.event(i))
@@ -195,36 +194,47 @@ func (l *Loop) dispatch(ev event) {
 	}
 }
 
-// wait blocks until there is something to do. It asks the kernel once and in a way the runtime knows of, so that other
-// goroutines get the processor if it blocks; asking first without blocking was measured and costs more than it saves.
+// wait blocks until there is something to do, and takes the time of the turn. A busy loop asks the kernel once and in
+// a way the runtime knows of, so that other goroutines get the processor if it blocks; asking first without blocking
+// was measured and costs more than it saves.
 func (l *Loop) wait() (int, error) {
-	now := l.yield()
-	if l.pending() {
-		return l.poll.poll()
+	began := l.yield()
+	timeout := l.timeout(began)
+	if timeout == 0 || !l.tasks.sleep() {
+		n, err := l.poll.poll()
+		l.readClock()
+		return n, err
 	}
-	timeout := time.Duration(-1)
+	n, yielded, err := l.poll.wait(l.base.Add(time.Duration(began)), timeout)
+	l.tasks.awake()
+	if n == 0 && err == nil {
+		// The wait also ends without events when a stopped process continues. Its timers are overdue then, and would
+		// time out requests whose replies have long been there.
+		n, err = l.poll.poll()
+	}
+	l.readClock()
+	l.poll.waited(time.Duration(l.now-began), l.time)
+	if yielded {
+		l.yielded = l.now
+	}
+	return n, err
+}
+
+// timeout returns how long the loop may wait; negative: for ever.
+func (l *Loop) timeout(now int64) time.Duration {
+	if l.pending() {
+		return 0
+	}
 	at, ok := l.timers.next()
 	if len(l.awaiting) > 0 {
 		if end := l.awaiting[0].since + int64(l.cfg.MoreWait); !ok || end < at {
 			at, ok = end, true
 		}
 	}
-	if ok {
-		if timeout = time.Duration(at - now); timeout <= 0 {
-			return l.poll.poll()
-		}
+	if !ok {
+		return -1
 	}
-	if !l.tasks.sleep() {
-		return l.poll.poll()
-	}
-	n, err := l.poll.wait(timeout)
-	l.tasks.awake()
-	if n == 0 && err == nil {
-		// The wait also ends without events when a stopped process continues. Its timers are overdue then, and would
-		// time out requests whose replies have long been there.
-		return l.poll.poll()
-	}
-	return n, err
+	return time.Duration(max(at-now, 0))
 }
 
 // Yield has other goroutines run at the end of this turn, for a Handler that has just given one something to do. The runtime

@@ -45,8 +45,15 @@ func (p *poller) poll() (int, error) {
 	return eventCount(unix.Kevent(p.fd, nil, p.events, &none))
 }
 
-// wait blocks until there are events, or for the timeout; negative: for ever.
-func (p *poller) wait(timeout time.Duration) (int, error) {
+// wait returns when there are events, or after the timeout; negative: never. It always blocks in a system call.
+func (p *poller) wait(_ time.Time, timeout time.Duration) (events int, yielded bool, err error) {
+	events, err = p.block(timeout)
+	return events, false, err
+}
+
+func (p *poller) waited(time.Duration, time.Time) {}
+
+func (p *poller) block(timeout time.Duration) (int, error) {
 	if timeout < 0 {
 		return eventCount(unix.Kevent(p.fd, nil, p.events, nil))
 	}

@@ -13,6 +13,8 @@ type poller struct {
 	fd     int
 	waker  int
 	events []unix.EpollEvent
+	parker *parker
+	pace   pace
 }
 
 func newPoller(maxEvents int) (*poller, error) {
@@ -32,10 +34,17 @@ func newPoller(maxEvents int) (*poller, error) {
 		closeDescriptor(waker)
 		return nil, sysError("epoll_ctl", err)
 	}
-	return &poller{fd: fd, waker: waker, events: make([]unix.EpollEvent, maxEvents)}, nil
+	p := &poller{fd: fd, waker: waker, events: make([]unix.EpollEvent, maxEvents)}
+	if p.parker, err = newParker(p); err != nil {
+		closeDescriptor(fd)
+		closeDescriptor(waker)
+		return nil, err
+	}
+	return p, nil
 }
 
 func (p *poller) close() {
+	p.parker.close()
 	closeDescriptor(p.waker)
 	closeDescriptor(p.fd)
 }
@@ -45,8 +54,8 @@ func (p *poller) wake() {
 	one := uint64(1)
 	for {
 		// EAGAIN would mean that the counter is full: 2^64-2 wake-ups, and there is an event pending then.
-		_, err := unix.Write(p.waker, (*[8]byte)(unsafe.Pointer(&one))[:])
-		if err != unix.EINTR {
+		_, _, errno := syscall.RawSyscall(unix.SYS_WRITE, uintptr(p.waker), uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one))
+		if errno != unix.EINTR {
 			return
 		}
 	}
@@ -59,8 +68,28 @@ func (p *poller) poll() (int, error) {
 	return eventCount(n, errno)
 }
 
-// wait blocks until there are events, or for the timeout rounded up to milliseconds; negative: for ever.
-func (p *poller) wait(timeout time.Duration) (int, error) {
+// wait returns when there are events, or after the timeout, which begins at from; negative: never. yielded says that
+// other goroutines have had the processor meanwhile.
+func (p *poller) wait(from time.Time, timeout time.Duration) (events int, yielded bool, err error) {
+	if !p.pace.quiet() {
+		events, err = p.block(timeout)
+		return events, false, err
+	}
+	var deadline time.Time
+	if timeout >= 0 {
+		deadline = from.Add(timeout)
+	}
+	return p.parker.park(deadline)
+}
+
+// waited tells the poller how long its last wait has taken.
+func (p *poller) waited(d time.Duration, now time.Time) { p.pace.note(d, now, processTime) }
+
+// block waits in a system call, with the timeout rounded up to milliseconds.
+func (p *poller) block(timeout time.Duration) (int, error) {
+	if err := p.parker.enable(false); err != nil {
+		return 0, err
+	}
 	n, _, errno := syscall.Syscall6(unix.SYS_EPOLL_PWAIT, uintptr(p.fd), uintptr(unsafe.Pointer(&p.events[0])),
 		uintptr(len(p.events)), uintptr(milliseconds(timeout)), 0, 0)
 	return eventCount(n, errno)

@@ -85,7 +85,7 @@ func (s *Server) filesOfClient() int {
 // Descriptors returns how many file descriptors the server needs at most: for itself, and for its clients. Sessions on
 // shards are not included.
 func (s *Server) Descriptors() (own, clients int) {
-	const listener, loop = 2, 2
+	const listener, loop = 2, 3
 	return listener + loop*len(s.engines.each) + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
 }
 
