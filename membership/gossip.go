@@ -211,6 +211,7 @@ func (g *Gossip) open() (*transport, *memberlist.Memberlist, error) {
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("gossip: %w", err), tr.Shutdown())
 	}
+	wait.AlignTo(time.Now()) // memberlist has just started its tickers, whose periods are multiples of the grid's
 	g.ml.Store(ml)
 	return tr, ml, nil
 }

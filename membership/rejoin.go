@@ -41,7 +41,7 @@ func (g *Gossip) rejoin(ctx context.Context, ml *memberlist.Memberlist) error {
 		if state.due(time.Now(), g.cfg.RejoinInterval) {
 			state = g.attempt(ctx, ml, state)
 		}
-		if !wait.Tick(ctx, tick) {
+		if !wait.Tick(ctx, tick.C) {
 			return nil
 		}
 	}

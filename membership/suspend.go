@@ -53,7 +53,7 @@ func (g *Gossip) review(ctx context.Context) error {
 	tick := wait.NewTicker(reviewEvery)
 	defer tick.Stop()
 	var warned time.Time
-	for wait.Tick(ctx, tick) {
+	for wait.Tick(ctx, tick.C) {
 		g.reviewMembers()
 		if time.Since(warned) >= logEvery && g.warnOfRefusals() {
 			warned = time.Now()

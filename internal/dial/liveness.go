@@ -37,8 +37,10 @@ func connectTCP(ctx context.Context, numeric string) (net.Conn, error) {
 	return conn, err
 }
 
+// keepAdjusting uses the same moments for all connections, so that they wake an idle process only once.
 func keepAdjusting(conn net.Conn) {
-	time.AfterFunc(AdjustEvery, func() {
+	next := time.Now().Truncate(AdjustEvery).Add(AdjustEvery)
+	time.AfterFunc(min(time.Until(next), AdjustEvery), func() {
 		if onSocket(conn, AdjustTimeout) {
 			keepAdjusting(conn)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/dial"
+	"ringside/internal/wait"
 )
 
 // Dial is DialFunc with dial.Context, for a "tcp" address or a "unix" path. Only a positive timeout counts.
@@ -76,6 +77,6 @@ func (c *Conn) opened() {
 // adjustTimeout does for a socket of package dial what that package did until the loop took the socket over.
 func (c *Conn) adjustTimeout() {
 	if dial.AdjustTimeout(c.fd) {
-		c.adjusting = c.loop.AfterFunc(dial.AdjustEvery, c.adjustTimeout)
+		c.adjusting = c.loop.AfterFunc(wait.Period(dial.AdjustEvery), c.adjustTimeout)
 	}
 }

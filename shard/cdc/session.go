@@ -167,7 +167,7 @@ func (s *session) handOut(ctx context.Context) error {
 	if err := s.beat(ctx); err != nil {
 		return err
 	}
-	beat, watch := time.NewTicker(s.cfg.Beat), time.NewTicker(watchEvery)
+	beat, watch := wait.NewTicker(s.cfg.Beat), wait.NewTicker(watchEvery)
 	defer beat.Stop()
 	defer watch.Stop()
 	retry := time.NewTimer(time.Hour)

@@ -112,7 +112,7 @@ const rareSurvey = 10
 // watch keeps the lease and surveys the tables, every Config.Check. It takes a table out of the publication itself if
 // that blocks the table's writes, since the session may be waiting for a cache server.
 func (t *term) watch(ctx context.Context) error {
-	tick := time.NewTicker(t.cfg.Check)
+	tick := wait.NewTicker(t.cfg.Check)
 	defer tick.Stop()
 	for round := 0; ; round++ {
 		err := t.lease.keep(ctx)
@@ -126,7 +126,7 @@ func (t *term) watch(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !wait.Tick(ctx, tick) {
+		if !wait.Tick(ctx, tick.C) {
 			return ctx.Err()
 		}
 	}

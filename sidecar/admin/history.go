@@ -235,7 +235,7 @@ func (s *Server) record(ctx context.Context) {
 			s.recorder.past.end(now, took, epoch, sums)
 		}
 		s.recorder.mu.Unlock()
-		if !wait.Tick(ctx, tick) {
+		if !wait.Tick(ctx, tick.C) {
 			return
 		}
 	}

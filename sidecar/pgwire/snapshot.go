@@ -32,7 +32,7 @@ func (s *Server) startStats() {
 
 // sampleCounts feeds the history until ctx ends.
 func (s *Server) sampleCounts(ctx context.Context) {
-	for wait.Sleep(ctx, sqlstats.SampleEvery) == nil {
+	for wait.Rest(ctx, sqlstats.SampleEvery) == nil {
 		parts, ok := gather(s.engines, func(e *engine) sqlstats.Snapshot { return sqlstats.Snapshot{Total: e.counts} })
 		if ok {
 			s.snapshots.mu.Lock()

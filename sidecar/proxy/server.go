@@ -246,7 +246,7 @@ func (s *Server) Drain(ctx context.Context) error {
 		for _, w := range s.workers {
 			w.loop.Submit(func() { w.roster.sendAway(look < drainPatience) })
 		}
-		if !wait.Tick(ctx, ticker) {
+		if !wait.Tick(ctx, ticker.C) {
 			return fmt.Errorf("%d clients still had requests under way: %w", s.clients.Load(), ctx.Err())
 		}
 		if s.clients.Load() == 0 {

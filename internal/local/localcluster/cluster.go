@@ -353,7 +353,7 @@ func (c *Cluster) Watch(ctx context.Context) {
 			gone[name] = false
 		}
 	}
-	for wait.Tick(ctx, tick) {
+	for wait.Tick(ctx, tick.C) {
 		for _, s := range slices.Concat(c.Caches, c.Spares) {
 			look(s.Name, s.Done(), s.Command())
 		}

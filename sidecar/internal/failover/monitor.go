@@ -31,7 +31,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	ticker := wait.NewTicker(monitorInterval)
 	defer ticker.Stop()
 	recordedLosses := map[string]int{} // by shard
-	for wait.Tick(ctx, ticker) {
+	for wait.Tick(ctx, ticker.C) {
 		t := m.Topology.Current()
 		if t == nil || len(t.Shards) < 2 {
 			continue

@@ -130,7 +130,7 @@ func (s *Shards) Run(ctx context.Context) error {
 	group.Go(func() error { return s.tables.Run(ctx) })
 	group.Go(func() error { return s.tables.KeepCopies(ctx) })
 	group.Go(func() error { return s.tables.DropIndexes(ctx) })
-	for wait.Sleep(ctx, movesPoll) == nil {
+	for wait.Rest(ctx, movesPoll) == nil {
 		if s.feed.Polls() {
 			s.mover.Wake()
 		}

@@ -177,6 +177,7 @@ func (w *addressWorker) pass(ctx context.Context, p *pending) {
 	group, watched := w.Sentinels(w.server)
 	if !watched {
 		w.setDeposed(c.Name, 0)
+		w.pause = wait.Period(w.pause) // with Sentinels, a pass that comes early would put their next look off
 	}
 	poller := watched && (w.rank() < wait.Pollers || s.deposedGen > 0) // only this sidecar can take its word back
 	w.keepWatch(ctx, group, poller)

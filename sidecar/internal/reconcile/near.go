@@ -71,7 +71,7 @@ func (r *NearReconciler) Run(ctx context.Context) error {
 		if err := r.recordConfigured(ctx); err != nil {
 			r.Log.Debug("a setting of the near cache is not recorded yet", "error", err)
 		}
-		feed.Await(ctx, changed, nearIdle)
+		feed.Await(ctx, changed, wait.Period(nearIdle))
 	}
 	return nil
 }

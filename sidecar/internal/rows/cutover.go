@@ -47,7 +47,7 @@ func (c *cutOvers) await(ctx context.Context, name string) {
 	}()
 	tick := time.NewTicker(cutOverPoll)
 	defer tick.Stop()
-	for wait.Tick(ctx, tick) {
+	for wait.Tick(ctx, tick.C) {
 		if active, err := c.fleet.CuttingOver(ctx, name); err != nil || !active {
 			return
 		}

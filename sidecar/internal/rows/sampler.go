@@ -45,7 +45,7 @@ func (s *sampler) run(ctx context.Context) error {
 	entries, interval := s.round()
 	tick := wait.NewTicker(interval)
 	defer tick.Stop()
-	for wait.Tick(ctx, tick) {
+	for wait.Tick(ctx, tick.C) {
 		if len(s.verifier.keyspaces.Keyspaces()) == 0 {
 			continue // a reload may add some
 		}

@@ -215,7 +215,7 @@ func (v *Verifier) loadSpare(
 		if !errors.Is(err, shard.ErrOverloaded) || time.Now().After(until) {
 			return rows, err
 		}
-		if !wait.Tick(ctx, retry) {
+		if !wait.Tick(ctx, retry.C) {
 			return nil, err
 		}
 	}

@@ -74,9 +74,9 @@ func (m *Meter) add(counter int) {
 
 // Run closes an interval every so often, until ctx ends.
 func (m *Meter) Run(ctx context.Context, every time.Duration) {
-	tick := time.NewTicker(every)
+	tick := wait.NewTicker(every)
 	defer tick.Stop()
-	for wait.Tick(ctx, tick) {
+	for wait.Tick(ctx, tick.C) {
 		m.closeInterval(time.Now())
 	}
 }

@@ -107,7 +107,7 @@ func (s *Supplier) Run(ctx context.Context) error {
 				pause = rareSupplyPause
 			}
 		}
-		if feed.Await(ctx, changed, pause) {
+		if feed.Await(ctx, changed, wait.Period(pause)) {
 			wait.Turns{Step: supplyStagger, Limit: longestSupplyPause}.Wait(ctx, rank)
 		}
 		if ctx.Err() != nil {

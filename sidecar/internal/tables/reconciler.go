@@ -44,7 +44,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 		changed, t := r.Feed.Inbox.Changed(), r.Topology.Current()
 		if t.ChangingTable() == nil {
 			r.recordUnrecorded(ctx, t)
-			feed.Await(ctx, changed, registerPause)
+			feed.Await(ctx, changed, wait.Period(registerPause))
 			continue
 		}
 		wait.Turns{Step: retryPause}.Wait(ctx, r.Rank())
@@ -158,7 +158,7 @@ func (r *Reconciler) while(ctx context.Context, group []topology.Table) (_ conte
 			if !sameStep(r.Topology.Current(), group) {
 				cancel(errSuperseded)
 			}
-			feed.Await(ctx, changed, registerPause)
+			feed.Await(ctx, changed, wait.Period(registerPause))
 		}
 	}()
 	return ctx, func() { cancel(nil) }
