@@ -69,7 +69,7 @@ func (f *Follower) Run(ctx context.Context) {
 			published, shared = f.Source.board.Published(t.Home())
 		}
 		since := time.Since(f.lookedAt.Add(-watchTick / 2))
-		due := f.migrationPaused() || since >= max(minInterval, f.pause(t, shared))
+		due := f.migrationPaused() || since >= minInterval && since >= f.pause(t, shared)
 		if l := f.Source.loaded.Load(); !due && (published == f.followed || l != nil && published == l.snapshot.Stamp) {
 			continue
 		}
