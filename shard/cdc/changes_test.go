@@ -154,6 +154,14 @@ func TestLatency(t *testing.T) {
 	}
 }
 
+func TestGatheringGrowsWithTheLoad(t *testing.T) {
+	for transactions, want := range map[int]time.Duration{0: gather, 1: gather, 2: 2 * gather, 1000: longestGather} {
+		if got := gatherAfter(transactions); got != want {
+			t.Errorf("after %d transactions: %v, want %v", transactions, got, want)
+		}
+	}
+}
+
 // Many small transactions share hand-outs, and so the questions and round trips that each of those costs.
 func TestHandOutsAreGathered(t *testing.T) {
 	b := newBed(t)

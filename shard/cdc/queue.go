@@ -30,6 +30,8 @@ type batch struct {
 	beat    uint64 // the newest heartbeat among it
 	blocked int    // transactions, or pieces of them, that were passed over because they are not visible
 
+	transactions int // or pieces of them, that are part of it
+
 	from, to int   // the entries it was taken from
 	skipped  []int // those between them that are not part of it, ascending
 }
@@ -66,6 +68,9 @@ func (q *queue) next(s snapshot, from, limit int) (b batch, more bool) {
 			b.blocked++
 			b.skipped = append(b.skipped, b.to)
 			continue
+		}
+		if e.gated {
+			b.transactions++
 		}
 		for _, k := range e.keys {
 			if _, twice := seen[string(k.Text)]; !twice {

@@ -27,6 +27,8 @@ const (
 	// gather is the least time from one hand-out to the next: each costs a question to the shard, and a round trip to each cache server concerned. A change
 	// that comes after a while of quiet waits for nothing.
 	gather = 4 * time.Millisecond
+	// longestGather is that time while transactions come faster than they could be handed out one by one.
+	longestGather = 20 * time.Millisecond
 	// watchEvery is how often the slot itself is looked at.
 	watchEvery = 5 * time.Second
 	// silence is how long a heartbeat may be under way while nothing at all comes from the server.
@@ -52,7 +54,7 @@ type session struct {
 	// The rest belongs to the goroutine that hands out.
 	queue   queue
 	blocked time.Duration // the pause until what is not visible is looked at again; 0: all is visible
-	handed  time.Time     // when a hand-out ended last
+	nextAt  time.Time     // the next hand-out gathers until then
 	waiting bool          // something was read since, and waits for the next one
 	beats   struct {
 		sent   uint64
@@ -184,7 +186,7 @@ func (s *session) handOut(ctx context.Context) error {
 		case it := <-items:
 			s.queue.add(it)
 			s.takeMore()
-			if s.waiting = time.Since(s.handed) < gather && s.queue.held < s.cfg.BatchKeys; !s.waiting {
+			if s.waiting = time.Now().Before(s.nextAt) && s.queue.held < s.cfg.BatchKeys; !s.waiting {
 				err = s.deliver(ctx)
 			}
 		case <-retry.C:
@@ -202,7 +204,7 @@ func (s *session) handOut(ctx context.Context) error {
 		retry.Stop()
 		switch {
 		case s.waiting:
-			retry.Reset(time.Until(s.handed.Add(gather)))
+			retry.Reset(time.Until(s.nextAt))
 		case s.blocked > 0:
 			retry.Reset(s.blocked)
 		}
@@ -241,7 +243,7 @@ func (s *session) deliver(ctx context.Context) error {
 			return err
 		}
 	}
-	from, blocked, progress := 0, 0, false
+	from, blocked, transactions, progress := 0, 0, 0, false
 	var passed uint64
 	for more := true; more; {
 		var b batch
@@ -252,11 +254,12 @@ func (s *session) deliver(ctx context.Context) error {
 		s.queue.finish(b)
 		passed = max(passed, b.beat)
 		from, blocked = b.to, blocked+b.blocked
+		transactions += b.transactions
 		progress = progress || len(b.keys) > 0 || len(b.flush) > 0
 	}
 	s.queue.settle()
 	s.acked.Store(uint64(s.queue.acked))
-	s.handed, s.waiting = time.Now(), false
+	s.nextAt, s.waiting = time.Now().Add(gatherAfter(transactions)), false
 	switch {
 	case blocked == 0:
 		s.blocked = 0
@@ -269,6 +272,12 @@ func (s *session) deliver(ctx context.Context) error {
 		return s.beatPassed(ctx, passed)
 	}
 	return nil
+}
+
+// gatherAfter returns the pause after a hand-out of so many transactions. A writer that waits for each of its changes
+// to be seen gets the shortest.
+func gatherAfter(transactions int) time.Duration {
+	return min(time.Duration(max(transactions, 1))*gather, longestGather)
 }
 
 // invalidate hands out one batch, as often as it takes.
