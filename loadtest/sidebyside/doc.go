@@ -10,6 +10,8 @@
 // The measures of the near cache (near*.go, --only near) have a load generator of their own, which checks every reply:
 // see checker.go. They keep twemproxy as a peer under --before.
 //
+// The measures named rest compare sidecars without clients with those of --before.
+//
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. It speaks to the proxies over the wire only
 // and imports nothing of what serves, so that it cannot share a mistake with it and can measure any build: see --ringside and --before.
 package main

@@ -12,14 +12,14 @@ type options struct {
 	gauge.Options
 	Before   string `help:"Another ringside program, measured in the same rounds in place of twemproxy: what a change has brought." type:"path"`
 	MbufSize int    `help:"Size of twemproxy's buffers, in bytes. Default: for each measure, the size that does best in a trial."`
-	BasePort int    `default:"18000" help:"First of the ports of the cluster that row hits are measured on; with --before, a second cluster begins 500 higher."`
+	BasePort int    `default:"18000" help:"First of the ports of the cluster that row hits and rest are measured on; with --before, a second cluster begins 500 higher."`
 }
 
 func main() {
 	r := &testbed{}
 	p := &bench.Program{
 		Name: "sidebyside", About: "Measures ringside beside twemproxy.",
-		Flags: &r.o, Options: &r.o.Options, ManyClients: true, Measures: r.measures(), Groups: []string{"near"},
+		Flags: &r.o, Options: &r.o.Options, ManyClients: true, Measures: r.measures(), Groups: []string{"near", "rest"},
 	}
 	p.Start = func(ctx context.Context) error {
 		err := r.start(ctx)
@@ -35,7 +35,7 @@ func (r *testbed) measures() (all []gauge.Measure) {
 	}
 	all = append(all, r.Scoped("rows", r.rowHits), r.Scoped("whole", r.wholeDatabase), r.Scoped("tls", r.overTLS),
 		r.Scoped("mget", r.mget), r.Scoped("large", r.largeValues), r.Scoped("idle", r.idleClients),
-		r.Scoped("allocations", r.allocations))
+		r.Scoped("rest-caches", r.atRest(0)), r.Scoped("rest-shards", r.atRest(2)), r.Scoped("allocations", r.allocations))
 	return append(all, r.nearMeasures()...)
 }
 
