@@ -13,7 +13,7 @@ import (
 
 // generatedSQL is the condition that ringside.generate replaces the body of the function p, and nothing else of it.
 const generatedSQL = `(p.pronamespace = 'ringside'::regnamespace
-	and p.proname in ('guard', 'report', 'report_values', 'sound_tables'))`
+	and p.proname in ('guard', 'report', 'report_values', 'sound_tables', 'unique_facts'))`
 
 // fixedStampSQL gives Snapshot.Fixed.
 const fixedStampSQL = `select concat_ws(' ', extract(epoch from pg_postmaster_start_time()),

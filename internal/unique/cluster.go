@@ -153,7 +153,12 @@ type Call struct {
 
 // Waiting returns the call with a longer limit for each of its waits for a lock.
 func (c Call) Waiting(limit time.Duration) Call {
-	c.Request = fmt.Appendf(nil, `{"wait":%d,%s`, max(limit.Milliseconds(), 1), c.Request[1:])
+	return c.with(fmt.Sprintf(`"wait":%d`, max(limit.Milliseconds(), 1)))
+}
+
+// with returns the call with one more member in its request.
+func (c Call) with(member string) Call {
+	c.Request = fmt.Appendf(nil, `{%s,%s`, member, c.Request[1:])
 	return c
 }
 
@@ -241,11 +246,13 @@ func (c *Cluster) register(caller Caller, call Call, into *answer) error {
 }
 
 // CallAside makes calls in the sidecar's own sessions, all at once. queueLimit gives the time for which a call may wait
-// for a session. It returns an answer or an error for each.
+// for a session. It returns an answer or an error for each. It tells the shards that the sessions are no client's, so
+// that they may keep prepared probes there.
 func (c *Cluster) CallAside(ctx context.Context, calls []Call, queueLimit func(Call) time.Duration) ([][]byte, []error) {
 	answers, errs := make([][]byte, len(calls)), make([]error, len(calls))
 	var all panics.Group
 	for i, call := range calls {
+		call = call.with(`"aside":true`)
 		all.Go(func() { answers[i], errs[i] = c.shards.Call(ctx, call.Shard, call.UniqueCall, queueLimit(call)) })
 	}
 	all.Wait()

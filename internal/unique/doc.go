@@ -18,6 +18,8 @@
 // it undoes its statement, waits, and repeats it. A probe waits for no lock, but is repeated, so that no waiter keeps
 // a session of the sidecar's pool.
 //
+// Most tables need no look at the catalogs for these steps, and their trial insert is prepared (65-uniqueusual.sql).
+//
 // A trial insert does not check a deferrable constraint. Such rows are looked up by a query instead, and again before
 // the commit. From then on the writer holds a shared lock on its shard, for which the other writers' probes wait.
 //

@@ -1,7 +1,7 @@
 -- Generated code. PL/pgSQL keeps a plan only for what its text names, and plans an EXECUTE anew each time. So the
 -- names of the key columns are written into ringside.guard, ringside.report and ringside.report_values, and the OIDs
--- of the keyspaces' tables into ringside.sound_tables. The functions keep their own names and OIDs, by which older
--- sidecars know the triggers.
+-- of tables into ringside.sound_tables and ringside.unique_facts. The functions keep their own names and OIDs, by
+-- which older sidecars know the triggers.
 --
 -- The code saves time and decides nothing: for a column or a table that it lacks, each function has a slower way.
 
@@ -16,6 +16,19 @@ language sql stable set search_path = pg_catalog, pg_temp as $body$
 		and not exists (select from unnest(a.words[2:t.tgnargs]) w where w collate "C" !~ '^[A-Za-z0-9_]{1,63}$')
 	group by 1 order by count(*) desc, 1 limit 100
 $body$;
+
+-- unique_facts_code(tables) is a binary search among some OIDs, which are sorted.
+create or replace function ringside.unique_facts_code(tables oid[]) returns text
+language plpgsql immutable strict as $$
+declare
+	half int := cardinality(tables) / 2;
+begin
+	if half = 0 then
+		return format('if tbl = %1$L::oid then return ringside.find_unique_facts_once(%1$L::oid); end if;', tables[1]);
+	end if;
+	return format(E'if tbl < %L::oid then\n\t%s\n\telse\n\t%s\n\tend if;', tables[half + 1],
+		ringside.unique_facts_code(tables[:half]), ringside.unique_facts_code(tables[half + 1:]));
+end $$;
 
 -- regenerated() lists the statements that bring the generated code in line with the triggers.
 create or replace function ringside.regenerated() returns setof text
@@ -77,7 +90,11 @@ begin
 		('ringside.sound_tables()', (
 			select string_agg(distinct format(', %L::oid', t.tgrelid), '')
 			from pg_trigger t join pg_class c on c.oid = t.tgrelid and c.relpersistence <> 't'
-			where t.tgfoid = 'ringside.report()'::regprocedure))
+			where t.tgfoid = 'ringside.report()'::regprocedure)),
+		(to_regprocedure('ringside.unique_facts(oid)'), (
+			select ringside.unique_facts_code(array_agg(distinct t.tgrelid order by t.tgrelid))
+			from pg_trigger t join pg_class c on c.oid = t.tgrelid and c.relpersistence <> 't'
+			where t.tgfoid = 'ringside.guard()'::regprocedure and c.relkind = 'r' and not c.relispartition))
 	) f(func, code), pg_get_functiondef(f.func) present,
 		regexp_replace(present, $re$(-- begin generated\n).*(\t-- end generated)$re$,
 			concat($re$\1$re$, E'\t' || f.code || E'\n', $re$\2$re$)) d(wanted)

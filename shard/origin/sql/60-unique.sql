@@ -112,13 +112,28 @@ create or replace function ringside.unique_test(tbl regclass, operation text, ne
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
 	scope jsonb := nullif(current_setting('ringside.unique_scope', true), '');
+	facts jsonb := case when operation = 'INSERT' then ringside.usual_facts(tbl, scope->'except') end;
 begin
-	if operation = 'INSERT' then
+	if facts is not null then
+		return to_jsonb(nested or (facts->'runs_before')::boolean
+			or (scope->'fresh' ?& ringside.index_names(facts)) is not true);
+	elsif operation = 'INSERT' then
 		return to_jsonb(exists (select from ringside.unique_indexes(tbl, scope->'except') i where i.enforced
 			and (nested or (scope->'fresh' ? i.root) is not true or ringside.runs_before(tbl, 4, false))));
 	end if;
 	return coalesce((select jsonb_agg(distinct u.col)
 		from ringside.unique_indexes(tbl, scope->'except') i, unnest(i.columns) u(col) where i.enforced), 'false');
+end $$;
+
+-- comparison_sql(table, columns) is a query that says whether the rows $1 and $2 differ in one of some columns. Any
+-- role can set ringside.unique_tests, so nothing of that array is run but names of the table's columns.
+create or replace function ringside.comparison_sql(tbl regclass, columns jsonb) returns text
+language plpgsql stable as $$
+begin
+	return (
+		select format('select record_image_ne(row(%s), row(%s))',
+			string_agg(format('($1).%I', col), ', '), string_agg(format('($2).%I', col), ', '))
+		from jsonb_array_elements_text(columns) col where ringside.has_column(tbl, col));
 end $$;
 
 create or replace function ringside.owns_all() returns boolean
@@ -137,24 +152,32 @@ language plpgsql volatile security definer set search_path = pg_catalog, pg_temp
 declare
 	mode text := current_setting('ringside.unique');
 	nested boolean := pg_trigger_depth() > 1;
-	tests jsonb := coalesce(nullif(current_setting('ringside.unique_tests', true), ''), '{}');
-	which text := concat(tg_relid, tg_op, nested);
-	test jsonb := tests->which;
+	tests jsonb;
+	which text;
+	test jsonb;
 	comparison text;
 	matters boolean;
 begin
 	if mode = 'over' and not nested then
 		return null;
-	elsif test is null then
-		test := ringside.unique_test(tg_relid, tg_op, nested);
-		which := set_config('ringside.unique_tests', (tests || jsonb_build_object(which, test))::text, true);
+	elsif tg_op = 'UPDATE' then
+		comparison := ringside.usual_facts(tg_relid,
+			nullif(current_setting('ringside.unique_scope', true), '')::jsonb->'except')->>'comparison';
 	end if;
-	matters := test <> 'false';
-	if matters and tg_op = 'UPDATE' then
-		-- Any role can set ringside.unique_tests, so nothing of it is run but names of the table's columns.
-		select format('select record_image_ne(row(%s), row(%s))',
-			string_agg(format('($1).%I', col), ', '), string_agg(format('($2).%I', col), ', ')) into comparison
-		from jsonb_array_elements_text(test) col where ringside.has_column(tg_relid, col);
+	if comparison is null then
+		tests := coalesce(nullif(current_setting('ringside.unique_tests', true), ''), '{}');
+		which := concat(tg_relid, tg_op, nested);
+		test := tests->which;
+		if test is null then
+			test := ringside.unique_test(tg_relid, tg_op, nested);
+			which := set_config('ringside.unique_tests', (tests || jsonb_build_object(which, test))::text, true);
+		end if;
+		matters := test <> 'false';
+		if matters and tg_op = 'UPDATE' then
+			comparison := ringside.comparison_sql(tg_relid, test);
+		end if;
+	end if;
+	if comparison is not null then
 		execute comparison into matters using old, new;
 	end if;
 	if not matters then

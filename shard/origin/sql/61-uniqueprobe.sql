@@ -64,13 +64,20 @@ begin
 		where x.indexrelid = idx);
 end $$;
 
--- as_owners(table) lets the functions of a table's indexes and checks find what they name without a schema, until the
--- calling function ends. That function must set the search path too.
+-- owners_path(table) is a search path by which the functions of a table's indexes and checks find what they name
+-- without a schema.
+create or replace function ringside.owners_path(tbl regclass) returns text
+language plpgsql stable as $$
+begin
+	return pg_catalog.format('pg_catalog, %s, public, pg_temp',
+		(select c.relnamespace::regnamespace from pg_catalog.pg_class c where c.oid = tbl));
+end $$;
+
+-- as_owners(table) sets that path until the calling function ends. That function must set the search path too.
 create or replace function ringside.as_owners(tbl regclass) returns text
 language plpgsql volatile as $$
 begin
-	return pg_catalog.set_config('search_path', pg_catalog.format('pg_catalog, %s, public, pg_temp',
-		(select c.relnamespace::regnamespace from pg_catalog.pg_class c where c.oid = tbl)), true);
+	return pg_catalog.set_config('search_path', ringside.owners_path(tbl), true);
 end $$;
 
 -- holders(table, index, batch, share) lists the rows that rows of a batch conflict with, by the statement's snapshot.
@@ -92,6 +99,19 @@ begin
 	raise sqlstate 'RS104';
 end $$;
 
+-- trial_sql(table, batch, deletes) is the statement of try_rows. $1 is the rows, and with deletes $2 is the copies.
+create or replace function ringside.trial_sql(tbl regclass, batch jsonb, deletes boolean) returns text
+language plpgsql stable as $$
+declare
+	stored text := (select string_agg(quote_ident(a.attname), ', ') from pg_attribute a
+		where a.attrelid = tbl and a.attnum > 0 and a.attgenerated = '' and batch->'columns' ? a.attname);
+begin
+	return format('with %s tried as (insert into %s (%s) overriding system value select %3$s from (%s) g %s returning 1)
+		select ringside.end_trial(count(*)) from tried',
+		case when deletes then format('gone as (delete from only %s where ctid = any ($2) returning 1),', tbl) end,
+		tbl, stored, ringside.batch_sql(tbl, batch), case when deletes then 'where (select count(*) from gone) >= 0' end);
+end $$;
+
 -- try_rows(table, batch, copies) inserts the rows in a subtransaction that it rolls back. So the table's own indexes
 -- compare them with all rows, also with those that are not committed or not in the snapshot. It first deletes the rows
 -- at copies. The statement fails before its end, so no AFTER trigger fires and no foreign key is checked.
@@ -99,13 +119,7 @@ end $$;
 create or replace function ringside.try_rows(tbl regclass, batch jsonb, copies tid[]) returns jsonb
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
 declare
-	stored text := (select string_agg(quote_ident(a.attname), ', ') from pg_attribute a
-		where a.attrelid = tbl and a.attnum > 0 and a.attgenerated = '' and batch->'columns' ? a.attname);
-	query text := format('with %s tried as (insert into %s (%s) overriding system value select %3$s from (%s) g %s returning 1)
-		select ringside.end_trial(count(*)) from tried',
-		case when copies <> '{}' then format('gone as (delete from only %s where ctid = any ($2) returning 1),', tbl) end,
-		tbl, stored, ringside.batch_sql(tbl, batch),
-		case when copies <> '{}' then 'where (select count(*) from gone) >= 0' end);
+	query text := ringside.trial_sql(tbl, batch, copies <> '{}');
 	message text;
 	detail text;
 	index_name text;
@@ -223,6 +237,23 @@ begin
 	raise exception 'rows of % keep changing under a probe', tbl using errcode = 'RS003', detail = '';
 end $$;
 
+-- quoted_name(table) is the name by which sidecars know the table of an id.
+create or replace function ringside.quoted_name(tbl regclass) returns text
+language plpgsql stable as $$
+begin
+	return (select string_agg(format('"%s"', replace(n, '"', '""')), '.')
+		from unnest((pg_identify_object_as_address('pg_class'::regclass, tbl, 0)).object_names) n);
+end $$;
+
+-- id_columns(table, among) is those of some columns that a sequence numbers.
+create or replace function ringside.id_columns(tbl regclass, among name[]) returns name[]
+language plpgsql stable as $$
+begin
+	return array(select a.attname from pg_attribute a where a.attrelid = tbl and a.attname = any (among)
+		and a.atttypid = any ('{int2,int4,int8}'::regtype[]) and a.attgenerated = ''
+		and (a.atthasdef or a.attidentity <> '') and ringside.column_sequence(tbl, a.attname) is not null);
+end $$;
+
 -- take_rows(request, share) returns the next batches of the rows that this transaction has noted, as they are now.
 --
 -- A row that the shard does not own is left out, since the guard will refuse it. One that it owns outside the share
@@ -274,14 +305,10 @@ begin
 		continue when taken is null;
 		answer := jsonb_insert(answer, '{batches,-1}', jsonb_build_object('table', noted.tbl::text, 'root', root::text,
 			'columns', columns, 'rows', taken, 'ids', jsonb_build_object('oid', root::oid::int8,
-			'table', (select string_agg(format('"%s"', replace(n, '"', '""')), '.')
-				from unnest((pg_identify_object_as_address('pg_class'::regclass, root, 0)).object_names) n),
-			'highest', (
-				select jsonb_object_agg(a.attname, (select max((r->>(array_position(columns, a.attname) - 1))::int8)
+			'table', ringside.quoted_name(root), 'highest', (
+				select jsonb_object_agg(c.name, (select max((r->>(array_position(columns, c.name) - 1))::int8)
 					from jsonb_array_elements(taken) r))
-				from pg_attribute a where a.attrelid = root and a.attname = any (used.columns)
-					and a.atttypid = any ('{int2,int4,int8}'::regtype[]) and a.attgenerated = ''
-					and (a.atthasdef or a.attidentity <> '') and ringside.column_sequence(root, a.attname) is not null))),
+				from unnest(ringside.id_columns(root, used.columns)) c(name)))),
 			true);
 	end loop;
 	if request->'later' is null then
