@@ -12,9 +12,9 @@ import (
 
 // parker waits for a poller's events in the runtime's netpoller.
 //
-// The runtime watches a descriptor until it is closed, and would wake a thread for each event of a busy loop. So it gets
-// a second epoll instance, which passes on the poller's readiness only while the loop parks. Adding and removing the
-// poller there would walk all of its descriptors; changing its mask does not.
+// The runtime watches a descriptor until it is closed, and would wake a thread for each event of a busy loop. So it
+// gets a second epoll instance, which passes on the poller's readiness only while the loop parks. Adding and removing
+// the poller there would walk all of its descriptors; changing its mask does not.
 type parker struct {
 	poller *poller
 	fd     int

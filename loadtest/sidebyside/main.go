@@ -35,7 +35,8 @@ func (r *testbed) measures() (all []gauge.Measure) {
 	}
 	all = append(all, r.Scoped("rows", r.rowHits), r.Scoped("whole", r.wholeDatabase), r.Scoped("tls", r.overTLS),
 		r.Scoped("mget", r.mget), r.Scoped("large", r.largeValues), r.Scoped("idle", r.idleClients),
-		r.Scoped("rest-caches", r.atRest(0)), r.Scoped("rest-shards", r.atRest(2)), r.Scoped("allocations", r.allocations))
+		r.Scoped("rest-caches", r.atRest(0)), r.Scoped("rest-shards", r.atRest(2)),
+		r.Scoped("allocations", r.allocations))
 	return append(all, r.nearMeasures()...)
 }
 
