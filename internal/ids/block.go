@@ -5,10 +5,13 @@ import "time"
 const (
 	// lifetime is how long drawn values may be handed out, and the period over which demand is counted.
 	lifetime = time.Second
-	// busyFrom is the demand from which blocks are drawn. Below it, ids have no gaps that a server would not leave.
-	busyFrom = 100
+	// Blocks are drawn once the demand has been steadyFrom in steadyPeriods running, or has reached busyFrom. Until
+	// then ids have no gaps that a server would not leave, so a short script gets consecutive ones.
+	steadyFrom    = 5
+	steadyPeriods = 2
+	busyFrom      = 100
 	// blockShare is the part of the demand that one block covers, up to maxBlock values.
-	blockShare = 8
+	blockShare = 2
 	maxBlock   = 4096
 )
 
@@ -35,14 +38,17 @@ func (b *block) take(dst []int64, n int, accept func(int64) bool, now time.Time)
 type demand struct {
 	since           time.Time
 	present, former int // in the period that began then, and in the one before
+	steady          int // periods running, up to the former, that have had steadyFrom requests
 }
 
 func (d *demand) note(now time.Time) {
 	switch age := now.Sub(d.since); {
 	case age >= 2*lifetime:
 		*d = demand{since: now}
-	case age >= lifetime:
+	case age >= lifetime && d.present < steadyFrom:
 		*d = demand{since: now, former: d.present}
+	case age >= lifetime:
+		*d = demand{since: now, former: d.present, steady: min(d.steady+1, steadyPeriods)}
 	}
 	d.present++
 }
@@ -50,7 +56,7 @@ func (d *demand) note(now time.Time) {
 // spare returns how many values to draw for later requests.
 func (d *demand) spare() int {
 	requests := max(d.present, d.former)
-	if requests < busyFrom {
+	if requests < busyFrom && d.steady < steadyPeriods {
 		return 0
 	}
 	return min(requests/blockShare, maxBlock)

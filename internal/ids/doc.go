@@ -5,6 +5,7 @@
 // nextval and those that write to the home shard directly, and the sequence is still right when all rows are back in
 // one database.
 //
-// A sequence in high demand is drawn in blocks. A block is a fraction of the last second's demand and lasts a second,
-// which bounds the values that are lost, and how long a setval that the sidecar does not see goes unheeded.
+// Each draw is a writing transaction on the home shard, so a sequence in steady demand is drawn in blocks. A block is
+// half of the last second's demand and lasts a second, which bounds the values that are lost, and how long a setval
+// that the sidecar does not see goes unheeded.
 package ids

@@ -101,9 +101,35 @@ func (f *fixture) makeBusy() (last int64) {
 func TestLowDemandLeavesNoGaps(t *testing.T) {
 	f := newFixture(t, 0)
 	for want := int64(1); want < 500; want++ {
-		f.clock = f.clock.Add(2 * lifetime / busyFrom)
+		f.clock = f.clock.Add(2 * lifetime / steadyFrom)
 		if got := f.take(1, false)[0]; got != want || f.home.last != want {
 			t.Fatalf("got %d with the sequence at %d, want %d", got, f.home.last, want)
+		}
+	}
+}
+
+func TestShortBurstsLeaveNoGaps(t *testing.T) {
+	f := newFixture(t, 0)
+	for want := int64(1); want < 500; want++ {
+		if f.clock = f.clock.Add(lifetime / 40); want%60 == 0 {
+			f.clock = f.clock.Add(2 * lifetime)
+		}
+		if got := f.take(1, false)[0]; got != want || f.home.last != want {
+			t.Fatalf("got %d with the sequence at %d, want %d", got, f.home.last, want)
+		}
+	}
+}
+
+func TestSteadyDemandTakesTwoDrawsASecond(t *testing.T) {
+	const seconds = 60
+	for _, perSecond := range []int{6, 20, 80, 1000} {
+		f, last := newFixture(t, 0), int64(0)
+		for range seconds * perSecond {
+			f.clock = f.clock.Add(time.Second / time.Duration(perSecond))
+			last = f.take(1, false)[0]
+		}
+		if int(f.home.draws) > 2*seconds+min(3*perSecond, 2*busyFrom) || last != int64(seconds*perSecond) {
+			t.Errorf("%d a second: %d draws in %d s, and the last id is %d", perSecond, f.home.draws, seconds, last)
 		}
 	}
 }
@@ -118,7 +144,7 @@ func TestBlocksGrowWithDemandAndEnd(t *testing.T) {
 		},
 	} {
 		f := newFixture(t, 0)
-		if last := f.makeBusy(); last != 1000 || f.home.draws > 2*busyFrom || f.home.last > last+last/blockShare {
+		if last := f.makeBusy(); last != 1000 || f.home.draws > busyFrom+20 || f.home.last > last+last/blockShare {
 			t.Errorf("%s: %d draws up to %d for the values up to %d", name, f.home.draws, f.home.last, last)
 		}
 		end(f)
