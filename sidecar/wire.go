@@ -282,7 +282,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		shards := struct {
 			*origin.Fleet
 			schema.Shared
-		}{s.fleet, catalogs}
+			*rows.Resolver
+		}{s.fleet, catalogs, s.resolver}
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: shards, Rows: service, IDs: sequences, Descriptors: s.proxy,
 			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,

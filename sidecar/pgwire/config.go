@@ -161,7 +161,7 @@ type Shards interface {
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
 }
 
-// watchedShards adds Deps.Down, which the released interface lacks.
+// watchedShards adds Deps.Down and InDoubt, which the released interface lacks.
 type watchedShards struct {
 	Shards
 	down func(shard string) error
@@ -172,4 +172,10 @@ func (s watchedShards) Down(shard string) error {
 		return nil
 	}
 	return s.down(shard)
+}
+
+// InDoubt is false unless Deps.Shards has that method too.
+func (s watchedShards) InDoubt(shard string) bool {
+	resolver, ok := s.Shards.(interface{ InDoubt(shard string) bool })
+	return ok && resolver.InDoubt(shard)
 }

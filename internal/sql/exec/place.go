@@ -188,6 +188,12 @@ func inOrder(t *topology.Topology, shards []string) []string {
 	return slices.Compact(shards)
 }
 
+// OwnsRows reports whether a shard is among ShardsWith(t, nil).
+func OwnsRows(t *topology.Topology, shard string) bool {
+	i := t.ShardIndex(shard)
+	return i >= 0 && ownsRows(t, i)
+}
+
 func ownsRows(t *topology.Topology, shard int) bool {
 	return slices.Contains(t.ShardTable(), uint16(shard)) ||
 		slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.Shard == t.Shards[shard].Name })

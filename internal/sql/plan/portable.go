@@ -105,5 +105,22 @@ func (s *Statement) Portability(schema *bind.Schema, session *bind.Session) Port
 	return s.planFor(schema, session).portable
 }
 
+// ParsesAnywhere reports whether the statement is on sharded or reference tables, and names nothing that another shard
+// with rows may lack. Only the goroutine that calls Route may call it.
+func (s *Statement) ParsesAnywhere(schema *bind.Schema, session *bind.Session) bool {
+	p := s.planFor(schema, session)
+	if p.sharded {
+		return p.portable != NeedsHome && !p.catalog && !p.callsHome
+	}
+	return p.target == Home && p.portable == Portable && !s.releases
+}
+
+// ReadsCopies reports whether the statement does nothing but read reference tables, and runs no code that could tell a
+// copy from the original.
+func (r *Route) ReadsCopies() bool {
+	runsCode := r.HidesCalls || r.CallsUsers || !r.Code.Empty() || len(r.Policies) > 0
+	return r.Target == Home && r.Portability == Portable && r.Effects == 0 && !runsCode && !r.namesDatabase
+}
+
 // NamesDatabase reports whether the statement asks for the name of its database, which may differ from shard to shard.
 func (s *Statement) NamesDatabase() bool { return s.namesDatabase }

@@ -50,7 +50,8 @@ type Route struct {
 	ParentLock  ParentLock
 	Reach
 
-	reader bind.KeyReader
+	reader        bind.KeyReader
+	namesDatabase bool
 }
 
 // Route fills r, reusing its memory. params may be nil. For ExplainRoute it routes the inner statement. It fails only
@@ -65,7 +66,7 @@ func (s *Statement) Route(
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Portability, r.Signals = p.portable, s.Kind != DDL && (s.signals || p.code.Signals)
-	r.ParentLock = p.parent
+	r.ParentLock, r.namesDatabase = p.parent, s.namesDatabase
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)

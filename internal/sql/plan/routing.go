@@ -21,6 +21,8 @@ type routing struct {
 	bind.Verdict
 	unknown, sharded, switching, catalog, copies bool
 
+	callsHome bool // it calls a function that may use home tables
+
 	tables []*bind.Table // by index in Names.Relations; nil for the relations that are not sharded
 	proof  bind.Proof    // of ByKey
 
@@ -77,7 +79,7 @@ func newRouting(s *Statement, schema *bind.Schema, path []string) *routing {
 	p.decide(s)
 	p.chooseMethod(s)
 	p.parent = p.parentLockOf(s)
-	p.portable = p.portability(s)
+	p.portable, p.callsHome = p.portability(s), p.function != ""
 	if s.explains && p.target == AllRows {
 		p.Hint = "EXPLAIN shows the plan of one shard: name it with /* ringside: shard=NAME */." +
 			" EXPLAIN (ROUTE) says how the statement itself is run."

@@ -18,6 +18,9 @@ func (out *Output) Capture(c *Capture) {
 	out.capture = c
 }
 
+// Captures reports whether what is written now becomes part of a capture.
+func (out *Output) Captures() bool { return out.capture != nil }
+
 // EndCapture completes the capture, with the message that is pending.
 func (out *Output) EndCapture() {
 	if c := out.capture; c != nil {

@@ -58,6 +58,7 @@ type ResolverDeps struct {
 // another shard.
 type resolverState struct {
 	overdue, resolving bool
+	inDoubt            bool // the last poll has found something overdue
 	completed          []origin.Decision
 	deleting           bool
 	unresolved         *Unresolved
@@ -121,6 +122,13 @@ func (r *Resolver) Unresolved() (list []Unresolved) {
 	return list
 }
 
+// InDoubt reports whether the last poll of the named shard has found an overdue commit. It does no I/O.
+func (r *Resolver) InDoubt(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.shards[name] != nil && r.shards[name].inDoubt
+}
+
 // update changes the state of the named shard, and wakes Run if change says so. It does not block.
 func (r *Resolver) update(name string, change func(*resolverState) (wake bool)) {
 	r.mu.Lock()
@@ -135,6 +143,7 @@ func (r *Resolver) update(name string, change func(*resolverState) (wake bool)) 
 
 func (r *Resolver) onOverdue(name string, overdue bool) {
 	r.update(name, func(s *resolverState) bool {
+		s.inDoubt = overdue
 		if s.overdue = overdue; !overdue {
 			s.unresolved = nil
 		}

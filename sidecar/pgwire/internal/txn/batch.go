@@ -104,7 +104,7 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 			}
 		}
 	}
-	pause, again := time.Duration(0), b.avoidHome(err)
+	pause, again := time.Duration(0), b.avoidOutage(err)
 	if sqlerr.IsConflict(err) {
 		c.m.deps.Suspect()
 		pause, again = b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)

@@ -76,6 +76,7 @@ type Client struct {
 	// sessionCode is what its statements of PREPARE and its temporary objects may set, which no schema has.
 	sessionCode bind.SettingChanges
 	dump        dumpHeader
+	lastShard   string // that has had the rows of its last statement on a sharded table; empty: none
 
 	batch  *Batch       // nil while the client is idle
 	tx     *Transaction // nil between transactions

@@ -27,6 +27,7 @@
 //     session and gets none on another shard (codesettings.go).
 //   - No statement of a client changes ringside's own objects by naming them (ownobjects.go).
 //   - P11: while the home shard is down, another one stands in for it where it gives the same answer (standin.go).
+//   - P10: a copy of a reference table is read only if it has all acknowledged commits (lastshard.go).
 //   - The client's idle and transaction timeouts are measured for the client, not for each session (timeouts.go).
 //   - DISCARD ALL never reaches a shard, and a session that has lost its slot of the budget is closed.
 package txn

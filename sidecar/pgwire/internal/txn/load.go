@@ -19,7 +19,7 @@ type Load interface {
 func (m *Manager) countLoad(p exec.Placement) {
 	switch load := m.deps.Load; {
 	case load == nil, p.Method == plan.Insert: // each of its parts is counted
-	case p.Check == exec.CheckHome:
+	case p.Check == exec.CheckHome && p.Shard == m.topology().Home(): // and not on a copy of a reference table
 		load.RecordHome()
 	default:
 		for i := 0; i < len(p.Keys); i += (len(p.Keys) + maxCountedKeys - 1) / maxCountedKeys {

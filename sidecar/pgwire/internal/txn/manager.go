@@ -73,6 +73,8 @@ type Shards interface {
 	sqlpool.Shards
 	backend.TypeReader
 	Confirmation(name string) *shard.Confirmation
+	// InDoubt reports whether a commit on several shards has been left half done there.
+	InDoubt(name string) bool
 }
 
 // Manager is what the transactions of all clients of one event loop share.

@@ -153,6 +153,9 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	default:
 		s, err = tx.Attach(p.Shard)
 		tx.standsIn = false
+		if p.Check == exec.CheckKeys {
+			r.c.lastShard = p.Shard
+		}
 	}
 	if err == nil {
 		err = r.c.task.Interrupted()
@@ -185,6 +188,8 @@ func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, er
 		if st.Plan.Portability(schema, &r.c.dialect.Session) == plan.NeedsHome {
 			return nil, r.errHomeDown("it names a home table, or what ringside does not know")
 		}
+	case own.Key == nil && r.parsesNearby(st):
+		return tx.attachNearby()
 	case away && own.Key == nil && standing.Shard == "":
 		schema := tx.m.Schemas.Current(t)
 		if schema == nil {

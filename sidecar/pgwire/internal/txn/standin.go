@@ -25,6 +25,8 @@ type outage struct {
 	avoidable   bool // the batch has chosen the home shard for something that another shard could do
 	unreachable bool // no session could be opened there
 	avoided     bool // the batch is being repeated without it
+
+	nearby nearbyChoice
 }
 
 // defaultShard returns the shard for what any can do. That is the home shard, unless it is down and another is not.
@@ -58,6 +60,9 @@ func (c *Client) noteRefusal(name string, err error) {
 		c.m.now().Sub(asked) > 2*c.m.cfg.ViewTTL
 	c.batch.outage.unreachable = silent || sqlerr.IsOutage(err)
 }
+
+// avoidOutage reports whether err shows an outage that the batch can avoid at its next attempt.
+func (b *Batch) avoidOutage(err error) bool { return b.avoidNearby(err) || b.avoidHome(err) }
 
 // avoidHome reports whether err shows an outage of the home shard that the batch can avoid at its next attempt.
 func (b *Batch) avoidHome(err error) bool {
@@ -109,13 +114,19 @@ func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 // returns the placement in the session.
 func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, exec.Placement, error) {
 	tx, t := r.c.tx, r.c.m.topology()
+	if s, err := r.attachCopy(st); s != nil {
+		p.Shard = s.Shard()
+		return s, p, nil
+	} else if err != nil {
+		return nil, p, err
+	}
 	if r.route.Portability != plan.Portable || len(r.route.Policies) > 0 || r.c.defaultShard() == t.Home() {
 		s, err := r.attachHome(r.route.Reason)
 		return s, p, err
 	}
 	var s *Session
 	var err error
-	if tx.current != nil && slices.Contains(exec.ShardsWith(t, nil), tx.current.Shard()) {
+	if tx.current != nil && exec.OwnsRows(t, tx.current.Shard()) {
 		s, err = tx.AttachAnywhere()
 	} else {
 		s, err = tx.attachDefault()

@@ -36,7 +36,7 @@ type Transaction struct {
 
 	current  *Session   // of the last statement; it has run all of the prelude
 	others   []*Session // the other shards' sessions, which owe no answer between statements
-	standsIn bool       // current is there only because the home shard is down
+	standsIn bool       // current is there in place of the home shard, and no statement has chosen it
 	pinned   bool
 	prelude  prelude
 	override exec.Override // by a comment on BEGIN
