@@ -47,6 +47,9 @@ type Reference struct {
 	To    uint32      `json:"to"`
 	Pairs [][2]string `json:"pairs"` // each column with the one that it refers to
 	Local bool        `json:"local"` // as of a ForeignKey
+
+	Validated  bool `json:"validated,omitzero"` // it holds for the rows from before it too
+	Deferrable bool `json:"deferrable,omitzero"`
 }
 
 // Argument is an input of a function.
@@ -128,6 +131,7 @@ actions (rel, list) as materialized (
 refers (rel, list) as materialized (
 	select k.conrelid, json_agg(json_build_object('name', k.conname, 'to', k.confrelid::int8,
 		'local', nullif((k.tableoid, k.oid) in (select classoid, objoid from vouched), false),
+		'validated', k.convalidated, 'deferrable', k.condeferrable,
 		'pairs', (select json_agg(array[
 				(select a.attname from pg_attribute a where (a.attrelid, a.attnum) = (k.conrelid, c.own)),
 				(select a.attname from pg_attribute a where (a.attrelid, a.attnum) = (k.confrelid, c.other))])

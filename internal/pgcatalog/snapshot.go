@@ -49,6 +49,9 @@ type Relation struct {
 	Table uint32 `json:"table,omitzero"` // of an index
 	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
 	Unique bool `json:"unique,omitzero"`
+	// Identifies says that it belongs to a primary key or a unique constraint that is not deferrable. It is then
+	// valid, and has no expression and no predicate.
+	Identifies bool `json:"identifies,omitzero"`
 	// Distinguishes are the columns in which rows may differ to be no conflict for such an index.
 	Distinguishes []string `json:"distinguishes,omitzero"`
 	// Involves are the columns that its keys, expressions and predicate use. Leads is its first key, if a column.

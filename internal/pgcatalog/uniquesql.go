@@ -15,6 +15,8 @@ const involvedSQL = `select json_agg(a.attname) as names, array_agg(a.attnum) as
 
 // uniqueSQL is the arguments of json_build_object that describe that index. i is the result of involvedSQL.
 const uniqueSQL = `'involves', i.names, 'leads', i.leads,
+		'identifies', (select true from pg_constraint k where x.indisunique and k.conrelid = x.indrelid
+			and k.conindid = x.indexrelid and k.contype in ('p', 'u') and not k.condeferrable and x.indisvalid limit 1),
 		'set_on_update', (select true from pg_constraint k where i.numbers is not null and k.conrelid = x.indrelid
 			and k.conkey && i.numbers and k.confupdtype in ('c', 'n', 'd') limit 1),
 		'set_on_delete', (select true from pg_constraint k where i.numbers is not null and k.conrelid = x.indrelid

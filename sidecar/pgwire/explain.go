@@ -54,6 +54,7 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	case err != nil:
 		return err
 	default:
+		p = w.Router().ExplainCopy(p)
 		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
 		// Planning a scatter takes a session, which would pass for an earlier statement of a pipeline.
 		ofResult, err := w.results.explain(st, b)
@@ -119,6 +120,9 @@ func explainMethod(
 	}
 	if scatter.Gathers {
 		reason = "scattered, and gathered on the home shard"
+	}
+	if scatter.Unique != nil && exec.MayGuess(route, p) {
+		reason = "one shard is asked first, for a row of " + scatter.Unique.String()
 	}
 	return reason, strings.Split(scatter.Text, "\n"), err
 }

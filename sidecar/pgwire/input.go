@@ -157,8 +157,19 @@ type batchEnd struct {
 // endsWith reports whether a statement of a Query, or else that of the Bind b, is fetched at once and ends its batch.
 // It does not wait, and reports false unless that is certain from what has arrived.
 func (in *input) endsWith(b *wire.Binding) bool {
+	end, ok := in.arrivedEnd(b)
+	return ok && end.limit == 0
+}
+
+// runsOnce is endsWith for a statement that may be fetched only in part.
+func (in *input) runsOnce(b *wire.Binding) bool {
+	_, ok := in.arrivedEnd(b)
+	return ok
+}
+
+func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 	if b == nil {
-		return true
+		return batchEnd{}, true
 	}
 	end, ok, _ := executionIn(func(offset int) (wire.Message, error) { // the only error is that below
 		if m := in.frame(offset); m != nil {
@@ -166,7 +177,7 @@ func (in *input) endsWith(b *wire.Binding) bool {
 		}
 		return nil, io.ErrUnexpectedEOF
 	}, 0)
-	return ok && end.limit == 0 && len(b.Portal) == 0
+	return end, ok && len(b.Portal) == 0
 }
 
 // peekBatchEnd reports whether the rest of the batch binds the unnamed portal, into b, and runs it once. parsed says

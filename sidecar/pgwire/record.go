@@ -129,6 +129,8 @@ func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 func (r *recorder) run(x *exec.Execution, limit int) error {
 	err := x.Run(limit)
 	switch e := r.last(); {
+	case x.OnOneShard():
+		e.Route = sqlstats.OneShard
 	case x.Gathers():
 		e.Route = sqlstats.Gathered
 	case x.Method() == plan.Scatter:

@@ -45,6 +45,8 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 		return portal{}, err
 	}
 	w.record.placed(st, p.Keys)
+	router.NoteInserted(p)
+	p.Guess.Alone = p.Guess.Alone && w.in.runsOnce(b) // or a later message may need the portal in that session
 	started, spreads := portal{statement: st, shard: s.Shard()}, p.Method != plan.NoMethod
 	if err := router.SendPreamble(s, st, p, arguments, spreads && w.in.endsWith(b)); err != nil {
 		return portal{}, err

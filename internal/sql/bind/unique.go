@@ -136,6 +136,18 @@ func (s *Schema) uniqueIndexes(r *relation) (indexes []UniqueIndex) {
 	return indexes
 }
 
+// UniqueConstraints returns the indexes of a sharded table that lack its shard key, and by whose columns at most one
+// of its rows has given values after any statement.
+func (s *Schema) UniqueConstraints(table Relation) []UniqueIndex {
+	if table.Placement != PlacedSharded {
+		return nil
+	}
+	return slices.DeleteFunc(s.uniqueIndexes(s.relationByOID(table.OID)), func(index UniqueIndex) bool {
+		comparesAll := len(index.Distinguishes) == len(index.Involves)
+		return !index.Identifies || !comparesAll || index.Relation.Table != table.OID
+	})
+}
+
 func (s *Schema) rootOf(row *pgcatalog.Relation) *pgcatalog.Relation {
 	for len(row.Parents) > 0 && s.rows[row.Parents[0]] != nil {
 		row = s.rows[row.Parents[0]]

@@ -40,6 +40,7 @@ type Cursor struct {
 	suspended bool   // the session has sent fetch rows, and waits for Execute
 	done      bool   // it has sent all
 	tag       string
+	hadRows   bool
 	ignored   bool // further rows are dropped
 }
 
@@ -52,6 +53,7 @@ func NewCursor(shard string, source Source, fetch int) *Cursor {
 func (c *Cursor) Take(m wire.Message) (full bool) {
 	switch body := m.Body(); m.Kind() {
 	case wire.DataRow, wire.CopyData:
+		c.hadRows = true
 		if !c.ignored {
 			if len(m) > maxBuffered && len(m) > cap(c.rows)-len(c.rows) { // a larger buffer needs no rows that are read
 				c.rows, c.read = c.rows[c.read:], 0

@@ -12,7 +12,8 @@
 //
 // # Invariants
 //
-//   - A server checks the client's own statement, its parameters and the client's rights: the home shard binds it.
+//   - A server checks the client's own statement, its parameters and the client's rights: the home shard binds it,
+//     or the one shard that is asked first for a row with a unique key (guess.go).
 //   - A statement that is scattered has the ownership check inside, and counts each row on one shard (share.go).
 //   - The client is given no row before every shard has passed that check.
 //   - It has one snapshot on each shard, which it takes behind the barrier if the transaction asks for that (parts.go).

@@ -125,6 +125,10 @@ type Sessions interface {
 	// GotLocks says that the statement has locked rows. Sessions that it enlists from now on see all of each commit
 	// that held those locks before.
 	GotLocks()
+	// TurnHome is Join for the home shard, for a statement that goes to all shards after a Guess. alone is as there.
+	TurnHome(alone bool) (Session, error)
+	// FoundOn says that a shard has had all rows of the client's statement.
+	FoundOn(shard string)
 	// Switch is Join for a statement whose answer the session gives the client itself.
 	Switch(shard string) (Session, error)
 
@@ -191,9 +195,10 @@ type Shared struct {
 	Now        func() time.Time
 	MaxMessage int // bytes of a row of COPY
 
-	shares    shares
-	plans     plans
-	functions confirmedFunctions
+	shares      shares
+	plans       plans
+	functions   confirmedFunctions
+	whereabouts whereabouts
 }
 
 // Env is what an execution works with.

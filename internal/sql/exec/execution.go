@@ -30,7 +30,8 @@ const (
 	cancelAfter = 20 * time.Millisecond
 )
 
-// Call is a client's statement that the home shard has been sent, to bind and describe it and never to run it.
+// Call is a client's statement that the home shard has been sent, to bind and describe it and never to run it. With a
+// Guess, the guessed shard has been sent it instead.
 type Call struct {
 	Statement *Statement
 	Placement Placement
@@ -61,6 +62,9 @@ type Execution struct {
 
 	shardClocks bool
 
+	guess         Guess // while there is one, home is on the guessed shard
+	describedAway bool  // described is not the home shard's
+
 	// These are set when it begins to run.
 	topology  *topology.Topology
 	schema    *bind.Schema
@@ -89,7 +93,9 @@ func New(env Env, call Call) *Execution {
 	x := &Execution{
 		Env: env, home: call.Home, statement: call.Statement, method: call.Placement.Method, dialect: call.Dialect,
 		effects: call.Effects, parsing: call.Parsing, described: call.Described, shardClocks: call.ShardClocks,
+		guess: call.Placement.Guess,
 	}
+	x.describedAway = x.guess.Made() && x.home.Shard() != x.guess.topology.Home()
 	if call.Arguments != nil {
 		x.bound.DecodeArguments(bytes.Clone(call.Arguments))
 	}

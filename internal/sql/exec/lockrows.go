@@ -98,6 +98,7 @@ func (l *orderedLocker) row() (wire.Message, error) {
 			l.sorted[shard].pop()
 			if row := l.parts[shard].pop(); l.take(shard, row) {
 				l.left--
+				l.foundOn = l.parts[shard].shard
 				return l.result.withoutKeys(row), nil
 			}
 		}

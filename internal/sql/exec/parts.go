@@ -111,7 +111,7 @@ func (s *scattered) submitPart(session Session, ends bool) {
 	switch {
 	case session == s.home && s.gathers():
 		session.Flush() // the last step belongs to the same transaction
-	case ends && s.effects.Has(bind.Writes) && s.sink == nil:
+	case ends && s.effects.Has(bind.Writes) && s.sink == nil && !s.guess.Made():
 		session.AskWrote()
 	default:
 		session.Submit()

@@ -40,6 +40,7 @@ type Placement struct {
 	Every bool // the other shards run it too
 	// Method is how the statement runs on several shards, beginning with Shard. Keys then narrows these.
 	Method plan.Method
+	Guess  Guess  // with Scatter; Place makes none
 	Reason string // empty: the route's
 	// Policies are those that would miss rows there. The statement must not run if one of them applies.
 	Policies []bind.Policy

@@ -12,6 +12,7 @@ import (
 	"ringside/internal/sql/plan/scatter"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
+	"ringside/internal/unique"
 )
 
 // This file plans a scatter, and asks the home shard what the planner and the operators must know. The questions go to
@@ -144,11 +145,13 @@ func (x *Execution) describeSelect(sql string) ([]wire.Column, error) {
 type Explanation struct {
 	Text    string // in several lines
 	Gathers bool   // the home shard finishes the statement over the rows of all
+	// Unique is the key by which one shard can be asked first, or nil.
+	Unique *scatter.UniqueKey
 }
 
 // Explain returns the plan of a SELECT, UPDATE or DELETE for several shards, and runs nothing. Of call it uses the home
-// shard, the dialect, and the types of the statement's parameters.
-func Explain(env Env, call Call, sql string) (_ Explanation, err error) {
+// shard, the dialect, and the types of the statement's parameters. scope is as for AsksOneShard.
+func Explain(env Env, call Call, sql string, scope *unique.Scope) (_ Explanation, err error) {
 	x := New(env, call)
 	defer x.Close()
 	described := x.home.Describe(&wire.Statement{SQL: []byte(sql), Types: call.Statement.Types})
@@ -170,5 +173,9 @@ func Explain(env Env, call Call, sql string) (_ Explanation, err error) {
 	if err != nil {
 		return Explanation{}, err
 	}
-	return Explanation{Text: built.String(), Gathers: built.Final != nil || built.Staged()}, nil
+	e := Explanation{Text: built.String(), Gathers: built.Final != nil || built.Staged()}
+	if AsksOneShard(built, described.types, scope) {
+		e.Unique = built.Unique
+	}
+	return e, nil
 }

@@ -41,7 +41,11 @@ func (s *scattered) sumCounts() func() (wire.Message, error) {
 	sums := make([]int64, len(s.parts[0].columns))
 	for _, c := range s.parts {
 		for i, count := range c.pop().Values(nil) {
-			sums[i] += int64(binary.BigEndian.Uint64(count))
+			n := int64(binary.BigEndian.Uint64(count))
+			sums[i] += n
+			if n > 0 {
+				s.foundOn = c.shard
+			}
 		}
 	}
 	values := make([][]byte, len(sums))

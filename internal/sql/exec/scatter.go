@@ -51,6 +51,7 @@ type scattered struct {
 	asked    []*Cursor  // for each answer that a kept plan rests on
 	stamp    *Cursor    // of the home shard's functions, if the plan calls any
 	follower *keyFollower
+	foundOn  string // see shardWithRows
 
 	// These are set by start.
 	columns []wire.Column
@@ -71,6 +72,7 @@ func (x *Execution) scatter() error {
 	}
 	if err = s.send(); err == nil {
 		s.keep()
+		s.noteWhereabouts()
 	}
 	return err
 }
@@ -90,6 +92,9 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 	var attempts sqlerr.Retry
 	held, changes := x.holds, keyChanges{began: x.Now()}
 	for {
+		if err := x.reviewGuess(changes.moves); err != nil {
+			return nil, err
+		}
 		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
 		x.kept, x.holds, s.follower = nil, held, &keyFollower{scattered: s, changes: &changes}
 		again, err := s.follower.repeatsForKeys(s.start())
@@ -98,6 +103,11 @@ func (x *Execution) startScatter(q query) (*scattered, error) {
 			continue
 		case err == nil:
 			return s, nil
+		case errors.Is(err, errElsewhere):
+			if err := s.turnToAllShards(); err != nil {
+				return nil, err
+			}
+			continue
 		case !x.described.described: // the client's own statement has failed
 			return nil, err
 		case isOutdated(err) && s.saved != nil && len(s.prepared.Lookups) > 0 && !q.unnarrowed:
@@ -172,14 +182,15 @@ func (s *scattered) start() error {
 	if s.result != nil && !slices.EqualFunc(s.columns, s.result, sameType) {
 		return errOtherTypes
 	}
-	return nil
+	return s.confirmGuess()
 }
 
 // enlistShards takes the sessions, inside a transaction block unless the statement can do without.
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys() || s.repeats
+	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys() || s.repeats ||
+		s.savesForGuess()
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
 	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
 		s.Sessions.NeedsBarrier() {
@@ -217,6 +228,9 @@ func (s *scattered) params() bind.Params {
 
 // shardsOfParts returns the shards that can have rows of any part, in the order of ShardsWith.
 func (s *scattered) shardsOfParts(params *bind.Params) (all []string) {
+	if s.guess.Made() {
+		return []string{s.home.Shard()}
+	}
 	whole := ShardsWith(s.topology, s.keys)
 	var reader bind.KeyReader
 	for i := range s.prepared.Parts {
@@ -259,7 +273,9 @@ func (s *scattered) completeFill() (err error) {
 // are the home shard's, so that they are the same on all shards.
 func (x *Execution) fillOf(p *scatter.GenericPlan, text *syntax.Scanned) (f scatter.Fill, a wire.Arguments, _ error) {
 	a, f = x.arguments, scatter.Fill{Text: text, ShardClocks: x.shardClocks}
-	if p.UsesNow || p.UsesStatementTime {
+	if x.guess.Made() {
+		f.Now, f.StatementTime = "pg_catalog.now()", "pg_catalog.statement_timestamp()"
+	} else if p.UsesNow || p.UsesStatementTime {
 		row, err := x.rowAtHome(Request{Statement: timesStatement, Arguments: wire.NoArguments})
 		if err != nil {
 			return f, a, err
@@ -291,7 +307,7 @@ func (s *scattered) completePlan() error {
 	err := s.describeParts()
 	// Each execution that stores texts must check the session's settings.
 	checks := s.stores && slices.ContainsFunc(s.prepared.parts, func(p partColumns) bool { return p.travel.hasText() })
-	if err == nil && s.text == &s.statement.Scanned && !checks {
+	if err == nil && s.text == &s.statement.Scanned && !checks && !s.describedAway {
 		s.plans.keep(s.statement, s.planSource(), s.described, s.prepared)
 	}
 	return err
@@ -331,7 +347,7 @@ func (s *scattered) confirmKept() error {
 	if err := s.awaitHome(func() bool { return true }); err != nil {
 		return err
 	}
-	if !slices.Equal(s.described.types, p.types) || !bytes.Equal(s.described.description, p.result) {
+	if !s.describesAsKept(p) {
 		return outdated
 	}
 	for i, c := range s.asked {

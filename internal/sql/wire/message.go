@@ -158,6 +158,22 @@ type Column struct {
 	OID  uint32
 }
 
+// WithoutTables returns a copy of a RowDescription that does not say which tables its columns come from. It returns nil
+// for nil.
+func WithoutTables(description Message) Message {
+	if description == nil {
+		return nil
+	}
+	description = bytes.Clone(description)
+	body := description.Body()
+	for range body.Count() {
+		body.Text()
+		clear(body.Bytes(6))
+		body.Bytes(12) // type, size, modifier and format
+	}
+	return description
+}
+
 // ColumnsOf returns the fields of a RowDescription, which they alias.
 func ColumnsOf(description Message) (columns []Column) {
 	body := description.Body()

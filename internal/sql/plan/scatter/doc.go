@@ -60,6 +60,8 @@
 //
 // A query of nothing but counts is left to the shards whole, and the caller adds their rows.
 //
+// Such plans may have all their rows on the shard of one row, which a unique key names (uniquekey.go).
+//
 // In any other query, gather.go replaces the largest pieces that have one free anchor and depend on no outer row. Each
 // becomes a Part, whose gathered rows are the true rows of that piece. What is left has no sharded table, and the home
 // shard has all other tables, so it gives the true result whatever it contains. The rest only makes the Parts smaller:

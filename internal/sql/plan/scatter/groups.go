@@ -120,6 +120,7 @@ func (p *planner) sumCounts(q *ast.SelectStmt) bool {
 		return false
 	}
 	p.plan.SumsCounts = true
+	p.plan.Unique = p.uniqueKey(q.FromClause, q.WhereClause)
 	p.addPart(selectNode(q))
 	return true
 }

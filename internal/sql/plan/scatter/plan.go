@@ -71,6 +71,8 @@ type GenericPlan struct {
 	OpeningFinal *Template
 	// Lookups run before the Parts, and give Fill.Keys.
 	Lookups []Lookup
+	// Unique is nil, or says that a shard on which the only Part finds a row has all its rows.
+	Unique *UniqueKey
 	// Locking says how a Part that locks rows must be fetched.
 	Locking Locking
 	// LockRows is nil, or a query that locks the rows which a write is going to change. With Stages it is set if
@@ -175,7 +177,7 @@ func (p *GenericPlan) Size() int {
 	for i := range p.Answers {
 		size += perName + len(p.Answers[i].Definition) + p.Answers[i].Select.size()
 	}
-	return size + p.Rekey.size() + p.LockRows.size() + p.OpeningFinal.size()
+	return size + p.Rekey.size() + p.LockRows.size() + p.OpeningFinal.size() + p.Unique.size()
 }
 
 // String describes the plan in several lines, of which none is indented. Holes are in braces.
@@ -199,6 +201,12 @@ func (p *GenericPlan) String() string {
 			where = "the shards of its keys"
 		}
 		add("part %d on %s: %s", i+1, where, part.SQL)
+	}
+	if k := p.Unique; k != nil {
+		add("all rows are on the shard of one row of %s", k)
+		if k.Children != nil && k.Children.NoneSQL != nil {
+			add("there are none if that shard has a row for: %s", k.Children.NoneSQL)
+		}
 	}
 	if len(p.Order) > 0 {
 		keys := each.Map(p.Order, SortKey.String)

@@ -49,6 +49,9 @@ func rewrite(in Request, by func(*planner, *ast.Node)) (*GenericPlan, []Question
 	case p.err != nil:
 		return nil, nil, p.err
 	}
+	if p.plan.Staged() || len(p.plan.Answers) > 0 || p.plan.UserFunctions { // only the home shard can confirm these
+		p.plan.Unique = nil
+	}
 	slices.Sort(p.plan.Tables)
 	p.plan.Tables = slices.Compact(p.plan.Tables)
 	return new(p.plan), nil, nil

@@ -18,6 +18,7 @@ func (p *planner) stream(q *ast.SelectStmt) bool {
 		slices.ContainsFunc(meanings(q, sortKeys(q)), p.isRecord) {
 		return false
 	}
+	p.plan.Unique = p.uniqueKey(q.FromClause, q.WhereClause)
 	bounded := hasBounds(q)
 	if bounded {
 		limit, offset := cmp.Or(q.LimitCount, expr("null")), cmp.Or(q.LimitOffset, expr("null"))

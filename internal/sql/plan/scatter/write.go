@@ -46,6 +46,7 @@ func (p *planner) planWrite(w dml) {
 	if slices.ContainsFunc(*w.assignments, func(n *ast.Node) bool { return n.GetResTarget().Name == table.Column }) {
 		p.checkMayRead(w)
 	}
+	p.plan.Unique = p.uniqueKeyOfWrite(w)
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(w.items(), *w.where)
 	p.planWriteLocks(w, *w.where)

@@ -50,7 +50,7 @@ func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, err
 		return exec.Explanation{}, err
 	}
 	call := exec.Call{Statement: st, Dialect: tx.c.dialect.Dialect, Home: home}
-	return exec.Explain(tx.env(), call, string(st.Scanned.Explained()))
+	return exec.Explain(tx.env(), call, string(st.Scanned.Explained()), tx.m.uniques().Scope(tx.m.topology()))
 }
 
 func (tx *Transaction) env() exec.Env {

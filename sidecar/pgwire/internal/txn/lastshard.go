@@ -35,10 +35,8 @@ func (tx *Transaction) nearbyShard() string {
 	}
 	// A session on the home shard may have temporary tables or own writes. A listener is notified by that shard's commit.
 	usesHome := onShard(c.held, t.Home()) != nil || c.listening.Needs(t.Home())
-	namesUnsure := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
-	standing := tx.standingOverride()
 	// A transaction's snapshot may be older than the shard's copies.
-	if usesHome || namesUnsure || tx.aboveReadCommitted() || standing.Shard != "" {
+	if usesHome || tx.namesAreUnsure() || tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return ""
 	}
 	if !exec.OwnsRows(t, name) || tx.m.deps.Shards.Down(name) != nil {
@@ -112,6 +110,17 @@ func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 		return nil, nil
 	}
 	return s, nil
+}
+
+// ExplainCopy follows Locate. It returns the placement that attachCopy would give the statement now.
+func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
+	if p.Check != exec.CheckHome || !r.route.ReadsCopies() {
+		return p
+	}
+	if name := r.c.tx.nearbyShard(); name != "" && r.trustsCopies(r.c.m.topology(), name) {
+		p.Shard, p.Reason = name, "the client's last shard has copies of the reference tables"
+	}
+	return p
 }
 
 // trustsCopies reports whether a shard's copies can be read now, by a statement that was routed under t.

@@ -67,7 +67,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 				return exec.Placement{}, err
 			}
 			// Functions and triggers are known as of the schema, and under the search path that was last read.
-			if tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale {
+			if tx.namesAreUnsure() {
 				r.route.Effects, r.route.RunsTriggers = st.Plan.Effects, true
 			}
 			// The name may be of a view that another sidecar has just made.
@@ -84,6 +84,11 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 		}
 		reloaded = true
 	}
+}
+
+// namesAreUnsure reports whether a name may mean something else in the transaction than in the sidecar's schema.
+func (tx *Transaction) namesAreUnsure() bool {
+	return tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
 }
 
 // needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
@@ -133,6 +138,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err != nil {
 		return nil, p, r.invalidOr(st, err)
 	}
+	p = r.withGuess(st, params, p)
 	tx.noteOperands(st, params, r.route.Effects)
 	if err = tx.shareSnapshot(st.Plan, p); err == nil {
 		err = tx.confirmChanges()
@@ -148,7 +154,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 		s, err = r.attachUnplaced(st)
 	case p.Check == exec.CheckHome:
 		s, p, err = r.attachForHome(st, p)
-	case p.Method != plan.NoMethod:
+	case p.Method != plan.NoMethod && !p.Guess.Made():
 		s, err = r.attachHome("it draws ids, or runs on several shards")
 	default:
 		s, err = tx.Attach(p.Shard)

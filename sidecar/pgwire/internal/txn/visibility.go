@@ -55,6 +55,9 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 	}
 }
 
+// spread says that the last statement goes to all shards after all.
+func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
+
 // owes reports whether the last statement must wait in a session.
 func (v *visibility) owes(s *Session) bool {
 	return s != v.awaited && v.earlier.hasOtherThan(s.Shard())
@@ -63,7 +66,7 @@ func (v *visibility) owes(s *Session) bool {
 // awaitPreparedFor precedes a client's statement in the session of Router.Choose.
 func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.Placement, route *plan.Route) {
 	spreads := p.Method != plan.NoMethod
-	tx.visibility.place(route, s, spreads)
+	tx.visibility.place(route, s, spreads && !p.Guess.Made())
 	if !st.Is(plan.Query) || p.Shard == "" {
 		return
 	}
