@@ -136,7 +136,7 @@ func (w *Workload) each(l Layout, visit func(*statement, outcome)) {
 	}
 	r := router{
 		cluster: w.cluster, schema: bind.NewSchema(w.db.Catalog, sharded, references...), views: w.db.Views,
-		lenient: w.format < topology.Format3,
+		lenient: w.format < topology.Format3, spreads: len(sharded) > 0,
 	}
 	for _, st := range w.statements {
 		if o, ok := r.try(st); ok {

@@ -23,10 +23,12 @@ func blog() Database {
 			Distinguishes: []string{column}, Involves: []string{column},
 		}
 	}
+	email := index(1, "users_email", "email")
+	email.Identifies = true
 	return Database{
 		Catalog: pgcatalog.Snapshot{
 			Relations: []pgcatalog.Relation{
-				table(1, "users", id, pgcatalog.Column{Name: "email", Type: text}), index(1, "users_email", "email"),
+				table(1, "users", id, pgcatalog.Column{Name: "email", Type: text}), email,
 				table(2, "posts", id, pgcatalog.Column{Name: "user_id", Type: int4}, pgcatalog.Column{Name: "label", Type: int4}),
 				index(2, "posts_pkey", "id"),
 				table(3, "files", pgcatalog.Column{Name: "id", Type: uuid}),
@@ -58,10 +60,13 @@ func record(t *testing.T, calls map[string]uint64) (r admin.StatementForms) {
 func TestWhatAStatementComesTo(t *testing.T) {
 	const home, byKey, everywhere = "1.00 0.00 0.00 0.00", "0.50 0.50 0.00 0.00", "1.00 1.00 1.00 0.00"
 	cases := map[string]string{ // the loads of both shards, and the shares that are scattered and refused
-		"select 5":                    home,
-		"select * from labels":        home,
-		"select * from countries":     home,
-		"update countries set id = 5": "1.00 1.00 0.00 0.00",
+		"select 5":                             home,
+		"select * from labels":                 home,
+		"select * from countries":              byKey,
+		"select * from countries for share":    home,
+		"select * from users where email = $1": byKey,
+		"update users set email = email where email = 'a' and id > 7":                "1.00 1.00 0.00 0.00", // with a probe
+		"update countries set id = 5":                                                "1.00 1.00 0.00 0.00",
 		"select * from posts where user_id = $2 and id = $1":                         byKey,
 		"select * from users u, posts p where u.id = $1 and p.user_id = '7'":         byKey,
 		"select * from files where id = $1":                                          byKey,

@@ -67,7 +67,8 @@ type router struct {
 	cluster cluster
 	schema  *bind.Schema
 	views   map[string]string
-	lenient bool // see exec.CodeSite
+	lenient bool // see exec.CodeSite; no constraint then holds across shards either
+	spreads bool // the layout has sharded tables, so that a client's last shard may be either
 }
 
 // try is route for a recorded statement. The planners expect one that a server has found valid, which a form is not
@@ -131,11 +132,12 @@ func (r router) place(st *statement, route *plan.Route) (o outcome, err error) {
 	}
 	switch p.Method {
 	case plan.NoMethod:
-		if o.home = 1; p.Check == exec.CheckKeys {
+		readsCopy := p.Check == exec.CheckHome && route.ReadsCopies() && r.spreads
+		if o.home = 1; p.Check == exec.CheckKeys || readsCopy {
 			o = onShardsOf(1)
 		}
 	case plan.Scatter:
-		o, err = r.scatter(st, route)
+		o, err = r.scatter(st, route, exec.MayGuess(route, p) && !r.lenient)
 	case plan.Cursor:
 		o, err = r.declare(st, route)
 	case plan.Insert:
@@ -159,11 +161,18 @@ type scatterPlan struct {
 	err error
 }
 
-func (r router) scatter(st *statement, route *plan.Route) (outcome, error) {
+// scatter takes each guess for right, as it is for a row that the client or the sidecar has just used.
+func (r router) scatter(st *statement, route *plan.Route, mayGuess bool) (outcome, error) {
 	var placements strings.Builder
 	for _, name := range route.Tables {
 		table := r.lookup(st, name)
 		fmt.Fprintln(&placements, table.Placement, table.Column)
+		for _, key := range table.Refers { // which the plan may follow
+			if row := r.schema.ByOID(key.To); row != nil {
+				parent, _ := r.schema.Lookup(nil, row.Schema, row.Name)
+				fmt.Fprintln(&placements, parent.Placement, parent.Column)
+			}
+		}
 	}
 	built, kept := st.scatters[placements.String()]
 	if !kept {
@@ -174,6 +183,9 @@ func (r router) scatter(st *statement, route *plan.Route) (outcome, error) {
 	}
 	if built.err != nil {
 		return outcome{}, built.err
+	}
+	if mayGuess && built.Unique != nil {
+		return onShardsOf(1), nil
 	}
 	return scattered(st, route, built.GenericPlan), nil
 }
