@@ -36,6 +36,10 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 		}
 		d.finish()
 	})
+	t.Run("by unique keys", func(t *testing.T) {
+		loadFolders(c.handle(t))
+		newDifferential(c.handle(t), seed+2<<32).runByUniqueKeys(rig.Size(200, 1500))
+	})
 	t.Run("while vnodes move", func(t *testing.T) {
 		rig.Soak(t)
 		d := newDifferential(c.handle(t), seed+1<<32)

@@ -1,0 +1,107 @@
+package sql
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"ringside/internal/pgpool"
+	"ringside/internal/rig"
+)
+
+// A tappedCluster tells which shards get the messages of the role app.
+type tappedCluster struct {
+	*cluster
+	sent []*atomic.Int64 // by shard: chunks of such messages
+	ids  *strings.Replacer
+}
+
+// startTapped returns a cluster of three shards. In its statements $a, $b and $c are shard keys of these.
+func startTapped(t *testing.T, p plan) tappedCluster {
+	p.shards = 3
+	c := tappedCluster{cluster: startServers(t, p, 1)}
+	for i := range c.Plan.Shards {
+		sent := &atomic.Int64{}
+		c.sent = append(c.sent, sent)
+		_, c.Plan.Shards[i].DSN = rig.RelayDSN(t, c.Plan.Shards[i].DSN, countingTap(sent))
+	}
+	c.Plan.Catalog = c.Plan.Shards[0].DSN
+	c.startSidecars(p, map[string][]string{"id": {"users"}})
+	var pairs []string
+	for shard, name := range []string{"$a", "$b", "$c"} {
+		pairs = append(pairs, name, fmt.Sprint(c.keysOn(shard, 1, 1)[0]))
+	}
+	c.ids = strings.NewReplacer(pairs...)
+	return c
+}
+
+// countingTap leaves out what a pool does at times of its own. It closes sessions, and it checks that the role can log
+// in, by the query with which each login ends.
+func countingTap(sent *atomic.Int64) rig.Tap {
+	steps := [][]byte{
+		[]byte("user\x00app\x00"), []byte(pgpool.NoSlotYet + " select pg_catalog.concat(r.oid"),
+		[]byte("E\x00\x00\x00\x09"), // its Execute
+	}
+	return func() (toServer, toClient rig.Copier) {
+		missing := steps
+		return rig.Observe(func(chunk []byte) error {
+			if len(missing) == 0 && chunk[0] != 'X' {
+				sent.Add(1)
+			}
+			for len(missing) > 0 && bytes.Contains(chunk, missing[0]) {
+				missing = missing[1:]
+			}
+			return nil
+		}), nil
+	}
+}
+
+// asked returns the names of the shards that get messages during do, as in "s1 s3".
+func (c tappedCluster) asked(do func()) string {
+	var before []int64
+	for _, sent := range c.sent {
+		before = append(before, sent.Load())
+	}
+	do()
+	var names []string
+	for i, sent := range c.sent {
+		if sent.Load() > before[i] {
+			names = append(names, c.shards[i].Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// A tappedClient is the only one of its cluster that is busy.
+type tappedClient struct {
+	*client
+	on tappedCluster
+}
+
+func (c tappedCluster) connect(t testing.TB) tappedClient {
+	return tappedClient{connect(t, c.endpoint()), c}
+}
+
+// run is exec for a text with keys.
+func (c tappedClient) run(sql string, args ...any) string {
+	c.t.Helper()
+	return c.exec(c.on.ids.Replace(sql), args...)
+}
+
+// visit makes the shard of a key the client's last.
+func (c tappedClient) visit(key string) {
+	c.t.Helper()
+	c.run("select from users where id = " + key)
+}
+
+// asks fails unless a statement gives these rows, and goes to just these shards.
+func (c tappedClient) asks(shards, rows, sql string, args ...any) {
+	c.t.Helper()
+	var got string
+	asked := c.on.asked(func() { got = c.run(sql, args...) })
+	if got != c.on.ids.Replace(rows) || asked != shards {
+		c.t.Errorf("%s %v: got %q from %q, want %q from %q", sql, args, got, asked, rows, shards)
+	}
+}
