@@ -58,6 +58,14 @@ func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 		app.visit("$b")
 		app.asks("s1", "12", price)
 	})
+	run("LOCK keeps the readers of copies out", func(app tappedClient) {
+		locker := c.connect(app.t)
+		locker.asks(everyShard, "", "begin; lock prices")
+		app.run("set lock_timeout = '10ms'")
+		rig.Must(app.t, differ("the reader's shard", c.asked(func() { app.wantError("55P03", price) }), "s2"))
+		locker.run("rollback")
+		locker.asks("s1", "", "begin; lock prices in share mode; rollback")
+	})
 	run("every acknowledged write is seen", func(app tappedClient) {
 		writer := c.connect(app.t)
 		for n := range 20 {

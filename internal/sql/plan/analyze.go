@@ -43,6 +43,7 @@ type analyzer struct {
 const (
 	cursorWithHold = 0x20 // in DeclareCursorStmt.Options
 	shareLock      = 5    // LockStmt.Mode
+	wholeLock      = 8    // likewise: ACCESS EXCLUSIVE
 )
 
 func (a *analyzer) statement(tree *ast.Node) {
@@ -121,6 +122,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.collect(tree, nil)
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock
 		a.BlocksWriters = n.LockStmt.Mode >= shareLock
+		a.blocksReaders = n.LockStmt.Mode == wholeLock
 		a.names.KeyLocked = bind.KeyLocksOf(n.LockStmt)
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		a.Effects, a.home, a.releases = bind.SessionState, bind.HomeNotifications, tree.GetUnlistenStmt() != nil

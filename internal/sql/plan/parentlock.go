@@ -6,7 +6,8 @@ import (
 	"ringside/internal/sql/bind"
 )
 
-// ParentLock describes a lock that must stop new children of a reference table, and so is needed on every copy.
+// ParentLock describes a lock that must stop new children of a reference table, or its readers, and so is needed on
+// every copy.
 type ParentLock struct {
 	Table  string // empty: the statement takes none
 	Method Method // that takes it
@@ -16,6 +17,9 @@ func (p *planner) parentLockOf(s *Statement) (lock ParentLock) {
 	for _, name := range s.names.KeyLocked {
 		if r, known := p.schema.Lookup(p.path, name.Schema, name.Name); known && !s.explains {
 			lock.Table = cmp.Or(lock.Table, p.schema.ParentIn(r.Relation))
+			if s.blocksReaders && r.Placement == bind.PlacedReference {
+				lock.Table = cmp.Or(lock.Table, name.String())
+			}
 		}
 	}
 	switch {

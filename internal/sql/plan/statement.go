@@ -92,6 +92,8 @@ type Statement struct {
 	settings     []string       // those that it changes, as far as no operand names them
 	settingNames []bind.Operand // the first arguments of set_config
 	signals      bool           // it names a function that signals a server process
+	// blocksReaders says that it is a LOCK in ACCESS EXCLUSIVE mode.
+	blocksReaders bool
 	// computesSetting says that it sets a setting for the session whose name is no operand.
 	computesSetting bool
 	shardTraits
