@@ -37,21 +37,21 @@ func startTapped(t *testing.T, p plan) tappedCluster {
 	return c
 }
 
-// countingTap leaves out what a pool does at times of its own. It closes sessions, and it checks that the role can log
-// in, by the query with which each login ends.
+// countingTap leaves out what a pool does at times of its own: it checks that the role can log in, and it opens and
+// closes sessions. A login ends with a query that is marked as having no slot yet.
 func countingTap(sent *atomic.Int64) rig.Tap {
-	steps := [][]byte{
-		[]byte("user\x00app\x00"), []byte(pgpool.NoSlotYet + " select pg_catalog.concat(r.oid"),
-		[]byte("E\x00\x00\x00\x09"), // its Execute
-	}
 	return func() (toServer, toClient rig.Copier) {
-		missing := steps
+		isApp, loggedIn := false, false
 		return rig.Observe(func(chunk []byte) error {
-			if len(missing) == 0 && chunk[0] != 'X' {
+			has := func(text string) bool { return bytes.Contains(chunk, []byte(text)) }
+			switch {
+			case has("user\x00app\x00"):
+				isApp = true
+			case has(pgpool.NoSlotYet):
+				loggedIn = true
+			case has("pg_stat_activity"), has("-- ping"), chunk[0] == 'X':
+			case isApp && loggedIn:
 				sent.Add(1)
-			}
-			for len(missing) > 0 && bytes.Contains(chunk, missing[0]) {
-				missing = missing[1:]
 			}
 			return nil
 		}), nil

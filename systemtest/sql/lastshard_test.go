@@ -16,7 +16,7 @@ create table rates (id int primary key, n int not null); insert into rates value
 func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 	t.Parallel()
 	// A copy is read only while the shards' last answers are younger than view_ttl, also on a busy machine.
-	c := startTapped(t, plan{schema: pricesSchema, viewTTL: "3s", endpoint: []string{"cached_tables: [rates]"}})
+	c := startTapped(t, plan{schema: pricesSchema, viewTTL: "3s"})
 	c.First().MustRun("table", "reference", "prices", "rates", "--wait")
 	c.connect(t).run("insert into users (id) values ($a), ($b), ($c)")
 	const price = "select n from prices where id = 1"
@@ -59,9 +59,9 @@ func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 		app.asks("s1", "12", price)
 	})
 	run("LOCK keeps the readers of copies out", func(app tappedClient) {
+		app.run("set lock_timeout = '100ms'")
 		locker := c.connect(app.t)
 		locker.asks(everyShard, "", "begin; lock prices")
-		app.run("set lock_timeout = '10ms'")
 		rig.Must(app.t, differ("the reader's shard", c.asked(func() { app.wantError("55P03", price) }), "s2"))
 		locker.run("rollback")
 		locker.asks("s1", "", "begin; lock prices in share mode; rollback")
@@ -72,17 +72,6 @@ func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 			writer.exec("update prices set n = $1", 29-n)
 			app.asks("s2", fmt.Sprint(29-n), price)
 		}
-	})
-	run("a cached result is of the original", func(app tappedClient) {
-		const mover = "set ringside.mover = on; "
-		c.admin(1, mover+"update rates set n = -1")
-		defer c.admin(1, mover+"update rates set n = 7")
-		app.visit("$a")
-		reader := resultReader{app.client, c.First()}
-		reader.hit("7", "select n from rates where id > $1", 0)
-		app.visit("$b")
-		app.asks("s1", "7", "select n from rates where id > $1", -1)
-		reader.hit("7", "select n from rates where id > $1", -1)
 	})
 	run("a Parse in a round of its own", func(app tappedClient) {
 		parse := func(want, sql string) {
@@ -124,6 +113,19 @@ func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 		close(detached)
 		reading.Wait()
 		app.asks("s1", "10", price)
+	})
+	run("a cached result is of the original", func(app tappedClient) {
+		// From here on the sidecar also asks the home shard about its clients' settings.
+		c.First().MustRun("table", "cache", "rates", "--wait")
+		const mover = "set ringside.mover = on; "
+		c.admin(1, mover+"update rates set n = -1")
+		defer c.admin(1, mover+"update rates set n = 7")
+		app.visit("$a")
+		reader := resultReader{app.client, c.First()}
+		reader.hit("7", "select n from rates where id > $1", 0)
+		app.visit("$b")
+		app.asks("s1", "7", "select n from rates where id > $1", -1)
+		reader.hit("7", "select n from rates where id > $1", -1)
 	})
 	t.Run("the last shard has stopped", func(t *testing.T) {
 		app := c.connect(t)
