@@ -17,8 +17,11 @@ import (
 // ClientApplicationName is the application_name of a client session whose client has set none.
 const ClientApplicationName = "ringside sql"
 
-// clientHelloSQL shows whether a client session is fit for use.
-const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true)`
+// clientHelloSQL shows whether a client session is fit for use, and gives ClientSession.HasPlainWrites. That needs no
+// right on the schema.
+const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true),
+exists (select from pg_catalog.pg_proc p where p.proname operator(pg_catalog.=) 'is_plain_once'
+	and p.pronamespace operator(pg_catalog.=) pg_catalog.to_regnamespace('ringside'))`
 
 var errOtherServer = errors.New("this is not the database that has answered as the shard: " +
 	"if the shard has a direct_dsn, it must lead to the same database as its dsn")
@@ -58,6 +61,8 @@ type ClientSession struct {
 	Defaults string
 	// Server is compared with Grant.Server.
 	Server string
+	// HasPlainWrites says that the shard's schema had the functions for plain writes at its start.
+	HasPlainWrites bool
 
 	source     *Clients
 	addr       net.Addr // of the server, or of a proxy
@@ -178,7 +183,7 @@ func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error 
 		return ErrPooler // it has dropped the start-up parameters
 	}
 	proxied := said.pid != strconv.FormatUint(uint64(conn.PID()), 10)
-	conn.CustomData()[linkKey] = &link{hello: said, proxied: proxied}
+	conn.CustomData()[linkKey] = &link{hello: said, proxied: proxied, hasPlainWrites: string(result.Rows[0][2]) == "t"}
 	return nil
 }
 
@@ -206,7 +211,7 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, a atte
 	s := &ClientSession{
 		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
 		Owner: p.owner + l.slot, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
-		process: l.pid, waited: waited, hijacked: conn.PgConn(),
+		HasPlainWrites: l.hasPlainWrites, process: l.pid, waited: waited, hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {
 		s.Conn = gated.Conn

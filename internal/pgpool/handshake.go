@@ -59,7 +59,8 @@ type link struct {
 	translator *translator // of a shared connection in a pool
 	server     string      // the value of serverSQL; empty until it is needed
 
-	formerHolders []uint32 // of a client session: the processes that had a slot when it began to wait for one
+	hasPlainWrites bool     // see ClientSession
+	formerHolders  []uint32 // of a client session: the processes that had a slot when it began to wait for one
 }
 
 // linkOf returns the link of a connection; the zero value if it was not made by Configure.

@@ -23,8 +23,8 @@ const (
 	WatchUniqueSQL = `select ringside.watch_unique($1)`
 )
 
-// WasGivenSQL takes a quoted table and a column as bytea, the lowest id that was drawn for it, and whether it is a part
-// of the gate.
+// WasGivenSQL takes a quoted table and a column as bytea, the lowest id that was drawn for it, and whether a yes is
+// to be an error.
 const WasGivenSQL = `select ringside.was_given($1, $2, $3, $4)`
 
 // refuseUniqueSQL is WatchUniqueSQL for a table that is known to have its trigger if it needs one.

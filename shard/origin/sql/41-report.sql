@@ -133,35 +133,45 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 		and t.tgfoid = 'ringside.report()'::regprocedure and t.tgqual::text ^@ '{BOOLEXPR')
 $$;
 
+-- can_skip_report(table, trigger) is reports for a trigger that a plain write can turn off: its condition has no test
+-- for null, as those before schema 16 had.
+create or replace function ringside.can_skip_report(tbl oid, trigger_name name) returns boolean
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	select ringside.reports(tbl, trigger_name) and exists (select from pg_trigger t
+		where t.tgrelid = tbl and t.tgname = trigger_name and strpos(t.tgqual::text, '{NULLTEST') = 0)
+$$;
+
 -- has_report(table, id) says that report_table has nothing to do. It takes no locks.
 create or replace function ringside.has_report(tbl regclass, id text) returns boolean
 language sql stable set search_path = pg_catalog, pg_temp as $$
-	select bool_and(ringside.reports(c.oid, 'ringside_report_' || id)
+	select bool_and(ringside.can_skip_report(c.oid, 'ringside_report_' || id)
 		and (c.relkind = 'f' or ringside.reports(c.oid, 'ringside_report_' || id || '_truncate')
-			and ringside.reports(c.oid, 'ringside_report_' || id || '_end'))) is true
+			and ringside.can_skip_report(c.oid, 'ringside_report_' || id || '_end'))) is true
 	from ringside.report_tree(tbl) p(rel) join pg_class c on c.oid = p.rel
 $$;
 
 -- report_table(table, id, columns) puts the triggers on a table and all below it, or repairs them. It runs as its
 -- caller, which must own the table. What is right already is neither changed nor locked.
 --
--- The triggers fire in sessions that have the setting ringside.endpoint, whatever its value: a session of the endpoint
--- can change that, but cannot make it null again. They also fire in a transaction that has set ringside.reporting.
+-- The triggers fire in sessions that have the setting ringside.endpoint: a session of the endpoint can change that, but
+-- cannot make it null again. Only the value id turns them off, for a plain write whose keys the sidecar knows
+-- (45-plain.sql). They also fire in a transaction that has set ringside.reporting.
 create or replace function ringside.report_table(tbl regclass, id text, columns text[]) returns void
 language plpgsql volatile as $$
 declare
 	of_rows name := 'ringside_report_' || id;
 	of_truncate name := 'ringside_report_' || id || '_truncate';
 	of_end name := 'ringside_report_' || id || '_end';
-	condition constant text := $when$pg_catalog.current_setting('ringside.endpoint', true) is not null
-		or pg_catalog.current_setting('ringside.reporting', true) operator(pg_catalog.=) 'on'$when$;
+	condition constant text := pg_catalog.format($when$pg_catalog.current_setting('ringside.endpoint', true)
+		operator(pg_catalog.<>) %L or pg_catalog.current_setting('ringside.reporting', true) operator(pg_catalog.=) 'on'$when$,
+		id);
 	r record;
 begin
 	for r in
 		select c.oid::pg_catalog.regclass as rel, c.relkind, c.relispartition and c.oid <> tbl as inherits_trigger
 		from ringside.report_tree(tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel order by c.oid <> tbl
 	loop
-		if not ringside.reports(r.rel, of_rows) then
+		if not ringside.can_skip_report(r.rel, of_rows) then
 			if not r.inherits_trigger then
 				execute pg_catalog.format('create or replace trigger %I after insert or update or delete on %s
 					for each row when (%s) execute function ringside.report(%s)', of_rows, r.rel, condition,
@@ -175,7 +185,7 @@ begin
 				for each statement when (%s) execute function ringside.report(%L)', of_truncate, r.rel, condition, id);
 			execute pg_catalog.format('alter table only %s enable always trigger %I', r.rel, of_truncate);
 		end if;
-		if r.relkind <> 'f' and not ringside.reports(r.rel, of_end) then
+		if r.relkind <> 'f' and not ringside.can_skip_report(r.rel, of_end) then
 			execute pg_catalog.format('create or replace trigger %I after insert or update or delete on %s
 				for each statement when ((%s) and ringside.defer_reports(%L)) execute function ringside.report(%4$L)',
 				of_end, r.rel, condition, id);

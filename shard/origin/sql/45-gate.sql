@@ -1,4 +1,4 @@
--- How a transaction of the SQL endpoint commits without a round trip of its own (sidecar/pgwire/internal/commit/gate.go).
+-- How sidecars of released builds commit without a round trip of their own. This build uses 45-plain.sql.
 
 -- gate(ids, schemas, tables, limit, max_age, policies) stands between a savepoint and COMMIT, which the sidecar sends
 -- together. It fires the deferred triggers, and raises RS105 unless COMMIT may follow with nothing left to do for the

@@ -91,7 +91,7 @@ begin
 	on conflict (sequence, slot) do update set highest = greatest(d.highest, excluded.highest);
 end $$;
 
--- was_given(table, column, lowest, in_gate) says that the mark may have reached lowest. In the gate (45-gate.sql) that
+-- was_given(table, column, lowest, in_gate) says that the mark may have reached lowest. With in_gate that
 -- raises RS105 instead. The names are in UTF-8.
 create or replace function ringside.was_given(quoted bytea, numbered bytea, lowest bigint, in_gate boolean)
 returns boolean language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
