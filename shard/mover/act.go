@@ -49,6 +49,9 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 	case shard.MoveEnlist:
 		return p.enlist(ctx)
 	case shard.MoveCapture:
+		if err := p.from.awaitUnguarded(ctx, unguardedWait); err != nil {
+			return err
+		}
 		return p.from.barrier(ctx, step, nil)
 	case shard.MoveCopy:
 		return p.rows.within(ctx, p.copier.copy)
