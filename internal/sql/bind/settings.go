@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,7 +20,8 @@ type SettingChanges struct {
 	Computed bool
 	// RunsGivenSQL says that it executes a text that is not in its own source.
 	RunsGivenSQL bool
-	hasSQL       bool // it has a statement in a string, which may be that text
+	hasSQL       bool   // it has a statement in a string, which may be that text
+	setsMode     string // one of ringside's settings that turn triggers off; With drops it
 }
 
 const listedSettings = "*"
@@ -45,6 +47,8 @@ func (c SettingChanges) With(d SettingChanges) SettingChanges {
 func (c *SettingChanges) add(name string) {
 	if name == "" {
 		c.Computed = true
+	} else if name == "ringside.loading" || name == "ringside.endpoint" {
+		c.setsMode = name
 	} else if !slices.Contains(c.Names, name) && ReservedSetting(name) == nil {
 		c.Names = append(slices.Clip(c.Names), name)
 	}
@@ -56,6 +60,13 @@ func AppendCustomSettings(names []string, code string) []string {
 	r := readSettings(code, nil, false)
 	custom := each.Filter(r.lasting.With(r.local).Names, func(name string) bool { return strings.Contains(name, ".") })
 	return each.AppendNew(names, custom...)
+}
+
+// RefuseMode returns the refusal of code that names a setting by which ringside turns its triggers off, in order to set
+// it. It returns nil for any other code.
+func RefuseMode(code string) *syntax.Error {
+	r := readSettings(code, nil, false)
+	return ReservedSetting(cmp.Or(r.lasting.setsMode, r.local.setsMode))
 }
 
 // Settings returns the custom settings that functions set by name. The slice is shared: read only.

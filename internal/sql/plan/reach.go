@@ -24,6 +24,8 @@ type Reach struct {
 	CallsUsers bool
 	// Unique says how it may give rows values that must be unique on all shards.
 	Unique bind.UniqueWrites
+	// Plain is nil unless it is a write of one ordinary table, and has no effect but on rows and sequences.
+	Plain *bind.PlainWrite
 	// Draws are the sequences that it may use besides those of its own calls of nextval and setval. nil: none.
 	Draws *bind.Draws
 	// Sets and Missing are the results of Statement.SettingChanges.
@@ -50,6 +52,10 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
 	if r.Effects.Has(bind.Writes) {
 		r.Unique = schema.UniqueWrites(s.outline, &s.names, path)
+	}
+	runsAsItIs := s.method == Insert || s.method == Scatter // not within EXPLAIN, COPY or PREPARE
+	if runsAsItIs && r.Effects&^(bind.Locks|bind.Traces) == bind.Writes {
+		r.Plain = schema.PlainWrite(s.outline, &s.names, path)
 	}
 	return r
 }

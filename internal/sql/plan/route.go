@@ -46,8 +46,9 @@ type Route struct {
 	Code      bind.CodeRun  // likewise
 	Signals   bool          // it may signal a server process, by an id that means another one on each shard
 
-	Portability Portability // of a statement whose target is Anywhere or Home
-	ParentLock  ParentLock
+	Portability  Portability // of a statement whose target is Anywhere or Home
+	ParentLock   ParentLock
+	SchemaSerial uint64 // of the schema by which it was filled
 	Reach
 
 	reader        bind.KeyReader
@@ -66,7 +67,7 @@ func (s *Statement) Route(
 	r.Method, r.DrawsIDs, r.Catalog, r.Copied = p.method, p.proof.DrawsIDs, p.catalog, p.copies
 	r.Unknown, r.Sharded, r.Switching, r.Policies = p.unknown, p.sharded, p.switching, p.policies
 	r.Portability, r.Signals = p.portable, s.Kind != DDL && (s.signals || p.code.Signals)
-	r.ParentLock, r.namesDatabase = p.parent, s.namesDatabase
+	r.ParentLock, r.namesDatabase, r.SchemaSerial = p.parent, s.namesDatabase, p.serial
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)
@@ -167,6 +168,9 @@ func (s *Statement) Hide(schema *bind.Schema, temporary []string, r *Route) {
 		return
 	}
 }
+
+// WrittenValues is bind.KeyReader.Written for the execution that r was last filled for.
+func (r *Route) WrittenValues(proof *bind.Proof) ([]bind.Key, bool) { return r.reader.Written(proof) }
 
 // HasManyKeys reports whether the target is AllRows although the statement names its keys.
 func (r *Route) HasManyKeys() bool { return r.reader.TooMany() }
