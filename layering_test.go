@@ -147,6 +147,9 @@ func floors() map[string]place {
 			"internal/evloop", "internal/panics", "internal/pgpool", "internal/tabletoken", "internal/sql/plan",
 		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/listen": {6, onSessions, partOfTxn},
+		"sidecar/pgwire/internal/plain": {6, append([]string{
+			"shard/keyspace", "shard/origin", "sidecar/topology", "internal/enrolment", "internal/tabletoken",
+		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/sequences": {6, append([]string{
 			"shard", "sidecar/topology", "internal/check", "internal/evloop", "internal/ids", "internal/sql/exec", "internal/sql/plan",
 		}, onSessions...), partOfTxn},
@@ -158,7 +161,7 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/txn": {7, append([]string{
 			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/ddl", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
-			"sidecar/pgwire/internal/deadlock",
+			"sidecar/pgwire/internal/deadlock", "sidecar/pgwire/internal/plain",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",

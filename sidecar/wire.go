@@ -286,7 +286,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		}{s.fleet, catalogs, s.resolver}
 		s.postgres, err = pgwire.New(postgresConfig(cfg), pgwire.Deps{
 			Topology: held, Shards: shards, Rows: service, IDs: sequences, Descriptors: s.proxy,
-			GateSQL: service.GateSQL, PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
+			PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
 			Results: &pgwire.ResultServices{
 				Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage, HasOlderPeer: s.peers.HasOlderSQL,
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },

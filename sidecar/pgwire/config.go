@@ -72,7 +72,7 @@ type Deps struct {
 	Results *ResultServices
 	// EndCatalog follows DDL, and ends all cached results. Nil: there are none.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
-	// GateSQL is origin.Fleet.GateSQL for the tables of a shard. Nil: a commit takes a round trip of its own.
+	// GateSQL is ignored. It remains for the programs that set it.
 	GateSQL func(shard string) string
 	// PoisonEarly poisons rows that a transaction is likely to report. commit stands for Rows.CommitSQL then, and lift
 	// follows or replaces it. Nil: a commit of cached rows takes a round trip more.

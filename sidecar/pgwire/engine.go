@@ -73,7 +73,7 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Runner: e.runner, Topology: deps.Topology, Shards: watchedShards{deps.Shards, deps.Down},
 		Rows: deps.Rows, IDs: deps.IDs, Peers: allClients{askAll: deps.AskAll},
 		Keyspaces: deps.Keyspaces, Fingerprints: deps.Fingerprints, Broadcast: deps.Broadcast, Suspect: deps.Suspect,
-		GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
+		PoisonEarly: deps.PoisonEarly, EndCatalog: deps.EndCatalog, Password: e.password,
 		Altered: func() { all.alterations.Add(1) }, Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, FollowTables: deps.FollowTables,
 		Schemas: all.schemas, Memory: all.memory, FindDeadlocks: all.deadlocks.Request,

@@ -42,7 +42,7 @@ var (
 		}},
 		{"TPC-B on one shard", 6, tpcB("4", "5")},
 		{"an immutable function", 1, []string{"select twice(n) from notes"}},
-		{"a function that may do anything", 1, []string{"/* ringside: key=1 */ call visit(1)"}},
+		{"a function that may do anything", 2, []string{"/* ringside: key=1 */ call visit(1)"}},
 		{"the four SETs of Rails, and a read", 5, []string{
 			"set client_min_messages to 'warning'", "set standard_conforming_strings = on", "set intervalstyle = iso_8601",
 			"set session timezone to 'UTC'", "select * from notes", "quiet: reset all",

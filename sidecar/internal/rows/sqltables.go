@@ -16,7 +16,6 @@ type sqlTables struct {
 	keyspaces []*keyspace.Keyspace
 	reporters []origin.Reporter // by keyspace
 	prepare   map[prepareKind]string
-	gate      map[bool]string // by whether the shard is the home shard
 }
 
 // prepareKind is what the text of PrepareSQL depends on.
@@ -46,7 +45,6 @@ func (s *Service) sqlTables() *sqlTables {
 		made.prepare[prepareKind{true, altered}] = s.Fleet.PrepareSQL(all, altered)
 		made.prepare[prepareKind{false, altered}] = s.Fleet.PrepareSQL(sharded, altered)
 	}
-	made.gate = map[bool]string{true: s.Fleet.GateSQL(all), false: s.Fleet.GateSQL(sharded)}
 	s.sql.Store(made)
 	return made
 }

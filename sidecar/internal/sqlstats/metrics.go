@@ -83,6 +83,8 @@ func emit(s Snapshot, m metrics) {
 	count("plan_hits_total", "Statements whose analysis was cached.", c.PlanHits)
 	count("plan_misses_total", "Statements that had to be parsed.", c.PlanMisses)
 	count("invalidating_commits_total", "Commits that invalidated cached rows.", c.InvalidatingCommits)
+	count("writing_commits_total", "Commits of transactions that may have changed rows.", c.WritingCommits)
+	count("plain_commits_total", "Writing commits whose writes were all plain, and which the shard checked without PL/pgSQL.", c.PlainCommits)
 	for code, n := range map[string]uint64{
 		"40001": c.Conflicts, "0A000": c.Unsupported, "53300": c.Overloaded, "08007": c.UnknownOutcomes,
 	} {

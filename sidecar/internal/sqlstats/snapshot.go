@@ -47,6 +47,8 @@ type Counts struct {
 	PlanHits            uint64
 	PlanMisses          uint64
 	InvalidatingCommits uint64
+	WritingCommits      uint64
+	PlainCommits        uint64 // those of them that have gone the short way
 	CachedReads         uint64 // queries answered from cached rows
 	RefusedClients      uint64 // over max_clients
 	FailedLogins        uint64

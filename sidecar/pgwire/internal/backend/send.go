@@ -143,6 +143,13 @@ func (be *Backend) Ask(st *wire.Statement, values ...[]byte) *Answer {
 	return a
 }
 
+// AskToVerify is Ask for a statement that is a check too, as with Verify.
+func (be *Backend) AskToVerify(st *wire.Statement, values ...[]byte) *Answer {
+	a := &Answer{}
+	be.run(st, wire.BinaryArguments(values...), reply{to: wire.Execute, use: Verify, answer: a})
+	return a
+}
+
 func (be *Backend) run(st *wire.Statement, arguments []byte, execute reply) {
 	name := be.nameOf(st, st.Types)
 	out := wire.AppendBind(be.conn.Out(128+len(arguments)), ownPortal, name, arguments)

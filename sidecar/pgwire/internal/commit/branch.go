@@ -12,6 +12,9 @@ import (
 // AlteredNotice is the message by which ringside.prepare_commit tells of DDL that a function has run.
 const AlteredNotice = "ringside_altered"
 
+// keysNoticeCode is the SQLSTATE with which ringside.report tells of keys.
+const keysNoticeCode = "RS101"
+
 // wroteStatement says whether a branch may have changed or locked a row, or must be refused beside one that has.
 var wroteStatement = wire.Own(`select pg_catalog.pg_current_xact_id_if_assigned() is not null
 or pg_catalog.current_setting('transaction_isolation') operator(pg_catalog.=) 'serializable'`)
@@ -38,11 +41,19 @@ type Session interface {
 	Recheck() error
 	// AskWrote calls State.AskWroteIn.
 	AskWrote()
-	// AskDrawnIDs asks whether a client may have given an id that the transaction has drawn. In the gate a yes is an
+	// AskDrawnIDs asks whether a client may have given an id that the transaction has drawn. With stops a yes is an
 	// error; otherwise Checks.DrawnIDs takes the answer.
-	AskDrawnIDs(inGate bool)
-	// SendAfterCommit follows a COMMIT that is sent at once, in a transaction with one branch. An error of its
-	// statements is not the commit's.
+	AskDrawnIDs(stops bool)
+	// SendPlainChecks sends the checks of the tables of a plain transaction. They also stand for SendTriggersOn.
+	SendPlainChecks()
+	// NoteStopped follows a failure of those checks or of later ones, from which the commit goes on the long way.
+	NoteStopped()
+	// Unguarded reports whether writes may have skipped the guard, and whether the session has yet to say so.
+	Unguarded() (some, unsure bool)
+	// SendTriggersOn ends the last write that has skipped triggers. SendAdmission does the guard's work for all.
+	SendTriggersOn()
+	SendAdmission()
+	// SendAfterCommit follows COMMIT in a transaction with one branch. An error of its statements is not the commit's.
 	SendAfterCommit()
 }
 
@@ -61,11 +72,12 @@ type State struct {
 	report  origin.Report
 	notices keyNotices // that report has taken
 	// wrote is the answer to wroteStatement, if the session has been sent nothing of the client's since.
-	wrote       *backend.Answer
-	unconfirmed bool // the server has warned that a wait for its standby was cancelled
-	altered     bool // the server has sent AlteredNotice
-	committing  bool
-	gate        gateRun
+	wrote        *backend.Answer
+	unconfirmed  bool // the server has warned that a wait for its standby was cancelled
+	altered      bool // the server has sent AlteredNotice
+	committing   bool
+	behindChecks bool // see CommitIsSent
+	holding      span // see WaitsForCluster
 }
 
 // TakeNotice takes the fields of each notice, and reports whether it tells of changed keys, which no client is shown.
@@ -81,6 +93,11 @@ func (s *State) TakeNotice(code, message, detail, routine []byte) bool {
 	}
 	s.notices.add(code, message, detail)
 	return true
+}
+
+// TakeKeys takes the keys that a plain write has, in the form in which its skipped trigger would have reported them.
+func (s *State) TakeKeys(reporter string, keys []byte) {
+	s.TakeNotice([]byte(keysNoticeCode), []byte(reporter), keys, nil)
 }
 
 // HasReported reports whether the shard has told of changes to cached rows.

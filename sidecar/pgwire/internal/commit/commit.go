@@ -24,16 +24,15 @@ type Config struct {
 	WriteTimeout, LockWait time.Duration
 	// BarrierTimeout bounds the whole wait at the barrier, and BarrierTurn each attempt.
 	BarrierTimeout, BarrierTurn time.Duration
-	// GateAge is how long an ownership check may age on the sidecar, and how long on the shard, before a COMMIT that no
+	// MaxAge is how long an ownership check may age on the sidecar, and how long on the shard, before a COMMIT that no
 	// second check precedes.
-	GateAge time.Duration
+	MaxAge time.Duration
 }
 
-// Deps are the components that commits use. pgwire.Deps describes them. GateSQL and PoisonEarly may be nil.
+// Deps are the components that commits use. pgwire.Deps describes them. PoisonEarly may be nil.
 type Deps struct {
 	Runner      *task.Runner
 	Rows        Rows
-	GateSQL     func(shard string) string
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	Counts      *sqlstats.Counts
 	Panics      *panics.Reporter
@@ -52,12 +51,13 @@ type Rows interface {
 type Committer struct {
 	cfg     Config
 	deps    Deps
-	gates   gates
-	scratch []byte // for the arguments of a gate
+	stopped stoppedShapes
 }
 
 // New returns a Committer.
-func New(cfg Config, deps Deps) *Committer { return &Committer{cfg: cfg, deps: deps} }
+func New(cfg Config, deps Deps) *Committer {
+	return &Committer{cfg: cfg, deps: deps, stopped: stoppedShapes{}}
+}
 
 // Transaction is what is to be committed.
 type Transaction struct {
@@ -74,9 +74,13 @@ type Facts struct {
 	RunsTriggers bool            // a statement may have fired a trigger of the application
 	Chain        bool            // the first branch is to begin the next transaction
 	BeginNext    string          // the statement that does so, if there are several branches
+	Watched      bool            // the unique values of the last statement are unchecked; see Committer.TakesWatch
 	Checked      time.Time       // when the first ownership check was sent that has not been repeated; zero: none
 	Last         *plan.Statement // the last query
-	Operands     Operands        // of Last, by Committer.OperandsOf
+	LikelyTokens string          // the notice of the tokens that Last is likely to end; empty: unknown
+
+	// Plain says that it is a plain transaction (package plain). The other three tell of the statements of such a one.
+	Plain, Reads, WritesCached, WritesSharded bool
 
 	Epoch  uint64 // of the topology
 	Spread bool   // other shards than the home shard have rows
@@ -87,9 +91,8 @@ type Facts struct {
 type Checks interface {
 	// OwnershipIsOld reports whether Session.Recheck would ask the shard.
 	OwnershipIsOld() bool
-	// WithoutGate checks what was left to the gate. If that has stopped the commit, undo has what the session must be
-	// sent first. WithoutGate clears undo if it sends that.
-	WithoutGate(shard string, undo *string) error
+	// AfterStop follows a check that has stopped the commit, and was rolled back. It does the work of Facts.Watched.
+	AfterStop(shard string) error
 	// DrawnIDs follows the answers to Session.AskDrawnIDs.
 	DrawnIDs() error
 	// BeforeCommit follows the report of a shard that is about to commit changes.
@@ -101,12 +104,15 @@ type Result struct {
 	Plan Plan // the last one
 	// Final says that the transaction may have ended with a COMMIT, so that its statements must not be repeated.
 	Final bool
-	// AtOnce says that a COMMIT has succeeded which was sent Plainly or ThroughGate.
+	// AtOnce says that a COMMIT has succeeded which was sent Plainly or BehindChecks.
 	AtOnce bool
+	// Surveyed says that the statements of Session.SendAfterCommit have followed a COMMIT that has succeeded.
+	Surveyed bool
+	// Plain says that the shard has confirmed the transaction to be plain.
+	Plain bool
 	// TwoPhases says that such a plan has passed its checks, so that all writers but the first may have been prepared.
 	TwoPhases bool
 	RefusedBy string // the shard on which a check has failed, if the error is that check's
-	Notices   []byte // of deferred triggers, which the client is still to get
 	// Invalidated has the reports that the row service was given. They say when the client may be told of the commit.
 	Invalidated []ShardReport
 }
@@ -152,15 +158,30 @@ func (c *Committer) Run(tx Transaction) (Result, error) {
 		default:
 			err = r.commitTogether(p)
 		}
+		if err == nil && !p.asks() {
+			r.count()
+		}
 		if err != nil || !p.asks() {
 			return r.result, err
 		}
 	}
 }
 
-// UsesGate reports whether a transaction with one branch would now commit ThroughGate.
-func (c *Committer) UsesGate(tx Transaction) bool {
-	return c.observe(&tx, unasked).way(tx.Branches[0].observe()) == ThroughGate
+// count follows a commit that has succeeded.
+func (r *run) count() {
+	if r.Effects.Has(bind.Writes) {
+		r.deps.Counts.WritingCommits++
+	}
+	if r.result.Plain {
+		r.deps.Counts.PlainCommits++
+	}
+}
+
+// TakesWatch reports whether the commit of a transaction with one branch can find out, in a round trip that it takes
+// anyway, that the last statement has left all unique values alone.
+func (c *Committer) TakesWatch(tx Transaction) bool {
+	s := c.observe(&tx, unasked)
+	return !s.shapeWaits && !s.Bare && !s.Effects.Has(bind.CopyIn|bind.Alters)
 }
 
 // Invalidate has the row service invalidate what branches have reported that are committed already. The error wraps
@@ -175,9 +196,9 @@ func (c *Committer) observe(tx *Transaction, learnt stage) situation {
 	now := c.deps.Runner.Now()
 	return situation{
 		Facts: tx.Facts, learnt: learnt,
-		mustWait:     tx.Task.Interrupted() != nil || c.deps.GateSQL == nil,
-		avoidsGate:   now.Before(c.gates.avoided[tx.Last].until),
-		checkIsAging: !tx.Checked.IsZero() && now.Sub(tx.Checked) > c.cfg.GateAge,
+		mustWait:     tx.Task.Interrupted() != nil,
+		shapeWaits:   now.Before(c.stopped[tx.Last]),
+		checkIsAging: !tx.Checked.IsZero() && now.Sub(tx.Checked) > c.cfg.MaxAge,
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"ringside/internal/rig"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
-	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/scripted"
 )
 
@@ -34,17 +34,37 @@ func scenarios() []scenario {
 	)
 	on := func(shards ...shardCase) []shardCase { return shards }
 	block, chain := Facts{Explicit: true}, Facts{Explicit: true, Chain: true, BeginNext: "begin"}
+	plain := Facts{Plain: true}
+	plainBlock := Facts{Plain: true, Explicit: true, WritesSharded: true}
+	unguarded := shardCase{BranchFacts: sentWrite, changes: true, unguarded: true}
+	unguardedCached := shardCase{BranchFacts: sentWrite, changes: true, unguarded: true, cached: true}
 	return []scenario{
 		{name: "a block of reads", Facts: block, shards: on(reader)},
 		{name: "a read that is running", running: true, shards: on(reader)},
 		{name: "a write in a bare cluster", Facts: Facts{Bare: true}, running: true, shards: on(writer)},
 		{name: "a write in autocommit", running: true, shards: on(writer)},
-		{name: "a block with two keys", Facts: block, shards: on(shardCase{
+		{name: "a plain write in autocommit", Facts: plain, running: true, shards: on(writer)},
+		{name: "a plain block that has skipped the guard", Facts: plainBlock, shards: on(unguarded)},
+		{name: "a block with two keys", Facts: plainBlock, shards: on(shardCase{
 			BranchFacts: BranchFacts{Effects: bind.Writes, Claims: true, Keys: 2}, changes: true})},
-		{name: "an old ownership check", Facts: block, oldCheck: true, shards: on(writer)},
-		{name: "the gate stops a write of a cached row", running: true, shards: on(shardCase{
-			BranchFacts: sentWrite, changes: true, cached: true, stopsAtGate: true})},
-		{name: "COMMIT itself changes a cached row", Facts: block, shards: on(shardCase{
+		{name: "an old ownership check", Facts: plainBlock, oldCheck: true, shards: on(writer)},
+		{name: "a plain write changes a cached row unexpectedly", Facts: plain, running: true, shards: on(cached)},
+		{name: "a plain write of a cached table", Facts: Facts{Plain: true, WritesCached: true}, running: true,
+			shards: on(cached)},
+		{name: "a table has ceased to be plain", Facts: plainBlock, shards: on(shardCase{
+			BranchFacts: sentWrite, changes: true, unguarded: true, stops: true})},
+		{name: "likewise, beside a cached row", Facts: plainBlock, shards: on(shardCase{
+			BranchFacts: sentWrite, changes: true, unguarded: true, cached: true, stops: true})},
+		{name: "the ring changes during a plain commit", Facts: plainBlock, ringChanges: true, shards: on(unguardedCached)},
+		{name: "a block has skipped the guard, and is not plain", Facts: block, shards: on(unguarded)},
+		{name: "two writers have skipped the guard", Facts: plainBlock, shards: on(unguarded, unguardedCached)},
+		{name: "a plain writer beside a part", Facts: plainBlock, shards: on(part, unguarded)},
+		{name: "a watched write has left unique values alone", Facts: Facts{Watched: true}, running: true, shards: on(writer)},
+		{name: "a watched write has not", Facts: Facts{Watched: true}, running: true, shards: on(shardCase{
+			BranchFacts: sentWrite, changes: true, unguarded: true, unique: true})},
+		{name: "nor has a plain one of a cached table", Facts: Facts{Watched: true, Plain: true, WritesCached: true},
+			running: true, shards: on(shardCase{BranchFacts: sentWrite, changes: true, cached: true, unique: true})},
+		{name: "COMMIT itself changes a cached row", Facts: plainBlock, shards: on(shardCase{
 			BranchFacts: sentWrite, changes: true, cachedAtCommit: true})},
 		{name: "likewise, after an empty report", Facts: chain, shards: on(shardCase{
 			BranchFacts: sentWrite, changes: true, cachedAtCommit: true})},
@@ -84,9 +104,6 @@ func (tr *trial) transcript() string {
 	}
 	if len(tr.calls) > 0 {
 		fmt.Fprintln(&text, "calls:", strings.Join(tr.calls, ", "))
-	}
-	if len(tr.result.Notices) > 0 {
-		fmt.Fprintln(&text, "notice:", wire.DecodeError(tr.result.Notices).Message)
 	}
 	if tr.err != nil {
 		fmt.Fprintln(&text, "error:", tr.err)
@@ -201,7 +218,7 @@ func TestAFailureAtEachMessage(t *testing.T) {
 		for _, failure := range scripted.Failures() {
 			faults = append(faults, fault{shard: m.name, at: at, failure: failure})
 		}
-		if sql == gateSQL { // these must not be tried again without the gate
+		if sql == checksSQL { // these must not be tried again the long way
 			for _, code := range []string{sqlerr.Deadlock, sqlerr.LockNotAvailable} {
 				faults = append(faults, fault{shard: m.name, at: at, failure: scripted.Error, code: code})
 			}
@@ -256,4 +273,11 @@ func TestAStepThatAStandbyLacksEndsTheCommit(t *testing.T) {
 			t.Error(tr.transcript())
 		}
 	})
+}
+
+// By this a commit knows when the row service prepares it anew, and so has taken the admission back.
+func TestPrepareSQLBeginsWithTheSavepoint(t *testing.T) {
+	if sql := new(origin.Fleet).PrepareSQL(nil, false); !strings.HasPrefix(sql, commitSavepointSQL+";") {
+		t.Error(sql)
+	}
 }

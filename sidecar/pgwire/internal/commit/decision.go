@@ -2,6 +2,7 @@ package commit
 
 import (
 	"slices"
+	"strings"
 
 	"ringside/internal/sql/bind"
 	"ringside/shard/origin"
@@ -51,13 +52,17 @@ func (b *Branch) undoDecision() {
 }
 
 // execForService runs statements of the row service, and returns their last row.
-func (b *Branch) execForService(sql string) ([][]byte, error) {
+func (r *run) execForService(b *Branch, sql string) ([][]byte, error) {
 	if early := b.decision; early.sql == sql {
 		b.decision = earlyDecision{}
 		return early.row, nil
 	}
 	b.undoDecision()
-	backend.Query(b.Backend, sql, backend.Collect)
+	if strings.HasPrefix(sql, commitSavepointSQL) { // it prepares anew, after it has let a change of the ring pass
+		b.sendWithAdmission(sql, r.cfg.WriteTimeout)
+	} else {
+		backend.Query(b.Backend, sql, backend.Collect)
+	}
 	err := b.Settle()
 	return b.TakeLastRow(), err
 }

@@ -29,7 +29,9 @@ import (
 // The statements of the fixture's client, caller and row service.
 const (
 	clientSQL  = "the client's last statement"
-	gateSQL    = "gate"
+	checksSQL  = "check the tables"
+	guardOnSQL = "turn the guard on"
+	admitSQL   = "admit the keys"
 	reportSQL  = "report"
 	recheckSQL = "check ownership"
 	idsSQL     = "check drawn ids"
@@ -41,10 +43,11 @@ var errCheck = errors.New("a check has failed")
 type scenario struct {
 	name string
 	Facts
-	running  bool // the client's last statement has not been answered
-	oldCheck bool
-	shards   []shardCase // s1, which is the home shard, s2, ...
-	refusal  string      // the SQLSTATE with which it ends although nothing fails
+	running     bool // the client's last statement has not been answered
+	oldCheck    bool
+	ringChanges bool        // so that the row service prepares the commit anew
+	shards      []shardCase // s1, which is the home shard, s2, ...
+	refusal     string      // the SQLSTATE with which it ends although nothing fails
 }
 
 // shardCase is what the sidecar knows of a branch, and what is true of it.
@@ -53,7 +56,9 @@ type shardCase struct {
 	changes              bool // it has changed rows or definitions
 	cached               bool // and reports keys with the client's statement
 	cachedAtCommit       bool // or only with COMMIT
-	stopsAtGate          bool
+	stops                bool // the check of its tables fails
+	unique               bool // its write has noted a unique value
+	unguarded            bool // its write has skipped the guard
 	busyBarrier          bool // the first try fails
 	noRoom, serializable bool
 }
@@ -89,8 +94,9 @@ type trial struct {
 
 // work is what a branch has done for its commit, and what a rollback to a savepoint takes back.
 type work struct {
-	checked, passedBarrier bool
-	decisions              int
+	checked, passedBarrier   bool
+	holds, admitted, guardOn bool
+	decisions                int
 }
 
 type savepoint struct {
@@ -112,6 +118,7 @@ type shardModel struct {
 	setUp                            int  // statements until then
 	ran                              int  // and since
 	prepared, committed, invalidated bool
+	wentLongWay                      bool
 }
 
 func play(t *testing.T, sc scenario, f fault) *trial {
@@ -122,8 +129,8 @@ func play(t *testing.T, sc scenario, f fault) *trial {
 		}
 		return a
 	}
-	c := New(Config{LockWait: time.Second, BarrierTimeout: rig.Limit, BarrierTurn: time.Second, GateAge: rig.Limit}, Deps{
-		Runner: loop.Runner, Rows: tr, GateSQL: func(string) string { return gateSQL }, PoisonEarly: tr.poisonEarly,
+	c := New(Config{LockWait: time.Second, BarrierTimeout: rig.Limit, BarrierTurn: time.Second, MaxAge: rig.Limit}, Deps{
+		Runner: loop.Runner, Rows: tr, PoisonEarly: tr.poisonEarly,
 		Counts: &sqlstats.Counts{},
 		Log:    slog.New(slog.NewTextHandler(&tr.plans, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: onlyPlan})),
 	})
@@ -158,9 +165,7 @@ func (tr *trial) open(loop *scripted.Loop, given shardCase) *Branch {
 	m.session = loop.Open(m.name, m.run)
 	m.session.OnReceive = func(notice wire.Message) {
 		n := wire.DecodeError(notice)
-		if !m.state.TakeNotice([]byte(n.Code), []byte(n.Message), []byte(n.Detail), []byte(n.Routine)) {
-			m.state.HoldNotice(notice, m.session.Answering())
-		}
+		m.state.TakeNotice([]byte(n.Code), []byte(n.Message), []byte(n.Detail), []byte(n.Routine))
 	}
 	m.post("begin")
 	if !tr.running {
@@ -183,6 +188,23 @@ func (m *shardModel) post(sql string) { m.session.Post(wire.Own(sql), wire.NoArg
 func (m *shardModel) CatchUp()         {}
 func (m *shardModel) AskWrote()        { m.state.AskWroteIn(m.session.Backend) }
 func (m *shardModel) SendAfterCommit() { m.post("read the settings") }
+
+func (m *shardModel) SendPlainChecks() { m.post(checksSQL) }
+func (m *shardModel) NoteStopped()     {}
+
+func (m *shardModel) Unguarded() (some, unsure bool) { return m.unguarded, false }
+
+func (m *shardModel) SendTriggersOn() {
+	if m.unguarded {
+		m.post(guardOnSQL)
+	}
+}
+
+func (m *shardModel) SendAdmission() {
+	if m.unguarded {
+		m.post(admitSQL)
+	}
+}
 
 func (m *shardModel) SendRecheck() {
 	if m.Claims {
@@ -223,9 +245,8 @@ func (m *shardModel) run(sql string, _ [][]byte) scripted.Reply {
 		reply.Notices = append(reply.Notices, pgproto3.NoticeResponse{Routine: pgpool.CancelledWaitRoutine})
 		return reply
 	}
-	inGate := slices.ContainsFunc(m.savepoints, func(s savepoint) bool { return s.name == "ringside_gate" })
 	switch {
-	case inGate && f.failure == scripted.Error && f.code == "" && m.gateMayRepeat(sql):
+	case f.failure == scripted.Error && f.code == "" && m.longWayRepeats(sql):
 	case isCommit(sql) && !m.changes:
 	case f.failure != scripted.LostAfter || !m.changes: // a writer's COMMIT may be in the same pipeline
 		m.failed = sql
@@ -241,9 +262,11 @@ func (m *shardModel) run(sql string, _ [][]byte) scripted.Reply {
 	return reply
 }
 
-// gateMayRepeat reports whether a statement is a part of the gate, whose checks AfterReport runs again.
-func (m *shardModel) gateMayRepeat(sql string) bool {
-	return sql == gateSQL || (sql == idsSQL && !m.checked)
+// longWayRepeats reports whether a statement is among the checks of a plain commit, for which the long way can make up.
+func (m *shardModel) longWayRepeats(sql string) bool {
+	inChecks := sql == checksSQL || strings.Contains(sql, "ringside.unique_rows") || (m.checked && !m.wentLongWay)
+	isLater := sql == recheckSQL || isCommit(sql) || strings.Contains(sql, "held_view") || (sql == idsSQL && m.holds)
+	return inChecks && !isLater && !m.committed
 }
 
 func (m *shardModel) apply(sql string) (reply scripted.Reply) {
@@ -254,14 +277,22 @@ func (m *shardModel) apply(sql string) (reply scripted.Reply) {
 		reply.Notices = keys
 	case has("savepoint "):
 		m.applySavepoint(strings.Fields(sql))
-	case sql == gateSQL:
-		reply.Notices = []pgproto3.NoticeResponse{{Message: "of a deferred trigger"}}
-		if m.stopsAtGate {
-			reply.Failure, reply.Code = scripted.Error, "RS105"
-		}
-		m.checked = !m.stopsAtGate
+	case sql == checksSQL && m.stops, has("ringside.reported") && m.cached, has("ringside.unique_rows") && m.unique:
+		reply.Failure, reply.Code = scripted.Error, "RS105"
+	case sql == checksSQL:
+		m.checked, m.guardOn = true, true
+	case sql == guardOnSQL:
+		m.guardOn = true
+	case has("pg_advisory_xact_lock_shared"):
+		m.holds = true
+	case sql == admitSQL:
+		m.admitted = m.holds
+	case has("constraints all") && m.unguarded && !m.guardOn:
+		m.t.Errorf("%s fires deferred triggers while its guard is off", m.name)
+	case has("held_view"):
+		return scripted.Row("")
 	case sql == reportSQL:
-		m.checked = true
+		m.checked, m.wentLongWay = true, true
 		return scripted.Row("")
 	case has("xact_id_if_assigned"):
 		return scripted.Row(wire.Bool(m.changes || m.serializable))
@@ -327,7 +358,9 @@ func (m *shardModel) judgeCommit() {
 		return
 	}
 	forbid(m.failed != "" && !m.prepared, "after the failure of: "+m.failed)
-	forbid(!m.checked && !m.Bare, "without its gate or its report")
+	forbid(!m.checked && !m.Bare, "without its checks or its report")
+	forbid(m.unique && !slices.Contains(m.calls, "AfterStop"), "a unique value that was not checked")
+	forbid(m.unguarded && !(m.guardOn && m.admitted), "a write that neither the guard nor the sidecar has admitted")
 	for _, w := range writers {
 		forbid(len(writers) > 1 && !w.passedBarrier, "before the barrier is passed on "+w.name)
 		forbid(decides && w != m && !w.prepared, "before the branch is prepared on "+w.name)
@@ -360,10 +393,10 @@ func (tr *trial) call(name string) error {
 	return errCheck
 }
 
-func (tr *trial) OwnershipIsOld() bool              { return tr.oldCheck }
-func (tr *trial) WithoutGate(string, *string) error { return tr.call("WithoutGate") }
-func (tr *trial) DrawnIDs() error                   { return tr.call("DrawnIDs") }
-func (tr *trial) BeforeCommit(name string) error    { return tr.call("BeforeCommit " + name) }
+func (tr *trial) OwnershipIsOld() bool           { return tr.oldCheck }
+func (tr *trial) AfterStop(string) error         { return tr.call("AfterStop") }
+func (tr *trial) DrawnIDs() error                { return tr.call("DrawnIDs") }
+func (tr *trial) BeforeCommit(name string) error { return tr.call("BeforeCommit " + name) }
 
 func (tr *trial) PrepareSQL(string, bool) string { return "savepoint ringside_commit; " + reportSQL }
 
@@ -381,6 +414,13 @@ func (tr *trial) poisonEarly(_ context.Context, name string, _ *origin.Report) (
 func (tr *trial) CommitSQL(ctx context.Context, name string, tx origin.ClientTx, r *origin.Report) error {
 	if err := tr.call("poison " + name); err != nil {
 		return err
+	}
+	if tr.ringChanges {
+		for _, sql := range []string{"rollback to savepoint ringside_commit", tr.PrepareSQL(name, false)} {
+			if _, err := tx.Exec(sql); err != nil {
+				return err
+			}
+		}
 	}
 	if err := tx.Commit(""); err != nil {
 		return err

@@ -48,12 +48,12 @@ func (r *run) commitIn(b *Branch, way Way) error {
 		}
 	}
 	if way == AfterReport {
-		return r.commitAfterReport(b, "")
+		return r.commitAfterReport(b, false)
 	}
 	if stopped, err := r.commitAtOnce(b, way); !stopped {
 		return err
 	}
-	return r.commitAfterReport(b, undoGateSQL)
+	return r.commitAfterReport(b, true)
 }
 
 // reliesOnReads reports whether the claims of b must be checked again once the guard holds its locks. The guard knows

@@ -31,10 +31,10 @@ type Way string
 
 // The ways to commit in one session.
 const (
-	Plainly     Way = "plainly"          // no report can concern the sidecar
-	ThroughGate Way = "through the gate" // if the gate stops the commit, it goes on as AfterReport
-	AfterReport Way = "after its report" // the sidecar sees the shard's report, and then sends COMMIT
-	AfterFence  Way = "after the fence"  // likewise, but Fence has run the checks
+	Plainly      Way = "plainly"           // no report can concern the sidecar
+	BehindChecks Way = "behind its checks" // if one stops the commit, it goes on as AfterReport
+	AfterReport  Way = "after its report"  // the sidecar sees the shard's report, and then sends COMMIT
+	AfterFence   Way = "after the fence"   // likewise, but Fence has run the checks
 )
 
 // Plan says what a commit does next. It names the branches by their shards.
@@ -80,8 +80,8 @@ type situation struct {
 	Facts
 	learnt       stage
 	mustWait     bool // no COMMIT may be sent before the session has answered
-	avoidsGate   bool // see avoidGateFor
-	checkIsAging bool // see Config.GateAge
+	shapeWaits   bool // see stoppedShapes
+	checkIsAging bool // see Config.MaxAge
 }
 
 // observed is all that is known of a branch.
@@ -156,10 +156,12 @@ func (s situation) way(b observed) Way {
 		return AfterReport
 	case !writes, s.Bare:
 		return Plainly
-	case b.running && s.avoidsGate:
+	case !s.Plain, b.running && (s.WritesCached || s.shapeWaits):
+		return AfterReport
+	case b.running && s.Reads && s.Spread: // a read may have waited for a migration, and no check covers its tables
 		return AfterReport
 	}
-	return ThroughGate
+	return BehindChecks
 }
 
 // besideEffects are the effects of a transaction whose idle branches may end before its writer has.

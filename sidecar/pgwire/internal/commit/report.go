@@ -15,26 +15,21 @@ import (
 
 // This file commits a branch whose report the sidecar has seen, so that the row service can invalidate around COMMIT.
 
-// commitAfterReport runs the way AfterReport. undo is what the session must be sent first.
-func (r *run) commitAfterReport(b *Branch, undo string) error {
-	if err := r.Checks.WithoutGate(b.Shard(), &undo); err != nil {
-		return r.refused(b, err)
-	}
-	mayHaveWritten := r.Effects.Has(bind.Writes) || r.alters() || b.HasReported()
-	var early *earlyPoison
-	if mayHaveWritten {
-		early = r.poisonEarly(b)
-		defer early.end()
-		b.TakeRows()
-		backend.Query(b.Backend, undo+r.prepareSQL(b), backend.Collect) // behind the client's last statement
-		b.AskDrawnIDs(false)
-		if r.reliesOnReads(b) {
-			b.SendRecheck()
+// commitAfterReport runs the way AfterReport. stopped says that it follows the checks of BehindChecks, which have failed.
+func (r *run) commitAfterReport(b *Branch, stopped bool) error {
+	if stopped {
+		if err := r.undoChecks(b); err != nil {
+			return r.refused(b, err)
 		}
 	}
-	err := b.Recheck()
-	if err == nil && mayHaveWritten {
-		err = b.report.Prepared(b.TakeLastRow())
+	var err error
+	var early *earlyPoison
+	if r.Effects.Has(bind.Writes) || r.alters() || b.HasReported() {
+		early = r.poisonEarly(b)
+		defer early.end()
+		err = r.prepare(b, stopped)
+	} else {
+		err = b.Recheck()
 	}
 	if err == nil {
 		err = r.Checks.DrawnIDs()
@@ -45,14 +40,62 @@ func (r *run) commitAfterReport(b *Branch, undo string) error {
 	if err := cmp.Or(r.Checks.BeforeCommit(b.Shard()), r.Task.Interrupted()); err != nil {
 		return err
 	}
-	if b.HasReported() && !r.Explicit {
-		r.gates.avoid(r.Last, r.deps.Runner.Now(), r.Operands.placesOf(b.notices.all))
-	}
 	defer r.Task.Restore(r.Task.Shield())
 	if r.Chain {
 		return r.commitReported(b, "commit and chain", early)
 	}
 	return r.commitReported(b, "commit", early)
+}
+
+// prepare makes a transaction ready for COMMIT, behind the client's last statement, and takes its report.
+func (r *run) prepare(b *Branch, stopped bool) error {
+	isPlain := r.Plain && !r.alters() && !stopped
+	if _, unsure := b.Unguarded(); unsure && !isPlain {
+		if err := b.Settle(); err != nil {
+			return err
+		}
+	}
+	var checks span
+	running := b.Busy()
+	b.TakeRows()
+	if isPlain {
+		checks = r.preparePlainly(b)
+	} else {
+		checks = r.prepareFully(b, r.Watched && !stopped)
+	}
+	err := r.finishPreparing(b)
+	if !r.wasStopped(b, checks, running, err) {
+		r.result.Plain = isPlain && err == nil
+		return err
+	}
+	if err := r.undoChecks(b); err != nil {
+		return err
+	}
+	return r.prepare(b, true)
+}
+
+// prepareFully sends Rows.PrepareSQL, and returns the check that precedes it if the last statement is watched.
+func (r *run) prepareFully(b *Branch, watched bool) (checks span) {
+	if watched {
+		b.SendTriggersOn() // which no rollback to the savepoint may take back
+		b.Post(commitSavepointStatement, wire.NoArguments)
+		checks.from = b.Next()
+		b.Post(endWatchStatement, wire.NoArguments)
+		checks.until = b.Next()
+	}
+	b.sendWithAdmission(r.prepareSQL(b), r.cfg.WriteTimeout)
+	return checks
+}
+
+func (r *run) finishPreparing(b *Branch) error {
+	b.AskDrawnIDs(false)
+	if r.reliesOnReads(b) {
+		b.SendRecheck()
+	}
+	if err := b.Recheck(); err != nil {
+		return err
+	}
+	return b.report.Prepared(b.TakeLastRow())
 }
 
 // prepareSQL has the deferred guard fence the transaction, and asks for the shard's view.
@@ -90,7 +133,16 @@ func (r *run) sendCommit(b *Branch, sql string) error {
 	case b.Status() != wire.StatusOpen:
 		return sqlerr.ErrFailedTransaction // the server would answer COMMIT with ROLLBACK
 	}
-	err := b.Exec(sql)
+	backend.Query(b.Backend, sql, backend.Discard)
+	committed := b.Next()
+	surveys := len(r.Branches) == 1 && !r.Chain && !b.HasReported() // an invalidation is not to wait for that
+	if surveys {
+		b.SendAfterCommit()
+	}
+	err := b.Settle()
+	if surveys && (err == nil || b.Fault().At >= committed) {
+		r.result.Surveyed, err = true, nil
+	}
 	if err == nil || b.Lost() != nil {
 		r.result.Final = true
 	}
@@ -110,7 +162,7 @@ type clientTx struct {
 func (t clientTx) Exec(sql string) ([][]byte, error) {
 	var row [][]byte
 	var err error
-	if !t.run.Task.OnLoop(func() { row, err = t.b.execForService(sql) }) {
+	if !t.run.Task.OnLoop(func() { row, err = t.run.execForService(t.b, sql) }) {
 		return nil, sqlerr.ErrStopped
 	}
 	return row, err

@@ -29,9 +29,9 @@ type Deps struct {
 	Broadcast    func(ctx context.Context, message []byte) // a FenceMessage, to this sidecar too
 	Poison       func(ctx context.Context, shard string, r *origin.Report) (lift func())
 	EndCatalog   func(ctx context.Context, r *origin.Report) error
-	// GateAge is the age from which a shard stops a statement that was sent together with its COMMIT.
-	GateAge time.Duration
-	Log     *slog.Logger
+	// MaxCommitAge is the age from which a shard stops a statement that was sent together with its COMMIT.
+	MaxCommitAge time.Duration
+	Log          *slog.Logger
 }
 
 // Schemas is what a Change needs of *schemas.Source.

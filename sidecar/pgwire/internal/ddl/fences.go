@@ -99,12 +99,12 @@ func FencedOn(shard string) error {
 // schema. writers is as in FenceMessage. AfterEnd lifts the fence.
 //
 // A statement that was sent with its COMMIT is not ended, since the shard would commit it nonetheless. So the
-// transaction keeps its locks until the gate is sure to stop such a statement for its age.
+// transaction keeps its locks until the shard is sure to stop such a statement for its age.
 func (c *Change) SetFence(env Env, words []string, writers bool) {
 	c.fence = cmp.Or(c.fence, rand.Text())
 	env.broadcast(FenceMessage{ID: c.fence, Words: words, Writers: writers})
 	env.Task.Offload(func(ctx context.Context) {
-		_ = wait.Sleep(ctx, env.GateAge+env.GateAge/4) // it fails only when the sidecar stops
+		_ = wait.Sleep(ctx, env.MaxCommitAge+env.MaxCommitAge/4) // it fails only when the sidecar stops
 	})
 }
 

@@ -116,10 +116,13 @@ func (s *server) serve() {
 		}
 		switch m := m.(type) {
 		case *pgproto3.Query:
+			awaitsSync := s.skipping // an extended message has failed
 			for sql := range strings.SplitSeq(m.String, ";") {
 				s.run(strings.TrimSpace(sql), nil)
 			}
-			s.ready()
+			if !awaitsSync {
+				s.ready()
+			}
 		case *pgproto3.Parse:
 			prepared[m.Name] = m.Query
 			s.answer(&pgproto3.ParseComplete{})

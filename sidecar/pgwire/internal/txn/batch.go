@@ -24,7 +24,7 @@ type Batch struct {
 	retry   sqlerr.Retry
 	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
 	router  Router
-	watch   *UniqueWatch // of the statement that is running, or that is left to the gate; nil: it needs none
+	watch   *UniqueWatch // of the statement that is running, or that is left to the commit; nil: it needs none
 	drawn   []filling    // by the last WithIDs
 	// resetFailed says that a session has failed a reset that was not waited for, so the next attempt waits.
 	resetFailed bool

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"ringside/internal/sql/bind"
-	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/shard"
@@ -17,8 +16,8 @@ import (
 
 // This file describes a transaction to package commit, and takes the result.
 
-// gateAge is commit.Config.GateAge. It may pass twice: on the sidecar, and on the shard.
-const gateAge = recheckAfter / 2
+// maxCommitAge is commit.Config.MaxAge. It may pass twice: on the sidecar, and on the shard.
+const maxCommitAge = recheckAfter / 2
 
 // EarlyCommit is what Deps.PoisonEarly returns.
 type EarlyCommit = commit.EarlyCommit
@@ -26,10 +25,10 @@ type EarlyCommit = commit.EarlyCommit
 func newCommitter(cfg Config, deps Deps) *commit.Committer {
 	barrier := cfg.barrierLimits()
 	return commit.New(commit.Config{
-		WriteTimeout: cfg.WriteTimeout, LockWait: cfg.LockWait, GateAge: gateAge,
+		WriteTimeout: cfg.WriteTimeout, LockWait: cfg.LockWait, MaxAge: maxCommitAge,
 		BarrierTimeout: barrier.patience, BarrierTurn: barrier.turn,
 	}, commit.Deps{
-		Runner: deps.Runner, Rows: deps.Rows, GateSQL: deps.GateSQL, PoisonEarly: deps.PoisonEarly,
+		Runner: deps.Runner, Rows: deps.Rows, PoisonEarly: deps.PoisonEarly,
 		Counts: deps.Counts, Panics: deps.Panics, Log: deps.Log,
 	})
 }
@@ -85,7 +84,9 @@ func (tx *Transaction) describe() commit.Transaction {
 	}
 	return commit.Transaction{Branches: branches, Task: &tx.c.task, Checks: commitChecks{tx}, Facts: commit.Facts{
 		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.checked,
-		Last: tx.last, Operands: tx.operands, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
+		Plain: tx.plain.IsPlain(), Reads: tx.plain.Reads(), WritesCached: tx.plain.WritesCached(), WritesSharded: tx.plain.WritesSharded(),
+		Watched: tx.c.batch.watch.isLeftToCommit(),
+		Last:    tx.last, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
 		Bare: len(tx.m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(t) && !t.CachesResults(),
 	}}
 }
@@ -102,12 +103,10 @@ func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	if result.Final {
 		tx.c.batch.Unmark()
 	}
-	if result.AtOnce {
+	if result.Surveyed {
 		tx.survey.due = true
 	}
-	if len(result.Notices) > 0 {
-		tx.c.batch.Out.Pass(result.Notices)
-	}
+	tx.committedPlainly = result.Plain && err == nil
 	for i := range result.Invalidated {
 		on := &result.Invalidated[i]
 		tx.ddl.NoteFlushed(on.Shard, &on.Report, tx.m.deps.Keyspaces)
@@ -172,14 +171,6 @@ func (tx *Transaction) explainRefusal(s *Session, err error) error {
 		"the transaction has changed a row on %s that belongs on another shard: %s", s.Shard(), refusal.Cause.Message)
 }
 
-// noteOperands keeps the literals and parameters of a statement, if its commit can guess its keys from them.
-func (tx *Transaction) noteOperands(st *exec.Statement, params *bind.Params, effects bind.Effects) {
-	tx.operands = nil
-	if !tx.explicit && effects.Has(bind.Writes) {
-		tx.operands = tx.m.committer.OperandsOf(st.Plan, &st.Scanned, params)
-	}
-}
-
 // AskWrote follows the parts of a statement that writes, so that its commit has the answer without a round trip.
 func (s *Session) AskWrote() {
 	s.client.batch.watch.sendTake(s)
@@ -195,11 +186,11 @@ type commitChecks struct{ tx *Transaction }
 func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
 func (c commitChecks) DrawnIDs() error      { return c.tx.ids.check(c.tx) }
 
-func (c commitChecks) WithoutGate(shard string, undo *string) error {
-	if *undo != "" && c.tx.routed.Outdated() { // a fence spares a session that is in the gate
+func (c commitChecks) AfterStop(shard string) error {
+	if c.tx.routed.Outdated() { // a fence spares a session that has been sent its COMMIT
 		return ddl.FencedOn(shard)
 	}
-	return c.tx.c.batch.watch.checkAfterGate(undo)
+	return c.tx.c.batch.watch.checkLeftRows()
 }
 
 func (c commitChecks) BeforeCommit(shard string) error {
@@ -217,9 +208,9 @@ func (c commitSession) Recheck() error   { return c.s.client.tx.recheck(c.s) }
 func (c commitSession) AskWrote()        { c.s.AskWrote() }
 func (c commitSession) SendAfterCommit() { c.s.client.tx.sendSurvey(c.s) }
 
-func (c commitSession) AskDrawnIDs(inGate bool) {
-	if drawn := &c.s.client.tx.ids; inGate {
-		drawn.joinGate(c.s)
+func (c commitSession) AskDrawnIDs(stops bool) {
+	if drawn := &c.s.client.tx.ids; stops {
+		drawn.joinChecks(c.s)
 	} else {
 		drawn.ask(c.s)
 	}

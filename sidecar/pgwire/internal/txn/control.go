@@ -132,6 +132,7 @@ func (x controller) rollbackTo() error {
 	}
 	for _, s := range x.sessions() {
 		s.undone = true
+		s.plain.NoteUndone()
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.ddl.Forget()

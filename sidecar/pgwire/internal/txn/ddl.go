@@ -167,7 +167,7 @@ func newDDLDeps(deps Deps) *ddl.Deps {
 	shared := &ddl.Deps{
 		Topology: deps.Topology, Schemas: deps.Schemas, Rows: deps.Rows, Keyspaces: deps.Keyspaces,
 		Fingerprints: deps.Fingerprints, ReadCatalogs: deps.ReadCatalogs, FollowTables: deps.FollowTables,
-		Broadcast: deps.Broadcast, EndCatalog: deps.EndCatalog, GateAge: gateAge, Log: deps.Log,
+		Broadcast: deps.Broadcast, EndCatalog: deps.EndCatalog, MaxCommitAge: maxCommitAge, Log: deps.Log,
 	}
 	if deps.PoisonEarly != nil {
 		shared.Poison = func(ctx context.Context, shard string, r *origin.Report) func() {

@@ -37,12 +37,12 @@ func (d *drawnIDs) note(drawn unique.Drawn) {
 	}
 }
 
-func wasGivenArguments(drawn unique.Drawn, inGate bool) [][]byte {
-	return [][]byte{[]byte(drawn.Table), []byte(drawn.Name), wire.Int8(drawn.Lowest), wire.Bool(inGate)}
+func wasGivenArguments(drawn unique.Drawn, stops bool) [][]byte {
+	return [][]byte{[]byte(drawn.Table), []byte(drawn.Name), wire.Int8(drawn.Lowest), wire.Bool(stops)}
 }
 
-// joinGate follows the gate's savepoint. If it stops the commit, ask must follow.
-func (d *drawnIDs) joinGate(s *Session) {
+// joinChecks follows the savepoint of a commit's checks. If it stops the commit, ask must follow.
+func (d *drawnIDs) joinChecks(s *Session) {
 	for _, drawn := range d.unprobed {
 		s.Post(wasGivenStatement, wire.BinaryArguments(wasGivenArguments(drawn, true)...))
 	}
@@ -62,7 +62,8 @@ func (d *drawnIDs) ask(s *Session) {
 func (d *drawnIDs) check(tx *Transaction) error {
 	var shards []string
 	for _, a := range d.asked {
-		if wire.IsTrue(a.given.Rows[0][0]) && !slices.Contains(shards, a.session.Shard()) {
+		// A question that a stopped commit has skipped was asked again.
+		if a.given.Done && wire.IsTrue(a.given.Rows[0][0]) && !slices.Contains(shards, a.session.Shard()) {
 			shards = append(shards, a.session.Shard())
 		}
 	}

@@ -46,7 +46,7 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 			continue
 		}
 		for _, s := range tx.sessions() {
-			if !s.InGate() { // see ddl.Change.SetFence
+			if !s.CommitIsSent() { // see ddl.Change.SetFence
 				s.Abort(ddl.FencedOn(s.Shard()))
 			}
 		}

@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/listen"
+	"ringside/sidecar/pgwire/internal/plain"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
@@ -53,7 +54,6 @@ type Deps struct {
 	FollowTables  func(ctx context.Context, vacated map[string]uint32) error
 	Broadcast     func(ctx context.Context, message []byte) // to Receive, on this sidecar too
 	Peers         Peers
-	GateSQL       func(shard string) string
 	PoisonEarly   func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	EndCatalog    func(ctx context.Context, r *origin.Report) error
 	Password      func(user string) string
@@ -94,6 +94,7 @@ type Manager struct {
 	greetings greetings
 	ddl       *ddl.Deps
 	committer *commit.Committer
+	plain     plain.Writes
 	code      codeVersions
 	apart     sequences.Apart
 	relays    *listen.Relays

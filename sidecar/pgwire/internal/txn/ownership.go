@@ -49,8 +49,19 @@ func (s *Session) Check(p exec.Placement) {
 		s.claims.Add(p.Keys)
 		s.checkKeys(p.Keys)
 	}
-	if batch := s.client.batch; batch.checked.IsZero() {
-		batch.checked = m.now()
+	s.client.batch.noteCheck()
+}
+
+// noteChecked is Check for the keys of a statement that another check covers.
+func (s *Session) noteChecked(p exec.Placement) {
+	s.m.countLoad(p)
+	s.claims.Add(p.Keys)
+	s.client.batch.noteCheck()
+}
+
+func (b *Batch) noteCheck() {
+	if b.checked.IsZero() {
+		b.checked = b.c.m.now()
 	}
 }
 

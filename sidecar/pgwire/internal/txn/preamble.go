@@ -33,6 +33,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		return err
 	}
 	tx.awaitPreparedFor(s, st, p, &r.route)
+	plainWrite := r.notePlain(s, st)
 	if r.route.ParentLock.Table != "" || (p.Method == plan.Lock && st.Plan.BlocksWriters) {
 		s.claims.AddLock(cmp.Or(tx.confirmed, s.claims.Since))
 	}
@@ -84,7 +85,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		return ddl.FencedOn(s.Shard())
 	}
 	if !tx.locksBeforeSnapshot(st.Plan) { // the statements that use the table have checks of their own
-		s.Check(p)
+		r.checkOrSkip(s, plainWrite, p)
 	}
 	tx.audits.Begin(s.Backend, st, arguments, audit)
 	c.m.deps.Counts.Queries++

@@ -129,6 +129,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err := tx.Usable(); err != nil {
 		return nil, exec.Placement{}, err
 	}
+	tx.endPlainWrite()
 	p, err := r.locateAfterPause(st, params)
 	if err == nil && p.Check == exec.CheckHome && r.behind(p.Shard) {
 		if err = r.catchUp(p.Shard); err == nil {
@@ -139,7 +140,6 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 		return nil, p, r.invalidOr(st, err)
 	}
 	p = r.withGuess(st, params, p)
-	tx.noteOperands(st, params, r.route.Effects)
 	if err = tx.shareSnapshot(st.Plan, p); err == nil {
 		err = tx.confirmChanges()
 	}
@@ -218,6 +218,7 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
+	tx.endPlainWrite()
 	r.route = plan.Route{Target: plan.Home, Reach: plan.Reach{Effects: functionCall.Plan.Effects, RunsTriggers: true}}
 	if err := tx.shareSnapshot(functionCall.Plan, exec.Placement{}); err != nil {
 		return nil, err

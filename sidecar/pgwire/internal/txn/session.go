@@ -20,6 +20,7 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/ddl"
+	"ringside/sidecar/pgwire/internal/plain"
 	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
@@ -57,6 +58,7 @@ type branch struct {
 	commit.State
 	replayed     int // steps of the transaction's prelude that the session has run
 	claims       exec.Claims
+	plain        plain.Branch
 	effects      bind.Effects // of the statements that it was sent
 	saved        bool         // it may be inside a savepoint of the sidecar's
 	interruption interruption
@@ -105,6 +107,7 @@ func (s *Session) postDeferred() {
 		s.Post(s.later, wire.NoArguments)
 	}
 	s.later = nil
+	s.plain.SendDue(s.Backend)
 }
 
 // Affect notes what the next statement may do.
@@ -178,7 +181,6 @@ func (l *listener) Receive(m wire.Message) {
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
 	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
 		// With debug_print_plan it would show the sidecar's key.
-	case m.Kind() == wire.Notice && l.HoldNotice(m, l.Answering()):
 	case m.Kind() == wire.Notice:
 		c.batch.Out.Pass(m)
 	default:
@@ -229,6 +231,9 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	l.sequences.NoteError(pg.Code)
+	if byCheck {
+		pg.Position = 0 // it is in the check, which may name the client's table
+	}
 	if c := l.client; c != nil && c.tx != nil {
 		c.tx.audits.NoteError(l.Backend, pg)
 	}
@@ -247,7 +252,7 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 		}
 		return &sqlerr.ConflictError{Shard: l.Shard(), Cause: pg, ByCheck: byCheck}
 	case sqlerr.LockNotAvailable:
-		if waitedForCluster(pg) {
+		if waitedForCluster(pg) || l.WaitsForCluster(l.Answering()) {
 			return sqlerr.Conflict(l.Shard(), "a move or a change of the ring has held its locks for too long")
 		}
 	case sqlerr.Cancelled:

@@ -14,6 +14,7 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/ddl"
+	"ringside/sidecar/pgwire/internal/plain"
 	"ringside/sidecar/topology"
 )
 
@@ -47,22 +48,25 @@ type Transaction struct {
 
 	moves movepause.Transaction
 
-	effects        bind.Effects    // of all statements so far
-	last           *plan.Statement // the last query
-	operands       commit.Operands // of that, if it may change cached rows in autocommit
-	runsTriggers   bool            // a statement may have fired a trigger of the application
-	mayLeaveTraces bool            // in its sessions, although effects does not say so
-	impure         bool            // a statement is not known to have only read tables
-	modes          plan.Modes      // that the client has named
-	snapshot       commonSnapshot
-	visibility     visibility
-	ids            drawnIDs
-	survey         survey
-	settings       settingsChange
-	ddl            ddl.Change
-	routed         ddl.Routed
-	audits         ddl.Audits
-	ack            commit.Acknowledgement
+	effects          bind.Effects    // of all statements so far
+	last             *plan.Statement // the last query
+	likelyTokens     string          // that it ends, if it is a plain write in autocommit
+	runsTriggers     bool            // a statement may have fired a trigger of the application
+	mayLeaveTraces   bool            // in its sessions, although effects does not say so
+	impure           bool            // a statement is not known to have only read tables
+	modes            plan.Modes      // that the client has named
+	snapshot         commonSnapshot
+	visibility       visibility
+	ids              drawnIDs
+	survey           survey
+	plain            plain.Transaction
+	draws            bool // a plain write may use a sequence
+	committedPlainly bool
+	settings         settingsChange
+	ddl              ddl.Change
+	routed           ddl.Routed
+	audits           ddl.Audits
+	ack              commit.Acknowledgement
 }
 
 // open reports whether the session has had a BEGIN, or will get one first.
@@ -82,8 +86,13 @@ func (tx *Transaction) Usable() error {
 	return nil
 }
 
-// Pin keeps the transaction's session, as a named portal needs.
-func (tx *Transaction) Pin() { tx.pinned = true }
+// Pin keeps the transaction's session, as a named portal needs. Such a portal may run between any two messages, so all
+// triggers stay on from now on.
+func (tx *Transaction) Pin() {
+	tx.pinned = true
+	tx.plain.NoteOther()
+	tx.endPlainWrite()
+}
 
 // record adds a step that the transaction's session, if it has one, is running.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
@@ -190,7 +199,7 @@ func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.UseTypes(nil)
 	s.quiet = false
-	s.dirty = s.dirty || tx.effects != 0 || tx.mayLeaveTraces
+	s.dirty = s.dirty || (tx.effects != 0 && !tx.leavesSessionsClean()) || tx.mayLeaveTraces
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
 		s.settings = unknownSettings
 	}
@@ -237,7 +246,7 @@ func (tx *Transaction) end() (err error) {
 	c.watchdog.end()
 	c.front.TransactionEnded()
 	ack := tx.ack
-	*tx = Transaction{routed: tx.routed.Recycled()}
+	*tx = Transaction{routed: tx.routed.Recycled(), plain: tx.plain.Recycled()}
 	m.spares.Put(tx)
 	ack.Await(&c.task, m.now)
 	return err

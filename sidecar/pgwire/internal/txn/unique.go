@@ -40,9 +40,9 @@ pg_catalog.set_config('ringside.unique_rows', '', true), pg_catalog.set_config('
 // UniqueWatch is one execution of such a statement.
 type UniqueWatch struct {
 	uniqueNeed
-	st     *plan.Statement // nil: there is no statement, and the rows are those kept for deferrable constraints
-	caller uniqueCaller
-	gated  bool // it is left to the gate, and has no savepoints
+	st           *plan.Statement // nil: there is no statement, and the rows are those kept for deferrable constraints
+	caller       uniqueCaller
+	leftToCommit bool // the commit tells whether it needs a check, and it has no savepoints
 	// maySkip says that its DO NOTHING may cover an index that is newer than its schema.
 	maySkip bool
 
@@ -104,9 +104,9 @@ func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) 
 func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) error {
 	tx, batch := w.tx, w.tx.c.batch
 	last = last && !tx.explicit
-	// Where most executions leave the values alone, the gate tells of one that does not, which saves a round trip.
-	w.gated = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
-		tx.m.committer.UsesGate(tx.describe())
+	// Where most executions leave the values alone, the commit tells of one that does not, which saves a round trip.
+	w.leftToCommit = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
+		tx.m.committer.TakesWatch(tx.describe())
 	w.caller, w.spreads = uniqueCaller{tx: tx, began: tx.m.now()}, s == nil
 	var moves sqlerr.Retry
 	for attempt, misdirected := 0, 0; ; attempt++ {
@@ -118,7 +118,7 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 			w.arm(s)
 		}
 		err := run(attempt > 0)
-		if err == nil && w.gated {
+		if err == nil && w.leftToCommit {
 			return nil
 		}
 		if err == nil && (!last || w.any()) {
@@ -139,7 +139,7 @@ func (w *UniqueWatch) begin(final bool) {
 	tx := w.tx
 	w.scope = cmp.Or(tx.m.uniques().Scope(tx.m.topology()), w.scope)
 	w.armed, w.shown, w.proposed, tx.c.batch.watch = w.armed[:0], false, nil, w
-	w.check = unique.Check{Scope: w.scope, Caller: &w.caller, Later: w.st == nil, Final: final || w.gated}
+	w.check = unique.Check{Scope: w.scope, Caller: &w.caller, Later: w.st == nil, Final: final || w.leftToCommit}
 	if !w.check.Final {
 		w.check.Modes = tx.constraintModes()
 	}
@@ -150,7 +150,7 @@ func (w *UniqueWatch) arm(s *Session) {
 	if w == nil || w.armedOf(s) != nil || w.st != nil && !w.any() {
 		return
 	}
-	if w.armed = append(w.armed, armedSession{Session: s}); !w.gated {
+	if w.armed = append(w.armed, armedSession{Session: s}); !w.leftToCommit {
 		s.saved = true
 		s.Post(uniqueSavepointStatement, wire.NoArguments)
 		if w.spreads {
@@ -237,7 +237,7 @@ func (w *UniqueWatch) keep(last bool) {
 // undo takes the statement and its answer back. It also waits for whatever else the sessions were sent.
 func (w *UniqueWatch) undo() error {
 	w.tx.c.batch.Out.Withdraw()
-	if w.gated {
+	if w.leftToCommit {
 		return nil
 	}
 	for _, a := range w.armed {
@@ -251,7 +251,7 @@ func (w *UniqueWatch) undo() error {
 
 // prepareRepeat handles the error of an attempt. It returns nil if the statement is undone, and is to run again.
 func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected *int) error {
-	repeatable := w.repeatable() && !w.gated
+	repeatable := w.repeatable() && !w.leftToCommit
 	violation, _ := errors.AsType[*unique.Violation](err)
 	yield, _ := errors.AsType[*unique.Yield](err)
 	moved, _ := errors.AsType[*unique.MovedError](err)
@@ -325,16 +325,15 @@ func (w *UniqueWatch) refuse(v *unique.Violation) error {
 	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 
-// checkAfterGate checks a statement that was left to the gate, if that has stopped its commit or was not used. undo is
-// what the session must be sent first. w may be nil.
-func (w *UniqueWatch) checkAfterGate(undo *string) error {
-	if w == nil || !w.gated {
+// isLeftToCommit reports whether the commit has to tell if the statement needs a check. w may be nil.
+func (w *UniqueWatch) isLeftToCommit() bool { return w != nil && w.leftToCommit }
+
+// checkLeftRows checks such a statement. w may be nil.
+func (w *UniqueWatch) checkLeftRows() error {
+	if !w.isLeftToCommit() {
 		return nil
 	}
-	if w.tx.c.batch.watch = nil; *undo != "" {
-		backend.Query(w.armed[0].Backend, *undo, backend.Discard)
-		*undo = ""
-	}
+	w.tx.c.batch.watch = nil
 	if err := w.checkRows(); err != nil {
 		return w.prepareRepeat(err, nil, new(0))
 	}

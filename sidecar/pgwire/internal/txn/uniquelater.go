@@ -17,6 +17,7 @@ const setConstraintsTag = "SET CONSTRAINTS"
 // ControlChecked is Control with the checks that a statement makes due.
 func (c *Client) ControlChecked(st *exec.Statement) error {
 	tx, defines := c.Transaction(), st.Is(plan.DDL)
+	tx.endPlainWrite()
 	if defines && tx.Usable() == nil { // it may move the rows, which the shards know by their places
 		if err := tx.checkKept(true); err != nil {
 			return err
@@ -38,8 +39,8 @@ func (c *Client) ControlChecked(st *exec.Statement) error {
 
 // checkUniqueAtCommit precedes the commit.
 func (tx *Transaction) checkUniqueAtCommit() error {
-	if len(tx.others) > 0 { // code has run DDL on them, so that there is no gate
-		if err := tx.c.batch.watch.checkAfterGate(new("")); err != nil {
+	if len(tx.others) > 0 { // code has run DDL on them, so that the commit does not look for unique values
+		if err := tx.c.batch.watch.checkLeftRows(); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,108 @@
+package plain
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/wire"
+)
+
+// A check that stops a commit costs a round trip, and a line in the server's log. So after one the sidecar takes a
+// table for not plain during refusedFor, and leaves its triggers on during declinedFor if a move may be the cause.
+const (
+	refusedFor  = time.Minute
+	declinedFor = 10 * time.Second
+)
+
+// table is one use of one table, with the statements that ask the shard about it.
+type table struct {
+	check, off, on *wire.Statement
+	onHome         bool
+
+	refusedUntil, declinedUntil time.Time
+}
+
+// assumed is the second argument of ringside.is_plain.
+type assumed struct {
+	Schema    string           `json:"schema"`
+	Events    bind.Events      `json:"events"` // 0: the table is only read
+	Kept      []string         `json:"kept,omitempty"`
+	Reporters []string         `json:"reporters,omitempty"`
+	ShardBy   string           `json:"shard_by,omitempty"`
+	Columns   []bind.KeyColumn `json:"columns,omitempty"`
+}
+
+// The statements run under the client's settings, so they name the schema of every function, type and operator.
+const (
+	// isPlainSQL takes the table's name as the statement has it, and what is assumed. The planner replaces the whole of
+	// COALESCE by its result, unless it plans under an old snapshot. A new table that hides this one ends no plan, so
+	// each execution looks the name up.
+	isPlainSQL = `(coalesce(ringside.is_plain_once('%[1]s', '%[2]s'), ringside.is_plain('%[1]s', '%[2]s'))
+and pg_catalog.to_regclass('%[1]s') operator(pg_catalog.=) '%[1]s'::pg_catalog.regclass
+and pg_catalog.current_setting('transaction_isolation') operator(pg_catalog.=) 'read committed')`
+
+	checkSQL = `select ringside.stop(false) where %s is not true`
+
+	// These are step 1, whose result is empty if the triggers stay on. The deferred guard skips the table whose OID is
+	// in ringside.loading, and a report the table whose reporter is in ringside.endpoint; that is the last parameter.
+	// shardedOffSQL also has the parameters and the errors of origin.ServesKeySQL.
+	homeOffSQL    = `select case when %s then pg_catalog.set_config('ringside.endpoint', $1, true) else '' end`
+	shardedOffSQL = `select case
+when %s and exists (select from ringside.unguarded_vnode p where p.vnode operator(pg_catalog.=) $1::pg_catalog.int4)
+then pg_catalog.concat(pg_catalog.set_config('ringside.endpoint', $3, true),
+pg_catalog.set_config('ringside.loading', '%s'::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text, true))
+else pg_catalog.concat(ringside.serves_key($1, $2)) end`
+
+	// onSQL is step 3. With a count of reported keys, ringside.prepare_commit holds the view, and so saves a round trip.
+	onSQL = `select case when %s then pg_catalog.concat(%s)
+when pg_catalog.current_setting('ringside.loading', true) operator(pg_catalog.<>) ''
+or pg_catalog.current_setting('ringside.endpoint') operator(pg_catalog.<>) 'on'
+then pg_catalog.concat(ringside.stop(true)) end`
+	guardOnSQL  = `pg_catalog.set_config('ringside.loading', '', true)`
+	reportOnSQL = guardOnSQL + `, pg_catalog.set_config('ringside.endpoint', 'on', true),
+case when (pg_catalog.current_setting('ringside.reported', true) operator(pg_catalog.<>) '') is not true
+then pg_catalog.set_config('ringside.reported', '0', true) end`
+
+	// reportsOn is the value of ringside.endpoint that is no reporter.
+	reportsOn = "on"
+)
+
+// conditionOf returns the SQL that says whether a use of a table is plain. It is empty if a name would read differently
+// under some client's settings.
+func conditionOf(t bind.PlainTable, a assumed) string {
+	facts, _ := json.Marshal(a) // strings and numbers always encode
+	if !fitsLiteral(nameOf(t)) || !fitsLiteral(string(facts)) {
+		return ""
+	}
+	return fmt.Sprintf(isPlainSQL, nameOf(t), facts)
+}
+
+func newTable(t bind.PlainTable, a assumed, condition string) *table {
+	off, on := fmt.Sprintf(shardedOffSQL, condition, nameOf(t)), guardOnSQL
+	if t.OnHome {
+		off = fmt.Sprintf(homeOffSQL, condition)
+	}
+	if len(a.Reporters) > 0 {
+		on = reportOnSQL
+	}
+	return &table{
+		check: wire.Own(fmt.Sprintf(checkSQL, condition)), off: wire.Own(off), on: wire.Own(fmt.Sprintf(onSQL, condition, on)),
+		onHome: t.OnHome,
+	}
+}
+
+func nameOf(t bind.PlainTable) string {
+	quote := func(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+	if t.Name.Schema == "" {
+		return quote(t.Name.Name)
+	}
+	return quote(t.Name.Schema) + "." + quote(t.Name.Name)
+}
+
+// fitsLiteral reports whether a text means the same between single quotes in every encoding and syntax of strings.
+func fitsLiteral(text string) bool {
+	return !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || r == '\'' || r == '\\' })
+}
