@@ -9,7 +9,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// The sidecar sends COMMIT with a write, behind a gate. These tests are about what it then cannot hold back.
+// The sidecar sends the steps of a commit together with a write. These tests are about what it then cannot hold back.
 
 // commandsTable has a deferred trigger, which raises a notice and runs the statement that a new row has.
 const commandsTable = `
@@ -37,7 +37,7 @@ func TestDeferredTriggersFireAsAtAServersCommit(t *testing.T) {
 	} {
 		for j, form := range []string{"%s", "begin; %s; commit", "set statement_timeout = '600ms'; commit; %s"} {
 			body := fmt.Sprint(10*i + j)
-			// Each statement has a shape of its own, so that the sidecar has not learnt to avoid the gate for it.
+			// Each statement has a shape of its own, so that the sidecar has learnt nothing about it.
 			insert := fmt.Sprintf("insert into commands as c%s (sql) values ('%s')", body, strings.Replace(command, "%d", body, 1))
 			var answers [2]string
 			for k, w := range []*wire{endpoint, server} {
@@ -106,9 +106,6 @@ func TestACachedRowIsPoisonedWhileItsUpdateRuns(t *testing.T) {
 	}
 	const update = "update notes as early set body = '%s' where id = %d"
 	app.query("insert into notes values (7002, 'a'), (7003, 'a') on conflict do nothing")
-	for range 2 { // the gate stops the first, and the second shows where the key is
-		app.query(fmt.Sprintf(update, "b", 7002))
-	}
 	for end, want := range map[string]string{"commit": "c", "delete from notes where id = 7003; commit": ""} {
 		app.query("insert into notes values (7003, 'a') on conflict do nothing")
 		app.query(fmt.Sprintf(update, "b", 7002))
