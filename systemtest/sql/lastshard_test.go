@@ -139,7 +139,7 @@ func TestTheLastShardReadsReferenceTablesAndParses(t *testing.T) {
 	})
 }
 
-// Guards P10 for reads of reference tables, while a write has committed on the home shard and is prepared on the others.
+// Guards P10 for reads of reference tables, while a write is committed on the home shard and prepared on the others.
 func TestACopyThatLagsHidesNothingFromALock(t *testing.T) {
 	t.Parallel()
 	b := openBankAt(t, false, pricesSchema)

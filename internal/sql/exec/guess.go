@@ -15,9 +15,9 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file asks one shard first, for a kept plan that has a scatter.UniqueKey. That shard takes the home shard's place:
-// it binds the client's statement, and runs the plan's part, with the check of its share. If it finds a row, no other
-// shard has one. If it finds none, the statement begins anew on all shards.
+// This file asks one shard first, for a kept plan that has a scatter.UniqueKey. That shard takes the home shard's
+// place: it binds the client's statement, and runs the plan's part, with the check of its share. If it finds a row, no
+// other shard has one. If it finds none, the statement begins anew on all shards.
 
 var (
 	errElsewhere = errors.New("the shard that was asked first lacks the row")
