@@ -102,28 +102,18 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...r
 	if err != nil {
 		return fmt.Errorf("INFO replication: %w", err)
 	}
-	f.noteReplication(info)
+	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
+	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
 	if all != nil {
-		f.notePersistence(all.Val())
+		f.AOF = InfoNumber(all.Val(), "aof_enabled") > 0
+		if f.Evicts, f.Usage = "", usageOf(all.Val()); f.Usage.EvictsAny() {
+			f.Evicts = f.Usage.Policy
+		}
 	}
 	if f.Marker, err = marker.Result(); err != nil && !errors.Is(err, redis.Nil) && !f.Replica {
 		return fmt.Errorf("GET %s: %w", markerName, err)
 	}
 	return nil
-}
-
-// noteReplication reads INFO replication.
-func (f *Facts) noteReplication(info string) {
-	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
-	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
-}
-
-// notePersistence reads INFO.
-func (f *Facts) notePersistence(info string) {
-	f.AOF = InfoNumber(info, "aof_enabled") > 0
-	if f.Evicts, f.Usage = "", usageOf(info); f.Usage.EvictsAny() {
-		f.Evicts = f.Usage.Policy
-	}
 }
 
 // modeOf reads INFO server. Valkey calls the field server_mode.

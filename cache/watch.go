@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strings"
 	"time"
 
@@ -28,11 +27,10 @@ type Watcher struct {
 	name    string
 	cfg     ServerConfig // that client was made from
 	client  *redis.Client
-	routine *routineProbe // over the connection of client
-	facts   Facts         // of the process behind the connection
-	fresh   bool          // the last Look has learned them
-	asked   time.Time     // when its persistence was
-	tried   time.Time     // when its commands were
+	facts   Facts     // of the process behind the connection
+	fresh   bool      // the last Look has learned them
+	asked   time.Time // when its persistence was
+	tried   time.Time // when its commands were
 
 	writable bool // at the last look
 }
@@ -43,8 +41,6 @@ const (
 	// A watcher tries the commands of its server anew after so long: rights are given and taken while a server runs.
 	retryLacking = 5 * time.Second
 	retryFit     = time.Minute
-	// longestAnswer bounds an answer if the caller's context does not.
-	longestAnswer = time.Minute
 )
 
 // errWritesWait says that a server answers reads and lets writes wait, as under CLIENT PAUSE WRITE.
@@ -112,9 +108,7 @@ func (w *Watcher) connect(cfg ServerConfig) {
 	o := w.servers.options(w.servers.withLogin(cfg))
 	// One connection. A pool that has failed to dial as often as it has places leaves a goroutine behind that goes on trying.
 	o.PoolSize, o.MaxActiveConns = 2, 1
-	o.ReadTimeout, o.WriteTimeout = longestAnswer, longestAnswer
-	w.routine = newRoutineProbe()
-	o.Dialer = w.routine.dialer(o.Dialer)
+	o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute // the caller's context is what bounds an answer
 	o.OnConnect = func(ctx context.Context, cn *redis.Conn) error {
 		facts, err := Examine(ctx, cn)
 		if err != nil {
@@ -133,41 +127,6 @@ func (w *Watcher) connect(cfg ServerConfig) {
 
 func (w *Watcher) ask(ctx context.Context) (Health, error) {
 	persistence := time.Since(w.asked) >= persistenceEvery
-	if !w.writable || ctx.Err() != nil {
-		return w.askClient(ctx, persistence)
-	}
-	switch err := w.askRoutinely(ctx, persistence); {
-	case err == nil:
-		return Health{RunID: w.facts.RunID}, nil
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return Health{}, err
-	case !errors.Is(err, errNotRoutine):
-		w.connect(w.cfg) // a server that has closed the connection may be well
-	}
-	return w.askClient(ctx, persistence)
-}
-
-func (w *Watcher) askRoutinely(ctx context.Context, persistence bool) error {
-	deadline, bounded := ctx.Deadline()
-	if !bounded {
-		deadline = time.Now().Add(longestAnswer)
-	}
-	answer, err := w.routine.ask(deadline, persistence)
-	if err != nil {
-		return err
-	}
-	if w.facts.noteReplication(answer.replication); w.facts.Replica {
-		return errNotRoutine
-	}
-	w.facts.Marker, w.fresh = answer.marker, true
-	if persistence {
-		w.facts.notePersistence(answer.all)
-		w.asked = time.Now()
-	}
-	return nil
-}
-
-func (w *Watcher) askClient(ctx context.Context, persistence bool) (Health, error) {
 	// A server that has just taken the write gets the next one in the same round trip.
 	write, together := redis.NewIntCmd(ctx, "rpushx", noKey, ""), w.writable
 	var last []redis.Cmder

@@ -101,54 +101,6 @@ func TestWatcherSaysHowAServerIs(t *testing.T) {
 	wantHealth(t, w, Health{RunID: second})
 }
 
-// Each change meets a watcher whose last probe has found the server well, so that the next is a routineProbe.
-func TestARoutineProbeSeesWhatTheClientSees(t *testing.T) {
-	r := rig.Redis(t)
-	db := admin(t, r)
-	well := Health{RunID: runIDOf(t, r)}
-	for _, test := range []struct {
-		change, undo []any
-		refuses      string
-		fails        func(error) bool
-	}{
-		{change: []any{"set", markerName, strings.Repeat("7", 10*routineReadSize)}, undo: []any{"del", markerName}},
-		{change: []any{"config", "set", "maxmemory", "1gb"}, undo: []any{"config", "set", "maxmemory", "0"}},
-		{change: []any{"client", "kill", "type", "normal"}},
-		{change: []any{"config", "set", "min-replicas-to-write", 1}, refuses: "NOREPLICAS",
-			undo: []any{"config", "set", "min-replicas-to-write", 0}},
-		{change: []any{"replicaof", "127.0.0.1", 1}, undo: []any{"replicaof", "no", "one"}, refuses: "READONLY"},
-		{change: []any{"lpush", markerName, "x"}, undo: []any{"del", markerName}, fails: Answered},
-		{change: []any{"client", "pause", 600_000, "write"}, undo: []any{"client", "unpause"}, fails: Occupied},
-	} {
-		w := watch(t, ServerConfig{Name: "c1", Addr: r.Addr()})
-		wantHealth(t, w, well)
-		wantHealth(t, w, well)
-		if len(w.routine.replies) == 0 {
-			t.Fatal("the second probe was not a routine one")
-		}
-		rig.Must(t, db.Do(ctxb, test.change...).Err())
-		w.asked = time.Time{}
-		if test.fails != nil {
-			if _, err := look(w, 3*time.Second); !test.fails(err) {
-				t.Errorf("%v: %v", test.change, err)
-			}
-		} else {
-			wantHealth(t, w, Health{RunID: well.RunID, Refuses: test.refuses})
-			want, err := Examine(ctxb, db)
-			rig.Must(t, err)
-			got, fresh := w.Facts()
-			got.Usage.Used = want.Usage.Used // each connection changes it
-			if !fresh || got != want {
-				t.Errorf("%.60v: %.100v, fresh %v; want %.100v", test.change, got, fresh, want)
-			}
-		}
-		if test.undo != nil {
-			rig.Must(t, db.Do(ctxb, test.undo...).Err())
-		}
-		wantHealth(t, w, well)
-	}
-}
-
 func TestWatcherNeedsNoMoreThanTheRightsOfASidecar(t *testing.T) {
 	r := rig.Redis(t)
 	db := admin(t, r)
