@@ -35,7 +35,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	serves_digest(bytea) function_stamp() gate(text[],text[],text[],text,int,boolean)
 	admit_unguarded(int,bytea,boolean) calls_foreign_code(regclass) fires_foreign_triggers(regclass,int,name[],boolean)
 	has_key_column(regclass,jsonb) is_plain(regclass,jsonb) is_plain_once(regclass,jsonb) stop(boolean)
-	can_skip_report(oid,name)
+	can_skip_report(oid,name) end_tokens(text) lacks_token_trigger(regclass) lacks_token_trigger_once(regclass)
 	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
 	token_of(oid) keeps_definitions() keeps_relations()
 	count_row(text) drop_values_trigger(regclass,name,bigint) key_table(regclass,text,text[],bigint) report_values()

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/enrolment"
 	"ringside/internal/rig"
 	"ringside/ring"
 	"ringside/shard/origin"
@@ -359,6 +360,28 @@ func TestARingChangeBeforeEachMessageOfAPlainWrite(t *testing.T) {
 			return func() {}
 		},
 	})
+}
+
+// Promise P3, in the seconds for which no sidecar knows of the DDL.
+func TestAPlainWriteEndsResultsWithoutTheirTrigger(t *testing.T) {
+	t.Parallel()
+	c := start(t, resultsPlan(1, 1))
+	reader, writer := newResultReader(t, c.First(), "app"), connect(t, c.endpoint())
+	writer.exec("insert into notes values (1, '0'); insert into spare values (0)")
+	c.key("notes", enrolment.Keying{Columns: "id"})
+	for _, table := range []struct{ name, read, write string }{
+		{"spare", "select n from spare", "update spare set n = %d"},
+		{"notes", "select body from notes where id = 1", "update notes set body = '%d' where id = 1"},
+	} {
+		for n, form := range []string{"%s", "begin; %s; commit"} {
+			reader.hit(fmt.Sprint(n), table.read)
+			c.admin(0, "alter table public."+table.name+" disable trigger user")
+			for sql := range strings.SplitSeq(fmt.Sprintf(form, fmt.Sprintf(table.write, n+1)), "; ") {
+				writer.exec(sql)
+			}
+			reader.want(fmt.Sprint(n+1), table.read)
+		}
+	}
 }
 
 func TestAClientCannotTurnTriggersOff(t *testing.T) {

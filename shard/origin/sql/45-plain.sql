@@ -126,6 +126,29 @@ begin
 	return ringside.is_plain(tbl, assumed);
 end $$;
 
+-- lacks_token_trigger(table) says that a write of the table may end no token (46-token.sql, 46-values.sql). The planner
+-- calls it as it does is_plain_once. Under an old snapshot it is null.
+create or replace function ringside.lacks_token_trigger(tbl regclass) returns boolean
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	return case when not ringside.has_snapshot() then ringside.token_of(tbl) is null and not exists (
+		select from pg_trigger t where t.tgrelid = tbl and t.tgfoid = 'ringside.report_values()'::regprocedure
+			and t.tgenabled = 'A' and t.tgtype = 29 and cardinality(t.tgattr::int2[]) = 0) end;
+end $$;
+
+create or replace function ringside.lacks_token_trigger_once(tbl regclass) returns boolean
+language plpgsql immutable as $$
+begin
+	return ringside.lacks_token_trigger(tbl);
+end $$;
+
+-- end_tokens(ids) stands in for such a trigger. Any role may call it, which costs only misses.
+create or replace function ringside.end_tokens(ids text) returns void
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
+begin
+	perform ringside.end_token(ids);
+end $$;
+
 -- stop(unguarded) keeps a transaction from committing.
 --   RS105  the sidecar rolls back to its savepoint, and commits the long way
 --   RS003  triggers have not seen all rows, so the transaction must be repeated
@@ -151,4 +174,5 @@ end $$;
 
 -- Default privileges may withhold these rights.
 grant execute on function ringside.is_plain(regclass, jsonb), ringside.is_plain_once(regclass, jsonb),
+	ringside.lacks_token_trigger(regclass), ringside.lacks_token_trigger_once(regclass), ringside.end_tokens(text),
 	ringside.stop(boolean), ringside.admit_unguarded(int, bytea, boolean) to public;

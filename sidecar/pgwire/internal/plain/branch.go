@@ -134,7 +134,7 @@ func (b *Branch) SendDue(be *backend.Backend) {
 	if be.Status() != wire.StatusFailed {
 		be.Run(b.off.on, wire.NoArguments, backend.Verify)
 	}
-	if knownOff := len(b.unanswered) == 0; knownOff {
+	if knownOff := len(b.unanswered) == 0; knownOff && !b.off.endsTokens {
 		b.confirmed = append(b.confirmed, b.off)
 	}
 	b.off, b.due = nil, false

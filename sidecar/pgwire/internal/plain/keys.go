@@ -77,6 +77,14 @@ func newEndedTokens(statement *bind.PlainWrite, table tabletoken.ID, k enrolment
 	return t
 }
 
+// allTokens returns the notice that ends all results of a table.
+func allTokens(table tabletoken.ID, k enrolment.Keying) string {
+	if k.Columns == "" {
+		return string(table)
+	}
+	return string(table.Bulk() + table)
+}
+
 // Tokens returns the notice of the tokens that an execution is likely to end, or "". The trigger still reports them.
 func (w *Write) Tokens(values Values) (message string) {
 	message = string(w.tokens.own)

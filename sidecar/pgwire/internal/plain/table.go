@@ -21,6 +21,7 @@ const (
 type table struct {
 	check, off, on *wire.Statement
 	onHome         bool
+	endsTokens     bool // its check does more than step 3
 
 	refusedUntil, declinedUntil time.Time
 }
@@ -33,6 +34,8 @@ type assumed struct {
 	Reporters []string         `json:"reporters,omitempty"`
 	ShardBy   string           `json:"shard_by,omitempty"`
 	Columns   []bind.KeyColumn `json:"columns,omitempty"`
+	// Tokens stand for all cached results of the table.
+	Tokens string `json:"tokens,omitempty"`
 }
 
 // The statements run under the client's settings, so they name the schema of every function, type and operator.
@@ -45,6 +48,11 @@ and pg_catalog.to_regclass('%[1]s') operator(pg_catalog.=) '%[1]s'::pg_catalog.r
 and pg_catalog.current_setting('transaction_isolation') operator(pg_catalog.=) 'read committed')`
 
 	checkSQL = `select ringside.stop(false) where %s is not true`
+
+	// checkAndEndSQL is for a table with cached results, whose trigger direct DDL may have taken away.
+	checkAndEndSQL = `select case when %s is not true then ringside.stop(false)
+when coalesce(ringside.lacks_token_trigger_once('%[2]s'), ringside.lacks_token_trigger('%[2]s'))
+then ringside.end_tokens('%[3]s') end`
 
 	// These are step 1, whose result is empty if the triggers stay on. The deferred guard skips the table whose OID is
 	// in ringside.loading, and a report the table whose reporter is in ringside.endpoint; that is the last parameter.
@@ -88,9 +96,13 @@ func newTable(t bind.PlainTable, a assumed, condition string) *table {
 	if len(a.Reporters) > 0 {
 		on = reportOnSQL
 	}
+	check := fmt.Sprintf(checkSQL, condition)
+	if a.Tokens != "" {
+		check = fmt.Sprintf(checkAndEndSQL, condition, nameOf(t), a.Tokens)
+	}
 	return &table{
-		check: wire.Own(fmt.Sprintf(checkSQL, condition)), off: wire.Own(off), on: wire.Own(fmt.Sprintf(onSQL, condition, on)),
-		onHome: t.OnHome,
+		check: wire.Own(check), off: wire.Own(off), on: wire.Own(fmt.Sprintf(onSQL, condition, on)),
+		onHome: t.OnHome, endsTokens: a.Tokens != "",
 	}
 }
 

@@ -66,8 +66,12 @@ func (ws *Writes) newWrite(statement *bind.PlainWrite) *Write {
 	token := tabletoken.Of(statement.Schema + "." + statement.Name.Name)
 	record := ws.cluster.Topology.Token(token)
 	hasResults := record.Name != "" && record.HasTrigger()
+	a := assumptionsOf(statement, reporters)
+	if hasResults {
+		a.Tokens = allTokens(token, record.Reported)
+	}
 	w := &Write{
-		tables:         []*table{ws.share(statement.PlainTable, assumptionsOf(statement, reporters))},
+		tables:         []*table{ws.share(statement.PlainTable, a)},
 		mayBeUnguarded: statement.ShardBy != "" && statement.Confine(statement.ShardBy) != nil,
 		cached:         len(reporters) > 0 || hasResults,
 	}
