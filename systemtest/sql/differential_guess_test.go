@@ -77,8 +77,8 @@ func (d *differential) nextByUniqueKey() trial {
 		g := &generator{Rand: random, parameters: how.extended}
 		s := g.fromTemplate(templates)
 		for name, count := range map[string]int{"{folder}": folderCount, "{paper}": paperCount} {
-			if strings.Contains(s.sql, name) {
-				s.sql = strings.Replace(s.sql, name, g.number(1+g.IntN(count+1)), 1)
+			if before, after, found := strings.Cut(s.sql, name); found { // number may add an argument
+				s.sql = before + g.number(1+g.IntN(count+1)) + after
 			}
 		}
 		s.arguments, s.writes = g.arguments, writes
