@@ -187,6 +187,8 @@ begin
 		tries := false;
 	end if;
 	tries := tries and request->'later' is null;
+	-- Without a lock, REINDEX CONCURRENTLY could drop an index between the list and its description.
+	execute format('lock table only %s in access share mode', tbl);
 	for attempt in 0..4 loop
 		copies := '{}';
 		immediate := false;
@@ -331,6 +333,9 @@ declare
 	query text;
 	i record;
 begin
+	if tbl is not null and (ringside.unique_obstacle(tbl, false)).what is null then
+		execute format('lock table only %s in access share mode', tbl); -- see probe_batch
+	end if;
 	for i in select * from ringside.unique_indexes(tbl, request->'except') x
 		where (x.enforced or not x.crosses) and not x.can_defer and coalesce(request->'arbiters' ? x.name, true)
 	loop
