@@ -60,9 +60,15 @@ func TestProbesOfUniqueValues(t *testing.T) {
 			where funcname = 'try_rows'`)
 	}
 
+	// DDL that queues for an exclusive lock would close a real cycle of waits, which ends with 40P01:
+	//
+	//  1. A writes on s1, and B writes the same value on s2. The DDL waits on s1 for A.
+	//  2. B's probe of s1 queues behind the DDL, and A's probe of s2 waits for B.
+	const exclusively = `lock people nowait; `
 	ddl := []string{
-		`analyze people`, `create index concurrently by_n on people (n)`, `alter table people alter n set default 2`,
-		`reindex table concurrently people`, `drop index by_n`,
+		`analyze people`, `create index concurrently by_n on people (n)`,
+		exclusively + `alter table people alter n set default 2`, `reindex table concurrently people`,
+		exclusively + `drop index by_n`,
 	}
 	rounds := 3 * len(ddl)
 	var unused [3][]int64 // by shard
@@ -74,7 +80,11 @@ func TestProbesOfUniqueValues(t *testing.T) {
 		var migrating sync.WaitGroup
 		var migrationErr error
 		admin := connect(t, c.direct(round/len(ddl), "postgres"))
-		migrating.Go(func() { _, migrationErr = admin.try(ddl[round%len(ddl)]) })
+		migrating.Go(func() {
+			for busy := true; busy; busy = sqlState(migrationErr) == "55P03" {
+				_, migrationErr = admin.try(ddl[round%len(ddl)])
+			}
+		})
 		var won [probingClients]bool
 		together(func(i int, client *client) error {
 			key := unused[i%3][round*probingClients+i]
@@ -82,7 +92,7 @@ func TestProbesOfUniqueValues(t *testing.T) {
 			if won[i] = err == nil; won[i] || sqlState(err) == "23505" {
 				return nil
 			}
-			return err
+			return fmt.Errorf("beside %s: %w", ddl[round%len(ddl)], err)
 		})
 		migrating.Wait()
 		rig.Must(t, migrationErr)
