@@ -367,11 +367,11 @@ func TestAPlainWriteEndsResultsWithoutTheirTrigger(t *testing.T) {
 	t.Parallel()
 	c := start(t, resultsPlan(1, 1))
 	reader, writer := newResultReader(t, c.First(), "app"), connect(t, c.endpoint())
-	writer.exec("insert into notes values (1, '0'); insert into spare values (0)")
-	c.key("notes", enrolment.Keying{Columns: "id"})
+	writer.exec("update assorted set said = '0'; insert into spare values (0)")
+	c.key("assorted", enrolment.Keying{Columns: "id"})
 	for _, table := range []struct{ name, read, write string }{
 		{"spare", "select n from spare", "update spare set n = %d"},
-		{"notes", "select body from notes where id = 1", "update notes set body = '%d' where id = 1"},
+		{"assorted", "select said from assorted where id = 1", "update assorted set said = '%d' where id = 1"},
 	} {
 		for n, form := range []string{"%s", "begin; %s; commit"} {
 			reader.hit(fmt.Sprint(n), table.read)
