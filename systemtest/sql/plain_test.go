@@ -96,7 +96,8 @@ func (r *plainRig) write(form plainForm) error {
 func (r *plainRig) awaitPlain(form plainForm) {
 	r.Helper()
 	r.app.exec(fmt.Sprintf("alter table epochs alter n set default %d", r.serial)) // the sidecar forgets its doubts
-	for range 2 {                                                                  // the second has all its statements prepared
+	// The second write has all its statements prepared.
+	for range 2 {
 		rig.Await(r, "the write is plain", func() bool {
 			before := r.First().Metric("ringside_sql_plain_commits_total")
 			return r.write(form) == nil && r.First().Metric("ringside_sql_plain_commits_total") > before

@@ -62,8 +62,8 @@ const (
 	maxStopped = 4096
 )
 
-// stoppedShapes has the shapes of statements that were lately stopped while they ran, as one that changes a unique value
-// is. Until the given times the commit waits for their answers, since a check that fails costs a round trip.
+// stoppedShapes has the shapes of statements that were lately stopped while they ran, as one that changes a unique
+// value is. Until the given times the commit waits for their answers, since a check that fails costs a round trip.
 type stoppedShapes map[*plan.Statement]time.Time
 
 func (s stoppedShapes) add(st *plan.Statement, now time.Time) {

@@ -15,7 +15,7 @@ import (
 
 // This file commits a branch whose report the sidecar has seen, so that the row service can invalidate around COMMIT.
 
-// commitAfterReport runs the way AfterReport. stopped says that it follows the checks of BehindChecks, which have failed.
+// commitAfterReport runs the way AfterReport. stopped says that the checks of BehindChecks have failed before.
 func (r *run) commitAfterReport(b *Branch, stopped bool) error {
 	if stopped {
 		if err := r.undoChecks(b); err != nil {

@@ -84,7 +84,8 @@ func (tx *Transaction) describe() commit.Transaction {
 	}
 	return commit.Transaction{Branches: branches, Task: &tx.c.task, Checks: commitChecks{tx}, Facts: commit.Facts{
 		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.checked,
-		Plain: tx.plain.IsPlain(), Reads: tx.plain.Reads(), WritesCached: tx.plain.WritesCached(), WritesSharded: tx.plain.WritesSharded(),
+		Plain: tx.plain.IsPlain(), Reads: tx.plain.Reads(),
+		WritesCached: tx.plain.WritesCached(), WritesSharded: tx.plain.WritesSharded(),
 		Watched: tx.c.batch.watch.isLeftToCommit(),
 		Last:    tx.last, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
 		Bare: len(tx.m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(t) && !t.CachesResults(),

@@ -65,7 +65,8 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	}
 	reporter, keys := w.Keys(r.route.WrittenValues)
 	hasOneKey := p.Check == exec.CheckKeys && len(p.Keys) == 1 && r.route.Target == plan.ByKey
-	skips := hasOneKey && !tx.m.topology().Apart(p.Keys[0].Text) && s.plain.SkipGuard(s.Backend, w, p.Keys[0], reporter, now)
+	followsVnode := hasOneKey && !tx.m.topology().Apart(p.Keys[0].Text)
+	skips := followsVnode && s.plain.SkipGuard(s.Backend, w, p.Keys[0], reporter, now)
 	if skips {
 		s.noteChecked(p)
 	} else {
