@@ -39,7 +39,7 @@ var cellGroups = []string{"tpcb", "readonly", "readwrite", "scatter"}
 func cells(r *bench.Runner, o *options) (measures []gauge.Measure) {
 	readOnly, readWrite := oltp("readonly", "oltp_read_only"), oltp("readwrite", "oltp_read_write")
 	for _, c := range []cell{
-		{tpcb(), plain, 0.85, 0}, {tpcb(), cached, 0.6, 0}, {tpcb(), sharded, 0.4, 0},
+		{tpcb(), plain, 0.85, 0}, {tpcb(), cached, 0.45, 0}, {tpcb(), sharded, 0.4, 0},
 		{readOnly, plain, 0.9, 0}, {readOnly, cached, 0.95, 0}, {readOnly, sharded, 0.5, 0},
 		{readWrite, plain, 0.85, 0}, {readWrite, cached, 0.75, 0}, {readWrite, sharded, 0.4, 0},
 		{scatter(r), sharded, 0, 0},

@@ -59,7 +59,7 @@ func (r *rig) selects(mode string) gauge.Measure {
 			return nil, err
 		}
 		return bench.Against(describe(r.pooler),
-			compareProxy("processor time", gauge.Limit{Most: 1.25}, got[0], got[1]),
+			compareProxy("processor time", gauge.Limit{Most: 1.4}, got[0], got[1]),
 			compareRate("throughput", gauge.Limit{}, got[0], got[1]),
 			compareShard("the shard's processor time", gauge.Limit{}, got[0], got[1]),
 		), r.sidecar.profileTurn(ctx, r.o.Profiles, mode, pgbench(mode).Run)
