@@ -2,7 +2,6 @@ package task
 
 import (
 	"context"
-	"sync"
 
 	"ringside/internal/evloop"
 )
@@ -14,13 +13,14 @@ type Runner struct {
 	stopped    bool
 	ctx        context.Context
 	cancel     context.CancelFunc
-	goroutines sync.WaitGroup
+	goroutines *goroutines
 }
 
 // NewRunner returns a Runner without goroutines.
 func NewRunner(loop *evloop.Loop) *Runner {
 	r := &Runner{Loop: loop}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
+	r.goroutines = newGoroutines(r.ctx)
 	return r
 }
 
@@ -28,7 +28,7 @@ func NewRunner(loop *evloop.Loop) *Runner {
 func (r *Runner) Context() context.Context { return r.ctx }
 
 // Go runs fn on a goroutine that Wait waits for. Any goroutine.
-func (r *Runner) Go(fn func(context.Context)) { r.goroutines.Go(func() { fn(r.ctx) }) }
+func (r *Runner) Go(fn func(context.Context)) { r.goroutines.start(fn) }
 
 // Abandon cancels the goroutines. No task is resumed afterwards.
 func (r *Runner) Abandon() {
@@ -42,5 +42,5 @@ func (r *Runner) Abandoned() bool { return r.stopped }
 // Wait returns when the goroutines have ended. It is called off the loop, after the loop has ended.
 func (r *Runner) Wait() {
 	r.cancel()
-	r.goroutines.Wait()
+	r.goroutines.wait()
 }
