@@ -77,7 +77,11 @@ func (b *Branch) SkipGuard(be *backend.Backend, w *Write, key bind.Key, reporter
 	}
 	k := &b.keys[i]
 	k.unanswered++
-	b.try(be, w, i, k.vnode, k.text, []byte(cmp.Or(reporter, reportsOn)))
+	if w.tables[0].hasReporters {
+		b.try(be, w, i, k.vnode, k.text, []byte(cmp.Or(reporter, reportsOn)))
+	} else {
+		b.try(be, w, i, k.vnode, k.text)
+	}
 	return true
 }
 

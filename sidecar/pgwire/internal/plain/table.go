@@ -21,6 +21,7 @@ const (
 type table struct {
 	check, off, on *wire.Statement
 	onHome         bool
+	hasReporters   bool
 	endsTokens     bool // its check does more than step 3
 
 	refusedUntil, declinedUntil time.Time
@@ -55,14 +56,15 @@ when coalesce(ringside.lacks_token_trigger_once('%[2]s'), ringside.lacks_token_t
 then ringside.end_tokens('%[3]s') end`
 
 	// These are step 1, whose result is empty if the triggers stay on. The deferred guard skips the table whose OID is
-	// in ringside.loading, and a report the table whose reporter is in ringside.endpoint; that is the last parameter.
-	// shardedOffSQL also has the parameters and the errors of origin.ServesKeySQL.
+	// in ringside.loading, and a report the table whose reporter is in ringside.endpoint; that is the last parameter,
+	// if the table has reporters. shardedOffSQL also has the parameters and the errors of origin.ServesKeySQL.
 	homeOffSQL    = `select case when %s then pg_catalog.set_config('ringside.endpoint', $1, true) else '' end`
 	shardedOffSQL = `select case
 when %s and exists (select from ringside.unguarded_vnode p where p.vnode operator(pg_catalog.=) $1::pg_catalog.int4)
-then pg_catalog.concat(pg_catalog.set_config('ringside.endpoint', $3, true),
-pg_catalog.set_config('ringside.loading', '%s'::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text, true))
-else pg_catalog.concat(ringside.serves_key($1, $2)) end`
+then %s else pg_catalog.concat(ringside.serves_key($1, $2)) end`
+	guardOffSQL = `pg_catalog.set_config('ringside.loading',
+'%s'::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text, true)`
+	reportOffSQL = `pg_catalog.concat(pg_catalog.set_config('ringside.endpoint', $3, true), ` + guardOffSQL + `)`
 
 	// onSQL is step 3. With a count of reported keys, ringside.prepare_commit holds the view, and so saves a round trip.
 	onSQL = `select case when %s then pg_catalog.concat(%s)
@@ -89,12 +91,14 @@ func conditionOf(t bind.PlainTable, a assumed) string {
 }
 
 func newTable(t bind.PlainTable, a assumed, condition string) *table {
-	off, on := fmt.Sprintf(shardedOffSQL, condition, nameOf(t)), guardOnSQL
+	hasReporters := len(a.Reporters) > 0
+	turnOff, on := guardOffSQL, guardOnSQL
+	if hasReporters {
+		turnOff, on = reportOffSQL, reportOnSQL
+	}
+	off := fmt.Sprintf(shardedOffSQL, condition, fmt.Sprintf(turnOff, nameOf(t)))
 	if t.OnHome {
 		off = fmt.Sprintf(homeOffSQL, condition)
-	}
-	if len(a.Reporters) > 0 {
-		on = reportOnSQL
 	}
 	check := fmt.Sprintf(checkSQL, condition)
 	if a.Tokens != "" {
@@ -102,7 +106,7 @@ func newTable(t bind.PlainTable, a assumed, condition string) *table {
 	}
 	return &table{
 		check: wire.Own(check), off: wire.Own(off), on: wire.Own(fmt.Sprintf(onSQL, condition, on)),
-		onHome: t.OnHome, endsTokens: a.Tokens != "",
+		onHome: t.OnHome, hasReporters: hasReporters, endsTokens: a.Tokens != "",
 	}
 }
 
