@@ -353,7 +353,7 @@ func (p *proof) tell() {
 	p.t.Logf("%d reads (%.0f/s), %d writes acknowledged (%.0f/s), %d of unknown outcome, %d refused", p.counted.reads.Load(), float64(p.counted.reads.Load())/seconds,
 		p.counted.acknowledged.Load(), float64(p.counted.acknowledged.Load())/seconds, p.counted.unknown.Load(), p.counted.refused.Load())
 	if n := p.sqlWrites.Load(); n > 0 {
-		p.t.Logf("%d of the acknowledged writes were by SQL", n)
+		p.t.Logf("%d of the acknowledged writes were by SQL; %v", n, &p.sqlCommits)
 	}
 	if n := &p.countedPlain; len(p.plain) > 0 {
 		p.t.Logf("plain keys: %d reads, %d writes acknowledged, %d of unknown outcome",

@@ -61,6 +61,7 @@ func (g goal) missing(p *proof) (lacks []string) {
 	want("reads", g.counted(p), g.reads)
 	want("writes of rows", p.counted.acknowledged.Load(), g.writes)
 	want("writes by SQL", p.sqlWrites.Load(), g.writes/sqlFewer)
+	want("plain commits", p.sqlCommits.plain.Load(), 1)
 	want("reads of plain keys", p.countedPlain.reads.Load(), g.reads/plainFewer)
 	want("writes of plain keys", p.countedPlain.acknowledged.Load(), g.writes/plainFewer)
 	want("hand-overs", int64(p.handovers()), int64(g.handovers))

@@ -92,7 +92,8 @@ type proof struct {
 	// life.
 	unfollowed bool
 	// sqlWrites counts the acknowledged writes that went through the SQL endpoint.
-	sqlWrites atomic.Int64
+	sqlWrites  atomic.Int64
+	sqlCommits sqlCommits
 	// migrations counts those that every shard has run.
 	migrations atomic.Int64
 	// countedPlain is counted for plain keys, of which no write counts as refused.

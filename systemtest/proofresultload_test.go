@@ -195,6 +195,7 @@ func (l *resultLoad) run() {
 	for range resultWriters {
 		l.p.group.Go(l.writer)
 	}
+	l.p.sqlCommits.follow(l.p)
 	l.p.addUp(map[string]*atomic.Int64{
 		"ringside_sql_result_hits_total": &l.hits, "ringside_sql_result_near_hits_total": &l.nearHits,
 	})

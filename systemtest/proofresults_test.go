@@ -68,6 +68,7 @@ func (g resultGoal) missing(l *resultLoad, s *schedule) (lacks []string) {
 		kinds = append(kinds, keysChosen, ownTokenOff)
 	}
 	want("writes by SQL", l.bySQL.Load(), g.writes/2)
+	want("plain commits", l.p.sqlCommits.plain.Load(), 1)
 	want("writes by the Redis port", l.byRedis.Load(), g.writes/4)
 	want("cut-overs", int64(l.p.logged(loggedCutOver)), int64(g.changes))
 	killed := s.succeeded("a Redis is killed") + s.succeeded("a Redis is killed, with a snapshot")
@@ -130,7 +131,7 @@ func proveResults(t *testing.T, near bool, short time.Duration) {
 	s.end()
 	p.end()
 	l.report()
-	t.Log(l)
+	t.Logf("%v; %v", l, &p.sqlCommits)
 	p.tellErrors()
 	t.Logf("%d cut-overs, and:\n%s", p.logged(loggedCutOver), strings.Join(s.happened(), "\n"))
 	if lacks := wanted.missing(l, s); len(lacks) > 0 {

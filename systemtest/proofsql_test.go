@@ -42,12 +42,14 @@ func (p *proof) runSQL() *sqlWriter {
 where tgrelid = 'public.users'::regclass and tgname like 'ringside_report_%'`
 			return conn.QueryRow(p.t.Context(), triggers).Scan(&n) == nil && n > 0
 		})
+		overlookProofTriggers(p.t, conn)
 	}
 	// A transaction has to stay on one shard. Where a move has parted its rows since, it is refused.
 	shardOf := map[*row]string{}
 	for _, r := range p.rows {
 		shardOf[r] = lookup(p.t, p.c.Sidecars[0], r.key).Shard
 	}
+	p.sqlCommits.follow(p)
 	w := &sqlWriter{p: p, shardOf: shardOf}
 	for range proofSQLWriters {
 		p.group.Go(func() { w.run(p.t.Context()) })
@@ -178,8 +180,12 @@ func (w *sqlWriter) draw(z *rand.Zipf, most int, by int16) []sqlChange {
 		case 3, 4, 5:
 			text = "update users set name = $2::text where id = $1"
 		}
+		text += " returning visits"
+		if rand.IntN(4) == 0 { // this is no plain write
+			text = "with written as (" + text + ") select visits from written"
+		}
 		op := history.Op{Begin: p.elapsed(), Write: true, Mark: mark, By: by}
-		changes[i] = sqlChange{row: r, text: text + " returning visits", args: args, op: op}
+		changes[i] = sqlChange{row: r, text: text, args: args, op: op}
 	}
 	return changes
 }

@@ -20,6 +20,7 @@ func TestKeyedResultsAnswerAsOneServer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newKeyedDifferential(t, shards, seed<<2+uint64(shards))
+			defer watchPlainShare(d.cluster).wantBothWays()
 			for _, table := range rig.Size([]likeTable{exactTables[shards], pick(d.random, looseTables...)}, likeTables) {
 				d.trySpellings(table)
 			}

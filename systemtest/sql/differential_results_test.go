@@ -44,6 +44,7 @@ func TestCachedResultsAnswerAsOneServer(t *testing.T) {
 			if layout.keys != nil {
 				d.key(layout.keys)
 			}
+			defer watchPlainShare(c).report()
 			for n, script := range changeScripts {
 				if n%parts == i%parts {
 					d.play(script)

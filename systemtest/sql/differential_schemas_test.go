@@ -41,6 +41,7 @@ func TestGeneratedSchemasAnswerAsOneServer(t *testing.T) {
 	c.First().MustRun(append([]string{"table", "shard", "--wait", "--by", "acct"}, names("item", "entry", "event")...)...)
 	c.First().MustRun(append([]string{"table", "reference", "--wait"}, names("conf")...)...)
 
+	share := watchPlainShare(c)
 	for _, g := range schemas {
 		g.fill()
 		for range numberFromEnvironment(t, "RINGSIDE_SQL_STEPS", rig.Size[uint64](60, 150)) {
@@ -49,6 +50,7 @@ func TestGeneratedSchemasAnswerAsOneServer(t *testing.T) {
 			}
 		}
 	}
+	share.report()
 	for _, kind := range slices.Sorted(maps.Keys(tally)) {
 		t.Logf("%s: %d", kind, tally[kind])
 	}

@@ -31,6 +31,7 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 	seed := rig.Seed(t)
 	t.Run("at rest", func(t *testing.T) {
 		d := newDifferential(c.handle(t), seed)
+		defer watchPlainShare(c.handle(t)).report()
 		for range numberFromEnvironment(t, "RINGSIDE_SQL_QUERIES", rig.Size[uint64](300, 2500)) {
 			d.runInEveryForm(d.next())
 		}
@@ -38,6 +39,7 @@ func TestThreeShardsAnswerAsOneServer(t *testing.T) {
 	})
 	t.Run("by unique keys", func(t *testing.T) {
 		loadFolders(c.handle(t))
+		defer watchPlainShare(c.handle(t)).wantBothWays()
 		newDifferential(c.handle(t), seed+2<<32).runByUniqueKeys(rig.Size(200, 1500))
 	})
 	t.Run("while vnodes move", func(t *testing.T) {

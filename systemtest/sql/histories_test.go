@@ -128,9 +128,11 @@ func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []history
 		}
 		results -= resultHits(sidecar)
 	}
+	share := watchPlainShare(c)
 	if complete := s.run(t, workloads); !complete {
 		return
 	}
+	share.wantBothWays()
 	s.delayer.wantEachDelayed(t)
 	for _, sidecar := range c.Sidecars {
 		rows += cachedReads(sidecar)
