@@ -121,7 +121,7 @@ func explainMethod(
 	if scatter.Gathers {
 		reason = "scattered, and gathered on the home shard"
 	}
-	if scatter.Unique != nil && exec.MayGuess(route, p) {
+	if scatter.Unique != nil && tx.MayGuess(route, p) {
 		reason = "one shard is asked first, for a row of " + scatter.Unique.String()
 	}
 	return reason, strings.Split(scatter.Text, "\n"), err

@@ -189,6 +189,9 @@ func TestALookupByAUniqueKeyAsksOneShard(t *testing.T) {
 		app.want("s1, s2, s3|NULL|one shard is asked first, for a row of public.boards (id)",
 			"explain (route) select * from cards where board = 2")
 		app.want("s1, s2, s3|NULL|scattered and merged", "explain (route) select * from boards where code = 2")
+		app.run("begin isolation level repeatable read")
+		app.want("s1, s2, s3|NULL|scattered and merged", "explain (route) select * from cards where board = 2")
+		app.run("rollback")
 	})
 	run("an index that holds only within each shard", func(app tappedClient) {
 		const bySlug = "select name from boards where slug = $1 order by 1"

@@ -9,11 +9,16 @@ import (
 
 // This file has a statement that looks for a row by a unique key begin on one shard. exec/guess.go runs it.
 
+// MayGuess is exec.MayGuess for a statement of this transaction. Above READ COMMITTED it has all shards anyway, and
+// SERIALIZABLE needs its predicate locks on each.
+func (tx *Transaction) MayGuess(route *plan.Route, p exec.Placement) bool {
+	return exec.MayGuess(route, p) && !tx.aboveReadCommitted() && !tx.namesAreUnsure()
+}
+
 // withGuess returns the placement of the last located statement on the shard to ask first, or else p as it is.
 func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Placement) exec.Placement {
 	c, tx, t := r.c, r.c.tx, r.c.m.topology()
-	// Above READ COMMITTED the transaction has all shards anyway, and SERIALIZABLE needs its predicate locks on each.
-	if !exec.MayGuess(&r.route, p) || tx.aboveReadCommitted() || tx.namesAreUnsure() {
+	if !tx.MayGuess(&r.route, p) {
 		return p
 	}
 	inBlock := tx.explicit || c.batch.Block
