@@ -10,7 +10,8 @@ import "ringside/internal/pgpool"
 const (
 	// LockGlobal, key 0: every writer holds it shared until its transaction ends. Whoever changes ringside.view holds it exclusively, but for Follow.
 	LockGlobal = 0x52530001
-	// LockStripe, key vnode mod LockStripes: every writer holds it shared. Whoever changes the owner of a vnode holds it exclusively.
+	// LockStripe, key vnode mod LockStripes: the fence and the guard hold it shared, and a plain write does not. So it
+	// keeps no writer out: the mover of every release holds LockGlobal exclusively to take a vnode from a shard.
 	// A lock per vnode would be wrong: an UPDATE of many rows would fill the server's lock table and fail every other session.
 	LockStripe = 0x52530002
 	// LockSchema, key 0: held exclusively while the schema "ringside" is installed or upgraded. Key 1: while its

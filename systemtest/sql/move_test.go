@@ -102,12 +102,22 @@ func TestACommitBehindASlowMoverCanBeRepeated(t *testing.T) {
 	c := start(t, plan{})
 	app, mover := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))
 	app.exec(`insert into users values (1)`)
-	for isolation, lock := range map[string]string{
-		"repeatable read": `select from ringside.owner where vnode = ringside.vnode('1') for update`,
-		"read committed":  `select pg_advisory_xact_lock(x'52530002'::int, ringside.vnode('1') % 64)`,
+	const (
+		ownerRow = `select from ringside.owner where vnode = ringside.vnode('1') for update`
+		global   = `select pg_advisory_xact_lock(x'52530001'::int, 0)`
+		stripe   = `select pg_advisory_xact_lock(x'52530002'::int, ringside.vnode('1') % 64)` // stops only the guard
+		plain    = `update users set visits = 7 where id = 1`
+		guarded  = `update users set visits = 7 where id < 2`
+	)
+	for _, tc := range []struct{ isolation, write, lock string }{
+		{"repeatable read", plain, ownerRow},
+		{"read committed", plain, global},
+		{"read committed", guarded, global},
+		{"read committed", guarded, stripe},
 	} {
-		app.exec(`begin isolation level ` + isolation + `; update users set visits = 7 where id = 1`)
-		mover.exec(`begin; ` + lock)
+		t.Logf("%+v", tc)
+		app.exec(`begin isolation level ` + tc.isolation + `; ` + tc.write)
+		mover.exec(`begin; ` + tc.lock)
 		app.wantError("40001", `commit`)
 		mover.exec(`rollback`)
 		app.want("0", `select visits from users where id = 1`)
