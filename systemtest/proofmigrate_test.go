@@ -16,7 +16,8 @@ import (
 type proofMigration struct{ what, do, undo string }
 
 // recompile makes sessions plan the proof's own trigger again: PL/pgSQL keeps the types that a row's fields had.
-const recompile = "; alter function public.proof_note() cost 100"
+// overlookProofTriggers has put the function into that schema.
+const recompile = "; alter function ringside.proof_note() cost 100"
 
 var proofMigrations = []proofMigration{
 	{
