@@ -120,9 +120,11 @@ func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []history
 	for _, sidecar := range c.Sidecars {
 		reader := newResultReader(t, sidecar, "app")
 		for _, table := range historyResults {
-			reader.hit("", "select n from "+table+" where grp = 0")
-			route := connect(t, dsn(sidecar.Postgres, "app", "app")).exec("explain (route) select n from " + table)
-			if !strings.HasSuffix(route, "its result is cached") {
+			// After earlier workloads, the tuner may have left only the reads by keyed columns cached.
+			read := "select n from " + table + " where grp = 0"
+			reader.hit("", read)
+			route := connect(t, dsn(sidecar.Postgres, "app", "app")).exec("explain (route) " + read)
+			if !strings.Contains(route, "; its result is cached") {
 				t.Errorf("the route of a cached result of %s: %s", table, route)
 			}
 		}
