@@ -150,6 +150,10 @@ func (r *run) one(ctx context.Context, s suite, slot int) result {
 	began := time.Now()
 	res.err = cmd.Run()
 	res.elapsed = time.Since(began)
+	// The report has only the failures, but tests that pass log figures too.
+	if err := os.WriteFile(binary+".log", []byte(stdout.String()+stderr.String()), 0o644); err != nil {
+		res.err = errors.Join(res.err, err)
+	}
 	res.output = failures.String() + stderr.String()
 	if r.verbose() {
 		res.output = stdout.String() + stderr.String()
