@@ -335,8 +335,12 @@ func TestPageInABrowser(t *testing.T) {
 			const cut = (o) => Object.keys(o).forEach((k) => { if (typeof o[k][0] === "number") o[k] = o[k].slice(0, 4); });
 			const history = await (await fetch("/history")).json();
 			[history, ...history.shards].forEach(cut);
-			Past.show(document.querySelector("#history"), history);
-			return `+badCharts+`;
+			// The labels stand at round times, so their places depend on when the history begins.
+			return Array.from({ length: 30 }).flatMap(() => {
+				history.at = history.at.map((at) => at + 500);
+				Past.show(document.querySelector("#history"), history);
+				return `+badCharts+`;
+			});
 		})()`)
 		l.quiet()
 	})

@@ -39,7 +39,8 @@ const Chart = (() => {
     for (let at = Math.ceil(first / step) * step; at <= last; at += step) {
       const label = clock(at, step < 60000), half = label.length * LETTER / 2;
       axis.append(shape("line", { x1: x(at), x2: x(at), y1: ground, y2: ground + 4 }));
-      if (x(at) + half <= width) axis.append(shape("text", { x: x(at), y: ground + 16 }, label));
+      const middle = Math.min(x(at), width - half); // the last label moves left, if that leaves it room
+      if (middle - x(at - step) >= 2 * half) axis.append(shape("text", { x: middle, y: ground + 16 }, label));
     }
     return axis;
   }
