@@ -3,6 +3,7 @@ package compat
 import (
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -57,7 +58,9 @@ func testSurface(t *testing.T, release, present *build) {
 		maps.DeleteFunc(before.fields, func(path string, _ bool) bool {
 			has := func(part string) bool { return strings.Contains(path, part) }
 			transient := slices.ContainsFunc(release.transient, has)
-			return transient || inEmptyList(path, after.fields) || strings.HasSuffix(path, "[]")
+			ranked := rankedField.FindStringSubmatch(path)
+			inFullList := ranked != nil && after.fields["GET /statements "+ranked[1]]
+			return transient || inFullList || inEmptyList(path, after.fields) || strings.HasSuffix(path, "[]")
 		})
 		wantKept(t, before.fields, after.fields, release.samples.field)
 	})
@@ -68,6 +71,10 @@ func testSurface(t *testing.T, release, present *build) {
 		wantKept(t, before.functions, after.functions, release.samples.function)
 	})
 }
+
+// rankedField matches the fields that only some statements have. top shows the five that happened to take longest, so
+// it may lack one. It has them from /statements, which lists all.
+var rankedField = regexp.MustCompile(`^top --json (\.statements\[\]\.(routes\.\w+|sqlstate|refused|not_cached))$`)
 
 // adminPaths reads the list with which a sidecar of the release answers an unknown path.
 func adminPaths(t *testing.T, release *build) []string {
