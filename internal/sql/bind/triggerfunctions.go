@@ -17,3 +17,6 @@ func (s *Schema) TriggerFunctions(relation string) (oid uint32, functions []uint
 	}
 	return r.OID, functions
 }
+
+// HasRelation reports whether the schema has a user's relation with this OID.
+func (s *Schema) HasRelation(oid uint32) bool { return s.behavior.draws.relations[oid] != nil }

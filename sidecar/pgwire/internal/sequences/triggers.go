@@ -25,8 +25,12 @@ type writtenTable struct {
 	at       uint64   // the clock of lastValues after the statement
 }
 
-// beginWrites takes the tables of a statement, for which the sidecar may yet draw ids.
+// beginWrites takes the tables of a statement, for which the sidecar may yet draw ids. It forgets the tables that
+// have been dropped: the home shard would find no trigger on them.
 func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
+	if len(tables) > 0 {
+		v.written = slices.DeleteFunc(v.written, func(t writtenTable) bool { return !schema.HasRelation(t.oid) })
+	}
 	for _, name := range tables {
 		if oid, triggers := schema.TriggerFunctions(name); oid != 0 {
 			v.writing = append(v.writing, writtenTable{oid: oid, triggers: triggers})
