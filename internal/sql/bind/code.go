@@ -81,6 +81,9 @@ type CodeRun struct {
 	Called []Code
 	// Dynamic says that some of the code runs statements that cannot be read beforehand.
 	Dynamic bool
+	// CallsDynamic says that a function which the statement calls by name does, and so may run an argument as SQL.
+	CallsDynamic bool
+
 	Defines bool    // it may run DDL or TRUNCATE
 	Effects Effects // of Notifies, ChangesSettings, LocalSettings and UnnamedSettings
 	// Catches says that it may handle a unique violation, which it cannot if the other row is on another shard.
@@ -227,11 +230,13 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 		f, known := s.function(path, name.Schema, name.Name)
 		if len(f.overloads) == 0 && (known || BuiltinOf(name).Unlisted()) { // it is temporary, or newer than the schema
 			w.Dynamic, w.Defines = true, true
+			w.CallsDynamic = true
 		}
 		for _, overload := range f.overloads {
 			if did := s.conducts[overload]; did != nil {
 				w.add(did, did.needs(Code{Kind: "function", Name: overload.Name, Sharded: true}))
 				w.Signals = w.Signals || did.signals
+				w.CallsDynamic = w.CallsDynamic || did.dynamic != ""
 			}
 		}
 	}

@@ -24,25 +24,41 @@ func KeyLocksOf(lock *ast.LockStmt) (names []Name) {
 // HiddenLocks are the kinds of lock that code may take on tables which only the server can name.
 type HiddenLocks uint8
 
-// The kinds.
+// The kinds. A row lock has two parts, since code may take one from its own text and the other from an argument.
 const (
 	HiddenTableLock HiddenLocks = 1 << iota // by LOCK
-	HiddenRowLock                           // by FOR UPDATE
+	hiddenQuery
+	hiddenForUpdate
+
+	HiddenRowLock = hiddenQuery | hiddenForUpdate
 )
 
-// In the arguments of a Bind, the last byte of a length may look like a letter before the first word.
+// Complete returns the kinds of which l has all parts.
+func (l HiddenLocks) Complete() HiddenLocks {
+	if l&HiddenRowLock != HiddenRowLock {
+		return l &^ HiddenRowLock
+	}
+	return l
+}
+
+// In the arguments of a Bind, the last byte of a length may look like a letter before the first word. TABLE counts as
+// a query only if no more than a name and a locking clause follow, which leaves out DDL.
 var (
 	tableLockWords = regexp.MustCompile(`(?i)lock\s`)
-	rowLockWords   = regexp.MustCompile(`(?is)select\b.*\bfor\s+update`)
+	queryWords     = regexp.MustCompile(`(?i)select\b|table\s+[^\s'$]+\s*(['$\x00]|for\s|$)`)
+	forUpdateWords = regexp.MustCompile(`(?i)for\s+update`)
 )
 
-// LocksIn returns the locks of which a text has the words.
+// LocksIn returns the locks, and the parts of locks, of which a text has the words.
 func LocksIn(text []byte) (locks HiddenLocks) {
 	if tableLockWords.Match(text) {
 		locks |= HiddenTableLock
 	}
-	if rowLockWords.Match(text) {
-		locks |= HiddenRowLock
+	if queryWords.Match(text) {
+		locks |= hiddenQuery
+	}
+	if forUpdateWords.Match(text) {
+		locks |= hiddenForUpdate
 	}
 	return locks
 }

@@ -83,7 +83,7 @@ func JudgeCode(r *plan.Route, at CodeSite) (v CodeVerdict, err error) {
 			"the statement runs code that would lock rows of the reference table %s in one shard's copy only", code.LocksParent)
 	}
 	if alone && !at.Hinted {
-		v.Locks = code.MayLock
+		v.Locks = code.MayLock.Complete()
 	}
 	return v, refuseUnaudited(r, at)
 }

@@ -31,7 +31,10 @@ func (r *Router) judgeCode(
 	if route.Code.Dynamic && !route.Sharded && p.Method == plan.NoMethod { // the DDL may be in an argument
 		route.Code.Defines = route.Code.Defines || bind.MayDefine(string(st.SQL))
 	}
-	if route.Code.Dynamic && len(route.Written) == 0 && !st.Plan.IsBlock() { // a lock may be in an argument too
+	// The values of a write are data to its triggers. Their words must not count, since the audit would take the write's
+	// own check of a foreign key for a lock.
+	mayRunArguments := route.Code.CallsDynamic || (route.Code.Dynamic && len(route.Written) == 0)
+	if mayRunArguments && !st.Plan.IsBlock() {
 		route.Code.MayLock |= bind.LocksInStrings(st.SQL) | bind.LocksIn(arguments)
 	}
 	route.Effects |= route.Code.Effects
