@@ -56,7 +56,9 @@
 // A query that has one free anchor, but for its own ORDER BY, LIMIT and OFFSET, is streamed (stream.go): each of
 // the first limit + offset rows of all is among the first limit + offset of its shard.
 //
-// If it locks rows, the shards must not lock those which one server would not reach (locks.go).
+// Without ORDER BY, the bounds of a UNION ALL count its rows branch by branch (branches.go).
+//
+// If a query locks rows, the shards must not lock those which one server would not reach (locks.go).
 //
 // A query of nothing but counts is left to the shards whole, and the caller adds their rows.
 //

@@ -14,6 +14,8 @@ func (p *planner) gather(q *ast.SelectStmt) {
 	if p.err != nil || p.traitsOf(q)&sharded == 0 {
 		return
 	}
+	p.orderKeptBranches(q)
+	p.orderBranches(q)
 	switch {
 	case p.gatherRows(q):
 	case isSetOperation(q):
@@ -103,7 +105,7 @@ func (p *planner) gatherRows(q *ast.SelectStmt) bool {
 	if p.limitToSum(part); !p.boundsAreFixed(q) {
 		part.LimitCount, part.LimitOption = nil, ast.LimitOption_LIMIT_OPTION_DEFAULT
 	}
-	if part.LimitCount == nil && len(distinctOn(part)) == 0 {
+	if part.LimitCount == nil && len(distinctOn(part)) == 0 || p.sortsByBranch(q) {
 		part.SortClause = nil
 	}
 	// What is left of q are its bounds.

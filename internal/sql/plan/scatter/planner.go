@@ -15,6 +15,8 @@ type planner struct {
 	*facts
 	binder   *binder
 	locality locality
+	// branchKeys are the sort keys that orderBranches has added.
+	branchKeys []*ast.Node
 }
 
 // Build returns the plan for a statement, or else the questions that the caller must answer before it calls again. The
@@ -98,7 +100,10 @@ func (p *planner) parseStatement() *ast.Node {
 
 func (p *planner) planSelect(q *ast.SelectStmt) {
 	p.binder.bindSelect(q, nil)
-	if p.noteLocked(q); p.err != nil || len(p.questions) > 0 || p.stream(q) || p.sumCounts(q) {
+	if p.noteLocked(q); p.err != nil || len(p.questions) > 0 {
+		return
+	}
+	if p.orderBranches(q); p.stream(q) || p.sumCounts(q) {
 		return
 	}
 	gatherAll(p, q)

@@ -20,6 +20,7 @@ var streamedQueries = []string{
 	`select now(), current_date, current_timestamp(1), localtime(0), 'now'::timestamp, xmin from users`,
 	`select id, rate_of(region) from users`,
 	`select * from early union all select * from late ORDER BY 2, 1 limit 11`,
+	`select id from users where id = 3 union all select id from users where id = 1 limit 1`,
 	`select id, -1::int, (-2)::text, - -3, 2147483648, -2147483648, 1.50, 1e2, E'a\'b', $x$c'd$x$, 'e'
 		'f', N'g', U&'!0068' uescape '!', b'01', char 'i', interval '1.25' second(1), 't'::bool from users`,
 	`select id, tags[1:2], extract(day from took), substring(note for 1), price::numeric(5, 1) from orders where id < 9`,

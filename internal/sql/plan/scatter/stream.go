@@ -52,6 +52,9 @@ func (p *planner) withSortKeys(q *ast.SelectStmt) *ast.SelectStmt {
 		for _, k := range keys {
 			q.TargetList = append(q.TargetList, target("", syntax.Clone(k)))
 		}
+		if p.sortsByBranch(q) {
+			q.SortClause = nil
+		}
 		return q
 	}
 	// A second copy of such a key would be computed again, perhaps with another value.
