@@ -41,7 +41,7 @@
 //	   sidecar/proxy                      the Redis front end: one command table, one route(key)
 //	3  cmd/ringside/internal/forecast     what cached results would save a database, by its statistics
 //	   internal/deployment                a configuration's servers, reached as a sidecar reaches them
-//	   internal/ids                       ids that are unique in the cluster, drawn in blocks
+//	   internal/ids                       ids that are unique in the cluster, and in order
 //	   internal/unique                    unique and exclusion constraints across shards
 //	   shard/mover                        online moves of rows between shards
 //	   sidecar/admin                      HTTP: the ring page, JSON, metrics, changes

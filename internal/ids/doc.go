@@ -5,7 +5,11 @@
 // nextval and those that write to the home shard directly, and the sequence is still right when all rows are back in
 // one database.
 //
-// Each draw is a writing transaction on the home shard, so a sequence in steady demand is drawn in blocks. A block is
-// half of the last second's demand and lasts a second, which bounds the values that are lost, and how long a setval
-// that the sidecar does not see goes unheeded.
+// A sequence with CACHE 1 gives a later request a higher value, through any sidecar: each request gets its values from
+// a draw that was sent after it arrived. A draw is a writing transaction on the home shard, so the requests that wait
+// for one sequence share the next (draw.go).
+//
+// With a larger CACHE, the sequence's owner has given up that order. The sidecar then keeps a block of that size, as
+// a session of PostgreSQL does. A block lasts a second, which bounds how long a change of the sequence that the sidecar
+// does not see goes unheeded.
 package ids

@@ -12,6 +12,7 @@ import (
 
 // Shards draws from the sequences of a shard. *failover.Sequences is one.
 type Shards interface {
+	// NextValues returns more than the needed values only for a sequence with a CACHE.
 	NextValues(ctx context.Context, shard string, sequence uint32, needed, spare int) ([]int64, error)
 	CheckSequences(ctx context.Context, shard string) error
 	MarkDrawn(ctx context.Context, shard string, sequence uint32, id int64) error
@@ -37,13 +38,6 @@ type Source struct {
 	tables    map[string]numberedTable
 }
 
-// sequence is the state of one sequence. Source.mu guards it, except for turn.
-type sequence struct {
-	block  block
-	demand demand
-	turn   chan struct{} // held during a draw, so that values are handed out in their order
-}
-
 var errNoHome = errors.New("the cluster has no shard")
 
 // New returns a Source that has drawn nothing.
@@ -54,13 +48,11 @@ func New(topologies *topology.Holder, shards Shards) *Source {
 	}
 }
 
-// Begin counts a request, and returns as many of its values as are at hand. It does not block.
+// Begin returns as many of a request's values as the sequence's block has. It does not block.
 func (s *Source) Begin(r Request) []int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q, now := s.sequence(r.Sequence), s.now()
-	q.demand.note(now)
-	return q.block.take(make([]int64, 0, r.Count), r.Count, s.filter(r, 0), now)
+	return s.sequence(r.Sequence).block.take(make([]int64, 0, r.Count), r.Count, s.filter(r, 0), s.now())
 }
 
 // Complete appends to the values that Begin has returned those that are missing. After an error it returns the values
@@ -73,33 +65,17 @@ func (s *Source) Complete(ctx context.Context, r Request, values []int64) ([]int
 	if err != nil {
 		return values, err
 	}
+	w := &waiter{Request: r, values: values, done: make(chan struct{})}
 	s.mu.Lock()
 	q := s.sequence(r.Sequence)
+	q.waiting = append(q.waiting, w)
 	s.mu.Unlock()
-	select {
-	case q.turn <- struct{}{}:
-		defer func() { <-q.turn }()
-	case <-ctx.Done():
-		return values, ctx.Err()
-	}
-	s.mu.Lock()
-	values = q.block.take(values, r.Count, s.filter(r, 0), s.now())
-	spare := q.demand.spare()
-	s.mu.Unlock()
-
-	for round := 0; len(values) < r.Count; round++ {
-		asked := s.now()
-		drawn, err := s.shards.NextValues(ctx, home, r.Sequence, r.Count-len(values), spare)
-		if err != nil {
-			return values, err
-		}
-		fresh := block{values: drawn, expires: asked.Add(lifetime)}
+	if err = s.await(ctx, home, q, w); err != nil {
 		s.mu.Lock()
-		values = fresh.take(values, r.Count, s.filter(r, round), asked)
-		q.block = fresh // after a Drop, no later request finds q
-		s.mu.Unlock()
+		defer s.mu.Unlock()
+		q.endWaits(func(other *waiter) bool { return other == w })
 	}
-	return values, nil
+	return w.values, err
 }
 
 // Check returns nil if the caller may draw by itself, in a session on the home shard that it has opened before.

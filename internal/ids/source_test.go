@@ -3,6 +3,8 @@ package ids
 import (
 	"context"
 	"errors"
+	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +22,7 @@ type counter struct {
 	sync.Mutex
 	last, draws int64
 	cycle       int64  // 0: it does not
+	cache       int    // 0 counts as 1
 	during      func() // a draw
 	err         error
 }
@@ -30,6 +33,8 @@ func (c *counter) NextValues(_ context.Context, _ string, _ uint32, needed, spar
 	if c.draws++; c.during != nil {
 		c.during()
 	}
+	cache := max(c.cache, 1)
+	spare = min(spare, (cache-needed%cache)%cache)
 	for i := 0; i < needed+spare && c.err == nil; i++ {
 		if c.last++; c.cycle > 0 {
 			c.last = (c.last-1)%c.cycle + 1
@@ -91,61 +96,95 @@ func (f *fixture) take(count int, shardKey bool) []int64 {
 	return values
 }
 
-func (f *fixture) makeBusy() (last int64) {
-	for range 1000 {
-		last = f.take(1, false)[0]
-	}
-	return last
-}
-
-func TestLowDemandLeavesNoGaps(t *testing.T) {
+func TestWithoutCACHENoValueIsKept(t *testing.T) {
 	f := newFixture(t, 0)
 	for want := int64(1); want < 500; want++ {
-		f.clock = f.clock.Add(2 * lifetime / steadyFrom)
 		if got := f.take(1, false)[0]; got != want || f.home.last != want {
 			t.Fatalf("got %d with the sequence at %d, want %d", got, f.home.last, want)
 		}
 	}
 }
 
-func TestShortBurstsLeaveNoGaps(t *testing.T) {
+// waitFor returns when so many requests wait for the sequence.
+func (f *fixture) waitFor(requests int) {
+	for waiting := -1; waiting != requests; runtime.Gosched() {
+		f.mu.Lock()
+		waiting = len(f.sequence(1).waiting)
+		f.mu.Unlock()
+	}
+}
+
+// holdDraws makes each draw wait. It sends on the channel twice: when it has begun, and to go on.
+func (f *fixture) holdDraws() <-chan struct{} {
+	steps := make(chan struct{})
+	f.home.during = func() {
+		steps <- struct{}{}
+		steps <- struct{}{}
+	}
+	return steps
+}
+
+func TestRequestsShareOnlyADrawThatIsSentAfterThem(t *testing.T) {
 	f := newFixture(t, 0)
-	for want := int64(1); want < 500; want++ {
-		if f.clock = f.clock.Add(lifetime / 40); want%60 == 0 {
-			f.clock = f.clock.Add(2 * lifetime)
+	steps := f.holdDraws()
+	got := make([][]int64, 4)
+	var takers sync.WaitGroup
+	for i := range got {
+		takers.Go(func() { got[i] = f.take(1+i, false) })
+		if f.waitFor(1 + i); i == 0 {
+			<-steps
 		}
-		if got := f.take(1, false)[0]; got != want || f.home.last != want {
-			t.Fatalf("got %d with the sequence at %d, want %d", got, f.home.last, want)
-		}
+	}
+	<-steps
+	<-steps
+	f.home.last += 100 // another sidecar draws
+	<-steps
+	takers.Wait()
+	if want := "[[1] [102 103] [104 105 106] [107 108 109 110]]"; fmt.Sprint(got) != want || f.home.draws != 2 {
+		t.Errorf("got %v from %d draws, want %s from 2", got, f.home.draws, want)
 	}
 }
 
-func TestSteadyDemandTakesTwoDrawsASecond(t *testing.T) {
-	const seconds = 60
-	for _, perSecond := range []int{6, 20, 80, 1000} {
-		f, last := newFixture(t, 0), int64(0)
-		for range seconds * perSecond {
-			f.clock = f.clock.Add(time.Second / time.Duration(perSecond))
-			last = f.take(1, false)[0]
+func TestTheShareOfARequestThatHasGivenUpIsNotKept(t *testing.T) {
+	f := newFixture(t, 0)
+	q, r := f.sequence(1), Request{Sequence: 1, Count: 1}
+	q.turn <- struct{}{}
+	ctx, giveUp := context.WithCancel(t.Context())
+	failure := make(chan error)
+	go func() {
+		_, err := f.Complete(ctx, r, nil)
+		failure <- err
+	}()
+	f.waitFor(1)
+	f.home.during = func() {
+		giveUp()
+		if err := <-failure; !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v", err)
 		}
-		if int(f.home.draws) > 2*seconds+min(3*perSecond, 2*busyFrom) || last != int64(seconds*perSecond) {
-			t.Errorf("%d a second: %d draws in %d s, and the last id is %d", perSecond, f.home.draws, seconds, last)
-		}
+	}
+	if err := f.drawForAll(t.Context(), "s1", 1, q); err != nil || f.home.last != 1 {
+		t.Fatalf("got %v with the sequence at %d", err, f.home.last)
+	}
+	if kept := f.Begin(r); len(kept) > 0 {
+		t.Errorf("a later request got %v", kept)
 	}
 }
 
-func TestBlocksGrowWithDemandAndEnd(t *testing.T) {
+func TestBlocksEnd(t *testing.T) {
 	for name, end := range map[string]func(*fixture){
 		"by time": func(f *fixture) { f.clock = f.clock.Add(lifetime) },
 		"by Drop": (*fixture).Drop,
 		"by Drop during the draw": func(f *fixture) {
 			f.home.during = f.Drop
-			f.take(maxBlock, false)
+			f.take(100, false)
 		},
 	} {
 		f := newFixture(t, 0)
-		if last := f.makeBusy(); last != 1000 || f.home.draws > busyFrom+20 || f.home.last > last+last/blockShare {
-			t.Errorf("%s: %d draws up to %d for the values up to %d", name, f.home.draws, f.home.last, last)
+		f.home.cache = 100
+		for want := int64(1); want <= 250; want++ {
+			if got := f.take(1, false)[0]; got != want || f.home.draws != (want+99)/100 {
+				t.Fatalf("%s: got %d after %d draws, want %d", name, got, f.home.draws, want)
+			}
 		}
 		end(f)
 		f.home.last = 0 // as by setval
@@ -156,7 +195,14 @@ func TestBlocksGrowWithDemandAndEnd(t *testing.T) {
 }
 
 func TestNoValueIsHandedOutTwice(t *testing.T) {
+	for _, cache := range []int{1, 7} {
+		takeConcurrently(t, cache)
+	}
+}
+
+func takeConcurrently(t *testing.T, cache int) {
 	f := newFixture(t, ring.Vnodes/2)
+	f.home.cache = cache
 	got := make([][]int64, 8)
 	var takers sync.WaitGroup
 	for i := range got {
@@ -207,7 +253,8 @@ func TestASequenceWithoutAnOpenValueEnds(t *testing.T) {
 
 func TestAnErrorKeepsTheValuesSoFar(t *testing.T) {
 	f := newFixture(t, 0)
-	last := f.makeBusy()
+	f.home.cache = 100
+	last := f.take(1, false)[0]
 	f.home.err = errors.New("used up")
 	r := Request{Sequence: 1, Count: maxBlock}
 	if values, err := f.Complete(t.Context(), r, f.Begin(r)); err == nil || int64(len(values)) != f.home.last-last {

@@ -14,7 +14,9 @@ import (
 	"ringside/shard"
 )
 
-// nextValuesSQL draws $2 values of the sequence $1, and up to $3 more while they are few of those that it has left.
+// nextValuesSQL draws $2 values of the sequence $1, and up to $3 more that the session would otherwise keep as its
+// CACHE. The caller may never use those, so they must be few of the values that the sequence has left, and half of its
+// range must be left.
 //
 // The message makes the commit wait for the log, which nextval alone does only once in 32 values:
 //
@@ -23,9 +25,12 @@ import (
 //  3. This shard crashes or fails over without the record, and gives the value again.
 const nextValuesSQL = `with drawn as materialized (
 	select array(select pg_catalog.nextval($1::oid) from pg_catalog.generate_series(1, $2::int + coalesce((
-		select least($3::int, (case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric
-			- coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart)) / q.seqincrement / 1024)::int
-		from pg_catalog.pg_sequence q where q.seqrelid = $1::oid and $3::int > 0), 0))) as list)
+		select least($3::int, (q.seqcache - $2::int % q.seqcache) % q.seqcache, ahead / 1024)::int
+		from pg_catalog.pg_sequence q,
+			lateral (select case when q.seqincrement > 0 then q.seqmax else q.seqmin end::numeric) e(final),
+			lateral (select (final - coalesce(pg_catalog.pg_sequence_last_value(q.seqrelid), q.seqstart))
+				/ q.seqincrement) a(ahead)
+		where q.seqrelid = $1::oid and q.seqcache > 1 and 2 * ahead >= (final - q.seqstart) / q.seqincrement), 0))) as list)
 ` + pgpool.SynchronousSQL + `, list, ` + noBoundSQL + `, ` + messageIfNeededSQL + `::text from drawn`
 
 // messageSQL takes the place of messageIfNeededSQL on a server that withholds its positions in the log.
@@ -64,9 +69,9 @@ from (select ` + shard.ResolveTableSQL("$1") + `) t(id) left join lateral (
 	where a.attrelid = t.id and d.classid = 'pg_catalog.pg_class'::regclass and d.refclassid = d.classid
 ) n(attname, sequence) on true where t.id is not null`
 
-// NextValues draws needed values of a sequence, given by its OID, and at most spare more. They are on disk and on the
-// synchronous standbys when it returns. If the server refuses, as at the end of the sequence, the error is no
-// *shard.DownError. It may be ErrSequencesBehind.
+// NextValues draws needed values of a sequence, given by its OID, and at most spare more, which fill up a multiple of
+// its CACHE. They are on disk and on the synchronous standbys when it returns. If the server refuses, as at the end of
+// the sequence, the error is no *shard.DownError. It may be ErrSequencesBehind.
 func (f *Fleet) NextValues(ctx context.Context, name string, sequence uint32, needed, spare int) ([]int64, error) {
 	if err := requireStandby(name, f.FailoverState(name)); err != nil {
 		return nil, err

@@ -212,7 +212,7 @@ func insertRefusals(t *testing.T, c *cluster) {
 
 func insertBesideSequences(t *testing.T, c *cluster) {
 	app := routingTest{cluster: c, client: connect(t, dsn(c.First().Postgres, "batch", "app"))}
-	busy := func() { // so that the sidecar has a block
+	busy := func() {
 		for range 200 {
 			app.exec("insert into tickets (seat) values ($1)", nil)
 		}

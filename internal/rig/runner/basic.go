@@ -9,8 +9,8 @@ import (
 // cluster. None may need git's history or failpoints.
 var basicSystemFiles = map[string][]string{
 	"systemtest":      {"clients", "commands", "config", "goredis", "rows"},
-	"systemtest/keys": {"database"},                                               // a ring change
-	"systemtest/sql":  {"differential_answer", "move_traffic", "pgx", "protocol"}, // the SQL port, and a move
+	"systemtest/keys": {"database"},                                                          // a ring change
+	"systemtest/sql":  {"differential_answer", "idorder", "move_traffic", "pgx", "protocol"}, // the SQL port, and a move
 }
 
 // faultFiles has the files of package tests that only `make test-faults` runs. They inject faults, or take long.

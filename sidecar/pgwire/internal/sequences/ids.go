@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"ringside/internal/each"
 	"ringside/internal/ids"
@@ -43,6 +44,16 @@ func (q *Client) DrawAside(r ids.Request) ([]int64, error) {
 	}
 	q.noteDrawn(r, values)
 	return values, nil
+}
+
+// MayBeDrawing reports whether s has yet to answer statements of the client that may draw from a sequence, or set it.
+// A COPY that is under way has no such statement before it.
+func (q *Client) MayBeDrawing(s *Session, sequence uint32) bool {
+	v := q.inSession(s)
+	if v == nil || !s.Busy() || s.Copying() {
+		return false
+	}
+	return v.all || slices.Contains(v.sequences, sequence)
 }
 
 // DrawIn appends the values that are missing, from the transaction's session on the home shard.

@@ -117,6 +117,18 @@ func (tx *Transaction) requireApart(needs []bind.Code) error {
 	return tx.m.apart.Require(needs, tx.m.topology(), tx.m.now(), read)
 }
 
+// drawAside is sequences.Client.DrawAside, once the client's earlier statements have used the sequence. In a pipeline
+// they may not have run yet, and would then get the higher values.
+func (tx *Transaction) drawAside(r ids.Request) ([]int64, error) {
+	home := cmp.Or(tx.Other(tx.m.topology().Home()), tx.current)
+	if home != nil && tx.c.sequences.MayBeDrawing(&home.sequences, r.Sequence) {
+		if err := home.Await(); err != nil {
+			return nil, err
+		}
+	}
+	return tx.c.sequences.DrawAside(r)
+}
+
 // drawer implements exec.Sequences.
 type drawer struct{ tx *Transaction }
 
@@ -126,7 +138,7 @@ func (tx *Transaction) drawer() drawer { return drawer{tx} }
 // That waits or fails as it would on a single server.
 func (d drawer) Next(r ids.Request) (values []int64, err error) {
 	if !d.tx.drawsInSession() {
-		if values, err = d.tx.c.sequences.DrawAside(r); err != nil || len(values) == r.Count {
+		if values, err = d.tx.drawAside(r); err != nil || len(values) == r.Count {
 			return values, err
 		}
 	}

@@ -32,7 +32,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 		if b != nil && len(b.Params.Values)+len(values)+d.Count > math.MaxInt16 {
 			return st, nil
 		}
-		drawn, err := r.c.sequences.DrawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
+		drawn, err := r.c.tx.drawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
 		if len(drawn) < d.Count {
 			return st, err // without an error, the client's own session will try
 		}
