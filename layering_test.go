@@ -108,6 +108,7 @@ func floors() map[string]place {
 			"internal/schema", "sidecar/topology", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/task", "internal/evloop", "internal/panics",
 			"internal/sql/bind", "internal/sql/plan",
 			"internal/resultcache", "internal/tabletoken", "internal/sql/cacheable", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire",
+			"sidecar/pgwire/internal/backend",
 		}, "it knows statements and tokens, and no transaction"},
 		"internal/sql/plan":         {2, append([]string{"internal/sql/cacheable"}, bound...), "it is pure: a statement in, its effects and its route out"},
 		"internal/sql/plan/scatter": {2, bound, splits},

@@ -21,6 +21,10 @@ type ResultFacts struct {
 	SettingPrefixes []string
 	// CompiledExtensions have compiled code that a cacheable statement may run.
 	CompiledExtensions []string
+	// FunctionChecksums has the part of ChecksumSQL of all users' functions of a name, and OperatorChecksum that of
+	// the users' operators and casts.
+	FunctionChecksums map[string]int64
+	OperatorChecksum  int64
 }
 
 // ResultRelation completes a Relation.
@@ -29,6 +33,7 @@ type ResultRelation struct {
 	Version int64
 	// OwnVersion also changes when its own token is switched off or on, which results by value outlast.
 	OwnVersion int64
+	Checksum   int64 // its part of ChecksumSQL
 	Partition  bool
 	Unlogged   bool
 	Subscribed bool   // logical replication writes it, and fires no statement trigger

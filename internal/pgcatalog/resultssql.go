@@ -46,7 +46,8 @@ const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.
 // A hook is a user's code that a statement can call without naming it: a cast, or a comparison as in IN, DISTINCT and
 // ORDER BY. It spoils the users' types that it takes, and all that contain them.
 const resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
-	select r.* from relation r where r.relkind in ('r', 'p', 'v', 'm', 'f', 'S') and r.oid not in (table own_relation)
+	select r.*, r.version as xmin from relation r
+	where r.relkind in ('r', 'p', 'v', 'm', 'f', 'S') and r.oid not in (table own_relation)
 ), own_operator as materialized (
 	select o.oprname, o.oprleft, o.oprright, o.oprname in ('=', '<>', '<', '<=', '>', '>=') as compares
 	from pg_operator o join pg_proc p on p.oid = o.oprcode where o.oid >= 16384 and not ` + trustedSQL + `
@@ -79,6 +80,7 @@ const resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
 )
 select json_build_object('version', (` + sharedVersionSQL + `),
 	'relations', (select json_object_agg(r.oid, json_build_object('version', ` + relationVersionSQL + `,
+		'checksum', ` + relationChecksumSQL + `,
 		'partition', r.relispartition, 'unlogged', r.relpersistence = 'u', 'token', t.token,
 		'ownVersion', hashtextextended(t.version, 0),
 		'keyed', split_part(t.arguments, ' ', 4), 'keyedOnly', t.arguments <> '' and split_part(t.arguments, ' ', 3) = '',
@@ -90,6 +92,9 @@ select json_build_object('version', (` + sharedVersionSQL + `),
 			where a.attrelid = r.oid and a.attnum > 0 and (y.typcategory = 'D' or y.typelem = 1266)),
 		'view', case when r.relkind = 'v' then (` + viewFactsSQL + `) end))
 		from readable r left join lateral (` + TokenTriggersSQL + `) t on true),
+	'functionChecksums', (select json_object_agg(s.name, s.checksum) from (
+		select f.proname, sum(f.checksum) from (` + functionChecksumsSQL + `) f group by 1) s(name, checksum)),
+	'operatorChecksum', (select sum(o.checksum) from (` + operatorChecksumsSQL + `) o),
 	'operators', (select json_agg(distinct o.oprname) from own_operator o where not o.compares),
 	'types', (select json_object_agg(t.name, t.plain) from (
 		select y.typname, bool_and(coalesce(e.typtype, y.typtype) in ('e', 'b') and y.oid not in (select oid from hooked))
@@ -130,4 +135,4 @@ select pg_catalog.convert_to(pg_catalog.json_build_object('path', pg_catalog.cur
 		array(select m.xmin from pg_catalog.pg_auth_members m where m.member in (select oid from used)
 			order by m.roleid, m.member, m.grantor),
 		(select d.datdba from pg_catalog.pg_database d where d.datname = pg_catalog.current_database()))
-)::pg_catalog.text, 'UTF8')`
+)::pg_catalog.text, 'UTF8') where ` + mayChecksumSQL

@@ -330,7 +330,7 @@ func (w *worker) execute(m wire.Message) error {
 		}
 		return err
 	case p.execution != nil:
-		err := w.record.run(p.execution, limit)
+		err := w.runOnShards(p.execution, limit)
 		if err == nil {
 			w.Out.Confirm()
 		}

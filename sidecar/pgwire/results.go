@@ -6,7 +6,9 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/results"
+	"ringside/sidecar/pgwire/internal/txn"
 )
 
 // resultRead answers the last statement of a batch from a cached result, for one worker. Like cachedRead it consumes no
@@ -108,6 +110,28 @@ func (r *resultRead) write(a *results.Answer) {
 	}
 	w.Unmark()
 	w.Out.Write(a.Result.Messages)
+}
+
+// missed reports whether the batch's statement has missed, so that its answer may be stored.
+func (r *resultRead) missed() bool { return r.looked && r.read.Missed() }
+
+// confirm follows a statement that runs in one session, in the same round trip.
+func (r *resultRead) confirm(s *txn.Session) {
+	if r.missed() {
+		r.read.Confirm(s.Backend)
+	}
+}
+
+// confirmAll follows a statement that has run on several shards, and leaves their sessions settled.
+func (r *resultRead) confirmAll() error {
+	if !r.missed() {
+		return nil
+	}
+	sessions := r.w.c.Current().Sessions()
+	for _, s := range sessions {
+		r.read.Confirm(s.Backend)
+	}
+	return backend.SettleAll(sessions)
 }
 
 // end follows each attempt at a batch, and stores the answer of one that has missed and succeeded.

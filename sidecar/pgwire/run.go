@@ -111,11 +111,22 @@ func (w *worker) afterStatement(s *txn.Session, p portal) error {
 			return err
 		}
 	}
-	err := s.SendPostamble(st)
-	if err == nil && p.alone {
+	if err := s.SendPostamble(st); err != nil {
+		return err
+	}
+	if p.alone {
 		s.ConfirmAlone()
 	}
-	return err
+	w.results.confirm(s)
+	return nil
+}
+
+// runOnShards serves one Execute of a statement that runs on several shards, for limit rows; 0: all.
+func (w *worker) runOnShards(x *exec.Execution, limit int) error {
+	if err := w.record.run(x, limit); err != nil {
+		return err
+	}
+	return w.results.confirmAll()
 }
 
 // control runs a statement that is no query. b is the binding of its portal, or nil for a Query.

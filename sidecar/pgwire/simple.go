@@ -119,7 +119,7 @@ func (w *worker) runSimple(st *exec.Statement) error {
 	case p.watch != nil:
 		return w.runWatched(p, nil, 0)
 	case p.execution != nil:
-		return w.record.run(p.execution, 0)
+		return w.runOnShards(p.execution, 0)
 	}
 	return w.afterStatement(w.c.Session(), p)
 }

@@ -27,7 +27,8 @@ type Schema struct {
 	types     map[string]bool
 	hooks     string
 	readers   settingReaders
-	tokens    []Tokens // by enrolled table
+	tokens    []Tokens    // by enrolled table
+	checksums []checksums // by shard, the home shard first
 }
 
 // Tokens are those of an enrolled table that its record allows, and that all its triggers report.
@@ -68,7 +69,9 @@ func NewSchema(home *Catalog, others []*Catalog, enrolled []Enrolled) *Schema {
 	for _, f := range home.Functions {
 		s.functions[f.Name] = f
 	}
+	s.checksums = []checksums{checksumsOf(home)}
 	for _, c := range others {
+		s.checksums = append(s.checksums, checksumsOf(c))
 		there := index(c, enrolled)
 		for i, k := range there.tokens {
 			if c.LooseEquality || c.UTF8 != home.UTF8 {

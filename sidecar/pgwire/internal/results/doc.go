@@ -14,6 +14,8 @@
 //     server's copy of it unchanged.
 //   - A key has all else that the answer depends on: text, values, formats, role, settings, the last flush, and the
 //     versions of the definitions that it uses. So only a role's own success can give it a result.
+//   - A result is stored only if each session that has computed it confirms the snapshot's definitions, so that after
+//     direct DDL it is at most late, and never one of another client's settings (confirmation.go).
 //   - Any failure of the cache sends the statement to its shards.
 //
 // Cache and Read belong to one event loop.

@@ -13,6 +13,7 @@ import (
 	"ringside/internal/sql/exec"
 	sqlplan "ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/topology"
 )
@@ -73,12 +74,13 @@ type Read struct {
 	scratch []byte
 
 	// Of a miss, until End.
-	shape   *cacheable.Select
-	began   time.Time
-	capture wire.Capture
-	renewal *evloop.Timer // of its lease; nil: it has none
-	cached  []byte        // the messages of a hit that is being verified
-	text    []byte        // and its normalized statement
+	shape        *cacheable.Select
+	confirmation confirmation
+	began        time.Time
+	capture      wire.Capture
+	renewal      *evloop.Timer // of its lease; nil: it has none
+	cached       []byte        // the messages of a hit that is being verified
+	text         []byte        // and its normalized statement
 }
 
 // NewRead returns the memory for one worker's lookups.
@@ -264,9 +266,17 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	}
 	deps.Counts.ResultMisses++
 	r.shape, r.began, r.capture.Limit = shape, deps.Runner.Now(), resultcache.MaxSize
+	r.confirmation = confirmation{snapshot: p.snapshot, session: &p.profile.session}
 	out.Capture(&r.capture)
 	return a, nil
 }
+
+// Missed reports whether the statement of a miss is under way.
+func (r *Read) Missed() bool { return r.shape != nil }
+
+// Confirm follows the statement of a miss in each session that has run it, and waits for nothing. End stores the answer
+// only if all of them have replied that its definitions are unchanged.
+func (r *Read) Confirm(be *backend.Backend) { r.confirmation.ask(be, r.shape) }
 
 // countMiss returns Answer.InvalidatedBy.
 func (r *Read) countMiss(shape *cacheable.Select) string {
@@ -414,6 +424,7 @@ func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 		r.link.Release()
 	}
 	r.shape, r.renewal, r.cached, r.text = nil, nil, nil, nil
+	r.confirmation = confirmation{}
 	return bypass
 }
 
@@ -421,9 +432,15 @@ func (r *Read) store() (bypass string) {
 	cache, now := r.cache, r.cache.deps.Runner.Now()
 	result := resultcache.Result{Took: now.Sub(r.began), Expires: now.Add(cache.cfg.TTL)}
 	var whole bool
-	if result.Messages, result.Rows, whole = answerIn(r.capture.Messages); !whole || r.capture.Spoiled {
+	result.Messages, result.Rows, whole = answerIn(r.capture.Messages)
+	switch {
+	case !whole || r.capture.Spoiled:
 		bypass = "its answer exceeds 64 KiB, or has a notice"
-	} else {
+	case !r.confirmation.holds():
+		bypass = "a definition that it uses has changed since the system catalogs were read"
+		judgedBy := r.confirmation.snapshot
+		cache.snapshots[judgedBy.scope].refute(judgedBy)
+	default:
 		if r.cached != nil {
 			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
 		}

@@ -47,8 +47,10 @@ type checker struct {
 
 var errTooOften = errors.New(beingRead)
 
-// after returns a snapshot for t that was read after these copies were fetched.
-func (c *checker) after(ctx context.Context, fetched []catalogCopy, t *topology.Topology, services Services) (*snapshot, error) {
+// after returns a snapshot for t that was read after these copies were fetched, and is not refuted, which may be nil.
+func (c *checker) after(
+	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
+) (*snapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last, began := c.last, time.Now()
@@ -59,7 +61,7 @@ func (c *checker) after(ctx context.Context, fetched []catalogCopy, t *topology.
 	unchanged := len(each.Filter(fetched, seen.confirm))
 	early := last != nil && !last.Due(began)
 	switch {
-	case early && unchanged == len(fetched) && last.describes(t):
+	case early && unchanged == len(fetched) && last.describes(t) && last != refuted:
 		return last, nil
 	case early && !c.early.Allowed(began):
 		return nil, errTooOften

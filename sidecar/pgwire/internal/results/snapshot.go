@@ -22,9 +22,11 @@ type snapshots struct {
 	deps  *Deps
 	scope scope
 
-	current *snapshot // nil: none
-	stale   bool      // a reader has found another token than that of current
-	staleAt uint16    // the vnode of the last such reader
+	current    *snapshot // nil: none
+	stale      bool      // a reader has found another token than that of current
+	staleAt    uint16    // the vnode of the last such reader
+	refuted    bool      // a session has denied the description of current, which has caused one early check
+	checkEarly bool      // that check is still to begin
 	// sessionsFrom is when the roles' default settings were last seen to change. Older sessions may have other ones.
 	sessionsFrom time.Time
 
@@ -62,7 +64,7 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 	for tries := 0; ; tries++ {
 		now, last := s.deps.Runner.Now(), s.current
 		valid := last != nil && !s.stale && last.describes(t) && last.Valid(now)
-		wanted := !valid || last.Due(now)
+		wanted := !valid || last.Due(now) || s.checkEarly
 		if wanted && !s.check.running() && !now.Before(s.retryAt) {
 			s.begin(t, now)
 		}
@@ -85,6 +87,16 @@ func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 	}
 }
 
+// refute has the catalogs checked early, after a session has shown other definitions than old has. It does so once for a
+// description, since a lasting difference, such as another search path on one shard, must not cause check after check.
+// Hits go on meanwhile: they are at most late.
+func (s *snapshots) refute(old *snapshot) {
+	if s.current.description == old.description && !s.refuted {
+		s.refuted = true
+		s.checkEarly = true
+	}
+}
+
 // begin starts a check, with the token.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	if now.Sub(s.retryAt) > 3*retryAfter {
@@ -103,10 +115,16 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 		return
 	}
 	t, checker := s.by, &s.deps.Catalogs.checkers[s.scope]
+	var refuted *snapshot
+	if s.checkEarly {
+		refuted = s.current
+	}
+	s.checkEarly = false
 	s.deps.Runner.Go(func(ctx context.Context) {
 		var next *snapshot
 		var err error
-		if p := s.deps.Panics.Run(func() { next, err = checker.after(ctx, fetched, t, s.deps.Services) }); p != nil {
+		check := func() { next, err = checker.after(ctx, fetched, refuted, t, s.deps.Services) }
+		if p := s.deps.Panics.Run(check); p != nil {
 			err = p
 		}
 		s.deps.Runner.Submit(func() { s.install(next, err) })
@@ -133,6 +151,9 @@ func (s *snapshots) install(next *snapshot, err error) {
 	if s.current == nil || !slices.Equal(s.current.defaults, next.defaults) {
 		s.sessionsFrom = s.deps.Runner.Now()
 		s.deps.RenewSessions()
+	}
+	if s.refuted && s.current.description != next.description {
+		s.refuted = false
 	}
 	s.current, s.stale, s.obstacle = next, false, ""
 	s.check.end()

@@ -48,6 +48,9 @@ func (c *Client) HasSessionBefore(t time.Time) bool {
 	return slices.ContainsFunc(c.held, func(s *Session) bool { return s.Connected.Before(t) })
 }
 
+// Sessions returns all sessions of the transaction.
+func (tx *Transaction) Sessions() []*Session { return tx.sessions() }
+
 // MayAsk reports whether the client has no session.
 func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 
