@@ -56,6 +56,15 @@ func TestSimpleQueries(t *testing.T) {
 			a.query("begin read only", readRow, "commit", "begin", readRow, "set transaction isolation level serializable")
 			a.query("rollback", "set default_transaction_read_only = on", visitRow, readRow)
 		}},
+		{name: "a chain keeps its modes after an error", run: func(p *play) {
+			const modes = "select current_setting('transaction_isolation'), current_setting('transaction_read_only')"
+			a := p.client()
+			a.query("begin isolation level repeatable read read only", "commit and chain", "select 1 / 0",
+				"rollback and chain", modes, "select 1 / 0", "commit and chain", modes, readRow, "commit")
+			a.execute("begin isolation level repeatable read", readRow, "commit and chain", visitRow, repeatRow,
+				"rollback and chain", modes, visitRow, "commit", readRow)
+			a.query("begin isolation level repeatable read", "select 1 / 0", "rollback and chain", modes, "rollback")
+		}},
 		{name: "an error at commit", run: func(p *play) {
 			a := p.client()
 			a.query("create table {name} (n int unique deferrable initially deferred)",

@@ -299,6 +299,8 @@ func (x controller) chain() error {
 		next.modes.Access = plan.ReadOnly
 	}
 	next.record(ownStep(string(rows[0][0])), wire.NoArguments)
+	// An error undoes the modes that BEGIN has set, but not those that AND CHAIN has passed on.
+	next.record(ownStep("commit and chain"), wire.NoArguments)
 	return nil
 }
 
