@@ -166,6 +166,7 @@ func (a *analyzer) noteRowCalls(rows []*ast.Node) {
 func (a *analyzer) block(do *ast.DoStmt) {
 	option := func(name string) string { return syntax.Option(do.Args, name).GetArg().GetString_().GetSval() }
 	a.Effects, a.unconfined, a.home = bind.Writes|bind.Opaque|bind.Alters, inBlock, "DO may use home tables"
+	a.Defaults.Changes = altersDefaults.MatchString(option("as"))
 	a.search(option("as"))
 	if refusal := bind.RefuseMode(option("as")); refusal != nil {
 		a.Kind, a.Refusal = Refused, refusal

@@ -82,7 +82,7 @@ func TestAnalyze(t *testing.T) {
 		{sql: "create temp view a as select f()", effects: bind.Alters | bind.SessionState},
 		{sql: "refresh materialized view concurrently a", effects: bind.Writes},
 		{sql: "drop database a", effects: bind.Alters | bind.NoTransaction},
-		{sql: "alter database a set work_mem = 1", effects: bind.Alters},
+		{sql: "alter database a set work_mem = 1", kind: DDL, effects: bind.Alters},
 
 		{sql: "create table a (id int default f())", kind: DDL, effects: bind.Alters},
 		{sql: "create rule r as on insert to t do (delete from a; notify b)", kind: DDL, effects: bind.Alters},

@@ -13,6 +13,7 @@ import (
 // queries in it are stored rather than run, so its functions do not count.
 func (a *analyzer) definition(tree *ast.Node) {
 	a.Kind, a.Effects = DDL, bind.Alters
+	a.Defaults = defaultsOf(tree)
 	a.Maintains = maintains(tree)
 	a.DefinesNoCode = true
 	syntax.Walk(tree, func(node syntax.Message) bool {
@@ -143,8 +144,7 @@ func homeOnly(node syntax.Message) string {
 		}
 	case *ast.AlterSystemStmt, *ast.CheckPointStmt:
 		return "it acts on one server"
-	case *ast.CreatedbStmt, *ast.DropdbStmt, *ast.AlterDatabaseStmt, *ast.AlterDatabaseSetStmt,
-		*ast.AlterDatabaseRefreshCollStmt:
+	case *ast.CreatedbStmt, *ast.DropdbStmt, *ast.AlterDatabaseStmt, *ast.AlterDatabaseRefreshCollStmt:
 		kind = ast.ObjectType_OBJECT_DATABASE
 	case *ast.CreateSubscriptionStmt, *ast.AlterSubscriptionStmt, *ast.DropSubscriptionStmt:
 		kind = ast.ObjectType_OBJECT_SUBSCRIPTION

@@ -71,6 +71,7 @@ type Statement struct {
 	BlocksWriters bool
 
 	Alteration Alteration // of DDL
+	Defaults   Defaults
 	// Maintains says that it is DDL of nothing but storage, statistics and indexes.
 	Maintains bool
 	// DefinesNoCode says that it is DDL which adds or changes no function, operator or domain, and stores no call

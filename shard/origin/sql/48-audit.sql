@@ -48,7 +48,7 @@ begin
 		then '{pg_class,pg_attribute,pg_attrdef,pg_constraint,pg_trigger,pg_policy,pg_rewrite,pg_proc,pg_type,pg_enum,
 			pg_namespace,pg_sequence,pg_inherits}'::regclass[]
 		else '{pg_authid,pg_auth_members,pg_extension,pg_default_acl,pg_collation,pg_cast,pg_operator,pg_ts_config,
-			pg_ts_config_map,pg_ts_dict,pg_event_trigger,pg_description}'::regclass[] end) c);
+			pg_ts_config_map,pg_ts_dict,pg_event_trigger,pg_description,pg_db_role_setting}'::regclass[] end) c);
 end $$;
 
 -- shared_tables() lists the sharded and the reference tables, with their partitions.

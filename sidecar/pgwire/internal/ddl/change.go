@@ -31,6 +31,7 @@ type Change struct {
 	code     bool         // some of it may have added code that changes a setting
 	own      *bind.Schema // as the home shard's session has shown it since the last DDL; nil: it has not been asked
 
+	defaults   bool // some of its DDL may have changed the settings that new sessions start with
 	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
 	hidden     bool // some of it was inside code
 	catches    bool // which may handle a unique violation
@@ -81,6 +82,7 @@ func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
 	if effects := st.Plan.Effects; effects.Has(bind.Alters) {
+		c.defaults = c.defaults || st.Plan.Defaults.Changes
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
 			defer func() { c.possible, c.own = true, nil }()
@@ -191,6 +193,9 @@ func (c *Change) explainViolation(env Env, failure error) error {
 // keepsSchema says that the sidecar has a use for its schema. The report says when the client may be told. The error
 // wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
+	if c.defaults { // before the token ends, or a session with the old defaults could describe a role anew
+		env.broadcast(FenceMessage{Defaults: true})
+	}
 	report, err = c.results.end(env)
 	if (c.ran || c.possible) && keepsSchema && !c.deferReload(env) {
 		_ = env.Client.ReloadSchema() // a later statement that finds a name unknown tries again

@@ -41,6 +41,9 @@ type FenceMessage struct {
 	// Watched precedes the DDL of such an index. Writes that name one of these words then have their rows checked
 	// whatever the schema says, so that the fence need not stop those that queue behind the DDL.
 	Watched []string `json:"watched,omitempty"`
+	// Defaults follows DDL that may have changed the default settings of a role or the database. A session gets those
+	// only at its start, so the receiver replaces its sessions.
+	Defaults bool `json:"defaults,omitempty"`
 }
 
 // Lifts reports whether the message follows a migration.

@@ -103,6 +103,17 @@ func (p *Pools[C]) Renew() {
 	}
 }
 
+// OutdateDefaults is Renew after the defaults of any role may have changed. All present sessions are Outdated then.
+func (p *Pools[C]) OutdateDefaults() {
+	p.Renew()
+	for _, pool := range p.shards {
+		for _, u := range pool.users {
+			u.role.defaults = ""                               // the next login need not renew the sessions again
+			u.role.changedAt = pool.now().Add(time.Nanosecond) // the loop's clock stands still during a turn
+		}
+	}
+}
+
 // find returns nil if the user has never asked for the shard.
 func (p *Pools[C]) find(shard, user string) *userPool[C] {
 	if pool := p.shards[shard]; pool != nil {

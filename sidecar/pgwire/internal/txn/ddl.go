@@ -38,6 +38,13 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		}
 		p.Every = !temporary
 	}
+	if p.Every && len(tx.m.topology().Shards) > 1 {
+		other, err := d.NamesOtherDatabase()
+		if err != nil {
+			return err
+		}
+		p.Every = !other
+	}
 	if p.Every && tx.prelude.overflowed {
 		return errPreludeOverflow
 	}

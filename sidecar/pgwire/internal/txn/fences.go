@@ -38,6 +38,10 @@ func Receive(managers []*Manager, encoded []byte) {
 }
 
 func (m *Manager) applyFence(message ddl.FenceMessage) {
+	if message.Defaults {
+		m.Pools.OutdateDefaults()
+		clear(m.greetings)
+	}
 	m.Fences.Apply(message)
 	for c := range m.clients {
 		tx := c.tx

@@ -1,0 +1,40 @@
+package ddl
+
+import (
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// This file gives all shards the default settings that DDL gives the home shard's database. Their databases may have
+// other names.
+
+var databaseStatement = wire.Own(`select pg_catalog.convert_to(name, 'UTF8'), pg_catalog.quote_ident(name)
+	from pg_catalog.current_database() name`)
+
+// NamesOtherDatabase reports whether DDL changes the defaults of a database that is not the home shard. It must not
+// reach the other shards then. If it changes those of the home shard, each shard is from now on sent its own name.
+func (d *Definition) NamesOtherDatabase() (bool, error) {
+	named := d.Statement.Plan.Defaults.Database
+	if named == "" {
+		return false, nil
+	}
+	rows, err := d.home.Fetch(databaseStatement)
+	if err != nil {
+		return false, err
+	}
+	if string(rows[0][0]) != named {
+		return true, nil
+	}
+	d.send = d.sendForOwnDatabase
+	return false, nil
+}
+
+func (d *Definition) sendForOwnDatabase(s *backend.Backend) error {
+	rows, err := s.Fetch(databaseStatement)
+	if err != nil {
+		return err
+	}
+	backend.Query(s, plan.ForDatabase(d.Statement.SQL, rows[0][1]), backend.Discard)
+	return s.Settle()
+}
