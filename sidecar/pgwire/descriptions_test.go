@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan/point"
+	"ringside/shard"
 )
 
 func TestADescriptionLastsOneSecondAndOneView(t *testing.T) {
@@ -25,5 +27,19 @@ func TestADescriptionLastsOneSecondAndOneView(t *testing.T) {
 		if valid, due := c.standing(c.epoch, asked.Add(c.age)); valid != c.valid || due != c.due {
 			t.Errorf("%s: valid %v and due %v", name, valid, due)
 		}
+	}
+}
+
+// silentShards have never confirmed a view.
+type silentShards struct{ Shards }
+
+func (silentShards) Confirmation(string) *shard.Confirmation { return &shard.Confirmation{} }
+
+func TestNoDescriptionCountsWithoutAConfirmedView(t *testing.T) {
+	e := &engine{}
+	e.cfg.ViewTTL, e.deps.Shards = time.Second, silentShards{}
+	r := cachedRead{w: &worker{e: e}}
+	if d, err := r.description(&exec.Statement{}, nil, nil, "s1"); err != nil || d.Refusal == "" {
+		t.Errorf("got %+v and %v, want a refusal", d, err)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"ringside/internal/sql/exec"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
 )
 
 func TestRevertingStatements(t *testing.T) {
@@ -26,5 +28,23 @@ func TestRevertingStatements(t *testing.T) {
 	}
 	if s.revert(final - 1); s.get([]byte("x")) != a || s.unnamed != nil {
 		t.Error("a revert has not stopped at the commit")
+	}
+}
+
+// Guards P6.
+func TestPreparedStatementsAreBounded(t *testing.T) {
+	var s statements
+	s.set("a", &exec.Statement{Statement: wire.Statement{SQL: []byte("select 1")}})
+	for _, test := range []struct {
+		cfg  Config
+		want string
+	}{
+		{Config{MaxStatements: 2, MaxMessage: 18}, ""},
+		{Config{MaxStatements: 1, MaxMessage: 18}, sqlerr.LimitExceeded},
+		{Config{MaxStatements: 2, MaxMessage: 17}, sqlerr.LimitExceeded},
+	} {
+		if err := s.mayName([]byte("b"), len("select 2"), &test.cfg); sqlerr.StateOf(err) != test.want {
+			t.Errorf("within %d statements and %d bytes: %v", test.cfg.MaxStatements, test.cfg.MaxMessage, err)
+		}
 	}
 }

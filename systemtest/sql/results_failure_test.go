@@ -77,30 +77,6 @@ func TestAGapInTheWALEndsResults(t *testing.T) {
 	newResultReader(t, s.MustStart(), "app").hit("1", "select count(*) from audit")
 }
 
-// An execution that began before a write may store its result after it, and that is no hit. [cacheops]
-func TestALateResultIsNotServed(t *testing.T) {
-	t.Parallel()
-	c := resultsCluster(t, resultsPlan(1, 1))
-	r, late := newResultReader(t, c.First(), "app"), connect(t, c.endpoint())
-	r.exec("update assorted set said = (select string_agg(md5(i::text), '') from generate_series(1, 1000) i)")
-	r.hit("3", labelCount)
-
-	// A statement takes the lock of a TOAST index only when it reads a long value, and so after its snapshot.
-	blocker := connect(t, c.direct(0, "ringside"))
-	blocker.exec("begin; reindex table " + blocker.exec("select reltoastrelid::regclass from pg_class where relname = 'assorted'"))
-	const sql = "select count(*) from labels where (select md5(said) from assorted) <> ''"
-	answered := make(chan string, 1)
-	go func() {
-		rows, err := late.try(sql)
-		answered <- fmt.Sprint(rows, err)
-	}()
-	blocker.await("t", "select exists (select from pg_locks where not granted and locktype = 'relation')")
-	r.exec("delete from labels where note = 2")
-	blocker.exec("rollback")
-	rig.Must(t, differ("the late answer", <-answered, "3<nil>"))
-	r.hit("2", sql)
-}
-
 func TestResultsOutliveNoFailure(t *testing.T) {
 	t.Parallel()
 	p := resultsPlan(2, 1)

@@ -20,7 +20,9 @@ func TestCachedResults(t *testing.T) {
 	}{
 		{"answers", resultAnswers}, {"settings", resultSettings}, {"several shards", resultsOfShards},
 		{"writes", resultWrites}, {"transactions", resultTransactions}, {"refusals", resultRefusals},
-		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"migrations", resultMigrations},
+		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"keys", resultKeys},
+		{"a late store", resultStoredLate}, {"during a commit", resultDuringACommit},
+		{"hanging cache servers", resultWithoutCacheServers}, {"migrations", resultMigrations},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			h := c.handle(t)

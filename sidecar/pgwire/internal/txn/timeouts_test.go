@@ -3,6 +3,10 @@ package txn
 import (
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/sidecar/pgwire/internal/scripted"
 )
 
 func TestParseTimeout(t *testing.T) {
@@ -16,4 +20,24 @@ func TestParseTimeout(t *testing.T) {
 			t.Errorf("%q: got %v, want %v", value, got, want)
 		}
 	}
+}
+
+// disconnectedClient records why it was disconnected.
+type disconnectedClient struct {
+	Frontend
+	reason *pgconn.PgError
+}
+
+func (d *disconnectedClient) Disconnect(reason *pgconn.PgError) { d.reason = reason }
+
+// No server could measure this limit, since the transaction has no session.
+func TestTransactionTimeoutIsMeasuredForTheClient(t *testing.T) {
+	loop, front := scripted.NewLoop(t), &disconnectedClient{}
+	c := &Client{
+		m: &Manager{deps: Deps{Runner: loop.Runner}}, front: front,
+		startup: newSettings(map[string]string{"transaction_timeout": "10ms"}),
+	}
+	c.watchdog.c = c
+	loop.Do(func() { c.Transaction() })
+	loop.Await("the end of the client", func() bool { return front.reason == errLongTransaction })
 }
