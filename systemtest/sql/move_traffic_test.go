@@ -35,10 +35,12 @@ create table rates (id bigint primary key, n bigint default 0)`,
 	}
 }
 
+// The clients pause, so that they leave the processors to other tests. In the next two tests they do not.
 func TestAMoveFailsNoShortTransaction(t *testing.T) {
 	t.Parallel()
 	c := start(t, shopPlan(1))
 	s := openShop(c)
+	s.pause = 50 * time.Millisecond
 	s.during("1 to 2 shards", func() { s.addShard(1) })
 	t.Run("a holder of locks", func(t *testing.T) { moveBesideLocks(c.handle(t)) })
 }
@@ -96,6 +98,7 @@ type shop struct {
 	*cluster
 	committed []atomic.Int64 // of each of shopKinds
 	firstKind int            // the clients leave out the kinds before it
+	pause     time.Duration  // of each client after a transaction
 	quick     int            // transactions of under 100 ms
 }
 
@@ -181,6 +184,7 @@ func (s *shop) during(name string, change func()) {
 			defer app.close()
 			for !over.Load() && !app.IsClosed() {
 				took[i] = append(took[i], s.transact(app))
+				time.Sleep(s.pause)
 			}
 		})
 	}

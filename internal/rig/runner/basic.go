@@ -1,42 +1,73 @@
 package main
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 )
 
-// basicSystemFiles has, by package, the files of system tests that `make test` runs, without _test.go. Most share a
-// cluster. None may need git's history or failpoints.
-var basicSystemFiles = map[string][]string{
+// A selection has, by package, names of test files without _test.go, and names of single tests.
+type selection map[string][]string
+
+func (s selection) has(file, test string) bool {
+	names := s[filepath.Dir(file)]
+	return slices.Contains(names, test) || slices.Contains(names, strings.TrimSuffix(filepath.Base(file), "_test.go"))
+}
+
+// basicSystemTests are the system tests that `make test` runs. Most share a cluster. None may need git's history or
+// failpoints.
+var basicSystemTests = selection{
 	"systemtest":      {"clients", "commands", "config", "goredis", "rows"},
-	"systemtest/keys": {"database"},                                                          // a ring change
-	"systemtest/sql":  {"differential_answer", "idorder", "move_traffic", "pgx", "protocol"}, // the SQL port, and a move
+	"systemtest/keys": {"database"}, // a ring change
+	"systemtest/sql": {
+		"differential_answer", "idorder", "move_traffic", "pgx", "protocol", // the SQL port, and a move
+
+		// Together with package tests, these fail when an invariant of pgwire, txn or results is broken.
+		"bounds", "cached_short", "isolation", "repeat", "results", "standin",
+		"TestAPolicySeesTheTenantOfAFunctionThatWasJustMadeDirectly", "TestSettingsOfCodeOnSeveralShards",
+		"TestTimeoutsHoldForTheClient",
+	},
 }
 
-// faultFiles has the files of package tests that only `make test-faults` runs. They inject faults, or take long.
-var faultFiles = map[string][]string{
-	"cache":                 {"nearsearch", "outboxsearch", "ringchange_search", "sqlsearch", "tokensearch"},
-	"examples":              {"examples", "tutorial"},
-	"membership":            {"churn", "fifty"},
-	"internal/sql/plan":     {"cost"},
-	"ring":                  {"naive"},
-	"shard":                 {"move_search"},
-	"shard/cdc":             {"failure"},
-	"shard/mover":           {"compare", "cutover", "failover", "indexer", "key", "lost", "stall", "takeover"},
-	"shard/origin":          {"bulkload", "contention", "down", "failover", "overload"},
-	"sidecar/handover":      {"explore", "storm"},
-	"sidecar/internal/rows": {"batch", "outbox", "ringchange"},
-	"sidecar/proxy":         {"faults", "nearsearch", "stall", "storm", "trackingfaults", "trickle"},
-	"systemtest/engine":     {"concurrent"},
+// faultTests are the package tests that only `make test-faults` runs. They inject faults, take long, or set up a
+// fixture of the soak.
+var faultTests = selection{
+	"cache": {"nearsearch", "outboxsearch", "ringchange_search", "sqlsearch", "tokensearch"},
+	"cmd/ringside": {
+		"cacheloss", "database", "databasewarnings", "doctorscript", "initsql", "loadtestsql", "near",
+		"TestCacheChangesThatAreRefused", "TestDoctorWithPostgreSQL", "TestLoadtestOfACluster", "TestWaitWaitsForItsTurn",
+	},
+	"cmd/ringside/internal/timeline": {"timeline"},
+	"examples":                       {"examples", "tutorial", "TestTheReadmeAndTheDemoRunAsPrinted"},
+	"membership":                     {"churn", "fifty"},
+	"internal/local/realpg":          {"server"},
+	"internal/rig/runner":            {"TestCILeavesNoTestOut"},
+	"internal/sql/plan":              {"cost"},
+	"loadtest":                       {"rivals", "run"},
+	"ring":                           {"naive"},
+	"shard":                          {"move_search"},
+	"shard/cdc":                      {"cleanup", "failure", "settings"},
+	"shard/mover": {
+		"compare", "cutover", "failover", "indexer", "key", "lost", "pager", "stall", "takeover",
+		"TestAFormerOwnerNamesThePresentOne",
+	},
+	"shard/origin":              {"bulkload", "contention", "diagnosis", "down", "failover", "overload"},
+	"sidecar":                   {"balancer"},
+	"sidecar/handover":          {"explore", "storm"},
+	"sidecar/internal/balancer": {"simulation"},
+	"sidecar/internal/rows":     {"batch", "outbox", "ringchange"},
+	"sidecar/proxy": {
+		"faults", "info", "infodatabase", "nearsearch", "stall", "storm", "tls", "trackingfaults", "trickle",
+	},
+	"systemtest/engine": {"concurrent"},
 }
 
-// isBasic reports whether `make test` runs the tests of a file.
-func isBasic(dir, file string) bool {
-	name := strings.TrimSuffix(file, "_test.go")
-	if drivesProgram(dir) {
-		return slices.Contains(basicSystemFiles[dir], name)
+// isBasic reports whether `make test` runs a test. file is its path from the module's root.
+func isBasic(file, test string) bool {
+	if drivesProgram(filepath.Dir(file)) {
+		return basicSystemTests.has(file, test)
 	}
-	return !slices.Contains(faultFiles[dir], name)
+	return !faultTests.has(file, test)
 }
 
 // drivesProgram reports whether a package has system tests of the real binary.

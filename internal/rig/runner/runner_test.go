@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -121,12 +122,22 @@ func TestCILeavesNoTestOut(t *testing.T) {
 	}
 }
 
-func TestTheListedFilesExist(t *testing.T) {
-	for _, table := range []map[string][]string{basicSystemFiles, faultFiles} {
-		for dir, names := range table {
+func TestTheListedFilesAndTestsExist(t *testing.T) {
+	t.Chdir("../../..")
+	for _, listed := range []selection{basicSystemTests, faultTests} {
+		for dir, names := range listed {
+			files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+			rig.Must(t, err)
+			var sources strings.Builder
+			for _, file := range files {
+				source, err := os.ReadFile(file)
+				rig.Must(t, err)
+				sources.Write(source)
+			}
 			for _, name := range names {
-				if _, err := os.Stat(filepath.Join("../../..", dir, name+"_test.go")); err != nil {
-					t.Error(err)
+				isFile := slices.Contains(files, filepath.Join(dir, name+"_test.go"))
+				if !isFile && !strings.Contains(sources.String(), "\nfunc "+name+"(") {
+					t.Errorf("%s has no file or test %s", dir, name)
 				}
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"path/filepath"
 	"regexp"
 	"slices"
 )
@@ -56,7 +55,7 @@ func parseTests(name string, source []byte) (tests []test, err error) {
 		f, ok := decl.(*ast.FuncDecl)
 		switch {
 		case ok && f.Recv == nil && f.Name.Name != "TestMain" && testName.MatchString(f.Name.Name):
-			tests = append(tests, test{f.Name.Name, formsOf(f), isBasic(filepath.Dir(name), filepath.Base(name))})
+			tests = append(tests, test{f.Name.Name, formsOf(f), isBasic(name, f.Name.Name)})
 		case mentionsSoak(decl):
 			return nil, fmt.Errorf("%s: `make soak` would miss this rig.Soak or rig.Size: move it into the Test function",
 				files.Position(decl.Pos()))
