@@ -64,11 +64,11 @@ test-setup:
 	@scripts/setup race pooler
 
 # `make test test-faults` runs each test once: test then leaves out what test-faults runs under the race detector.
-test: ## what a change needs: one build, the package tests, both ports on real servers, the README
+test: ## what a change needs: one build, the package tests, both ports on real servers, cached results
 	@scripts/setup pooler
 	@$(RUNNER) $(if $(filter test-faults,$(MAKECMDGOALS)),-before-faults) test $(PACKAGES) $(TESTFLAGS)
 
-test-faults: test-setup ## the race detector, a short form of each fault, the other system tests, the last release
+test-faults: test-setup ## the race detector, a short form of each fault, the other system tests, the README, the last release
 	@$(RUNNER) faults $(PACKAGES) $(TESTFLAGS)
 
 soak: ## the rest, with a new seed: all kill points, large tables, other languages, network faults; RESUME=1 resumes
@@ -109,8 +109,8 @@ staticcheck: # tests too; the tag changes the files of one package only
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'
 	@scripts/setup bench pooler
 	missed=; \
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest) || missed=1; \
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest || missed=1; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql) || missed=1; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest ./systemtest/sql || missed=1; \
 	$(GO) run ./loadtest/sidebyside $(SIDE) && \
 	$(GO) run ./loadtest/rowcost $(COST) && \
 	$(GO) run ./loadtest/movecost $(MOVE) && \

@@ -81,13 +81,27 @@ func (p *pod) lightStatement(t testing.TB, round int) (err error) {
 	return err
 }
 
-// Guards P3 and P6 in the shape for large fleets.
-func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
-	rig.Soak(t)
+// Guards P3 and P6 in the shape for large fleets, with as many sidecars as two cores can run.
+func TestManySidecarsAndThreeSQLProcesses(t *testing.T) {
 	t.Parallel()
-	rig.Alone(t)
-	// All pods and their servers share one machine. So few start at once, and they poll less often than by default.
-	const surge, viewTTL = 3, "3s"
+	if needsMachine := rig.Size(false, true); needsMachine {
+		rig.Alone(t)
+	}
+	f := startLargeFleet(t)
+	rig.Soak(t)
+	f.growAndReplace(28)
+}
+
+// BenchmarkAHundredSidecars fails as that test does. On two cores, requests may time out for want of a processor.
+func BenchmarkAHundredSidecars(b *testing.B) {
+	startLargeFleet(b).growAndReplace(100)
+}
+
+// startLargeFleet returns a fleet with one pod, and with the settings under which one machine can run many.
+func startLargeFleet(t testing.TB) *fleet {
+	t.Helper()
+	// All pods and their servers share one machine, so they poll less often than by default.
+	const viewTTL = "3s"
 	// With when_shard_unreachable: serve, that machine turns a brief stall into a lasting one:
 	//
 	//  1. Confirmations expire, and each pod asks five peers every second, over new connections.
@@ -100,6 +114,13 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	// Go's scheduler spins on a second processor after each wake-up, and a hundred pods have none to spare.
 	f.Plan.Env = append(f.Plan.Env, "GOMAXPROCS=1")
 	f.admin(0, `create extension pg_stat_statements`)
+	return f
+}
+
+// growAndReplace grows the fleet to three SQL processes and ten sidecars, and then to so many sidecars. It compares
+// the upkeep at both sizes, and replaces a third of the sidecars. Checked traffic runs meanwhile.
+func (f *fleet) growAndReplace(sidecars int) {
+	const surge = 3 // pods that start at once
 	f.grow(1, true)
 	watchedSQL := f.growWatched(true)
 	f.grow(9, false)
@@ -111,7 +132,7 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	few := f.measureUpkeep(watchedRedis, watchedSQL)
 
 	stop = traffic.start()
-	for range 90 / surge {
+	for range (sidecars - 10) / surge {
 		f.grow(surge, false)
 		traffic.await(60) // the gossip of joins without a pause would take the processors from the servers
 	}
@@ -119,27 +140,28 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 	stop()
 	many := f.measureUpkeep(watchedRedis, watchedSQL)
 	for what, before := range few {
-		t.Logf("%s: %.1f a second with 10 sidecars, %.1f with 100", what, before, many[what])
+		f.Logf("%s: %.1f a second with 10 sidecars, %.1f with %d", what, before, many[what], sidecars)
 		if many[what] > 1.2*before+0.5 { // timers pace them, so only their phase can add any
-			t.Errorf("%s have grown with the number of sidecars", what)
+			f.Errorf("%s have grown with the number of sidecars", what)
 		}
 	}
 
-	if t.Failed() {
+	if f.Failed() {
 		return
 	}
 	stop = traffic.start()
-	for batch := range 33 / surge {
+	batches := sidecars / 3 / surge
+	for batch := range batches {
 		var leaving sync.WaitGroup
 		victims := slices.Clone(f.all()[3+surge*batch:][:surge])
-		if batch == 5 {
+		if batch == batches/2 {
 			victims = append(victims, f.all()[0]) // the one that watches the schema
 		}
 		for i, p := range victims {
 			p.replaced.Store(true)
 			leaving.Go(func() {
 				if err := []func() error{p.Stop, p.Kill}[i%2](); err != nil {
-					t.Error(err)
+					f.Error(err)
 				}
 			})
 		}
@@ -149,7 +171,7 @@ func TestAHundredSidecarsAndThreeSQLProcesses(t *testing.T) {
 		traffic.await(60)
 	}
 	stop()
-	t.Logf("%d checked reads, %d requests lost with their pods, %d direct logins",
+	f.Logf("%d checked reads, %d requests lost with their pods, %d direct logins",
 		traffic.checked.Load(), traffic.lost.Load(), traffic.logins.Load())
 }
 
