@@ -159,9 +159,9 @@ func balancerOf(t *testing.T, s *Sidecar) admin.BalancerStatus {
 }
 
 func TestTheBalancerEvensOutSkewedLoadAndThenRests(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := newBalancedCluster(t)
+	rig.Soak(t)
 	var clients []*redis.Client
 	for _, s := range c.sidecars {
 		client := redis.NewClient(&redis.Options{Addr: s.proxy.Addr().String(), ReadTimeout: rig.Limit, MaxRetries: -1})

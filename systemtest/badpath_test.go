@@ -144,9 +144,9 @@ func (b *badPath) serves(t *testing.T, s *rig.Sidecar, stop <-chan struct{}) (co
 // because of it, the other four serve all that is on that server, and the one that cannot reach it serves rows from their shards, says so where it cannot
 // serve plain keys, and is well again by itself when the path is.
 func TestMotionStaysWhenOneSidecarLosesItsPath(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	b := newBadPath(t)
+	rig.Soak(t)
 	for _, fault := range []struct {
 		what string
 		hurt func()

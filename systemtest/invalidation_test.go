@@ -107,9 +107,9 @@ func followedCluster(t testing.TB, config string) *cluster {
 
 // What others change on the shards is seen through all sidecars, whatever they change and whatever happens to those who follow.
 func TestChangesOfOthersAreSeen(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := followedCluster(t, quickPhases)
+	rig.Soak(t)
 	b := newBystander(t, c)
 	t.Run("one row at a time", func(t *testing.T) { b.oneAtATime(t, 200) })
 	t.Run("insert and delete", func(t *testing.T) { b.insertsAndDeletes(t) })

@@ -235,11 +235,11 @@ func (p *plainKeys) check(t *testing.T, when string) {
 // Guards P2, for plain keys: what was set before a planned change is there after it, with type and life; while three servers become four and four become three, nobody
 // reads an older value than the last acknowledged one, no counter loses a step, and nothing that was deleted comes back.
 func TestMotionKeepsPlainKeys(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
-	const n = 100_000
+	n := rig.Size(100, 100_000)
 	c := own(t, func(o *localcluster.Options) { o.Config = patient + quickPhases })
 	p := newPlainKeys(t, c, n)
+	rig.Soak(t)
 	p.run(t)
 	time.Sleep(time.Second)
 	for _, args := range [][]string{

@@ -37,9 +37,9 @@ func writeFile(t *testing.T, name, text string) string {
 }
 
 func TestLoadtestOfACluster(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	cluster, demo := startDemo(t, 400)
+	rig.Soak(t)
 	t.Run("exercise", func(t *testing.T) { loadtestExercise(t, cluster, demo) })
 	t.Run("scenario", func(t *testing.T) { loadtestScenario(t, cluster, demo) })
 }

@@ -19,7 +19,8 @@ func Slow(t testing.TB) {
 	}
 }
 
-// Soak leaves a test, or a subtest, to `make soak`.
+// Soak leaves the rest of a test, or of a subtest, to `make soak`. A test with a fixture of its own calls it after the
+// set-up, so that `make test-faults` shows when the fixture is outdated.
 //
 // The runner finds the tests of that tier by their calls of Soak, SoakIf and Size, so these must stand in the Test
 // function itself. The runner refuses any other call.

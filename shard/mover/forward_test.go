@@ -12,9 +12,9 @@ import (
 
 // Guards P4: a shard that had rows two moves ago names the one that has them now, whether they went by vnode or by shard key.
 func TestAFormerOwnerNamesThePresentOne(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	r := newTenantRig(t, 1000)
+	rig.Soak(t)
 	m := r.mover("a", nil)
 	r.start(m)
 	const byVnode, byKey = "1001", "1002" // of s1

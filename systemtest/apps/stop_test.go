@@ -14,10 +14,10 @@ import (
 // Sidekiq fetches with a plain BRPOP, so the reply is the only copy of a job. Half of the consumers have a backlog,
 // and the others mostly wait on the server.
 func TestStoppingSidecarLosesNoPoppedElement(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	const rounds, queues, consumersPerQueue = 4, 4, 4
 	c := startCluster(t, defaults)
+	rig.Soak(t)
 	stopping := c.Sidecars[1]
 	producer := rig.DialRedis(t, c.Sidecars[0].Redis, 0).Client
 

@@ -34,9 +34,9 @@ func startBehindPgBouncer(t *testing.T, withDirectDSN bool) *cluster {
 }
 
 func TestRowsFollowingAndMovesWorkBehindPgBouncer(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := startBehindPgBouncer(t, true)
+	rig.Soak(t)
 	c.awaitFollowing()
 	c.first().MustRun("table", "shard", "users", "--by", "id", "--wait")
 	c.first().MustRun("move", "start", "--vnodes", "0-65535", "--to", "s2", "--wait")

@@ -167,9 +167,9 @@ func TestAHomeTableIsServedWholeAndThenDistributed(t *testing.T) {
 
 // A keyspace asks for a sharded table, but half of the rows would be out of reach then.
 func TestATableWhoseRowsAreAllOnTheHomeShardStaysThere(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := startWithRowsAtHome(t, plan{keyspaces: []string{keyspace("counter", "counter:{id:int}", "counters")}}, 40)
+	rig.Soak(t)
 	a := c.first()
 	for id := 1; id <= 40; id++ {
 		a.Want("0", "HGET", fmt.Sprint("counter:", id), "n")

@@ -38,12 +38,12 @@ type copyTest struct {
 }
 
 func TestCopyAcrossShards(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, schema: copySchema, settings: map[string]string{"max_prepared_transactions": "10"},
 		sharded: map[string]string{"cp.items": "id", "cp.tickets": "id", "cp.events": "tenant"},
 	})
+	rig.Soak(t)
 	connect(t, c.shards[0].AdminDSN()).exec("create database plain owner app")
 	plain := dsn(fmt.Sprintf("127.0.0.1:%d", c.shards[0].Port()), "app", "plain")
 	connect(t, plain).exec(copySchema)

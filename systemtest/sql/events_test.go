@@ -18,11 +18,11 @@ from (select tenant from generate_series(1, 500) tenant where %s offset 0) tenan
 	generate_series(tenant * 1000::int8 + 1, tenant * 1000 + 600 + (tenant + 1) / 2 * (tenant %% 2 * 2 - 1)) id`
 
 func TestReportsOnManyEventsEqualTheSingleServers(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 3, config: "invalidation: off", schema: eventsTable, sharded: map[string]string{"events": "tenant"},
 	})
+	rig.Soak(t)
 	single := createSingleServer(c, "reports")
 	single.exec(eventsTable + ";" + fmt.Sprintf(insertEvents, "true"))
 	for shard := range c.shards {

@@ -11,7 +11,6 @@ import (
 
 // No id is given twice, whatever the home shard has lost of its sequences.
 func TestIDsThroughFailover(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off",
@@ -21,6 +20,7 @@ func TestIDsThroughFailover(t *testing.T) {
 			create function next_sale() returns bigint language sql as 'select draw()';
 			create table regions (id serial primary key)`,
 	})
+	rig.Soak(t)
 	c.First().MustRun("table", "reference", "regions", "--wait")
 	given, away := map[string]bool{}, c.keysOn(1, 1, 1)[0]
 	run := func(name string, test func(idLedger)) {

@@ -150,9 +150,9 @@ func transferWithEntries(ctx context.Context, conn *pgx.Conn, from, to string) (
 
 // Promises P4 and P11 through failovers during a move.
 func TestFailoversDuringAMove(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	opened := openMovingBank(t)
+	rig.Soak(t)
 	in := func(t *testing.T) movingBank {
 		return movingBank{&bank{cluster: opened.handle(t), bankState: opened.bankState}}
 	}

@@ -10,13 +10,13 @@ import (
 // A migration that drops or renames sharded and reference tables needs no operator, and each next statement finds the
 // records changed. The statements alternate between two sidecars.
 func TestRecordsFollowMigrations(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{shards: 2, sidecars: 2, sharded: map[string]string{"carts": "id", "drafts": "id", "logs": "id"}, schema: `
 		create table carts (id int primary key); create table drafts (id int primary key);
 		create table logs (id int primary key) partition by range (id);
 		create table logs_a partition of logs for values from (0) to (100);
 		create table colors (id int primary key); create table sizes (id int primary key)`})
+	rig.Soak(t)
 	s := c.First()
 	s.MustRun("table", "reference", "colors", "sizes", "--wait")
 	s.MustRun("table", "cache", "carts", "sizes", "--wait")

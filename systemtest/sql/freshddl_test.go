@@ -32,7 +32,6 @@ insert into green.swapped values (1, 'green')`
 // Guards P3 for DDL that runs outside a transaction block or inside a function, or takes no exclusive lock on the
 // keyspace's table.
 func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, config: "invalidation: off", schema: freshDDLSchema,
@@ -45,6 +44,7 @@ func TestRowsAreFreshAfterAnyDDL(t *testing.T) {
 			`{ name: swapped, pattern: "swapped:{id:int}", table: blue.swapped, value: v, sharded: false, ttl: 10m }`,
 		},
 	})
+	rig.Soak(t)
 	a, reader, id := connect(t, c.endpoint()), c.Sidecars[1], c.keysOn(1, 1, 1)[0]
 	flushes := func() int { return strings.Count(c.First().Output(), "has altered their table") }
 	a.exec("create index concurrently on spots (id)")

@@ -32,13 +32,13 @@ create table tickets (id serial primary key, seat int unique)`
 
 // Promise P10 for INSERT, and ids that are unique in the cluster.
 func TestInsertsAcrossShards(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, schema: insertSchema, config: "invalidation: off",
 		settings:  map[string]string{"max_prepared_transactions": "20"},
 		keyspaces: []string{`{ name: person, pattern: "person:{id:int}", table: people, value: name, ttl: 10m }`},
 	})
+	rig.Soak(t)
 	c.First().MustRun("table", "shard", "people", "tokens", "tickets", "--by", "id", "--wait")
 	for table, column := range map[string]string{"posts": "author", "tags": "owner", "visits": "person"} {
 		c.First().MustRun("table", "shard", table, "--by", column, "--wait")

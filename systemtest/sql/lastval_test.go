@@ -103,12 +103,12 @@ func (c *client) outcome(sql string, args ...any) string {
 
 // P10: currval and lastval give what one server gives, whichever session the client gets and whichever draws the ids.
 func TestLastValuesAreThoseOfOneServer(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, spares: 1, maxConnections: 5, schema: numbered, config: "invalidation: off",
 		sharded: map[string]string{"people": "id", "posts": "person"},
 	})
+	rig.Soak(t)
 	const restart = `truncate people, posts, labels, logged, log restart identity; alter sequence spare restart`
 	other, holder := connect(t, c.endpoint()), connect(t, c.endpoint())
 	for _, round := range []struct {

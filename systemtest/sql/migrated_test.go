@@ -40,7 +40,6 @@ func migratedKeyspace(name, table, value string, sharded bool) string {
 
 // Promise P11: a migration costs only the keyspace that it breaks.
 func TestASidecarStartsAfterAnyMigration(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	p, byKind := plan{shards: 2, defaultLimits: true, schema: "create schema attic;"}, map[string][]string{}
 	for _, m := range breakingMigrations {
@@ -49,6 +48,7 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 		byKind[m.kind] = append(byKind[m.kind], m.name)
 	}
 	c := start(t, p)
+	rig.Soak(t)
 	s := c.First()
 	s.MustRun(append([]string{"table", "shard", "--by", "id", "--wait"}, byKind["shard"]...)...)
 	s.MustRun(append([]string{"table", "reference", "--wait"}, byKind["reference"]...)...)

@@ -20,7 +20,6 @@ const moveAccounts = 500
 
 // Promise P4 for SQL clients. The second shard joins a running cluster, so it gets its triggers and grants late.
 func TestMovesUnderSQLClients(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, spares: 1, endpoint: []string{"idle_transaction: 0s"},
@@ -28,6 +27,7 @@ func TestMovesUnderSQLClients(t *testing.T) {
 		schema: `create table accounts (aid int primary key, balance bigint default 0, hits bigint default 0);
 create table history (aid int, id uuid default gen_random_uuid(), delta int, primary key (aid, id))`,
 	})
+	rig.Soak(t)
 	connect(t, c.endpoint()).exec(fmt.Sprintf(`insert into accounts select generate_series(1, %d)`, moveAccounts))
 	c.First().MustRun("shard", "add", "s2", config.DSN(c.shards[1].DSN()).Bare())
 	connect(t, c.direct(1, "ringside")).await("t", `select to_regclass('ringside.owner_away') is not null`)
@@ -97,7 +97,6 @@ from accounts a, lateral (select count(*) as n, coalesce(sum(delta), 0) as sum f
 
 // A slow mover keeps its locks for longer than a commit waits. Applications repeat after 40001, but not after 55P03.
 func TestACommitBehindASlowMoverCanBeRepeated(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{})
 	app, mover := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))

@@ -15,7 +15,6 @@ const nearLease = time.Second
 
 // Guards P3 for near rows, in each way that a commit can take. The wait holds neither a session nor the view.
 func TestSQLCommitsWaitForTheNearLease(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, config: "invalidation: off", viewTTL: "2s",
@@ -27,6 +26,7 @@ create view touched as select touch()`,
 			`{ name: hotnote, pattern: "hotnote:{id:int}", table: notes, sharded: false, value: body, ttl: 10m, near: 1s }`,
 		},
 	})
+	rig.Soak(t)
 	for shard := range c.shards {
 		connect(t, c.direct(shard, "ringside")).await("t", `select count(distinct tgrelid) >= 2 from pg_trigger
 where tgname like 'ringside_report_%'`)

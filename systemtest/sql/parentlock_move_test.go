@@ -9,13 +9,13 @@ import (
 
 // P10: a lock on a parent does not stop the children of a shard that gets its first rows later.
 func TestAParentsLockEndsWhenAnotherShardGetsRows(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 1, spares: 2, config: "invalidation: off", sharded: map[string]string{"posts": "id"},
 		endpoint: []string{"idle_transaction: 0s"},
 		schema:   "create table kinds (id int primary key); create table posts (id int primary key, kind int)",
 	})
+	rig.Soak(t)
 	c.First().MustRun("table", "reference", "kinds", "--wait")
 	for _, spare := range c.shards[1:] {
 		c.First().MustRun("shard", "add", spare.Name, config.DSN(spare.DSN()).Bare(), "--wait")

@@ -12,7 +12,6 @@ import (
 
 // Faults that other proxies have had across shards. docs/design/testing.md has the whole list, with these numbers.
 func TestFaultsOfPeers(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 3, config: "invalidation: off", settings: map[string]string{"max_prepared_transactions": "20"},
@@ -21,6 +20,7 @@ func TestFaultsOfPeers(t *testing.T) {
 create table t (id int primary key, name text, x int, g int, s text collate "en-x-icu");
 create function asleep(n int) returns int immutable language plpgsql as 'begin perform pg_sleep(600); return n; end'`,
 	})
+	rig.Soak(t)
 	// $a1 and $a2 are ids on the first shard, $b1 and $b2 on the second, $c1 and $c2 on the third.
 	var pairs []string
 	for shard, letter := range []string{"a", "b", "c"} {

@@ -27,12 +27,12 @@ grant all on all tables in schema public to other`
 
 // P10: a policy that reads rows of another shard never shows a row that one server would hide.
 func TestPoliciesAreRightOrRefused(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true,
 		schema: policySchema, sharded: map[string]string{"acct": "id", "item": "acct"},
 	})
+	rig.Soak(t)
 	c.everyForm = true
 	ids := strings.NewReplacer("$a", fmt.Sprint(c.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(c.keysOn(1, 1, 1)[0]))
 	owner := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: ids}

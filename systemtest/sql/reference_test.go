@@ -71,8 +71,8 @@ func (r referenceTest) alike() {
 }
 
 func TestReferenceTablesAreWrittenOnEveryShard(t *testing.T) {
-	rig.Soak(t)
 	c := sharedReferences(t)
+	rig.Soak(t)
 	c.First().MustRun("table", "reference", "kinds", "films", "samples", "--wait")
 	connect(t, c.endpoint()).exec(`alter table rentals add foreign key (film) references films,
 		add foreign key (kind) references kinds on update cascade on delete cascade`)

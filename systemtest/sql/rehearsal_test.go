@@ -67,9 +67,9 @@ func countRoutes(c *cluster, routes ...string) (n float64) {
 }
 
 func TestARehearsalPredictsWhatTwoShardsDo(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := startServers(t, plan{spares: 1, schema: trackerSchema}, 1)
+	rig.Soak(t)
 	first := c.Add().MustStart()
 	c.Add().MustStart()
 	c.AwaitMembers()

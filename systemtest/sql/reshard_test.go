@@ -59,10 +59,10 @@ from pg_class c where c.relnamespace = 'public'::regnamespace order by 1`
 
 // A schema goes from one database to three and back, under writes, and keeps its foreign keys and partitions.
 func TestASchemaIsShardedWhole(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{spares: 1, schema: librarySchema, maxConnections: 12, config: "invalidation: off",
 		settings: map[string]string{"max_prepared_transactions": "20"}})
+	rig.Soak(t)
 	// The spare server has the two new databases. Its own database has all rows, and shows what is right.
 	single, admin, app := connect(t, c.direct(1, "app")), connect(t, c.direct(1, "ringside")), connect(t, c.endpoint())
 	home := connect(t, c.direct(0, "ringside"))

@@ -14,7 +14,6 @@ import (
 
 // No id is given twice after any restore of the home shard, even if no shard shows it. A mere restart skips none.
 func TestIDsThroughRestores(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "invalidation: off",
@@ -26,6 +25,7 @@ func TestIDsThroughRestores(t *testing.T) {
 			create table people (id bigserial primary key, name text)`,
 		keyspaces: []string{`{ name: person, pattern: "person:{id:int}", table: people, value: name, ttl: 10m }`},
 	})
+	rig.Soak(t)
 	away, atHome := c.keysOn(1, 1, 1)[0], c.keysOn(0, 1, 1)[0]
 	run := func(name string, test func(idCluster)) {
 		t.Run(name, func(t *testing.T) { test(idCluster{&restoreCluster{cluster: c.handle(t)}, away, atHome}) })

@@ -347,10 +347,10 @@ func TestATemporaryTableThatHidesAShardedOneLeadsToNoOtherShard(t *testing.T) {
 }
 
 func TestATriggerWritesNoHomeTableOnAnotherShard(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{shards: 2, sharded: map[string]string{"accounts": "aid"},
 		schema: `create table accounts (aid int primary key, balance int)`})
+	rig.Soak(t)
 	c.everyForm = true
 	r := routingTest{cluster: c, client: connect(t, c.endpoint()), ids: strings.NewReplacer()}
 	id := c.keysOn(1, 1, 1)[0]

@@ -9,7 +9,6 @@ import (
 
 // P10: once a migration is acknowledged, no sidecar routes or splits a statement by the schema from before it.
 func TestAMigrationCountsOnEverySidecarAtOnce(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{
 		sidecars: 2, shards: 2, defaultLimits: true, sharded: map[string]string{"w": "id"},
@@ -17,6 +16,7 @@ func TestAMigrationCountsOnEverySidecarAtOnce(t *testing.T) {
 			create function g() returns void language sql as 'select';
 			create view v as select 0::bigint as id`,
 	})
+	rig.Soak(t)
 	migrator, other := connect(t, c.endpoint()), connect(t, dsn(c.Sidecars[1].Postgres, "app", "app"))
 	away := c.keysOn(1, 1, 1)[0]
 	migrator.exec(fmt.Sprintf("insert into w values (%d, 10, 0), (%d, 10, 20)", c.keysOn(0, 1, 1)[0], away))

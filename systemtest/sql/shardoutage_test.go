@@ -101,9 +101,9 @@ func startPartialOutage(t *testing.T) *partialOutage {
 
 // Promise P11 for the SQL port, and P10: an answer during an outage is that of the healthy cluster.
 func TestAnOutageStopsOnlyWhatNeedsItsServer(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	shared := startPartialOutage(t)
+	rig.Soak(t)
 	for _, of := range []struct {
 		name   string
 		lost   int

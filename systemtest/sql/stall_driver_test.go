@@ -11,7 +11,6 @@ import (
 
 // Promise P11 for the sidecar that changes a table. It is the only one, so no other sidecar can end its sessions.
 func TestAStalledDriverKeepsNoLocksOnHealthyShards(t *testing.T) {
-	rig.Soak(t)
 	t.Parallel()
 	c := start(t, plan{shards: 2, defaultLimits: true, sharded: map[string]string{"accounts": "id"}, schema: `
 create function gate() returns bool language sql set lock_timeout = 0
@@ -21,6 +20,7 @@ create table accounts (id bigint primary key);
 create table frozen (id bigint primary key check (gate()));
 create table silent (like frozen including all);
 create table spread (like frozen including all)`})
+	rig.Soak(t)
 	s := &stall{bank: &bank{cluster: c, bankState: &bankState{}}}
 
 	proceed := s.inCopy("frozen", "reference")
