@@ -27,10 +27,9 @@ func mayMatch(names string) bool {
 // slot's restart position, which took catchUp; that is to stay a small part of the time. Pure.
 func advanceAfter(beat, catchUp time.Duration) time.Duration { return max(15*beat, 10*catchUp) }
 
-// confirm lets the slot forget what has been acknowledged. It returns errAdvance if that takes a new session.
+// confirm lets the slot forget the log up to the stored position. It returns errAdvance if that takes a new session.
 func (s *session) confirm(ctx context.Context) error {
-	acked := LSN(s.acked.Load())
-	if acked <= s.confirmed {
+	if s.stored <= s.confirmed {
 		return nil
 	}
 	names, err := s.site.synchronousStandbys(ctx)
@@ -39,8 +38,8 @@ func (s *session) confirm(ctx context.Context) error {
 	}
 	// The walsender may read a changed setting later than the site does, so a match counts until the session ends.
 	if s.matched = s.matched || mayMatch(names); !s.matched {
-		s.confirmed = acked
-		return s.stream.confirm(acked, time.Now())
+		s.confirmed = s.stored
+		return s.stream.confirm(s.stored, time.Now())
 	}
 	if !s.toldOfSync {
 		s.toldOfSync = true

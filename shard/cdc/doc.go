@@ -18,7 +18,8 @@
 //	I4  Nothing is skipped because it was not understood: a malformed stream is a lost slot, and a row of a followed table that cannot be named, since
 //	    somebody has altered the table, is a Flush of its keyspace.
 //
-// Changes may have been missed when the slot is gone, or was invalidated, though there was one; when the server is another, on another timeline, or
+// Changes may have been missed when the slot is gone, or was invalidated, though there was one; when somebody else has
+// advanced it (position.go); when the server is another, on another timeline, or
 // its log ends before what had been followed; when a table was not in the publication, for instance because it was replaced by one of the same
 // name; when the publication, or the table in it, has been made anew or altered since, which the marks in ringside.cdc.keyspaces tell
 // (survey.marks). Then entries of that table are flushed twice: at once, and when all transactions have ended that may have changed it before it was

@@ -62,7 +62,8 @@ type session struct {
 		local  time.Time // when the last one was sent
 		server time.Time // the same by the server's clock
 	}
-	confirmed LSN           // to the slot
+	stored    LSN           // the last position that the session has written to ringside.cdc
+	confirmed LSN           // the last position that it has confirmed to the slot; at most stored
 	matched   bool          // synchronous_standby_names may have matched the stream
 	catchUp   time.Duration // from begun until the first heartbeat came by; 0: it has not
 }
@@ -93,12 +94,13 @@ func (s *session) run(ctx context.Context) error {
 	group.Go(func() error { return s.handOut(ctx) })
 	group.Go(func() error { return s.acknowledge(ctx) })
 	err := group.Wait()
-	_ = s.confirm(ctx) // else the next follower is given it once more
-	acked := LSN(s.acked.Load())
-	if acked > s.confirmed {
-		s.unconfirmed = acked
+	// If these fail, the next follower is given some changes once more.
+	_ = s.storePosition(ctx)
+	_ = s.confirm(ctx)
+	if s.stored > s.confirmed {
+		s.unconfirmed = s.stored
 	}
-	s.seen = max(s.seen, acked)
+	s.seen = max(s.seen, LSN(s.acked.Load()))
 	return err
 }
 
@@ -213,6 +215,12 @@ func (s *session) handOut(ctx context.Context) error {
 
 // tick does what is due every Config.Beat.
 func (s *session) tick(ctx context.Context) error {
+	// Each heartbeat stores the position. While one is behind a backlog, the slot has to move without it.
+	if s.beats.sent > s.beats.passed {
+		if err := s.storePosition(ctx); err != nil {
+			return err
+		}
+	}
 	if err := s.confirm(ctx); err != nil {
 		return err
 	}
@@ -336,7 +344,11 @@ func (s *session) beatPassed(ctx context.Context, number uint64) error {
 	}
 	s.follower.acked = s.queue.acked
 	s.mu.Unlock()
-	return s.site.passed(ctx, s.beats.server, s.queue.acked)
+	if err := s.site.passed(ctx, s.beats.server, s.queue.acked); err != nil {
+		return err
+	}
+	s.stored = s.queue.acked
+	return nil
 }
 
 // watchSlot looks at the slot, and at what is owed.

@@ -194,7 +194,8 @@ from (select clock_timestamp() as at offset 0) t`, heartbeatPrefix, content).Sca
 // passed writes down that all changes which were visible at that time have been handed out. What was written down before stays if it is later, but not if
 // it is still to come: then the server's clock has been set back.
 func (s *site) passed(ctx context.Context, at time.Time, acked LSN) error {
-	return s.exec(ctx, countedSQL+`update ringside.cdc set beat = case when beat <= clock_timestamp() then greatest(beat, $1) else $1 end, lsn = $2::text::pg_lsn`, at, acked.String())
+	return s.exec(ctx, countedSQL+`update ringside.cdc set `+storePositionSQL+`,
+	beat = case when beat <= clock_timestamp() then greatest(beat, $2) else $2 end`, acked.String(), at)
 }
 
 func (s *site) snapshot(ctx context.Context) (snapshot, error) {

@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ const (
 
 var (
 	errTaken   = errors.New("another sidecar follows")
-	errChanged = errors.New("the tables or the publication have changed")
+	errChanged = errors.New("the tables, the publication or the slot have changed")
 	errClosing = errors.New("the server has not yet closed the previous stream")
 	errRetired = errors.New("nothing is left to do on the shard")
 )
@@ -256,6 +257,10 @@ func (t *term) lead(ctx context.Context, stream *stream, seen sight) error {
 	if err := stream.start(ctx); err != nil {
 		return &streamError{err}
 	}
+	// The slot may have been advanced until the stream took it. The next attempt then replaces it.
+	if gap, err := t.site.gap(ctx); err != nil || gap != "" {
+		return cmp.Or(err, errChanged)
+	}
 	known := slices.Concat(t.known, published.marks(t.cfg.Keyspaces))
 	if err := t.site.takeOver(ctx, now, t.cfg.Sidecar, known, stream.process); err != nil {
 		return err
@@ -288,8 +293,14 @@ func (t *term) prepareSlot(ctx context.Context, stream *stream, now server) erro
 		return err
 	}
 	p, why := decide(seen.past, now, seen.slot, t.seen)
-	if p == follow && t.broken != "" {
-		p, why = replace, t.broken
+	if p == follow {
+		gap, err := t.site.gap(ctx)
+		if err != nil {
+			return err
+		}
+		if why = cmp.Or(t.broken, gap); why != "" {
+			p = replace
+		}
 	}
 	unconfirmed := t.unconfirmed
 	t.unconfirmed = 0
@@ -321,7 +332,7 @@ func (t *term) prepareSlot(ctx context.Context, stream *stream, now server) erro
 		return err
 	}
 	t.broken, t.seen, t.stuck = "", 0, recurrence{}
-	return nil
+	return t.site.resetPosition(ctx)
 }
 
 // streamFault notes whether the slot has to be replaced.

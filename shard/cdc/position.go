@@ -1,0 +1,58 @@
+package cdc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// ringside.cdc.lsn is the position up to which the log has been handed out. A reader stores it before it confirms it to
+// the slot. So a slot that begins later has been moved by somebody else, as by pg_replication_slot_advance, and the
+// changes in between are lost. Released builds confirm first, so a reader that takes over from one may flush in vain.
+
+// storePositionSQL is the assignment of the position $1.
+const storePositionSQL = `lsn = greatest(lsn, $1::text::pg_lsn)`
+
+// storePosition records that the log has been handed out up to acked.
+func (s *site) storePosition(ctx context.Context, acked LSN) error {
+	return s.exec(ctx, countedSQL+`update ringside.cdc set `+storePositionSQL, acked.String())
+}
+
+// resetPosition records where a new slot begins. On another server that may be before the stored position.
+func (s *site) resetPosition(ctx context.Context) error {
+	return s.exec(ctx, `update ringside.cdc
+set lsn = (select confirmed_flush_lsn from pg_catalog.pg_replication_slots where slot_name = $1)`, s.slot)
+}
+
+// gap describes the part of the log that the slot has skipped. It is empty if there is none.
+func (s *site) gap(ctx context.Context) (string, error) {
+	ctx, done := s.bounded(ctx)
+	defer done()
+	var stored, confirmed string
+	err := s.conn.QueryRow(ctx, `select c.lsn::text, r.confirmed_flush_lsn::text
+from ringside.cdc c, pg_catalog.pg_replication_slots r where r.slot_name = $1 and r.confirmed_flush_lsn > c.lsn`, s.slot).
+		Scan(&stored, &confirmed)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("the replication slot was advanced to %s, but is known to have been read only up to %s",
+		confirmed, stored), nil
+}
+
+// storePosition lets the slot be confirmed up to all that the session has handed out.
+func (s *session) storePosition(ctx context.Context) error {
+	acked := LSN(s.acked.Load())
+	if acked <= s.stored {
+		return nil
+	}
+	if err := s.site.storePosition(ctx, acked); err != nil {
+		return err
+	}
+	s.stored = acked
+	return nil
+}
