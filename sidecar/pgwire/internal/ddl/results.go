@@ -3,6 +3,8 @@ package ddl
 import (
 	"context"
 	"slices"
+	"sync"
+	"time"
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/plan"
@@ -45,6 +47,35 @@ func (c *Change) PoisonCatalog(env Env, shard string) {
 	if !env.Alters || slices.Contains(r.keptOn, shard) {
 		return
 	}
+	r.poison(env)
+}
+
+// maxSuspension bounds SuspendResults, since a batch job must not send all reads to the shard for hours. It is below the
+// life of a poison.
+const maxSuspension = 10 * time.Second
+
+// SuspendResults keeps all sidecars from serving or storing results until the transaction ends, or for maxSuspension.
+// It precedes code that commits by itself and may notify. The sidecar cannot act before such a commit, so otherwise:
+//
+//  1. The code changes a row, sends NOTIFY and commits.
+//  2. A listener gets the notification, and is served the old result.
+//  3. The WAL reader or the code's reply ends the token.
+func (c *Change) SuspendResults(env Env) {
+	r := &c.results
+	r.poison(env)
+	if r.lift == nil {
+		return
+	}
+	lift := sync.OnceFunc(r.lift)
+	timer := time.AfterFunc(maxSuspension, lift)
+	r.lift = func() {
+		timer.Stop()
+		lift()
+	}
+}
+
+// poison puts a write intent on the token of the catalogs, unless the transaction has one there.
+func (r *resultToken) poison(env Env) {
 	r.due = true
 	t := env.Topology.Current()
 	if r.lift != nil || env.Poison == nil || !t.CachesResults() {

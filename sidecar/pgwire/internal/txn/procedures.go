@@ -33,6 +33,9 @@ func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	r.route.Effects |= bind.NoTransaction | bind.Alters
 	tx.ddl.NoteOwnCommits()
 	tx.ownCommits = true
+	if mayNotify := wire.IsTrue(answer.Rows[0][1]); mayNotify {
+		tx.ddl.SuspendResults(tx.ddlEnv())
+	}
 	return nil
 }
 
