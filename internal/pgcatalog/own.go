@@ -37,7 +37,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	has_key_column(regclass,jsonb) is_plain(regclass,jsonb) is_plain_once(regclass,jsonb) stop(boolean)
 	can_skip_report(oid,name) end_tokens(text) lacks_token_trigger(regclass) lacks_token_trigger_once(regclass)
 	end_token(text) report_change() report_changes(regclass,text) report_definitions() stop_reporting(regclass,bigint)
-	token_of(oid) keeps_definitions() keeps_relations()
+	token_of(oid) keeps_definitions() keeps_relations() result_catalogs() lacks_replica_trigger(oid)
 	count_row(text) drop_values_trigger(regclass,name,bigint) key_table(regclass,text,text[],bigint) report_values()
 	stays_at(bigint) value_tokens(oid,record,record,text[],text[])
 	failover_state() sequences_raised() overdue() describe_table(text,text[])

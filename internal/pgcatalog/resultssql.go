@@ -21,7 +21,7 @@ from (select x.ev_action::text collate "C" from pg_rewrite x where x.ev_class = 
 
 // sharedVersionSQL gives ResultFacts.Version. It leaves out what only the readers of one relation depend on. A relation
 // counts here if it may hide another object of its name, and its columns if another object uses its row type.
-const sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextended(version, 0)), 0) from (
+var sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextended(version, 0)), 0) from (
 	select concat(r.oid, r.relname, r.relnamespace) from readable r
 	where (select true from pg_class c where c.relname = r.relname and c.oid <> r.oid and c.relpersistence <> 't' limit 1)
 		or (select true from pg_type y where y.typname = r.relname and y.typrelid = 0 limit 1)
@@ -32,6 +32,7 @@ const sharedVersionSQL = `select count(*) || '/' || coalesce(sum(hashtextextende
 	union all select p.xmin::text from schema s join pg_proc p on p.pronamespace = s.oid and p.oid >= 16384
 		where not ` + generatedSQL + `
 	union all select v.xmin::text from (` + sharedObjectsSQL + `) v
+	union all select v.xmin::text from (` + resultCatalogVersionsSQL() + `) v
 ) versions (version)`
 
 // relationVersionSQL gives ResultRelation.Version of the relation r, whose triggers are t. Row versions, unlike
@@ -45,7 +46,7 @@ const relationVersionSQL = `hashtextextended(concat_ws(' ', r.oid, r.version, t.
 //
 // A hook is a user's code that a statement can call without naming it: a cast, or a comparison as in IN, DISTINCT and
 // ORDER BY. It spoils the users' types that it takes, and all that contain them.
-const resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
+var resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
 	select r.*, r.version as xmin from relation r
 	where r.relkind in ('r', 'p', 'v', 'm', 'f', 'S') and r.oid not in (table own_relation)
 ), own_operator as materialized (

@@ -111,7 +111,7 @@ const (
 )
 
 // describeSQL continues a WITH clause that defines guarded and parts, and has scopeSQL.
-const describeSQL = `relation as (` + userRelationsSQL + `
+var describeSQL = `relation as (` + userRelationsSQL + `
 	and ((table with_fixed) or c.oid <> all (array(table own_relation)))),
 routine as materialized (select p.tableoid, p.* from pg_proc p
 	where p.oid >= 16384 and ((table with_fixed) or p.oid not in (select oid from own_function))),
@@ -141,7 +141,7 @@ uses as materialized (
 	cross join lateral (select * from pg_depend e where (e.classid, e.objid) = (o.classid, o.objid) offset 0) d
 	left join pg_operator x on (x.tableoid, x.oid) = (d.refclassid, d.refobjid) group by 1, 2
 )
-select (` + StampSQL + `), json_build_object('relations', (select json_agg(described) from (
+select (` + WholeStampSQL + `), json_build_object('relations', (select json_agg(described) from (
 	select json_strip_nulls(json_build_object('oid', r.oid::int8, 'schema', n.nspname, 'name', r.relname,
 		'kind', r.relkind, 'columns', (` + columnsSQL + `), 'uses', u.used, 'guarded_by', g.shard_by,
 		'primary_key', (select json_agg(a.attname) from pg_constraint k

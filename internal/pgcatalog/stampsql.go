@@ -4,9 +4,9 @@ package pgcatalog
 const RoleDefaultsSQL = `select s.xmin from pg_db_role_setting s
 	where s.setdatabase in (0, (select d.oid from pg_database d where d.datname = current_database()))`
 
-// StampSQL sums up the row versions of all that ShardSQL reads, and of the rights and types that shape a result. DDL
+// StampSQL sums up the row versions of all that routing reads, and of the rights and types that shape a result. DDL
 // that changes pg_depend or pg_index in a way that matters changes one of these too. Its value is stored in
-// ringside.home_catalog, where released builds compare it with their own.
+// ringside.home_catalog, where released builds compare it with their own. So further catalogs go into resultCatalogs.
 const StampSQL = `with relation as (select r.version, r.oid, r.relkind from (` + userRelationsSQL + `) r),
 ` + lastingSchemasSQL + `
 select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) from (
@@ -25,6 +25,11 @@ select count(*) || '/' || coalesce(sum(hashtextextended(version::text, 0)), 0) f
 	union all ` + sharedObjectsSQL + `
 	union all select d.xmin from (` + vouchedSQL + `) d
 ) versions`
+
+// WholeStampSQL is StampSQL with the resultCatalogs that it lacks. If they have rows to sum up, that sum and a plus
+// sign come first.
+var WholeStampSQL = `select concat((select sum(hashtextextended(v.xmin::text, 0)) || '+' from (` +
+	resultCatalogVersionsSQL() + `) v), (` + StampSQL + `))`
 
 // sharedObjectsSQL continues a query that has lastingSchemasSQL. It lists the row versions of objects that belong to no
 // table.
@@ -54,6 +59,7 @@ const SetUpStampSQL = `select concat(count(*), '/', sum(hashtext(v.version))) fr
 	union all select m.xmin::text from pg_auth_members m
 	union all select concat(r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_roles r
 	union all select exists (select from ringside.owner_changed)::text
+	union all select 'origin' where ` + hasOriginSQL + `
 	union all select w.epoch::text from ringside.view w
 		where exists (select from pg_trigger t
 			where t.tgname = 'ringside_report_any_change' or t.tgname like 'ringside_report_%_values')) v (version)`

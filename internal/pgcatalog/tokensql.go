@@ -1,15 +1,32 @@
 package pgcatalog
 
+// hasOriginSQL is the condition that the server may have an apply worker of logical replication. Built-in subscriptions
+// and extensions such as pglogical all keep their progress in a replication origin, and only the former list their
+// tables in a system catalog.
+const hasOriginSQL = `exists (select from pg_catalog.pg_replication_origin)`
+
+// replicaTriggerSQL gives the row version of the working replica trigger beside the statement trigger g.
+const replicaTriggerSQL = `select x.xmin from pg_catalog.pg_trigger x
+	where g.tgtype = 60 and x.tgrelid = g.tgrelid and x.tgname = 'ringside_report_replica_change' and x.tgenabled = 'R'
+		and x.tgtype = 29 and x.tgqual is null and pg_catalog.cardinality(x.tgattr::int2[]) = 0
+		and (x.tgfoid, x.tgargs) = (g.tgfoid, g.tgargs)`
+
+// LacksReplicaTriggerSQL is the condition that an apply worker could write the table of the statement trigger g without
+// ending a token. Such a worker fires no statement trigger but that of TRUNCATE. A keyed table has a row trigger anyway,
+// and a partitioned one has no rows of its own.
+const LacksReplicaTriggerSQL = `(g.tgtype = 60 and ` + hasOriginSQL + ` and not exists (` + replicaTriggerSQL + `)
+	and (select x.relkind = 'r' from pg_catalog.pg_class x where x.oid = g.tgrelid))`
+
 // TokenTriggersSQL is a lateral subquery that describes the triggers by which the relation r ends its tokens. It has no
 // row unless they work. It calls none of ringside's functions, which an older shard lacks. Its columns are:
 //
 //	token      the id of the table
 //	arguments  those of the row trigger (sql/46-values.sql of package origin), with spaces between; empty: it is unkeyed
-//	version    changes with either trigger
+//	version    changes with any of the triggers
 //	lineage    likewise, but outlasts a call of ringside.key_table that adds no column
-const TokenTriggersSQL = `select a.token, pg_catalog.concat_ws(' ', g.xmin, v.xmin) as version,
+const TokenTriggersSQL = `select a.token, pg_catalog.concat_ws(' ', g.xmin, v.xmin, replica.xmin) as version,
 	case when g.xmin = v.xmin and g.xmin::text = w.words[2] then w.words[3]
-		else pg_catalog.concat_ws(' ', g.xmin, v.xmin) end as lineage,
+		else pg_catalog.concat_ws(' ', g.xmin, v.xmin, replica.xmin) end as lineage,
 	coalesce(pg_catalog.rtrim(pg_catalog.replace(pg_catalog.encode(v.tgargs, 'escape'), $zero$\000$zero$, ' ')), '') as arguments
 from pg_catalog.pg_trigger g
 cross join lateral pg_catalog.string_to_array(pg_catalog.encode(g.tgargs, 'escape'), $zero$\000$zero$) w(words)
@@ -18,9 +35,11 @@ left join lateral (select x.xmin, x.tgargs from pg_catalog.pg_trigger x
 	where g.tgtype = 32 and x.tgrelid = g.tgrelid and x.tgname = ('ringside_report_' || a.token || '_values')::name
 		and x.tgenabled = 'A' and x.tgtype = 29 and pg_catalog.cardinality(x.tgattr::int2[]) = 0
 		and x.tgfoid = (select pg_catalog.to_regprocedure('ringside.report_values()')) offset 0) v on true
+left join lateral (` + replicaTriggerSQL + ` offset 0) replica on true
 where g.tgrelid = r.oid and g.tgname = 'ringside_report_any_change' and g.tgenabled = 'A' and g.tgqual is null
 	and (g.tgtype = 60 or v.xmin is not null) and pg_catalog.cardinality(g.tgattr::int2[]) = 0
-	and g.tgfoid = (select pg_catalog.to_regprocedure('ringside.report_change()')) offset 0`
+	and g.tgfoid = (select pg_catalog.to_regprocedure('ringside.report_change()'))
+	and not ` + LacksReplicaTriggerSQL + ` offset 0`
 
 // SecretSQL gives the secret under which results are sealed.
 const SecretSQL = `select secret from ringside.result_secret`

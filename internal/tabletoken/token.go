@@ -29,6 +29,8 @@ const Prefix = keyspace.Reserved + "token:"
 const (
 	// Trigger is on each cached table and its partitions. Its argument is the table's ID.
 	Trigger = "ringside_report_any_change"
+	// ReplicaTrigger is the row trigger that does the work of Trigger in an apply worker of logical replication.
+	ReplicaTrigger = "ringside_report_replica_change"
 	// ValuesTriggerPattern is a pattern for LIKE that matches the row trigger of a keyed table.
 	ValuesTriggerPattern = "ringside_report_%_values"
 	// NoticeCode is the SQLSTATE of the notice to a sidecar's session. Its message is one or more IDs.

@@ -26,8 +26,8 @@ type RelationFacts struct {
 	RowSecurity                  bool
 	Subscribed                   bool   // a subscription writes it
 	Grant                        string // lets the session's role add triggers; empty: it may
-	// Triggered says that tabletoken.Trigger always fires on all of the tree, and AnyTrigger that it or the row
-	// trigger of a keyed table is on any part.
+	// Triggered says that all of the tree has the triggers which report its changes, and AnyTrigger that any part has
+	// one of them.
 	Triggered, AnyTrigger bool
 
 	lacking *pgcatalog.Withheld // what the trigger would lack; nil: nothing
@@ -58,7 +58,8 @@ from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamesp
 		bool_or(p.relrowsecurity), bool_or(p.oid in (select srrelid from pg_catalog.pg_subscription_rel)),
 		coalesce(min(pg_catalog.format('grant %s to %I', p.relowner::pg_catalog.regrole, current_user))
 			filter (where not pg_catalog.pg_has_role(p.relowner, 'usage')), ''),
-		bool_and(g.tgenabled is not distinct from 'A'), bool_or(g.oid is not null or exists (
+		bool_and(g.tgenabled is not distinct from 'A' and not ` + pgcatalog.LacksReplicaTriggerSQL + `),
+		bool_or(g.oid is not null or exists (
 			select from pg_catalog.pg_trigger g where g.tgrelid = p.oid and ` + tokenTriggerSQL + `))
 	from tree join pg_catalog.pg_class p on p.oid = tree.oid
 	left join pg_catalog.pg_trigger g on g.tgrelid = p.oid and g.tgname = '` + tabletoken.Trigger + `'

@@ -19,7 +19,7 @@ func (f *Fleet) SystemCatalog(ctx context.Context, name string) (stamp string, c
 
 // CatalogStamp returns a text that changes with every migration, at a fraction of the cost of SystemCatalog.
 func (f *Fleet) CatalogStamp(ctx context.Context, name string) (stamp string, err error) {
-	err = f.readCatalogs(ctx, name, pgcatalog.StampSQL, &stamp)
+	err = f.readCatalogs(ctx, name, pgcatalog.WholeStampSQL, &stamp)
 	return stamp, err
 }
 
@@ -46,7 +46,7 @@ type heldSession struct {
 }
 
 func (s heldSession) CatalogStamp(ctx context.Context, _ string) (stamp string, err error) {
-	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.StampSQL, &stamp)
+	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.WholeStampSQL, &stamp)
 	return stamp, err
 }
 

@@ -45,7 +45,20 @@ func (r *Report) noteTokens(ids []tabletoken.ID) bool {
 func (r *Report) Tokens() []tabletoken.ID { return r.tokens }
 
 // tokenTriggerSQL is the condition that the trigger g ends tokens.
-const tokenTriggerSQL = `(g.tgname = '` + tabletoken.Trigger + `' or g.tgname like '` + tabletoken.ValuesTriggerPattern + `')`
+const tokenTriggerSQL = `(g.tgname in ` + changeTriggersSQL + `
+	or g.tgname like '` + tabletoken.ValuesTriggerPattern + `')`
+
+// changeTriggersSQL lists the names of the triggers that ringside.stop_reporting drops.
+const changeTriggersSQL = `('` + tabletoken.Trigger + `', '` + tabletoken.ReplicaTrigger + `')`
+
+// createLacksReplicaTriggerSQL gives ringside.report_changes the condition by which the sidecars ask for its call.
+const createLacksReplicaTriggerSQL = `create or replace function ringside.lacks_replica_trigger(tbl oid) returns boolean
+language sql stable set search_path = pg_catalog, pg_temp as $$
+	select ` + pgcatalog.LacksReplicaTriggerSQL + `
+	from pg_trigger g where g.tgrelid = tbl and g.tgname = '` + tabletoken.Trigger + `'
+$$;
+grant execute on function ringside.lacks_replica_trigger(oid) to public;
+`
 
 // tokenNeedsSQL lists EndpointNeed. $1, $2, $4: the tables that must report their changes, their ids, and the arguments
 // of their row triggers. $3: the epoch of the topology that says so. It takes no lock on a table of the application.
@@ -75,10 +88,11 @@ with recursive member (root, oid, id, arguments) as (
 			s.root, s.id, pg_catalog.string_to_array(s.arguments, ' '), $3::bigint), s.root, s.arguments = ''
 	from state s where case when s.arguments = '' then s.is_keyed else s.differs end
 	union all
-	select 'the removal of the trigger ` + tabletoken.Trigger + `', 'its writes cost as much as if it were cached',
+	select distinct 'the removal of the trigger ` + tabletoken.Trigger + `',
+		'its writes cost as much as if it were cached',
 		pg_catalog.format('select ringside.stop_reporting(%s::oid, %s)', t.tgrelid, v.epoch), t.tgrelid, true
 	from pg_catalog.pg_trigger t, ringside.view v
-	where t.tgname = '` + tabletoken.Trigger + `' and t.tgrelid not in (select oid from member) and v.epoch = $3
+	where t.tgname in ` + changeTriggersSQL + ` and t.tgrelid not in (select oid from member) and v.epoch = $3
 	union all
 	select 'the removal of the trigger ' || t.name, 'its writes cost as much as if it were cached',
 		pg_catalog.format('select ringside.drop_values_trigger(%s::oid, %L, %s)', t.tbl, t.name, v.epoch), t.tbl, true

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/each"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/internal/pollsql"
@@ -66,6 +67,8 @@ func upgradeScript(version int) (string, error) {
 		script.Write(text)
 		script.WriteByte('\n')
 	}
+	script.WriteString(pgcatalog.CreateResultCatalogsSQL())
+	script.WriteString(createLacksReplicaTriggerSQL)
 	return script.String() + createOverdueSQL + createDescribeSQL + pollsql.CreateSight, nil
 }
 

@@ -4,6 +4,9 @@
 -- The table and each of its partitions have one statement trigger, which fires in every session. The local setting
 -- ringside.ended has the ids that the transaction has told of, so a rollback to a savepoint takes it back too. A keyed
 -- table (46-values.sql) gives several ids in a row wherever these functions take one.
+--
+-- An apply worker of logical replication fires that trigger only for TRUNCATE. So on a server that has a replication
+-- origin, each table with rows also gets a row trigger, which fires only under session_replication_role = replica.
 
 -- end_token(id) writes the id to the log, for the WAL reader. That needs no publication and no replica identity, so it
 -- keeps no statement of the application from working. A sidecar's session also gets the notice RS106.
@@ -24,7 +27,7 @@ begin
 	end if;
 end $$;
 
--- report_change(id) is the function of the trigger.
+-- report_change(id) is the function of both triggers.
 create or replace function ringside.report_change() returns trigger
 language plpgsql volatile security definer as $$
 begin
@@ -112,9 +115,7 @@ begin
 		perform pg_stat_force_next_flush();
 	end if;
 	if not current_setting('track_counts')::boolean or exists (
-		select from unnest('{pg_authid,pg_auth_members,pg_database,pg_db_role_setting,pg_enum,pg_operator,pg_cast,
-			pg_collation,pg_conversion,pg_opclass,pg_amop,pg_amproc,pg_ts_config,pg_ts_config_map,pg_ts_dict,pg_inherits,
-			pg_policy,pg_subscription_rel,pg_extension}'::regclass[]) c
+		select from unnest(ringside.result_catalogs()) c
 		where pg_stat_get_xact_tuples_inserted(c) + pg_stat_get_xact_tuples_updated(c) + pg_stat_get_xact_tuples_deleted(c) > 0
 		union all
 		select from unnest('{pg_namespace,pg_proc,pg_rewrite,pg_trigger}'::regclass[]) c
@@ -144,6 +145,7 @@ begin
 		+ pg_stat_get_xact_tuples_deleted('pg_auth_members'::regclass)
 		+ pg_stat_get_xact_tuples_updated('pg_proc'::regclass) + pg_stat_get_xact_tuples_updated('pg_trigger'::regclass)
 		+ pg_stat_get_xact_tuples_updated('pg_rewrite'::regclass) + pg_stat_get_xact_tuples_inserted('pg_cast'::regclass)
+		+ pg_stat_get_xact_tuples_updated('pg_ts_dict'::regclass)
 		= 0 then
 		return;
 	end if;
@@ -163,13 +165,16 @@ language sql stable as $$
 		and t.tgfoid operator(pg_catalog.=) 'ringside.report_change()'::pg_catalog.regprocedure
 $$;
 
--- report_changes(table, id) puts the trigger on one table, or repairs it. It runs as its caller, which must own that.
+-- report_changes(table, id) puts the triggers on one table, or repairs them. It runs as its caller, which must own that.
 -- It leaves a keyed table to key_table, since its caller may have decided before the table was keyed.
 create or replace function ringside.report_changes(tbl regclass, id text) returns void
 language plpgsql volatile as $$
 begin
-	if ringside.token_of(tbl) is distinct from id and not exists (select from pg_catalog.pg_trigger t
+	if exists (select from pg_catalog.pg_trigger t
 		where t.tgrelid = tbl and t.tgname = 'ringside_report_' || id || '_values') then
+		return;
+	end if;
+	if ringside.token_of(tbl) is distinct from id then
 		if pg_catalog.current_setting('wal_level') = 'logical' then -- fails here, rather than in each write of the table
 			perform pg_catalog.pg_logical_emit_message(true, 'ringside_trial', '');
 		end if;
@@ -178,9 +183,14 @@ begin
 			for each statement execute function ringside.report_change(%L)', tbl, id);
 		execute pg_catalog.format('alter table only %s enable always trigger ringside_report_any_change', tbl);
 	end if;
+	if ringside.lacks_replica_trigger(tbl) then
+		execute pg_catalog.format('create or replace trigger ringside_report_replica_change
+			after insert or update or delete on %s for each row execute function ringside.report_change(%L)', tbl, id);
+		execute pg_catalog.format('alter table only %s enable replica trigger ringside_report_replica_change', tbl);
+	end if;
 end $$;
 
--- stop_reporting(table, epoch) drops the trigger, if the shard is still at the epoch by which its caller has decided.
+-- stop_reporting(table, epoch) drops the triggers, if the shard is still at the epoch by which its caller has decided.
 -- The lock on the view's row keeps the shard there until the commit. Otherwise:
 --   1. A sidecar decides to drop the trigger, and stalls.
 --   2. The table is enrolled again. A reader finds the trigger, and caches a result.
@@ -191,6 +201,7 @@ begin
 	perform from ringside.view v where v.epoch = at_epoch for share;
 	if found then
 		execute pg_catalog.format('drop trigger if exists ringside_report_any_change on %s', tbl);
+		execute pg_catalog.format('drop trigger if exists ringside_report_replica_change on %s', tbl);
 	end if;
 end $$;
 

@@ -70,7 +70,8 @@ func (f *Follower) Run(ctx context.Context) {
 		}
 		since := time.Since(f.lookedAt.Add(-watchTick / 2))
 		due := f.migrationPaused() || since >= minInterval && since >= f.pause(t, shared)
-		if l := f.Source.loaded.Load(); !due && (published == f.followed || l != nil && published == l.snapshot.Stamp) {
+		last := f.Source.loaded.Load()
+		if !due && (published == f.followed || last != nil && published == last.snapshot.PublishedStamp()) {
 			continue
 		}
 		f.followed = published
@@ -81,8 +82,8 @@ func (f *Follower) Run(ctx context.Context) {
 		if l == nil {
 			continue
 		}
-		if l.snapshot.Stamp != published {
-			f.note(t.Home(), f.Source.board.Publish(ctx, t.Home(), l.snapshot.Stamp, nil))
+		if l.snapshot.PublishedStamp() != published {
+			f.note(t.Home(), f.Source.board.Publish(ctx, t.Home(), l.snapshot.PublishedStamp(), nil))
 		}
 		if f.copying.TryLock() { // a shard that is slow must not delay the next look
 			copiers.Go(func() {
@@ -133,8 +134,8 @@ func (f *Follower) look(ctx context.Context) bool {
 // keepCopies gives the other shards a description that has just been found current.
 func (f *Follower) keepCopies(ctx context.Context, t *topology.Topology, l *loaded) {
 	board, now := f.Source.board, time.Now()
-	if l.snapshot.Stamp != f.copied || t.Epoch != f.epoch {
-		f.copied, f.epoch, f.changedAt = l.snapshot.Stamp, t.Epoch, now
+	if l.snapshot.PublishedStamp() != f.copied || t.Epoch != f.epoch {
+		f.copied, f.epoch, f.changedAt = l.snapshot.PublishedStamp(), t.Epoch, now
 	}
 	confirm := now.Sub(f.changedAt) < confirmEvery || now.Sub(f.confirmed) >= confirmEvery
 	if confirm {
@@ -149,10 +150,10 @@ func (f *Follower) keepCopies(ctx context.Context, t *topology.Topology, l *load
 	for _, sh := range t.Shards {
 		switch stamp, ok := board.Published(sh.Name); {
 		case !ok || sh.Name == t.Home():
-		case stamp != l.snapshot.Stamp:
-			shards.Go(func() { f.note(sh.Name, board.Publish(ctx, sh.Name, l.snapshot.Stamp, described())) })
+		case stamp != l.snapshot.PublishedStamp():
+			shards.Go(func() { f.note(sh.Name, board.Publish(ctx, sh.Name, l.snapshot.PublishedStamp(), described())) })
 		case confirm:
-			shards.Go(func() { f.note(sh.Name, board.Confirm(ctx, sh.Name, l.snapshot.Stamp)) })
+			shards.Go(func() { f.note(sh.Name, board.Confirm(ctx, sh.Name, l.snapshot.PublishedStamp())) })
 		}
 	}
 }
