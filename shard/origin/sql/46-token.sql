@@ -28,11 +28,20 @@ begin
 end $$;
 
 -- report_change(id) is the function of both triggers.
+--
+-- pglogical applies TRUNCATE without a snapshot, and then every expression of PL/pgSQL fails, also NULL. That would stop
+-- the subscription for good. So the function returns a variable, and the polls find the table's new storage.
 create or replace function ringside.report_change() returns trigger
 language plpgsql volatile security definer as $$
+declare
+	ended boolean;
 begin
-	if (pg_catalog.strpos(pg_catalog.current_setting('ringside.ended', true), tg_argv[0])
-		operator(pg_catalog.>) 0) is not true then
+	begin
+		ended := pg_catalog.strpos(pg_catalog.current_setting('ringside.ended', true), tg_argv[0]) operator(pg_catalog.>) 0;
+	exception when internal_error then
+		return old;
+	end;
+	if ended is not true then
 		perform ringside.end_token(tg_argv[0]);
 	end if;
 	return null;
