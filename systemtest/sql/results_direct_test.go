@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
 )
 
@@ -88,38 +89,28 @@ func TestAListenerSeesWhatAProcedureHasCommitted(t *testing.T) {
 		count = "select count(*) from spare"
 		rest  = "commit; perform pg_advisory_xact_lock(1); end $$"
 	)
-	during := func(call string, check func()) {
+	notified := func(call, before, after string) {
 		t.Helper()
+		r.hit(before, count)
 		gate.exec("select pg_advisory_lock(1)")
 		ended := make(chan error, 1)
 		go func() {
 			_, err := caller.try(call)
 			ended <- err
 		}()
-		gate.await("1", "select count(*) from pg_locks where locktype = 'advisory' and objid = 1 and not granted")
-		check()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := listener.WaitForNotification(ctx)
+		rig.Must(t, err)
+		r.want(after, count)
 		gate.exec("select pg_advisory_unlock(1)")
 		rig.Must(t, <-ended)
 	}
-	notified := func(call, before, after string) {
-		t.Helper()
-		r.hit(before, count)
-		during(call, func() {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			_, err := listener.WaitForNotification(ctx)
-			rig.Must(t, err)
-			r.want(after, count)
-		})
-	}
 
-	r.hit("0", count)
-	during("do $$ begin insert into audit values ('silent'); "+rest, func() {
-		before := resultHits(r.sidecar)
-		if r.want("0", count); resultHits(r.sidecar) == before {
-			t.Error("code that cannot notify has kept a result from being served")
-		}
-	})
+	// Code that commits, and cannot notify, leaves the cache in use.
+	const verdict = "select concat(commits, notifies) from (" + pgcatalog.CommitsSQL + ") v (commits, notifies)"
+	gate.want("tf", verdict, "do $$ begin insert into spare values (1); "+rest)
+
 	notified("do $$ begin insert into spare values (1); notify news; "+rest, "0", "1")
 
 	caller.exec(`create function tell() returns trigger language plpgsql as $$ begin
