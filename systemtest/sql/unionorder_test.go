@@ -70,6 +70,11 @@ func TestUnionAllWithBoundsKeepsItsBranchesOrder(t *testing.T) {
 			check(want, sql)
 		}
 		app.exec("delete from notes where id = 78")
+		check(`{"name":"a"}`, "select to_json(u) from ($A union all $B) u limit 1")
+		check(`{"name":"b"}`, "select * from (select to_json(u) from ($A union all $B) u) v limit 1 offset 1")
+		check(`{"name":"b"}`, "select to_json(u) from ($A union all $B union all $C) u where name > 'union a' limit 1")
+		check("b|1", "select name, row_number() over (order by name desc) from ($A union all $B) u limit 1")
+		check("", "select from users where id = $1 union all select from users where id = $2 limit 1", ids[0], ids[1])
 		const byKey = "select name from users where id = $1 union all select name from users where id = $2"
 		check("a", byKey+" limit $3", ids[0], ids[1], 1)
 		check("b", byKey+" limit $3 offset $4", ids[0], ids[1], 5, 1)

@@ -21,14 +21,15 @@ func (p *planner) orderBranches(q *ast.SelectStmt) {
 	}
 	if isSetOperation(q) {
 		if !p.canNumber(q) {
-			p.limitBranches(q)
+			p.limitSource(q.Larg, q)
+			p.limitSource(q.Rarg, q)
 			return
 		}
 		p.moveToSubquery(q)
 	}
 	source := firstSubquery(q)
-	if union := source.Subquery.GetSelectStmt(); !p.canNumber(union) {
-		limitAll(union)
+	if union := source.Subquery.GetSelectStmt(); !p.canNumber(union) || usesWholeRow(q, source) {
+		p.limitSource(union, q)
 		return
 	}
 	key := p.numberSubquery(source, new(int))
@@ -68,7 +69,7 @@ func (p *planner) hasBranches(q *ast.SelectStmt) bool {
 	if source == nil || !p.hasBranches(source.Subquery.GetSelectStmt()) {
 		return false
 	}
-	return len(q.DistinctClause) == 0 && !p.isGrouped(q)
+	return len(q.DistinctClause) == 0 && len(partitions(q)) == 0 && !p.isGrouped(q)
 }
 
 // firstSubquery returns the leftmost item of a query's FROM clause, or nil if that is no subquery.
@@ -89,13 +90,29 @@ func (p *planner) canNumber(q *ast.SelectStmt) bool {
 	return ok && len(r.free) == 1 && !isCorrelated(q) && !p.hasOddBranch(q)
 }
 
-// hasOddBranch reports whether a branch has an order of its own, or columns that the planner does not know.
+// hasOddBranch reports whether a branch has an order of its own, or columns to which no further one can be added.
 func (p *planner) hasOddBranch(q *ast.SelectStmt) bool {
-	if isSetOperation(q) {
-		return len(q.SortClause) > 0 || p.hasOddBranch(q.Larg) || p.hasOddBranch(q.Rarg)
+	switch {
+	case len(q.SortClause) > 0:
+		return true
+	case isSetOperation(q):
+		return p.hasOddBranch(q.Larg) || p.hasOddBranch(q.Rarg)
+	case isOpen(q) || slices.ContainsFunc(outputs(q), p.isRecord):
+		return true
+	case p.hasBranches(q):
+		source := firstSubquery(q)
+		return usesWholeRow(q, source) || p.hasOddBranch(source.Subquery.GetSelectStmt())
 	}
-	passesOn := p.hasBranches(q) && p.hasOddBranch(firstSubquery(q).Subquery.GetSelectStmt())
-	return len(q.SortClause) > 0 || isOpen(q) || passesOn || slices.ContainsFunc(outputs(q), p.isRecord)
+	return false
+}
+
+// usesWholeRow reports whether q would see a further column of its subquery, as to_json of the subquery's row does.
+func usesWholeRow(q *ast.SelectStmt, source *ast.RangeSubselect) (found bool) {
+	walk(q, func(n *ast.Node) bool {
+		found = found || isStar(n) && aliasOf(n) == source.Alias.Aliasname
+		return !found
+	})
+	return found
 }
 
 // moveToSubquery turns a set operation into a SELECT from it. The SELECT keeps the LIMIT and the OFFSET.
@@ -139,25 +156,26 @@ func addColumn(q *ast.SelectStmt, value *ast.Node) {
 	q.TargetList = append(q.TargetList, target("", syntax.Clone(value)))
 }
 
-// limitBranches gives both arms of a union a LIMIT: the rows that the union needs, if the shards can compute that.
-func (p *planner) limitBranches(q *ast.SelectStmt) {
-	for _, arm := range []*ast.SelectStmt{q.Larg, q.Rarg} {
-		if hasBounds(arm) || p.traitsOf(arm)&sharded == 0 {
-			continue
-		}
-		if p.boundsAreFixed(q) && !isCorrelated(q) {
-			arm.LimitCount, arm.LimitOffset, arm.LimitOption = cloneOrNil(q.LimitCount), q.LimitOffset, q.LimitOption
-			p.limitToSum(arm)
-		}
-		limitAll(arm)
+// limitSource gives a LIMIT to an arm or the first subquery of q: the number of rows that q needs, if that is known.
+func (p *planner) limitSource(source, q *ast.SelectStmt) {
+	if hasBounds(source) || p.traitsOf(source)&sharded == 0 {
+		return
 	}
+	if q.LimitCount != nil && p.keepsEachRow(q) && p.boundsAreFixed(q) && !isCorrelated(q) {
+		source.LimitCount, source.LimitOption = syntax.Clone(q.LimitCount), q.LimitOption
+		source.LimitOffset = q.LimitOffset // limitToSum takes it away again
+		p.limitToSum(source)
+	}
+	limitAll(source)
 }
 
-func cloneOrNil(n *ast.Node) *ast.Node {
-	if n == nil {
-		return nil
+// keepsEachRow reports whether a query that hasBranches gives one row for each row of its sources.
+func (p *planner) keepsEachRow(q *ast.SelectStmt) bool {
+	if isSetOperation(q) {
+		return true
 	}
-	return syntax.Clone(n)
+	joins := len(q.FromClause) > 1 || q.FromClause[0].GetJoinExpr() != nil
+	return !joins && q.WhereClause == nil && p.traitsOf(afterWhere(q))&returnsSet == 0
 }
 
 // limitAll gives a query without bounds LIMIT ALL. No shard then computes it as a part of a larger one, and gather
