@@ -10,6 +10,7 @@
 //	stored_test.go   each build serves what the other one stored; demo_test.go does the same for demo --dir
 //	mixed_test.go    sidecars of both builds serve one cluster; outage_test.go takes its cache servers away
 //	results_test.go  they share cached results, and a write through either ends them
+//	format4_test.go  they serve keyed tables and sealed results together
 //	upgrade_test.go  cluster upgrade, and a sidecar of a release that comes back afterwards;
 //	                 upgraderesults_test.go has checked traffic on cached results meanwhile
 //

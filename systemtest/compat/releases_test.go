@@ -2,6 +2,7 @@ package compat
 
 import (
 	"regexp"
+	"slices"
 	"testing"
 )
 
@@ -66,6 +67,18 @@ var releases = []release{
 			field:    "GET /tables .tables[].cache.state",
 			metric:   "ringside_sql_result_hits_total as a counter",
 			function: "s2: function ringside.end_token(id text) returns void",
+		},
+	},
+	{
+		commit: "156779b59a566b1620c3ec96b4b7734a462b9120", format: 4, schema: 16,
+		metricsPage: "docs/reference/metrics.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*?` "),
+		transient: slices.Concat(transientFields, []string{".invalidated_by", ".cache.keyed_only", ".cache.waiting"}),
+		samples: samples{
+			flag:     "table cache: flag --follow without a value",
+			key:      ".postgres.cache_new_tables",
+			field:    "GET /tables .tables[].cache.keyed_by",
+			metric:   "ringside_sql_plain_commits_total as a counter",
+			function: "s2: function ringside.end_tokens(ids text) returns void",
 		},
 	},
 }

@@ -74,7 +74,7 @@ func testSurface(t *testing.T, release, present *build) {
 
 // rankedField matches the fields that only some statements have. top shows the five that happened to take longest, so
 // it may lack one. It has them from /statements, which lists all.
-var rankedField = regexp.MustCompile(`^top --json (\.statements\[\]\.(routes\.\w+|sqlstate|refused|not_cached))$`)
+var rankedField = regexp.MustCompile(`^top --json (\.statements\[\]\.(routes\.\w+|sqlstate|refused|not_cached|narrowed_by))$`)
 
 // adminPaths reads the list with which a sidecar of the release answers an unknown path.
 func adminPaths(t *testing.T, release *build) []string {

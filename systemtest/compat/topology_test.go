@@ -29,6 +29,9 @@ func newFormatCheck(t *testing.T, release *build) formatCheck {
 	if release.format >= 3 { // its encoder adds this to the fields of the type
 		known[".needs_a_build_that_knows_format_3"] = true
 	}
+	if release.format >= 4 {
+		known[".needs_a_build_that_knows_format_4"] = true
+	}
 	return formatCheck{known}
 }
 

@@ -39,6 +39,9 @@ func makeTour(t *testing.T, release, b *build, paths []string) *tour {
 	if c.format >= 3 {
 		r.useFormat3(t)
 	}
+	if c.format >= 4 {
+		r.useFormat4(t)
+	}
 	r.fillLists(t)
 	r.readRoutes(t, paths)
 	r.runCommands(t)

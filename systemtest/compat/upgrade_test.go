@@ -74,7 +74,8 @@ func TestClusterUpgrade(t *testing.T) {
 // nothing.
 func TestClusterUpgradeFromLaterFormats(t *testing.T) {
 	rig.Soak(t)
-	forEachRelease(t, releases[1:], testUpgradeFromLaterFormat)
+	outdated := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return r.format != 2 && r.format != 3 })
+	forEachRelease(t, outdated, testUpgradeFromLaterFormat)
 }
 
 func testUpgradeFromLaterFormat(t *testing.T, release, present *build) {
