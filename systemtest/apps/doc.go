@@ -4,6 +4,7 @@
 //
 //	quickstart_test.go  BullMQ, Sidekiq, Celery, Socket.IO and rueidis do through ringside what they do on one Redis
 //	jobs_test.go        Sidekiq and BullMQ run each job once while their database moves and sidecars restart
+//	bullmq_test.go      BullMQ through restarts of Redis, with and without sidecars
 //	stop_test.go        a sidecar that stops passes on every element that a blocking command has popped
 //
 // `make soak` runs them all. The applications are in testdata. npm and the go command fetch the libraries of Node.js
