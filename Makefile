@@ -52,7 +52,7 @@ demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' 
 # With -trimpath, clones and the releases that systemtest/compat builds share the build cache. The compiler is faster if
 # it writes nothing for debuggers, and it and the tests are faster if they collect less often. The demo
 # has the same flags, so that the tests reuse its SQL parser, the longest part of a build.
-CHECKS := demo test-fast test test-faults soak drivers docs vet vet-linux staticcheck
+CHECKS := demo test-fast test test-faults soak drivers docs vet vet-linux staticcheck proof
 $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 $(filter-out demo,$(CHECKS)): export GOGC ?= 400
 RUNNER = $(GO) run ./internal/rig/runner
@@ -119,7 +119,7 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/scattercost $(SCATTER) && \
 	test -z "$$missed" # a benchmark over its bound fails the target, and keeps no other from running
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, and as many reads of cached results; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, RUNS=serve, RUNS=^near or RUNS=results chooses
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results or cutovers chooses
 	@scripts/setup race
 	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$/$(RUNS)' $(TESTFLAGS) ./systemtest
 

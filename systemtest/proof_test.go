@@ -76,7 +76,8 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 // Guards P9 as well: other clients use plain keys on the servers in mode keep, and lose no acknowledged write.
 //
 // The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others. So
-// have cached results (proofresults_test.go), which would never be hits among so many writes.
+// have cached results (proofresults_test.go), which would never be hits among so many writes, and cut-overs
+// (proofcutover_test.go), of which few finish among so many failures.
 func TestProof(t *testing.T) {
 	asked := os.Getenv("RINGSIDE_PROOF") != ""
 	if !asked { // the long run sets variables of the process, for its clocks
@@ -109,6 +110,12 @@ func TestProof(t *testing.T) {
 			rig.Soak(t)
 		}
 		proveResults(t, true, 10*time.Second)
+	})
+	t.Run("cutovers", func(t *testing.T) {
+		if !asked {
+			rig.Soak(t)
+		}
+		proveCutOvers(t)
 	})
 }
 
@@ -152,8 +159,7 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 		c, r = proofCluster(t, config, keepPlainKeys, withEndpoint, tables)
 	}
 	if shardedByCommand(seed) {
-		c.First().MustRun("table", "shard", "users", "--by", "id", "--wait")
-		c.First().MustRun("table", "shard", "orders", "--by", "tenant", "--wait")
+		shardTables(c)
 	}
 	c.First().MustRun("cache", "set", disposableCache, "--plain-keys", "disposable")
 	if seed%2 != 0 { // strict has no replicas
@@ -188,18 +194,21 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 	if near && !long { // waiting for one would double the short run, and the others have theirs
 		wanted.migrations = 0
 	}
-	clients := &pace{p: p, goal: wanted, sql: bySQL}
 	// Without failures to hold them up, the added clients would overload a slow machine, and status would say so.
 	whileFailing, dismiss := context.WithCancel(t.Context())
+	clients := startPace(whileFailing, p, wanted, bySQL)
+	var checks checkPace
 	for begun := time.Now(); !t.Failed(); {
 		time.Sleep(min(length, 20*time.Second))
-		p.report(p.check())
+		if checks.due(p) {
+			p.report(p.check())
+			p.report(p.checkReachablePlain())
+		}
 		past := time.Since(begun)
 		if past > wanted.limit() || past > length && wanted.reached(p) {
 			break
 		}
-		clients.keep(whileFailing, past)
-		p.report(p.checkReachablePlain())
+		clients.keep(whileFailing)
 	}
 	s.end()
 	dismiss()
@@ -229,6 +238,12 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 	if len(missing) > 0 {
 		t.Errorf("too little: %s", strings.Join(missing, ", "))
 	}
+}
+
+// shardTables shards the tables of a cluster that has not attached them.
+func shardTables(c *cluster) {
+	c.First().MustRun("table", "shard", "users", "--by", "id", "--wait")
+	c.First().MustRun("table", "shard", "orders", "--by", "tenant", "--wait")
 }
 
 // chosen returns the lanes that RINGSIDE_LANES names, with commas between; all without it. With fewer kinds of failure more is cached and more changes come to their end.

@@ -1,7 +1,6 @@
 package systemtest
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"os"
@@ -94,70 +93,4 @@ func (g goal) reached(p *proof) bool {
 // hitsWanted is how many near hits the reads up to now call for.
 func (g goal) hitsWanted(p *proof) int64 {
 	return int64(math.Ceil(g.nearHits * float64(p.allReads())))
-}
-
-// A pace adds clients to a run that falls behind its goal. While everything fails a client mostly waits for a server
-// that is paused or cut off, so more clients get more checked in the same time, and more of their requests overlap.
-type pace struct {
-	p                            *proof
-	goal                         goal
-	sql                          *sqlWriter
-	readers, writers, sqlWriters added
-	nearReaders                  added
-}
-
-// added are the clients of one kind that a pace has added.
-type added struct {
-	count int
-	leave []context.CancelFunc
-}
-
-func (a *added) dismiss() {
-	for _, leave := range a.leave {
-		leave()
-	}
-	*a = added{}
-}
-
-// keep is called now and then, with the time for which the schedule has run. The clients that it adds leave when
-// stays ends.
-func (k *pace) keep(stays context.Context, past time.Duration) {
-	const (
-		lead      = 1.1 // a little ahead of the goal, since the rate varies with the failures
-		mostAdded = 3   // times as many clients as a run begins with
-	)
-	share := min(1, lead*past.Seconds()/k.goal.length.Seconds())
-	catchUp := func(got, wanted int64, a *added, first int, client func(context.Context)) {
-		if float64(got) >= share*float64(wanted) || a.count >= mostAdded*first {
-			return
-		}
-		stays, leave := context.WithCancel(stays)
-		a.count, a.leave = a.count+first/2, append(a.leave, leave)
-		for range first / 2 {
-			k.p.group.Go(func() { client(stays) })
-		}
-	}
-	if k.p.near == nil {
-		catchUp(k.goal.counted(k.p), k.goal.reads, &k.readers, proofReaders, k.p.reader)
-	} else { // more of the other readers would lower the share of hits
-		catchUp(k.goal.counted(k.p), k.goal.reads, &k.nearReaders, nearReaders, k.p.nearReader)
-		hits := int64(lead * float64(k.goal.hitsWanted(k.p)) / share) // a share is wanted at all times
-		catchUp(k.p.near.hits(), hits, &k.nearReaders, nearReaders, k.p.nearReader)
-	}
-	catchUp(k.p.counted.acknowledged.Load(), k.goal.writes, &k.writers, proofWriters, k.p.writer)
-	catchUp(k.p.sqlWrites.Load(), k.goal.writes/sqlFewer, &k.sqlWriters, proofSQLWriters, k.sql.run)
-	// On a busy machine, writers beyond their goal would take the processor from the readers.
-	if k.p.counted.acknowledged.Load() >= k.goal.writes {
-		k.writers.dismiss()
-	}
-	if k.p.sqlWrites.Load() >= k.goal.writes/sqlFewer {
-		k.sqlWriters.dismiss()
-	}
-	if k.p.near != nil {
-		k.p.t.Logf("%d near hits in %d reads, with %d near readers", k.p.near.hits(), k.p.allReads(),
-			nearReaders+k.nearReaders.count)
-	}
-	k.p.t.Logf("after %v, with %d readers, %d writers and %d by SQL, not yet reached: %q", past.Round(time.Second),
-		k.p.readers()+k.readers.count, proofWriters+k.writers.count, proofSQLWriters+k.sqlWriters.count,
-		k.goal.missing(k.p))
 }

@@ -138,11 +138,14 @@ func (p *proof) readers() int {
 	return proofReaders
 }
 
-func (p *proof) run() {
-	for range p.readers() {
+func (p *proof) run() { p.runWith(p.readers(), proofWriters) }
+
+// runWith starts so many clients of the Redis port, and the one that writes past ringside.
+func (p *proof) runWith(readers, writers int) {
+	for range readers {
 		p.group.Go(func() { p.reader(p.t.Context()) })
 	}
-	for range proofWriters {
+	for range writers {
 		p.group.Go(func() { p.writer(p.t.Context()) })
 	}
 	p.group.Go(p.other)
@@ -416,24 +419,31 @@ func (p *proof) writer(stays context.Context) {
 
 // readBack reads rows.
 func (p *proof) readBack(w *wire, rows []*row, by int16) error {
+	_, err := p.readRows(w, rows, by)
+	return err
+}
+
+// readRows reads rows in one write, and returns how many of the replies were no errors.
+func (p *proof) readRows(w *wire, rows []*row, by int16) (answered int, err error) {
 	begin := p.elapsed()
 	commands := make([][]string, len(rows))
 	for i, r := range rows {
 		commands[i] = []string{"GET", r.key}
 	}
 	if err := w.send(p.patience, commands...); err != nil {
-		return err
+		return 0, err
 	}
 	for _, r := range rows {
 		v, err := w.reply()
 		if err != nil {
-			return err
+			return answered, err
 		}
 		if !p.failed("read", v) {
+			answered++
 			p.noteRead(r, p.readSince(begin, by), p.valueOf(r, v))
 		}
 	}
-	return nil
+	return answered, nil
 }
 
 // mostWrites is how many writes a client sends at once.
@@ -441,17 +451,22 @@ const mostWrites = 4
 
 // writeSome writes some rows at once, and returns those whose writes were acknowledged.
 func (p *proof) writeSome(w *wire, z *rand.Zipf, by int16) (done []*row, err error) {
-	var commands [][]string
 	var of []*row
-	var ops []history.Op
-	for n := 1 + rand.IntN(mostWrites); len(of) < n; {
-		r := p.row(z)
-		if slices.Contains(of, r) {
-			n--
-			continue
+	for range 1 + rand.IntN(mostWrites) {
+		if r := p.row(z); !slices.Contains(of, r) {
+			of = append(of, r)
 		}
+	}
+	return p.writeRows(w, of, by)
+}
+
+// writeRows sends one write for each row, and returns the rows whose writes were acknowledged.
+func (p *proof) writeRows(w *wire, of []*row, by int16) (done []*row, err error) {
+	var commands [][]string
+	var ops []history.Op
+	for _, r := range of {
 		command, mark := p.command(r)
-		commands, of = append(commands, command), append(of, r)
+		commands = append(commands, command)
 		ops = append(ops, history.Op{Begin: p.elapsed(), Write: true, Outcome: history.Acknowledged, Mark: mark, By: by})
 	}
 	err = w.send(p.patience, commands...)

@@ -171,6 +171,20 @@ func (p *proof) check() []history.Violation {
 	return found
 }
 
+// A checkPace spaces the checks during a run, which only let it end soon after a violation. Each check reads the whole
+// record, so at fixed intervals their cost would grow with the square of its length.
+type checkPace struct{ checked int64 }
+
+// due reports whether the record has grown by half since it last said so.
+func (c *checkPace) due(p *proof) bool {
+	recorded := p.allReads() + p.counted.acknowledged.Load()
+	if recorded < c.checked+c.checked/2 {
+		return false
+	}
+	c.checked = recorded
+	return true
+}
+
 // othersSeen is how long what was written past ringside may stay unseen while everything fails: until somebody follows the shard's log again.
 const othersSeen = time.Minute
 

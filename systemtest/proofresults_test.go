@@ -159,6 +159,7 @@ func (l *resultLoad) lanes(g resultGoal) []lane {
 			each.rest, each.act = second, func(s *schedule, rnd *rand.Rand) (string, error) {
 				return s.evictAllButPoison(rnd, []string{tokenEntries, allEntries}[rnd.IntN(2)])
 			}
+			each = l.paced(each, g)
 		case each.name == "ring", each.name == "moves":
 			each.rest = min(5*each.rest, g.length*2/3)
 			each = l.paced(each, g)

@@ -102,11 +102,23 @@ func findsOldReads(t *testing.T, p *proof, points []failpoint.Point, lanes []lan
 	p.run()
 	s := &schedule{p: p, caches: p.c.Caches, points: points}
 	s.start(1, lanes)
-	var found []history.Violation
+	s.wantOldReads(s.awaitViolations())
+}
+
+// awaitViolations returns the first that are found, or none after searchLimit.
+func (s *schedule) awaitViolations() (found []history.Violation) {
 	for begun := time.Now(); len(found) == 0 && time.Since(begun) < searchLimit; {
 		time.Sleep(second)
-		found = p.check()
+		found = s.p.check()
 	}
+	return found
+}
+
+// wantOldReads ends the schedule and the clients, and puts all rules back. It fails unless reads were found that are
+// too old, and nothing else.
+func (s *schedule) wantOldReads(found []history.Violation) {
+	t, p := s.p.t, s.p
+	t.Helper()
 	took := p.elapsed()
 	s.end()
 	p.end()

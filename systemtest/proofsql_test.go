@@ -32,7 +32,9 @@ func withEndpoint(o *localcluster.Options) {
 }
 
 // runSQL starts the SQL clients, once the shards report keys. Before that each write would flush the keyspace.
-func (p *proof) runSQL() *sqlWriter {
+func (p *proof) runSQL() *sqlWriter { return p.runSQLWith(proofSQLWriters) }
+
+func (p *proof) runSQLWith(writers int) *sqlWriter {
 	p.t.Helper()
 	for _, s := range p.c.Shards {
 		conn := rig.Connect(p.t, s.DSN())
@@ -51,7 +53,7 @@ where tgrelid = 'public.users'::regclass and tgname like 'ringside_report_%'`
 	}
 	p.sqlCommits.follow(p)
 	w := &sqlWriter{p: p, shardOf: shardOf}
-	for range proofSQLWriters {
+	for range writers {
 		p.group.Go(func() { w.run(p.t.Context()) })
 	}
 	return w

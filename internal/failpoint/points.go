@@ -83,6 +83,7 @@ const (
 	Generation Rule = "generation" // what was cached under an earlier owner is out of reach
 	Fence      Rule = "fence"      // the shard refuses a writer with an older view
 	Mark       Rule = "mark"       // a replica answers only when it has replayed all that its primary has written
+	NewMap     Rule = "new map"    // after a cut-over the source's view comes to no epoch that has the former map
 	SQLCommit  Rule = "sql commit" // the SQL endpoint invalidates what a transaction has changed
 	Resolver   Rule = "resolver"   // any sidecar completes an overdue two-phase commit
 	Recovery   Rule = "recovery"   // and invalidates the keys that its decision lists

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/failpoint"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -99,7 +100,7 @@ func (p *publication) drop(ctx context.Context, s *side) error {
 		if err := s.leave(ctx, tx, shard.MoveRelease); err != nil {
 			return err
 		}
-		if s.source {
+		if s.source && !failpoint.Without(failpoint.NewMap) {
 			if _, err := tx.Exec(ctx, `update ringside.view set least_epoch = $2 where cutover = $1`, s.part, int64(p.deps.Ring().Epoch)); err != nil {
 				return err
 			}
