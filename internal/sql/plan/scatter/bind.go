@@ -242,9 +242,7 @@ func (b *binder) bindChange(w write, table bind.Relation, outer *scope) (names [
 	sc := &scope{outer: b.bindWith(w.with, outer)}
 	sc.sources = append([]*source{own}, b.bindFrom(w.from, nil, sc.outer)...)
 	b.bindExprs(list(slices.Concat(*w.assignments, []*ast.Node{*w.where})...), sc)
-	if w.returning != nil {
-		w.returning.Exprs, names, _ = b.bindTargets(w.returning.Exprs, sc)
-	}
+	names = b.bindReturning(w.returning, own, sc)
 	unpackAssignments(*w.assignments)
 	return names
 }

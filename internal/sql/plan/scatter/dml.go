@@ -80,10 +80,7 @@ func (b *binder) bindDML(d dml, outer *scope) (names []string) {
 	} else {
 		b.bindInsert(d.statement.GetInsertStmt(), sc)
 	}
-	if d.returning != nil {
-		d.returning.Exprs, names, _ = b.bindTargets(d.returning.Exprs, sc)
-	}
-	return names
+	return b.bindReturning(d.returning, own, sc)
 }
 
 // bindInsert takes the scope that has the target alone.
@@ -94,13 +91,7 @@ func (b *binder) bindInsert(i *ast.InsertStmt, target *scope) {
 		return
 	}
 	own := target.sources[0]
-	excluded := &source{name: "excluded", alias: "excluded", joined: true}
-	for _, c := range own.columns {
-		excluded.columns = append(excluded.columns, column{c.name, columnRef("excluded", c.name)})
-	}
-	if len(own.open) > 0 {
-		excluded.open = []string{"excluded"}
-	}
+	excluded := otherRowOf(own, "excluded", "excluded")
 	b.bindExprs(conflict, &scope{outer: target.outer, sources: []*source{own, excluded}})
 	unpackAssignments(conflict.TargetList)
 }
@@ -133,7 +124,7 @@ func (b *binder) bindActions(m *ast.MergeStmt, target *scope) *scope {
 // does not apply the policies for SELECT.
 func (fs *facts) skipsSelectPolicies(d dml) bool {
 	own := list(slices.Concat(conjuncts(*d.where), *d.assignments, d.others, d.returning.GetExprs())...)
-	return fs.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()]
+	return fs.tables[d.alias()].RowSecurity && !usedBy(own)[d.alias()] && !fs.usesVersions(own)
 }
 
 // checkMayRead precedes a rewrite that has an UPDATE or a DELETE read a key of its target.

@@ -19,10 +19,11 @@ type facts struct {
 	// questions are those that in.Answers lacks. The steps go on with a guess, so that the caller can ask all at once.
 	questions []Question
 
-	markers markers
-	aliases map[string]bool          // all that are taken
-	tables  map[string]bind.Relation // by alias
-	types   map[columnID]uint32      // of the columns of tables, and of those that subqueries pass on
+	markers  markers
+	aliases  map[string]bool          // all that are taken
+	versions aliasSet                 // the aliases of OLD and NEW in RETURNING
+	tables   map[string]bind.Relation // by alias
+	types    map[columnID]uint32      // of the columns of tables, and of those that subqueries pass on
 }
 
 // ask returns the answer to a question. If the Request has none, it notes the question.

@@ -16,6 +16,7 @@ func planHomeWrite(p *planner, d dml) {
 	if p.binder.bindDML(d, nil); p.err != nil || len(p.questions) > 0 {
 		return
 	}
+	p.refuseGatheredVersions(d)
 	q := d.asSelect()
 	if rows := d.statement.GetInsertStmt().GetSelectStmt().GetSelectStmt(); rows != nil && len(rows.FromClause) > 0 &&
 		q.WithClause == nil {

@@ -37,7 +37,7 @@ func Build(in Request) (*GenericPlan, []Question, error) {
 func rewrite(in Request, by func(*planner, *ast.Node)) (*GenericPlan, []Question, error) {
 	f := &facts{
 		in: in, markers: newMarkers(), aliases: map[string]bool{}, tables: map[string]bind.Relation{},
-		types: map[columnID]uint32{},
+		types: map[columnID]uint32{}, versions: aliasSet{},
 	}
 	p := &planner{facts: f, locality: locality{f}}
 	statement := p.parseStatement()

@@ -145,8 +145,10 @@ func (r rekeyer) obstacle() string {
 			return "it also sets several columns from one subquery"
 		}
 	}
-	if returned := list(r.returning.GetExprs()...); !(aliasSet{r.alias: true}).cover(returned) ||
-		r.traitsOf(returned)&sharded != 0 {
+	switch returned := list(r.returning.GetExprs()...); {
+	case r.usesVersions(returned):
+		return "it has " + rowVersions
+	case !(aliasSet{r.alias: true}).cover(returned) || r.traitsOf(returned)&sharded != 0:
 		return "its RETURNING uses other rows"
 	}
 	return ""

@@ -74,6 +74,7 @@ func (s *stager) planStages(statement *ast.Node) {
 	d, writes := dmlOf(statement)
 	changed := statement.GetInsertStmt().GetWithClause() != nil // each mention gets a copy, which shards can evaluate
 	steps := s.bindSteps(statement)
+	s.refuseStagedVersions(steps)
 	for _, step := range steps {
 		if write, ok := dmlOf(step.statement); ok && s.err == nil && len(s.questions) == 0 {
 			changed = s.simplify(write) || changed
