@@ -56,17 +56,19 @@ begin
 end $$;
 
 -- shared_definitions() lists what every shard needs alike, in words that are the same on all, as JSON in UTF-8. It
--- takes no lock, so it leaves expressions out: two shards that have run one text differ in what exists.
+-- takes no lock, so it leaves expressions out: two shards that have run one text differ in what exists. NOT
+-- NULL counts as a property of its column, since only PostgreSQL 18 and later have a constraint for it.
 create or replace function ringside.shared_definitions() returns bytea
 language sql volatile set search_path = pg_catalog, pg_temp set jit = off set quote_all_identifiers = off as $$
 	with shared as materialized (select c.oid, c.oid::regclass as name, c.relrowsecurity, c.relforcerowsecurity, c.relacl
 		from pg_class c where c.oid = any ((select ringside.shared_tables())::oid[]))
 	select convert_to(coalesce(json_object_agg(d.what, d.how), '{}')::text, 'UTF8') from (
 		select format('the table %s', s.name), concat(s.relrowsecurity, s.relforcerowsecurity) from shared s
-		union all select format('the column %I of %s', a.attname, s.name), concat(a.atthasdef, a.attidentity)
+		union all select format('the column %I of %s', a.attname, s.name),
+			concat(a.atthasdef, a.attidentity, a.attnotnull)
 		from shared s join pg_attribute a on a.attrelid = s.oid and a.attnum > 0 and not a.attisdropped
 		union all select format('the constraint %I of %s', k.conname, s.name), concat(k.contype, k.convalidated)
-		from shared s join pg_constraint k on k.conrelid = s.oid and k.contype <> 't'
+		from shared s join pg_constraint k on k.conrelid = s.oid and k.contype not in ('t', 'n')
 		union all select format('the index %s', x.indexrelid::regclass), ''
 		from shared s join pg_index x on x.indrelid = s.oid and x.indisunique
 		union all select format('the trigger %I of %s', t.tgname, s.name), concat(t.tgtype, t.tgfoid::regproc,
