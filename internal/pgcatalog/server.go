@@ -48,11 +48,14 @@ type Slot struct {
 	Active, Here bool   // Here: it is of this database
 }
 
+// InstanceSQL is the expression for Server.Instance.
+const InstanceSQL = `concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port'))`
+
 // ServerSQL gives a Server as JSON. $1 are the names of its Users. It looks ringside's relations up in pg_class, since
 // to_regclass fails without USAGE on their schema. A stream of ringside's without a slot is not counted: it is the
 // trial of another shard of the same server.
 const ServerSQL = `select json_build_object(
-	'instance', concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port')),
+	'instance', ` + InstanceSQL + `,
 	'address', host(inet_server_addr()), 'port', current_setting('port')::int,
 	'version', current_setting('server_version_num')::int,
 	'release', split_part(current_setting('server_version'), ' ', 1),

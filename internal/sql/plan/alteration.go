@@ -19,7 +19,10 @@ type Alteration struct {
 	View     bool      // it defines a view, which only the home shard needs
 	// DropsVnodeIndex says that it drops only the indexes of a move, which the shards that take no part in it lack.
 	DropsVnodeIndex bool
-	Locks           TableLocks
+	// ServerWide says that it changes only what all databases of a server share: roles, tablespaces, or the rights
+	// to parameters.
+	ServerWide bool
+	Locks      TableLocks
 
 	functions   []bind.Name // that it calls for existing rows
 	indirect    []string    // see indirectName

@@ -15,6 +15,7 @@ func (a *analyzer) definition(tree *ast.Node) {
 	a.Kind, a.Effects = DDL, bind.Alters
 	a.Defaults = defaultsOf(tree)
 	a.Maintains = maintains(tree)
+	a.Alteration.ServerWide = isServerWide(tree)
 	a.DefinesNoCode = true
 	syntax.Walk(tree, func(node syntax.Message) bool {
 		a.noteObjects(node)
@@ -170,6 +171,29 @@ func homeOnly(node syntax.Message) string {
 		return bind.HomeLargeObjects
 	}
 	return ""
+}
+
+// isServerWide gives Alteration.ServerWide.
+func isServerWide(tree *ast.Node) bool {
+	var kind ast.ObjectType
+	switch n := tree.Node.(type) {
+	case *ast.Node_CreateRoleStmt, *ast.Node_AlterRoleStmt, *ast.Node_AlterRoleSetStmt, *ast.Node_DropRoleStmt,
+		*ast.Node_GrantRoleStmt,
+		*ast.Node_CreateTableSpaceStmt, *ast.Node_AlterTableSpaceOptionsStmt, *ast.Node_DropTableSpaceStmt:
+		return true
+	case *ast.Node_RenameStmt:
+		kind = n.RenameStmt.RenameType
+	case *ast.Node_AlterOwnerStmt:
+		kind = n.AlterOwnerStmt.ObjectType
+	case *ast.Node_GrantStmt:
+		kind = n.GrantStmt.Objtype
+	case *ast.Node_CommentStmt:
+		kind = n.CommentStmt.Objtype
+	case *ast.Node_SecLabelStmt:
+		kind = n.SecLabelStmt.Objtype
+	}
+	return kind == ast.ObjectType_OBJECT_ROLE || kind == ast.ObjectType_OBJECT_TABLESPACE ||
+		kind == ast.ObjectType_OBJECT_PARAMETER_ACL
 }
 
 // maintains gives Statement.Maintains.

@@ -38,6 +38,7 @@ type Change struct {
 	results    resultToken
 	review     review
 	types      newTypes
+	servers    sharedServers
 	migration  migration // nil unless DDL is about to commit, or has
 }
 

@@ -1,7 +1,7 @@
 // Package ddl carries the DDL of a SQL client to all shards, and from there into the routing and the caches of all
 // sidecars.
 //
-//	Definition  repeats one statement on the other shards, after the home shard (spread.go)
+//	Definition  repeats one statement on the other shards, after the home shard (spread.go, servers.go)
 //	Audits      ask a shard which tables a statement's code has used, and whether it has run DDL (audit.go)
 //	Change      is all DDL of one transaction: its review before the commit (review.go), and what follows its end
 //	Fences      keep statements off what a Change is about to route differently (fences.go)

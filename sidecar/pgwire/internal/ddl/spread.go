@@ -113,6 +113,15 @@ func (d *Definition) LockReferences(t *topology.Topology) error {
 	return err
 }
 
+// FindServers precedes DDL that is meant for every shard of t, so that Spread sends a server-wide statement only once to
+// each server.
+func (d *Definition) FindServers(env Env, t *topology.Topology) error {
+	if !d.Statement.Plan.Alteration.ServerWide || len(t.Shards) == 1 {
+		return nil
+	}
+	return d.change.servers.learn(env, t)
+}
+
 // RunAtHome runs the statement in its first session, and returns the tag for the client.
 func (d *Definition) RunAtHome() (tag string, err error) {
 	err = d.send(d.home)
@@ -125,6 +134,9 @@ func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, 
 	sessions, done := []*backend.Backend{d.home}, []string{d.home.Shard()}
 	for _, other := range t.Shards {
 		if other.Name == d.home.Shard() {
+			continue
+		}
+		if d.Statement.Plan.Alteration.ServerWide && d.change.servers.follows(other.Name) {
 			continue
 		}
 		s, ended, err := env.Client.JoinQuietly(other.Name, d.remote)
@@ -174,6 +186,9 @@ func (d *Definition) runOn(env Env, s *backend.Backend) error {
 		s.Post(judgeSequencesStatement, wire.NoArguments)
 	}
 	err = cmp.Or(err, s.Settle())
+	if refusal := d.change.servers.explainMissing(s.Shard(), err); refusal != nil && env.InBlock {
+		return refusal
+	}
 	switch missing := !d.Required && sqlerr.IsUndefined(sqlerr.StateOf(err)); {
 	case missing:
 		skipped := sqlerr.Refuse("00000", "", "skipped on shard %s: %s", s.Shard(), sqlerr.ForClient(err).Message)

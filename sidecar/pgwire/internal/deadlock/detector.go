@@ -2,6 +2,7 @@ package deadlock
 
 import (
 	"context"
+	"encoding/json"
 	"log/slog"
 	"slices"
 	"sync"
@@ -98,36 +99,38 @@ func lasting(before, after []Wait) []Wait {
 }
 
 // readWaits leaves out a shard that does not answer, so that the cycles among the others still end.
-func (d *Detector) readWaits(ctx context.Context) (all []Wait) {
+func (d *Detector) readWaits(ctx context.Context) []Wait {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	shards := d.cluster.Shards()
-	answers := make(chan []Wait, len(shards))
+	answers := make(chan reading, len(shards))
 	for _, shard := range shards {
 		d.queries.Go(func() { answers <- d.waitsOn(ctx, shard) })
 	}
+	var all []reading
 	for range shards {
 		select {
-		case waits := <-answers:
-			all = append(all, waits...)
+		case r := <-answers:
+			all = append(all, r)
 		case <-ctx.Done():
-			return all
+			return waitsOf(all)
 		}
 	}
-	return all
+	return waitsOf(all)
 }
 
-func (d *Detector) waitsOn(ctx context.Context, shard string) (waits []Wait) {
+func (d *Detector) waitsOn(ctx context.Context, shard string) reading {
 	encoded, err := d.cluster.Query(ctx, shard, exactWaitsSQL)
-	assumed := err != nil && ctx.Err() == nil
-	if assumed {
+	r := reading{shard: shard, assumed: err != nil && ctx.Err() == nil}
+	if r.assumed {
 		encoded, err = d.cluster.Query(ctx, shard, assumedWaitsSQL)
 	}
 	if err == nil {
-		waits, err = parseWaits(shard, encoded, assumed)
+		err = json.Unmarshal(encoded, &r)
 	}
 	if err != nil {
 		d.log.Debug("the search for deadlocks lacks a shard's lock waits", "shard", shard, "error", err)
+		return reading{}
 	}
-	return waits
+	return r
 }

@@ -49,7 +49,7 @@ func (s *scene) Query(_ context.Context, shard, sql string) ([]byte, error) {
 			rows = append(rows, row)
 		}
 	}
-	return json.Marshal(rows)
+	return json.Marshal(reading{Waits: rows})
 }
 
 func (s *scene) OwnClients() (all []Client) {

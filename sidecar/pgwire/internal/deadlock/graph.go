@@ -76,6 +76,11 @@ func (c *Cycle) Mature() bool {
 	return !slices.ContainsFunc(c.Waits, func(w Wait) bool { return w.Age < Timeout })
 }
 
+// IsOwn reports whether the client waits for its own session on another shard of the same server. No repetition helps.
+func (c *Cycle) IsOwn() bool {
+	return len(c.Waits) == 1 && c.Waits[0].Waiter.Shard != c.Waits[0].Blocker.Shard
+}
+
 // graph has the waits of all shards, and the clients that link them.
 type graph struct {
 	waits   map[Session][]Wait // by waiter

@@ -1,29 +1,33 @@
 package deadlock
 
 import (
-	"encoding/json"
 	"fmt"
 	"time"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard/origin"
 )
 
 // waitsSQL lists the lock waits of a shard's database. Any role sees them. It leaves out the waits for prepared
-// transactions and at the barrier, which end by themselves.
+// transactions and at the barrier, which end by themselves. A blocker may be in another database of the server, since
+// roles and tablespaces belong to all of them.
 const waitsSQL = `with locks as materialized (select * from pg_locks), sessions as materialized (
-	select pid, min(virtualtransaction) as transaction, coalesce(min(objid::int) filter (
+	select pid, a.datname, min(virtualtransaction) as transaction, coalesce(min(objid::int) filter (
 		where granted and locktype = 'advisory' and classid = %d and objsubid = 2), -pid) as id
-	from locks where pid in (select pid from pg_stat_activity where datname = current_database()) group by pid
+	from locks join (select pid, datname from pg_stat_activity where datname is not null) a using (pid) group by 1, 2
 )
-select convert_to(coalesce(json_agg(json_build_object('waiter', waiter.id, 'blocker', blocker.id,
+select convert_to(json_build_object('server', ` + pgcatalog.InstanceSQL + `, 'database', current_database(),
+	'waits', json_agg(json_build_object('waiter', waiter.id, 'blocker', blocker.id,
+	'elsewhere', nullif(blocker.datname, current_database()),
 	'instance', concat_ws(' ', extract(epoch from l.waitstart), blocker.transaction),
 	'seconds', extract(epoch from clock_timestamp() - l.waitstart), 'mode', l.mode,
 	'table', (select o.identity from pg_identify_object('pg_class'::regclass, l.relation, 0) o
-		where l.locktype = 'relation' and o.type = 'table'))), '[]')::text, 'UTF8')
+		where l.locktype = 'relation' and o.type = 'table'))))::text, 'UTF8')
 from locks l join sessions waiter using (pid)
 cross join lateral (%s) b(pid) join sessions blocker on blocker.pid = b.pid
-where not l.granted and l.waitstart is not null and not (l.locktype = 'advisory' and l.classid = %d)`
+where waiter.datname = current_database() and not l.granted and l.waitstart is not null
+	and not (l.locktype = 'advisory' and l.classid = %d)`
 
 var (
 	exactWaitsSQL = fmt.Sprintf(waitsSQL, pgpool.LockOwner, "select unnest(pg_blocking_pids(l.pid))", origin.LockBarrier)
@@ -40,26 +44,50 @@ var lockModes = map[string]string{
 	"AccessExclusiveLock": "access exclusive",
 }
 
-// waitRow is an element of the result of waitsSQL.
+// reading is the result of waitsSQL on one shard.
+type reading struct {
+	place
+	Waits []waitRow
+
+	shard   string
+	assumed bool // it is that of assumedWaitsSQL
+}
+
+// place identifies a database.
+type place struct{ Server, Database string }
+
+// waitRow is one wait of a reading.
 type waitRow struct {
 	Waiter, Blocker       int
+	Elsewhere             string // the blocker's database, unless that is the waiter's
 	Instance, Mode, Table string
 	Seconds               float64
 }
 
-func parseWaits(shard string, encoded []byte, assumed bool) ([]Wait, error) {
-	var rows []waitRow
-	if err := json.Unmarshal(encoded, &rows); err != nil {
-		return nil, err
+// waitsOf returns the waits of all readings, apart from those for a session in a database that no reading is of.
+func waitsOf(readings []reading) (waits []Wait) {
+	shards := map[place]string{}
+	for _, r := range readings {
+		shards[r.place] = r.shard
 	}
-	waits := make([]Wait, len(rows))
-	for i, row := range rows {
-		waits[i].Edge = Edge{Session{shard, row.Waiter}, Session{shard, row.Blocker}, row.Instance}
-		waits[i].Assumed = assumed
-		waits[i].Age = time.Duration(row.Seconds * float64(time.Second))
-		if mode := lockModes[row.Mode]; mode != "" && row.Table != "" {
-			waits[i].Lock = TableLock{Table: row.Table, Mode: mode}
+	for _, r := range readings {
+		for _, row := range r.Waits {
+			blocker := Session{r.shard, row.Blocker}
+			if row.Elsewhere != "" {
+				blocker.Shard = shards[place{r.Server, row.Elsewhere}]
+			}
+			if blocker.Shard == "" {
+				continue
+			}
+			w := Wait{
+				Edge: Edge{Session{r.shard, row.Waiter}, blocker, row.Instance}, Assumed: r.assumed,
+				Age: time.Duration(row.Seconds * float64(time.Second)),
+			}
+			if mode := lockModes[row.Mode]; mode != "" && row.Table != "" {
+				w.Lock = TableLock{Table: row.Table, Mode: mode}
+			}
+			waits = append(waits, w)
 		}
 	}
-	return waits, nil
+	return waits
 }

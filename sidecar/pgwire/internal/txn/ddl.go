@@ -56,6 +56,11 @@ func (tx *Transaction) define(st *exec.Statement) error {
 			return err
 		}
 	}
+	if p.Every {
+		if err := d.FindServers(tx.ddlEnv(), t); err != nil {
+			return err
+		}
+	}
 	if err := router.SendPreamble(home, st, p, wire.NoArguments, false); err != nil {
 		return err
 	}
@@ -101,7 +106,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	case err == nil && alters && alteration.Detaches && !tx.open():
 		tx.wrap() // so that the review at its commit gives the former partition a guard
 	}
-	return err
+	return d.ExplainOwnGrant(err)
 }
 
 // runYielding takes all sessions before any lock, since the clients that wait for the lock may use up a pool.

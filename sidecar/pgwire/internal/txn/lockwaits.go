@@ -140,6 +140,8 @@ func (c *Client) Break(described deadlock.Client, cycle *deadlock.Cycle) {
 
 func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	switch {
+	case cycle.IsOwn():
+		return errSharedServer(cycle.Waits[0])
 	case c.yielder != nil && c.yielder.takes(cycle):
 		return errYield
 	case !cycle.Mature():
@@ -161,6 +163,14 @@ func (s *stall) suspect(now time.Time) time.Duration {
 	}
 	s.lastSuspected = now
 	return now.Sub(s.suspected)
+}
+
+func errSharedServer(w deadlock.Wait) *pgconn.PgError {
+	return sqlerr.Refuse(sqlerr.NotSupported,
+		"Send statements on roles outside of DO blocks and functions. Before DROP OWNED or REASSIGN OWNED, commit a "+
+			"REVOKE or a new owner for the role's databases, tablespaces and parameters.",
+		"shard %s shares its server with %s, and the transaction would change an object of that server through both",
+		w.Waiter.Shard, w.Blocker.Shard)
 }
 
 func errDeadlock(cycle *deadlock.Cycle) *pgconn.PgError {
