@@ -2,7 +2,8 @@
 // pgcatalog and the intended Layout go in, and findings come out. Every command, and the check before a migration
 // commits, takes its verdict from here, so that they cannot disagree.
 //
-// Findings judges the tables of one database, Differences two shards against each other, and Requirements a server.
+// Findings judges the tables of one database, Differences and RoleDifferences two shards against each other, and
+// Requirements a server.
 // Rules that need a part of the description that the caller has not read, such as the role's rights, find nothing.
 //
 // The functions check_table and check_reference on a shard repeat some rules. They run under the table's lock, where a

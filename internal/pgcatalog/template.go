@@ -3,19 +3,10 @@ package pgcatalog
 // Template is what another server needs before it can take a database's schema. Names are unquoted.
 type Template struct {
 	Database, Owner string
-	Role            string // of the session
-	Locale          string // as options of CREATE DATABASE
-	Roles           []TemplateRole
-	Extensions      []Extension // in the order of their creation
-}
-
-// TemplateRole is a role that the database needs.
-type TemplateRole struct {
-	Name       string
-	Attributes string   // as options of CREATE ROLE, without LOGIN and REPLICATION
-	MemberOf   []string // the roles that it may assume
-	// Settings are name=value. They leave out those that are not PostgreSQL's own, which may hold secrets.
-	Settings []string
+	Role            string       // of the session
+	Locale          string       // as options of CREATE DATABASE
+	Roles           []ServerRole // that the database needs, and those that they are members of
+	Extensions      []Extension  // in the order of their creation
 }
 
 // Extension is an installed extension.
@@ -51,21 +42,15 @@ const (
 	TemplateSQL = `with recursive extension as (
 	select e.oid, e.extname, n.nspname, n.nspowner from pg_extension e join pg_namespace n on n.oid = e.extnamespace
 	where e.extname <> 'plpgsql'
-), membership as (
-	select m.member, m.roleid from pg_auth_members m where to_jsonb(m) ->> 'set_option' is distinct from 'false'
 ), needed (oid) as (
 	select r.oid from pg_roles r
 	where r.oid in ` + RolesSQL + ` or r.rolname = any ($1::text[]) or r.rolname = current_user
 		or r.oid in (select datdba from pg_database where datname = current_database() union select nspowner from extension)
-	union select m.roleid from needed n join membership m on m.member = n.oid
+	union select m.roleid from needed n join pg_auth_members m on m.member = n.oid
 )
 select json_build_object('database', current_database(), 'role', current_user, 'locale', ` + LocaleSQL + `,
 	'owner', (select pg_get_userbyid(datdba) from pg_database where datname = current_database()),
-	'roles', (select json_agg(json_build_object('name', r.rolname,
-			'attributes', concat(case when r.rolsuper then ' superuser' end, case when r.rolcreatedb then ' createdb' end,
-				case when r.rolbypassrls then ' bypassrls' end, case when not r.rolinherit then ' noinherit' end),
-			'memberOf', array(select distinct pg_get_userbyid(m.roleid) from membership m where m.member = r.oid order by 1),
-			'settings', array(select c from unnest(r.rolconfig) c where c !~ '^[^=]*[.]')) order by r.rolname)
+	'roles', (select json_agg(` + serverRoleSQL + ` order by r.rolname)
 		from needed n join pg_roles r on r.oid = n.oid where r.rolname !~ '^pg_'),
 	'extensions', (select json_agg(json_build_object('name', extname, 'schema', nspname,
 		'schemaOwner', pg_get_userbyid(nspowner)) order by oid) from extension))::text`

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/wait"
 )
 
@@ -154,12 +155,11 @@ func (p *Pool) reap(ctx context.Context, conn *pgx.Conn, owner int) {
 }
 
 // UsersSQL tells as JSON, for each of the users $1, what ringside's role cannot do for its sessions.
-const UsersSQL = `select coalesce(json_agg(json_build_object(
+var UsersSQL = `select coalesce(json_agg(json_build_object(
 	'superuser', r.rolsuper, 'reapable', ` + MayReapSQL + `,
 	'ungranted', array(
-		with recursive assumed (oid) as (
-			select r.oid union select m.roleid from assumed a join pg_auth_members m on m.member = a.oid)
-		select a.oid::regrole::text from assumed a join pg_namespace n on n.nspname = 'ringside'
+		select a.oid::regrole::text from ` + pgcatalog.AssumedSQL("select r.oid") + ` a
+		join pg_namespace n on n.nspname = 'ringside'
 		where not has_schema_privilege(a.oid, n.oid, 'usage')
 			and not has_schema_privilege(n.oid, 'usage with grant option') order by 1)) order by u.n), '[]')::text
 from unnest($1::text[]) with ordinality u(name, n) left join pg_roles r on r.rolname = u.name`

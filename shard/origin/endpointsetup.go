@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -35,10 +36,8 @@ const generateSQL = `select ringside.generate()`
 // endpointNeedsSQL lists EndpointNeed. $1: the endpoint's users; $2, $3, $4: the tables of keyspaces, the ids of their
 // reporters, and their columns in JSON. It takes no lock on a table of the application.
 var endpointNeedsSQL = fmt.Sprintf(`
-with recursive assumed (oid) as ( -- by SET ROLE
-	select r.oid from pg_catalog.pg_roles r where r.rolname = any ($1::text[])
-	union select m.roleid from assumed a join pg_catalog.pg_auth_members m on m.member = a.oid
-), locking (what, without, sql, tbl) as (
+with assumed (oid) as `+pgcatalog.AssumedSQL(`select r.oid from pg_catalog.pg_roles r where r.rolname = any ($1::text[])`)+`,
+locking (what, without, sql, tbl) as (
 	select 'the deferred guard', 'an open transaction that has written it holds up moves and changes of the ring',
 		pg_catalog.format('select ringside.defer_guard(%%s::oid)', u.tbl::oid), u.tbl::oid
 	from ringside.undeferred() u
@@ -47,7 +46,7 @@ with recursive assumed (oid) as ( -- by SET ROLE
 		pg_catalog.format('select ringside.report_table(%%s::oid, %%L, %%L)', c.oid, k.id,
 			array(select pg_catalog.jsonb_array_elements_text(k.columns::jsonb))), c.oid
 	from (select distinct * from unnest($2::text[], $3::text[], $4::text[])) k(tbl, id, columns)
-	join pg_catalog.pg_class c on c.oid = %s::oid
+	join pg_catalog.pg_class c on c.oid = %[1]s::oid
 	where case when c.relkind in ('r', 'p') then not ringside.has_report(c.oid, k.id) end
 	union all
 	select 'the index owner_away', 'statements without a shard key are slower during a move',
@@ -56,7 +55,8 @@ with recursive assumed (oid) as ( -- by SET ROLE
 	where pg_catalog.to_regclass('ringside.owner_away') is null
 )
 select 'USAGE on the schema ringside for ' || g.roles, 'their statements fail with "permission denied"',
-	'select pg_catalog.pg_advisory_xact_lock(%d, 0); ' || s.sql, 0::oid, '',
+	'select pg_catalog.pg_advisory_xact_lock(%[2]d, 0); ' || s.sql || '; grant select on %[3]s to ' || g.roles,
+	0::oid, '',
 	case when pg_catalog.has_schema_privilege('ringside', 'usage with grant option') then ''
 		else pg_catalog.format('run "%%s" there, as the owner of that schema', s.sql) end, false
 from (select pg_catalog.string_agg(a.oid::regrole::text, ', ' order by a.oid) from assumed a
@@ -64,13 +64,21 @@ from (select pg_catalog.string_agg(a.oid::regrole::text, ', ' order by a.oid) fr
 	lateral (select 'grant usage on schema ringside to ' || g.roles) s(sql)
 where g.roles is not null
 union all
+select 'the removal of USAGE on the schema ringside from ' || g.roles, 'they cannot be dropped',
+	pg_catalog.format('select pg_catalog.pg_advisory_xact_lock(%[2]d, 0); '
+		'revoke usage on schema ringside from %%s; revoke select on %[3]s from %%1$s', g.roles), 0::oid, '', '', false
+from (select pg_catalog.string_agg(a.oid::regrole::text, ', ' order by a.oid)
+	from `+pgcatalog.RevocableUsageSQL()+` a(oid)) g(roles)
+where g.roles is not null and pg_catalog.has_schema_privilege('ringside', 'usage with grant option')
+	and pg_catalog.has_table_privilege('%[3]s', 'select with grant option')
+union all
 select l.what || ' on table ' || t.name, l.without, l.sql, l.tbl, t.name, coalesce((
 	select pg_catalog.format('run "grant %%s to %%I" there, or make %%2$I the owner of the table',
 		c.relowner::regrole, current_user)
 	from ringside.table_tree(l.tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
 	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), ''), false
 from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, l.tbl, 0)).identity) t(name)
-where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema)
+where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema, pgcatalog.UsageMarker)
 
 // EndpointNeeds lists what a shard lacks for an SQL endpoint with these users and keyspaces, the most urgent first. It
 // also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it, and renews the

@@ -165,7 +165,7 @@ var severity = [...]ProblemKind{
 	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
-	"sql_stranded", "name_unresolved", "table_blocked", // package operator declares these
+	"sql_stranded", "name_unresolved", "table_blocked", "shard_roles", // package operator declares these
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	ShardUncached, CatalogBehind,

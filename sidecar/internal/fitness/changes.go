@@ -30,7 +30,7 @@ type Reading struct {
 func (in *Inspector) ReadForTables(
 	ctx context.Context, t *topology.Topology, tables []string, column string,
 ) (*Reading, error) {
-	d := depth{tables: true, direct: true}
+	d := depth{tables: true, roles: true, direct: true}
 	for _, name := range tables {
 		d.named = append(d.named, fetch.TableQuery{Table: name, Sample: column})
 	}
@@ -64,7 +64,7 @@ func (r *Reading) Sharding(
 	var refused []Fault
 	// A repair is not refused for the servers: it makes nothing fail, and the way back to one shard may need it.
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ShardedTable) }) {
-		refused = append(requirements(shards, in.intent(t, l)), lackingForTables(shards)...)
+		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards), in.unequalRights(shards))
 	}
 	later := map[string][]Fault{}
 	for _, s := range shards {
@@ -126,7 +126,7 @@ func (r *Reading) Referencing(tables []string) error {
 	}
 	var refused []Fault
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ReferenceTable) }) {
-		refused = append(requirements(shards, in.intent(t, l)), lackingForTables(shards)...)
+		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards), in.unequalRights(shards))
 	}
 	for _, s := range shards {
 		refused = append(refused, on(s.Name, check.Findings(s.Definitions, l), func(f check.Finding) bool {
@@ -146,7 +146,7 @@ func (in *Inspector) Joining(
 	if !intent.Sharded && !intent.Reference {
 		return nil, nil
 	}
-	shards := in.read(ctx, next, depth{tables: true})
+	shards := in.read(ctx, next, depth{tables: true, roles: true})
 	home, joining := shards[0], shards[slices.IndexFunc(shards, func(s shardFacts) bool { return s.Name == name })]
 	if joining.err != nil {
 		return nil, &topology.Refusal{Reason: joining.err.Error()}
@@ -159,6 +159,13 @@ func (in *Inspector) Joining(
 	refused := requirements(shards, intent)
 	if home.err != nil {
 		return warnings, refusal(refused)
+	}
+	for _, f := range in.roleFaults([]shardFacts{home, joining}) {
+		if f.Blocks() && intent.Reference { // it would get their rows at once
+			refused = append(refused, f)
+		} else {
+			warnings = append(warnings, texts([]Fault{f})...)
+		}
 	}
 	var found []check.Finding
 	if bare {
@@ -208,8 +215,8 @@ func (in *Inspector) Spreading(ctx context.Context, t *topology.Topology) []stri
 	l := in.layout(t)
 	intent := in.intent(t, l)
 	intent.Spread = true
-	shards := in.read(ctx, t, depth{tables: !l.Lenient})
-	faults := requirements(shards, intent)
+	shards := in.read(ctx, t, depth{tables: !l.Lenient, roles: intent.SQLPort})
+	faults := append(requirements(shards, intent), in.unequalRights(shards)...)
 	if !l.Lenient {
 		faults = append(faults, in.refusedCode(ctx, t, shards[0], l)...)
 	}

@@ -37,6 +37,7 @@ type Inspector struct {
 type shardFacts struct {
 	check.Shard
 	server    pgcatalog.Server
+	roles     pgcatalog.ServerRoles // only if there are several shards
 	sequences map[string]pgcatalog.Sequence
 	named     []fetch.TableFacts // for depth.named
 	err       error              // it names the shard
@@ -45,6 +46,7 @@ type shardFacts struct {
 // depth says how much is read of a shard.
 type depth struct {
 	tables    bool
+	roles     bool               // read only if there are several shards
 	direct    bool               // a transaction pooler is an error, as it will be for the change
 	named     []fetch.TableQuery // to answer besides, with tables and direct
 	sequences []string           // to describe, as schema.name
@@ -55,6 +57,7 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 	shards := slices.Clone(t.Shards)
 	home := t.ShardIndex(t.Home())
 	shards = slices.Insert(slices.Delete(shards, home, home+1), 0, t.Shards[home])
+	d.roles = d.roles && len(shards) > 1
 	all := make([]shardFacts, len(shards))
 	each.Parallel(shards, func(i int, sh topology.Shard) {
 		all[i].Name = sh.Name
@@ -79,6 +82,11 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 	if len(d.sequences) > 0 {
 		const sql = `select pg_catalog.json_object_agg(n, ringside.sequence_state(n)) from pg_catalog.unnest($1::text[]) n`
 		return conn.QueryRow(ctx, sql, d.sequences).Scan(&f.sequences)
+	}
+	if d.roles {
+		if f.roles, err = fetch.Roles(ctx, conn); err != nil {
+			return err
+		}
 	}
 	if f.server, err = fetch.Server(ctx, conn, in.SQLUsers()); err != nil || !d.tables {
 		return err

@@ -17,8 +17,14 @@ func (in *Inspector) Status(ctx context.Context, t *topology.Topology) []Fault {
 	if intent.Shards < 2 || !intent.Sharded && !intent.Reference {
 		return nil
 	}
-	shards := in.read(ctx, t, depth{tables: true})
+	shards := in.read(ctx, t, depth{tables: true, roles: true})
 	faults := requirements(shards, intent)
+	for _, f := range in.roleFaults(shards) {
+		if inUse := intent.Reference || ownsAny(t, f.Shard); !inUse {
+			f.Level = min(f.Level, check.Immovable)
+		}
+		faults = append(faults, f)
+	}
 	for _, s := range shards {
 		if s.err != nil {
 			continue

@@ -39,6 +39,10 @@ func fitnessFindings(faults []fitness.Fault) (f findings) {
 			Kind: admin.ShardUnfit, Subject: fault.Shard, What: fmt.Sprintf("shard %s: %s", fault.Shard, fault.Message),
 			Cure: fault.Cure,
 		}
+		if fault.Kind == check.RolesDiffer {
+			f.addRoleProblem(p, fault.Level)
+			continue
+		}
 		if fault.Kind == check.Differs {
 			p.Kind, p.What, p.Cure = admin.ShardColumns, fault.Message, "run the same migration on every shard"
 		}

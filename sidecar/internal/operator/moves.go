@@ -9,6 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -118,6 +119,9 @@ func (s *Shards) plan(ctx context.Context, want admin.MoveRequest) (admin.MovePl
 	if err != nil {
 		return admin.MovePlan{}, &topology.Refusal{Reason: err.Error()}
 	}
+	if len(p.Parts) > 0 {
+		p.Refused = each.AppendNew(p.Refused, s.unequalRoles(ctx, want)...)
+	}
 	out := admin.MovePlan{
 		Parts: len(p.Parts), Seconds: p.Took.Seconds(), Refused: p.Refused, Notes: p.Notes,
 		Shards: plannedShards(t, load, p.Parts), Load: admin.NewLoadSurvey(load.Sidecars, load.Silent, load.Seconds),
@@ -155,6 +159,9 @@ func (s *Shards) start(ctx context.Context, want admin.MoveRequest) (admin.MoveS
 		if len(load.Silent) > 0 {
 			warning = admin.NewLoadSurvey(load.Sidecars, load.Silent, load.Seconds).String()
 		}
+	}
+	if reasons := s.unequalRoles(ctx, want); len(reasons) > 0 {
+		return admin.MoveStarted{}, &topology.Refusal{Reason: "the move was not begun: " + strings.Join(reasons, "; ")}
 	}
 	id, p, err := s.mover.Start(ctx, request)
 	refused, isRefused := errors.AsType[*mover.RefusedError](err)

@@ -20,7 +20,7 @@ import (
 type sqlUser struct {
 	Superuser bool
 	Reapable  bool // the sidecars' role may end its sessions
-	// Ungranted are the roles, of the user and those that it is a member of, to which the sidecar would have to grant
+	// Ungranted are the roles, of the user and those that it may assume, to which the sidecar would have to grant
 	// USAGE on the schema ringside, and may not.
 	Ungranted []string
 

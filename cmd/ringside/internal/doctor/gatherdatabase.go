@@ -56,8 +56,11 @@ type database struct {
 	replicas  []error            // of each of the file's
 
 	sqlUsers []sqlUser // of the SQL endpoint
+	// spareGrants are the roles, quoted, that have USAGE on the schema ringside without needing it.
+	spareGrants []string
 
-	template pgcatalog.Template // only of the home shard, and for Script
+	roles    pgcatalog.ServerRoles // only if there are several shards
+	template pgcatalog.Template    // only of the home shard, and for Script
 
 	defs *pgcatalog.Definitions // nil unless it is a shard
 	// values estimates, by table and column, how many different ones there are. It is read only on the home shard.
@@ -116,6 +119,11 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	if err != nil || !db.shard {
 		return err
 	}
+	if len(f.topology.Shards) > 1 {
+		if db.roles, err = fetch.Roles(ctx, conn); err != nil {
+			return err
+		}
+	}
 	if f.forScript && db.name == f.topology.Home() {
 		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.template, pgcatalog.TemplateSQL, users) })
 		if err != nil {
@@ -135,6 +143,10 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	}
 	if p := f.cfg.Postgres; p != nil {
 		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, pgpool.UsersSQL, users) })
+		if err != nil {
+			return err
+		}
+		err = read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.spareGrants, spareGrantsSQL, users) })
 		if err != nil {
 			return err
 		}

@@ -51,6 +51,8 @@ func (f *facts) judge() *Report {
 		if db.shard {
 			l := f.layout(db)
 			f.judgeDifferences(&all, db, usable[0])
+			f.judgeRoles(&all, db, usable[0])
+			db.judgeSpareGrants(&all)
 			f.judgePreparation(&all, db)
 			r.Tables = append(r.Tables, f.judgeSharding(&all, db, l)...)
 			if l != nil {

@@ -3,6 +3,8 @@ package doctor
 import (
 	"fmt"
 	"strings"
+
+	"ringside/internal/pgcatalog"
 )
 
 // psqlText builds a script for psql. An error ends that script, except in a statement that it only tries. What the
@@ -84,11 +86,4 @@ func psqlArgument(text string) string {
 	return "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`, "\n", `\n`, "\r", `\r`).Replace(text) + "'"
 }
 
-// literal quotes a text for SQL, whatever standard_conforming_strings is.
-func literal(text string) string {
-	quoted := "'" + strings.ReplaceAll(text, "'", "''") + "'"
-	if strings.Contains(text, `\`) {
-		return "E" + strings.ReplaceAll(quoted, `\`, `\\`)
-	}
-	return quoted
-}
+func literal(text string) string { return pgcatalog.Literal(text) }

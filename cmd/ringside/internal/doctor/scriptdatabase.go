@@ -21,6 +21,7 @@ func (s *script) database() {
 		})
 		s.when("not "+granted, func() { s.leave(grant) }) // a GRANT without the right may only warn
 	})
+	s.databaseSettings()
 	if len(s.Extensions) == 0 && len(s.cures) == 0 {
 		return
 	}

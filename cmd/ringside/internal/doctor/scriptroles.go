@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -14,20 +13,22 @@ func (s *script) roles() {
 	logins := each.Distinct(append([]string{s.at.role}, s.users...))
 	roles := slices.Clone(s.Roles)
 	for _, name := range logins {
-		i := slices.IndexFunc(roles, func(r pgcatalog.TemplateRole) bool { return r.Name == name })
+		i := slices.IndexFunc(roles, func(r pgcatalog.ServerRole) bool { return r.Name == name })
 		if i < 0 {
-			i, roles = len(roles), append(roles, pgcatalog.TemplateRole{Name: name})
+			i = len(roles)
+			roles = append(roles, pgcatalog.ServerRole{Name: name, Attributes: []string{"inherit"}})
 		}
 		if name == s.at.role && name != s.Role { // ringside's own tables will belong to the home shard's role
-			roles[i].MemberOf = append(slices.Clip(roles[i].MemberOf), s.Role)
+			owner := pgcatalog.Membership{Role: s.Role, Inherit: true, Set: true}
+			roles[i].Grants = append(slices.Clip(roles[i].Grants), pgcatalog.RoleGrant{Membership: owner})
 		}
 	}
 	for _, r := range roles {
 		s.when("not "+roleWhere(r.Name), func() { s.createRole(r) })
 	}
 	for _, r := range roles {
-		for _, of := range r.MemberOf {
-			s.ensure(isMember(r.Name, of), fmt.Sprintf("grant %s to %s;", quote(of), quote(r.Name)))
+		for _, m := range r.Memberships() {
+			s.membership(r, m)
 		}
 	}
 	s.section("A new role gets its password from the variable, or else psql asks: give the one that the sidecars have.")
@@ -36,14 +37,39 @@ func (s *script) roles() {
 	}
 }
 
-func (s *script) createRole(r pgcatalog.TemplateRole) {
-	s.attempt(fmt.Sprintf("create role %s%s;", quote(r.Name), r.Attributes))
+// createRole leaves out the custom settings, which may hold secrets. doctor names those that a shard lacks.
+func (s *script) createRole(r pgcatalog.ServerRole) {
+	s.attempt(r.CreateSQL() + ";")
 	for _, setting := range r.Settings {
-		// FROM CURRENT takes a list, such as search_path, without the quoting that SET would need.
-		name, value, _ := strings.Cut(setting, "=")
-		block := fmt.Sprintf("begin perform set_config(%s, %s, true); alter role %s set %s from current; end",
-			literal(name), literal(value), quote(r.Name), quote(name))
-		s.attempt("do " + literal(block) + ";")
+		if !setting.InDatabase && !setting.IsCustom() {
+			s.attempt(setting.SetSQL(r.Name, "") + ";")
+		}
+	}
+}
+
+// membership grants a role with the options that it has on the home shard. A server that is too old for those gets the
+// plain grant only if that gives no more rights. doctor names what such a shard lacks.
+func (s *script) membership(member pgcatalog.ServerRole, m pgcatalog.Membership) {
+	grant := func(m pgcatalog.Membership, hasOptions bool) {
+		done := hasMembership(member.Name, m)
+		if strings.HasPrefix(m.Role, "pg_") { // an older version may lack a predefined role
+			done = "(" + done + " or not " + roleWhere(m.Role) + ")"
+		}
+		if m.Confers() || m.Admin {
+			s.ensure(done, m.GrantSQL(member.Name, hasOptions)+";")
+		}
+	}
+	s.branch("options", func() { grant(m, true) }, func() { grant(m.WithoutOptions(member), false) })
+}
+
+// databaseSettings gives the roles the defaults that they have only in the home shard's database.
+func (s *script) databaseSettings() {
+	for _, r := range s.Roles {
+		for _, setting := range r.Settings {
+			if setting.InDatabase && !setting.IsCustom() {
+				s.ensure(hasRoleSetting(r.Name, s.at.database, setting.Name), setting.SetSQL(r.Name, s.at.database)+";")
+			}
+		}
 	}
 }
 

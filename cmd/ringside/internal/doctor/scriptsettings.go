@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"ringside/internal/pgcatalog"
 )
 
 // slotKeepMB is the max_slot_wal_keep_size that the script sets. The services' forms take a number without a unit.
@@ -47,7 +49,8 @@ func services() []service {
 func (s *script) identify() {
 	s.section("Who runs this, and on which service.")
 	s.line(`select current_setting('is_superuser') as super,
-    current_setting('server_version_num')::int >= %d as modern \gset`, followedFrom)
+    current_setting('server_version_num')::int >= %d as modern,
+    current_setting('server_version_num')::int >= %d as options \gset`, followedFrom, pgcatalog.MembershipOptionsFrom)
 	var rows []string
 	for i, v := range services() {
 		rows = append(rows, fmt.Sprintf("(%d, %s,\n        %s, %s, %s, %s)", i, v.sign,

@@ -26,9 +26,13 @@ func (b *binder) bindReturning(clause *ast.ReturningClause, own *source, sc *sco
 		option.Value = version.alias
 		inner.sources = append(inner.sources, version)
 	}
-	kinds := []ast.ReturningOptionKind{ast.ReturningOptionKind_RETURNING_OPTION_OLD, ast.ReturningOptionKind_RETURNING_OPTION_NEW}
+	kinds := []ast.ReturningOptionKind{
+		ast.ReturningOptionKind_RETURNING_OPTION_OLD, ast.ReturningOptionKind_RETURNING_OPTION_NEW,
+	}
 	for i, name := range []string{"old", "new"} {
-		renamed := slices.ContainsFunc(clause.Options, func(n *ast.Node) bool { return n.GetReturningOption().Option == kinds[i] })
+		renamed := slices.ContainsFunc(clause.Options, func(n *ast.Node) bool {
+			return n.GetReturningOption().Option == kinds[i]
+		})
 		taken := inner.source(syntax.NameList(name)) != nil
 		if renamed || taken || !mayName(clause, name, inner) {
 			continue
