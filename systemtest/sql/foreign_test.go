@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -26,6 +27,7 @@ const ownRows = "tenant = coalesce(nullif(current_setting('app.tenant', true), '
 type restriction struct {
 	name, table, query string
 	impose, lift       string
+	column             string // that the query returns; empty: body
 }
 
 func byPolicy(name, table, query string) restriction {
@@ -96,6 +98,25 @@ func TestNoAnswerIsAnotherTenants(t *testing.T) {
 		t.Run(r.name, func(t *testing.T) { r.keepsTenantsApart(c.handle(t)) })
 	}
 	t.Run("under load", func(t *testing.T) { tenantsUnderLoad(c.handle(t)) })
+	t.Run("a role that cannot confirm", func(t *testing.T) {
+		const query = "select count(*) from docs"
+		reader := c.handle(t).tenantOn(0, "acme")
+		reader.hit("0", query)
+		c.admin(0, "revoke select on pg_rewrite from public")
+		late := c.handle(t).tenantOn(0, "acme")
+		late.exec("set timezone = 'Asia/Tokyo'") // so that no earlier client has its profile
+		if rows := late.neverHit(query); rows != "0" {
+			t.Errorf("%s: got %q", query, rows)
+		}
+	})
+}
+
+// resultsOfTenants is the short form, on the cluster of TestCachedResults.
+func resultsOfTenants(_ *testing.T, c *cluster) {
+	r := byPolicy("", "orders", "select item from orders")
+	r.column = "item"
+	connect(c, c.endpoint()).exec("delete from orders")
+	r.keepsTenantsApart(c)
 }
 
 // tenantOn returns a client of a sidecar. With the empty name it has no setting, and so may read all rows.
@@ -123,7 +144,8 @@ func (r restriction) keepsTenantsApart(c *cluster) {
 	other.hit("", r.query)
 
 	c.onEachShard(r.impose)
-	owner.exec(fmt.Sprintf("insert into public.%s values (%d, 'acme', 'secret')", r.table, secretID))
+	owner.exec(fmt.Sprintf("insert into public.%s (id, tenant, %s) values (%d, 'acme', 'secret')",
+		r.table, cmp.Or(r.column, "body"), secretID))
 	for _, reader := range []resultReader{unrestricted, owner} {
 		for _, run := range protocols(r.query) {
 			if rows := run(reader.client); !strings.Contains(rows, "secret") {

@@ -20,6 +20,7 @@ func TestCachedResults(t *testing.T) {
 	}{
 		{"answers", resultAnswers}, {"settings", resultSettings}, {"several shards", resultsOfShards},
 		{"writes", resultWrites}, {"transactions", resultTransactions}, {"refusals", resultRefusals},
+		{"tenants", resultsOfTenants},
 		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"keys", resultKeys},
 		{"a late store", resultStoredLate}, {"during a commit", resultDuringACommit},
 		{"hanging cache servers", resultWithoutCacheServers}, {"migrations", resultMigrations},

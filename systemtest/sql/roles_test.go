@@ -191,11 +191,14 @@ func TestStatementsOnRolesWhereShardsShareAServer(t *testing.T) {
 		"grant create on tablespace cold to caller", "alter tablespace cold set (seq_page_cost = 2)",
 		"alter tablespace cold owner to caller", "alter tablespace cold rename to icy", "drop tablespace icy",
 		"grant select on users to visitor",
+		"alter role caller in database app set work_mem = '2MB'", "alter database app set work_mem = '3MB'",
 	} {
 		app.exec(sql)
 	}
 	wantOnBoth("t|{work_mem=1MB}|welcome|t", `select rolcreatedb, rolconfig, shobj_description(oid, 'pg_authid'),
 		has_table_privilege(oid, 'users', 'select') from pg_roles where rolname = 'caller'`)
+	wantOnBoth("app|{work_mem=2MB}\napp|{work_mem=3MB}\ntwin|{work_mem=2MB}\ntwin|{work_mem=3MB}", `select datname, setconfig
+		from pg_db_role_setting join pg_database d on d.oid = setdatabase where setconfig::text ~ 'work_mem' order by 1, 2`)
 
 	for _, sql := range []string{
 		"create role early; grant select on users to early",

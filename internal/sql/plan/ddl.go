@@ -177,10 +177,11 @@ func homeOnly(node syntax.Message) string {
 func isServerWide(tree *ast.Node) bool {
 	var kind ast.ObjectType
 	switch n := tree.Node.(type) {
-	case *ast.Node_CreateRoleStmt, *ast.Node_AlterRoleStmt, *ast.Node_AlterRoleSetStmt, *ast.Node_DropRoleStmt,
-		*ast.Node_GrantRoleStmt,
+	case *ast.Node_CreateRoleStmt, *ast.Node_AlterRoleStmt, *ast.Node_DropRoleStmt, *ast.Node_GrantRoleStmt,
 		*ast.Node_CreateTableSpaceStmt, *ast.Node_AlterTableSpaceOptionsStmt, *ast.Node_DropTableSpaceStmt:
 		return true
+	case *ast.Node_AlterRoleSetStmt:
+		return n.AlterRoleSetStmt.Database == ""
 	case *ast.Node_RenameStmt:
 		kind = n.RenameStmt.RenameType
 	case *ast.Node_AlterOwnerStmt:
