@@ -104,6 +104,9 @@ func parseDSN(dsn string) (*pgxpool.Config, error) {
 		return nil, fmt.Errorf("dsn %s", shard.DSNFault(err))
 	}
 	cc := conf.ConnConfig
+	if err := dropLibpqKeywords(cc.RuntimeParams); err != nil {
+		return nil, fmt.Errorf("dsn %w", err)
+	}
 	cc.LookupFunc, cc.DialFunc = dial.Lookup, dial.Context
 	if cc.ConnectTimeout > 0 { // pgx does not apply it to a cancel request
 		cc.DialFunc = dial.Within(cc.ConnectTimeout, nil)
