@@ -139,6 +139,7 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	case *Secret:
 		if text, ok := d.text(n, path, "text", verbatim); ok {
 			*target = Secret(text)
+			d.doubtPadded(path, n.Value, text)
 			d.doubtPublished(path, text)
 		}
 		return

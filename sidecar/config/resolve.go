@@ -92,6 +92,15 @@ func (d *decoder) fromFile(written string) (string, error) {
 	return value, nil
 }
 
+// doubtPadded warns of white space around a secret that comes from a file or a variable, where nobody sees it. The
+// secret keeps it, since a server may have been given the same file.
+func (d *decoder) doubtPadded(path, written, secret string) {
+	if secret != written && secret != strings.TrimSpace(secret) {
+		d.doubts[path] = "its secret begins or ends with a space or a line break, which is part of it: " +
+			"remove that from the file or the variable, unless it is meant"
+	}
+}
+
 // relative makes a path of the file relative to the file's folder, or to the home directory if it begins with ~/.
 func (d *decoder) relative(path string) string {
 	if home := d.machine.getenv("HOME"); home != "" && strings.HasPrefix(path+"/", "~/") {
