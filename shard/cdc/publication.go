@@ -16,7 +16,7 @@ import (
 type publication struct {
 	exists    bool
 	mark      string // changes with whatever is done to it, but for its tables
-	allTables bool   // FOR ALL TABLES: an operator made it, and it has what we need
+	allTables bool   // FOR ALL TABLES: an operator made it, and tables has those of its EXCEPT clause
 	complete  bool   // all kinds of changes, of partitioned tables under their own name
 	generated bool   // publish_generated_columns = stored
 	tables    map[uint32]published
@@ -128,8 +128,21 @@ func (p publication) covers(keyspaces []*keyspace.Keyspace, relations map[string
 	return c
 }
 
+// excepts reports whether a table, or one that it is a partition of, is in the EXCEPT clause of PostgreSQL 19.
+func (p publication) excepts(r relation) bool {
+	listed := func(oid uint32) bool {
+		_, ok := p.tables[oid]
+		return ok
+	}
+	return p.allTables && (listed(r.oid) || slices.ContainsFunc(r.ancestors, listed))
+}
+
 // lacks says what the publication lacks for a keyspace on a table, and the cure; "" if nothing.
 func (p publication) lacks(ks *keyspace.Keyspace, r relation) string {
+	if p.excepts(r) {
+		return fmt.Sprintf("the publication %s is FOR ALL TABLES EXCEPT the table: let a superuser take the table "+
+			"out of that clause", Publication)
+	}
 	have, ok := p.tables[r.oid]
 	unlisted := func(f keyspace.Field) bool { return have.columns != nil && !slices.Contains(have.columns, f.Name) }
 	var what, cure string
@@ -213,6 +226,7 @@ func (v survey) steps(keyspaces []*keyspace.Keyspace) []step {
 		have := p.tables[oid]
 		_, keep := wanted[oid]
 		switch {
+		case p.allTables: // the table is not published
 		case blocked[oid]:
 			steps = append(steps, step{unblock, dropTable(have.name), nil})
 		case !keep:
