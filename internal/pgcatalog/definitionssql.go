@@ -44,7 +44,7 @@ select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamesp
 const (
 	tableColumnsSQL = `select json_agg(json_build_object('name', a.attname, 'quoted', quote_ident(a.attname),
 		'number', a.attnum, 'version', a.xmin,
-		'type', format_type(a.atttypid, a.atttypmod), 'notNull', a.attnotnull, 'generated', a.attgenerated,
+		'type', format_type(a.atttypid, a.atttypmod), 'notNull', ` + neverNullSQL + `, 'generated', a.attgenerated,
 		'base', case when a.atttypid < 10000 then a.atttypid else (with recursive base (oid, depth) as (
 				select a.atttypid, 0
 				union all select (select y.typbasetype from pg_type y where y.oid = b.oid), b.depth + 1

@@ -42,12 +42,17 @@ const builtInCallsSQL = `select json_agg(distinct b.proname) from pg_proc b
 		union all select unnest(array[g.aggtransfn, g.aggfinalfn, g.aggcombinefn, g.aggserialfn, g.aggdeserialfn,
 			g.aggmtransfn, g.aggminvtransfn, g.aggmfinalfn])::oid from pg_aggregate g where g.aggfnoid = p.oid))`
 
+// neverNullSQL is the condition that no row has NULL in the column a. From PostgreSQL 18 on, attnotnull is also set by
+// a constraint that is NOT VALID. The subquery is not correlated, so that it runs once.
+const neverNullSQL = `(a.attnotnull and (a.attrelid, a.attnum) not in (
+	select k.conrelid, k.conkey[1] from pg_constraint k where k.contype = 'n' and not k.convalidated))`
+
 // columnsSQL describes the columns of the relation r. It is correlated, because a planner that has old statistics of
 // the catalogs would repeat a grouped query for each relation.
 const columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
 		'modifier', coalesce(d.modifier, a.atttypmod),
 		'loose', (select not l.collisdeterministic from pg_collation l where l.oid = a.attcollation and a.attcollation <> 0),
-		'not_null', nullif(a.attnotnull, false), 'identity', nullif(a.attidentity::text, ''),
+		'not_null', nullif(` + neverNullSQL + `, false), 'identity', nullif(a.attidentity::text, ''),
 		'generated', nullif(a.attgenerated <> '', false), 'random', nullif(f.adbin::text ~ $re$` + onlyRandom + `$re$, false),
 		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
 		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),

@@ -154,7 +154,10 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 		then format('has the nondeterministic collation %s: choose another column or collation',
 			a.attcollation::regcollation)
 		when a.attgenerated = 'v' then 'is a virtual column: choose a stored one'
-		when not a.attnotnull then 'may be null: make it NOT NULL'
+		-- From PostgreSQL 18 on, attnotnull is also set by a constraint that is NOT VALID.
+		when not a.attnotnull or exists (select from pg_constraint k
+			where k.conrelid = tbl and k.contype = 'n' and not k.convalidated and k.conkey[1] = a.attnum)
+		then 'may be null: make it NOT NULL'
 	end
 	from pg_attribute a where a.attrelid = tbl and a.attname = col
 $$;

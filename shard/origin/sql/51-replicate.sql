@@ -194,8 +194,8 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 		join pg_attribute a on a.attrelid = tbl and a.attnum = k.num
 		join pg_opclass c on c.oid = k.class
 		join pg_amop m on (m.amopfamily, m.amoplefttype, m.amoprighttype) = (c.opcfamily, c.opcintype, c.opcintype)
-			and m.amopstrategy = 3
-		join pg_operator o on o.oid = m.amopopr
+		-- A key WITHOUT OVERLAPS has a GiST index, whose strategy 3 is not equality.
+		join pg_operator o on o.oid = m.amopopr and case when x.indisexclusion then o.oprname = '=' else m.amopstrategy = 3 end
 		where x.indrelid = tbl and x.indisprimary
 	) k, (
 		select string_agg(format('%I', a.attname), ', ' order by a.attnum) as names,
