@@ -66,7 +66,7 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 		started.execution, err = w.validate(s, st, p)
 	case b == nil && started.watch != nil: // runWatched sends it
 	case b == nil:
-		if err := s.BeforeStatement(); err != nil {
+		if err := w.beforeQuery(s, st); err != nil {
 			return portal{}, err
 		}
 		backend.Query(s.Backend, st.SQL, backend.Relay)
@@ -88,6 +88,17 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 		}
 	}
 	return started, err
+}
+
+// beforeQuery follows all that the sidecar sends ahead of a statement of a Query. From version 18 on, a server takes
+// such a pipeline for a transaction block, and would accept a cursor that it must refuse outside of one.
+func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
+	effects := st.Plan.Effects
+	needsBlock := effects.Has(bind.DeclaresCursor) && !effects.Has(bind.SessionState)
+	if needsBlock && !w.Block && !w.c.InBlock() {
+		return s.Settle()
+	}
+	return s.BeforeStatement()
 }
 
 // validate has the home shard bind a statement of a Query that runs on several shards.

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -288,9 +289,15 @@ func TestPortalsAndPipelines(t *testing.T) {
 		}},
 		{name: "a query ends a pipeline", run: func(p *play) {
 			a := p.client()
-			a.send(append(msgsOnce(visitRow), msgQuery(readRow))...)
+			a.send(append(msgsOnce(visitRow), msgQuery(readRow+"; "+readRow))...)
 			a.until("Ready")
 			p.shuffle()
+			// The endpoint commits at a Query of one statement too. PostgreSQL 18 leaves that transaction open.
+			if version, _ := strconv.Atoi(a.w.ParameterStatuses["server_version"][:2]); version < 18 {
+				a.send(append(msgsOnce(visitRow), msgQuery(readRow))...)
+				a.until("Ready")
+				p.shuffle()
+			}
 		}},
 		{name: "several Syncs in one write", run: func(p *play) {
 			a := p.client()

@@ -63,6 +63,11 @@ func TestOddSequencesAreAnsweredAsByAServer(t *testing.T) {
 		load  = "/* ringside: key={key} */ copy probes from stdin"
 	)
 	c := newComparison(t)
+	// The endpoint commits a pipeline at a Query, as servers before version 18 do. Later ones leave it open,
+	// unless the Query has several statements.
+	if c.shard.exec("select current_setting('server_version_num')::int < 180000") == "t" {
+		c.check("P - " + write + "|B - -|E -|Q select 1")
+	}
 	for _, s := range []script{
 		"S|S|H|H|S",
 		"Q |Q ;;|Q -- ping|Q /* no end",
@@ -90,7 +95,7 @@ func TestOddSequencesAreAnsweredAsByAServer(t *testing.T) {
 		"P - commit|B p -|S|E p|S",
 		"P - " + write + "|B - -|E -|E -|S",
 		"P - " + write + "|B - -|E -",
-		"P - " + write + "|B - -|E -|Q select 1",
+		"P - " + write + "|B - -|E -|Q select 1; select 2",
 		"P - " + write + "|B - -|E -|Q select 1 / 0|S",
 		"P - " + write + "|B - -|E -|P - begin|B - -|E -|S|Q rollback",
 		"P - " + write + "|B - -|E -|P - commit|B - -|E -|P - select 1 / 0|B - -|E -|S",

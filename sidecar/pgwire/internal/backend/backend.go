@@ -89,6 +89,8 @@ type Backend struct {
 	pings    int        // Syncs of KeepAlive that lack their answers
 	pingedAt Position   // follows the last message before those
 	lost     error      // why the session has ended; nil while it lasts
+
+	implicitBlock implicitBlock
 }
 
 // failure is an error of a backend, with the version that the client's statements had when the failed message was sent.
@@ -108,6 +110,7 @@ type Fault struct {
 // New takes over a session that has logged in.
 func New(r *task.Runner, types *Types, shard string, server *pgpool.ClientSession, l Listener) *Backend {
 	be := &Backend{Server: server, shard: shard, runner: r, types: types, listener: l, status: wire.StatusIdle}
+	be.implicitBlock = newImplicitBlock(server.Parameters["server_version"])
 	be.conn = r.Attach(server.Conn, (*receiver)(be))
 	return be
 }

@@ -14,6 +14,7 @@ func (be *Backend) expect(r reply) {
 	case be.skipping && r.to != wire.Sync:
 		be.unanswered(r)
 	default:
+		be.implicitBlock.note(r.to, be.unsynced && be.status == wire.StatusIdle)
 		be.unsynced = !endsWithReady(r.to)
 		if be.replies.push(r); r.use == Relay {
 			be.relayed = be.Next()
@@ -73,6 +74,9 @@ func (be *Backend) sendReference(of byte, name string, r reply) {
 
 // Sync sends a Sync.
 func (be *Backend) Sync() {
+	if be.implicitBlock.mayBeOpen {
+		be.resumeImplicitBlock()
+	}
 	be.sendEmpty(wire.Sync)
 	be.expect(reply{to: wire.Sync, use: Discard})
 }
@@ -81,7 +85,8 @@ func (be *Backend) Sync() {
 // owes, so the session's user does not notice.
 func (be *Backend) KeepAlive() {
 	finished := !be.Busy() || be.paused // the server may have sent all of a paused cursor's rows
-	if be.lost != nil || !finished || be.unsynced || be.skipping || be.copying ||
+	needsSync := be.unsynced || be.skipping || be.implicitBlock.mayBeOpen
+	if be.lost != nil || !finished || needsSync || be.copying ||
 		be.pings > 0 && be.pingedAt != be.Next() {
 		return
 	}

@@ -22,7 +22,7 @@ func (be *Backend) Settle() (first error) {
 		be.EndCopy(false)
 	}
 	for {
-		if be.unsynced || be.skipping {
+		if be.unsynced || be.skipping || be.implicitBlock.mayBeOpen {
 			be.Sync()
 		}
 		if err := be.Await(); first == nil {
