@@ -356,7 +356,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
 		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: warnings,
-		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores,
+		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores, Catalogs: catalogs.Watcher,
 	}
 	if s.postgres != nil {
 		s.reporter.SQLStats, s.reporter.SQLShapes = s.postgres.Stats, s.postgres.Shapes

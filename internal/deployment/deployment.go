@@ -115,6 +115,11 @@ type Session struct {
 	User, Password string
 }
 
+// ShardConnectTimeout bounds the attempt to connect to one host of a PostgreSQL server.
+func (d *Deployment) ShardConnectTimeout() time.Duration {
+	return max(connectTimeout, d.Config.Limits.ShardConnectTimeout)
+}
+
 // Shard connects to a shard by its DirectDSN.
 func (d *Deployment) Shard(ctx context.Context, sh topology.Shard, s Session) (*pgx.Conn, error) {
 	return d.Connect(ctx, DirectDSN(d.Config, sh), s)
@@ -132,7 +137,7 @@ func (d *Deployment) Catalog(ctx context.Context, s Session) (*pgx.Conn, error) 
 func (d *Deployment) Connect(ctx context.Context, dsn string, s Session) (*pgx.Conn, error) {
 	o := pgpool.Options{
 		ApplicationName: s.Name, ForceApplicationName: true, UTF8: true,
-		ConnectTimeout:   max(connectTimeout, d.Config.Limits.ShardConnectTimeout),
+		ConnectTimeout:   d.ShardConnectTimeout(),
 		StatementTimeout: s.StatementTimeout, LockTimeout: s.LockTimeout,
 	}
 	if s.ReadOnly {

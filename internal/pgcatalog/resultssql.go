@@ -116,7 +116,8 @@ select json_build_object('version', (` + sharedVersionSQL + `),
 	'hooks', (select min(h.name) from hook h where h.a < 16384 and h.b < 16384))`
 
 // ProfileSQL describes a client's session. The digest has what no catalog of the database tells: the settings
-// that shape an answer, wherever they come from, and the memberships of the roles whose rights a query uses.
+// that shape an answer, wherever they come from, and the memberships of the roles whose rights a query uses. Not
+// every version has each setting: 19 lacks escape_string_warning.
 const ProfileSQL = `with recursive used (oid) as (
 	select r.oid from pg_catalog.pg_roles r where r.rolname in (current_user, session_user)
 	union select c.relowner from pg_catalog.pg_class c where c.oid >= 16384 and c.relkind = 'v' and c.relpersistence <> 't'
@@ -126,11 +127,12 @@ select pg_catalog.convert_to(pg_catalog.json_build_object('path', pg_catalog.cur
 	'isolation', pg_catalog.current_setting('default_transaction_isolation'),
 	'zone', pg_catalog.current_setting('TimeZone'),
 	'timeouts', array[pg_catalog.current_setting('statement_timeout'), pg_catalog.current_setting('lock_timeout')],
-	'digest', pg_catalog.concat(current_user, array(select pg_catalog.current_setting(name) from pg_catalog.unnest(
+	'digest', pg_catalog.concat(current_user, array(select pg_catalog.current_setting(name, true) from pg_catalog.unnest(
 		'{DateStyle,IntervalStyle,timezone_abbreviations,extra_float_digits,bytea_output,xmlbinary,xmloption,
 		client_encoding,lc_monetary,lc_numeric,lc_time,default_text_search_config,standard_conforming_strings,
 		backslash_quote,escape_string_warning,client_min_messages,array_nulls,transform_null_equals,
 		quote_all_identifiers}'::pg_catalog.text[]) name),
+		pg_catalog.current_setting('restrict_nonsystem_relation_kind', true),
 		array(select (r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_catalog.pg_roles r
 			where r.oid in (select oid from used) order by r.oid),
 		array(select m.xmin from pg_catalog.pg_auth_members m where m.member in (select oid from used)

@@ -1,5 +1,11 @@
 package pgcatalog
 
+// NewestTested is the newest major version of PostgreSQL on which the system tests have run.
+const NewestTested = 18
+
+// Untested reports whether a server_version_num is of a later major version than NewestTested.
+func Untested(version int) bool { return version/10000 > NewestTested }
+
 // Server is what a database says of its server, of itself and of the session's role. Names are quoted.
 type Server struct {
 	Instance       string // the same for all databases of one server

@@ -15,3 +15,27 @@ func SQLState(err error) string {
 	}
 	return ""
 }
+
+// Recurs reports whether err is a server's error that the same statement will meet again until somebody changes the
+// database. An outage, overload, a timeout, a conflict, and the internal errors that concurrent DDL can cause are not.
+func Recurs(err error) bool {
+	const lockNotAvailable = "55P03"
+	state := SQLState(err)
+	if len(state) < 2 || state == lockNotAvailable {
+		return false
+	}
+	switch state[:2] {
+	case "08", "40", "53", "57", "58", "XX":
+		return false
+	}
+	return true
+}
+
+// CureOf says what an operator can do about an error of one of this package's queries that recurs.
+func CureOf(err error) string {
+	const insufficientPrivilege = "42501"
+	if SQLState(err) == insufficientPrivilege {
+		return "grant the right that the error names"
+	}
+	return "restore what the error names, or upgrade ringside if this version of PostgreSQL lacks it"
+}

@@ -17,6 +17,7 @@ type Clients struct {
 	pool           *Pool
 	connectTimeout time.Duration // for one host
 	generation     atomic.Uint64 // rises when the open sessions should not be used again
+	inOptions      atomic.Bool   // see clientDialer
 
 	mu           sync.Mutex
 	dsn          string

@@ -178,7 +178,7 @@ func TestClientSessionNeedsTheProbedDatabase(t *testing.T) {
 	if e.Clients().Reusable(s) {
 		t.Error("a session of the former DSN is reusable")
 	}
-	if _, err := e.claimant.Open(t.Context(), superuser); !errors.Is(err, errOtherServer) {
+	if _, err := e.claimant.Open(t.Context(), superuser); !errors.Is(err, ErrOtherServer) {
 		t.Errorf("another database: %v", err)
 	}
 }

@@ -3,47 +3,13 @@ package pgpool
 import (
 	"cmp"
 	"context"
-	"errors"
-	"maps"
 	"net"
-	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 )
-
-// ClientApplicationName is the application_name of a client session whose client has set none.
-const ClientApplicationName = "ringside sql"
-
-// clientHelloSQL shows whether a client session is fit for use, and gives ClientSession.HasPlainWrites. That needs no
-// right on the schema.
-const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true),
-exists (select from pg_catalog.pg_proc p where p.proname operator(pg_catalog.=) 'is_plain_once'
-	and p.pronamespace operator(pg_catalog.=) pg_catalog.to_regnamespace('ringside'))`
-
-var errOtherServer = errors.New("this is not the database that has answered as the shard: " +
-	"if the shard has a direct_dsn, it must lead to the same database as its dsn")
-
-// Login is the role of a client session.
-type Login struct {
-	User, Password string
-	// IdleInTransactionTimeout is the server's idle_in_transaction_session_timeout. Zero leaves the role's default.
-	IdleInTransactionTimeout time.Duration
-}
-
-// parameters returns the start-up parameters. RESET ALL and DISCARD ALL return to them, which they would not do to
-// values that were set later. Unlike a pool's session, this one has no tcp_user_timeout: that would end it when its
-// client reads a large result slowly. stranded.go and deadpath.go end the sessions whose connections have died.
-func (l Login) parameters() map[string]string {
-	params := map[string]string{"application_name": ClientApplicationName, "ringside.endpoint": "on"}
-	maps.Copy(params, keepalives)
-	if l.IdleInTransactionTimeout > 0 {
-		params["idle_in_transaction_session_timeout"] = milliseconds(l.IdleInTransactionTimeout)
-	}
-	return params
-}
 
 // ClientSession is a new session for SQL clients. It has no setting but those of its start-up message, no prepared
 // statement, and no lock but Slot and Owner. It belongs to the caller of Claimant.Open, which ends it by closing Conn.
@@ -97,17 +63,9 @@ func (s *ClientSession) Ping(ctx context.Context) error {
 
 // open implements Claimant.Open.
 func (c *Clients) open(ctx context.Context, login Login, a attempt) (*ClientSession, error) {
-	c.mu.Lock()
-	dsn, server, generation := c.dsn, c.server, c.generation.Load()
-	c.mu.Unlock()
-	cc, err := c.configure(dsn, login, server)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := pgx.ConnectConfig(ctx, cc)
-	if poolerSays(err, "unsupported startup parameter") {
-		err = ErrPooler
-	}
+	generation := c.generation.Load() // first, so that a change in between outdates the session
+	d := c.dialer()
+	conn, err := d.connect(ctx, login)
 	var s *ClientSession
 	if err == nil {
 		if s, err = c.admit(ctx, conn, login.User, a); err != nil {
@@ -117,74 +75,8 @@ func (c *Clients) open(ctx context.Context, login Login, a attempt) (*ClientSess
 	if err != nil {
 		return nil, err
 	}
-	s.Server, s.source, s.generation = server, c, generation
+	s.Server, s.source, s.generation = d.server, c, generation
 	return s, nil
-}
-
-// configure keeps of the DSN only the way to the database.
-func (c *Clients) configure(dsn string, login Login, server string) (*pgx.ConnConfig, error) {
-	p := c.pool
-	conf, err := parseDSN(dsn)
-	if err != nil {
-		return nil, err
-	}
-	cc := conf.ConnConfig
-	Options{ConnectTimeout: c.connectTimeout, BoundLookup: true}.applyDialing(cc)
-	cc.Database = cmp.Or(cc.Database, cc.User)
-	cc.User, cc.Password, cc.RuntimeParams = login.User, login.Password, login.parameters()
-	cc.DefaultQueryExecMode = pgx.QueryExecModeExec
-	extendConnectTimeout(cc, p.cfg.Patience)
-
-	cc.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error { return checkClient(ctx, conn, server) }
-	sharing := sharingProbe{second: cc.Config.Copy()}
-	var connected atomic.Bool // afterwards, pgx dials only to cancel a statement
-	cc.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		connected.Store(true)
-		if !linkOf(conn).proxied {
-			return nil
-		}
-		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-		defer cancel()
-		found, err := sharing.of(ctx, conn)
-		if found == sharedSession {
-			return ErrPooler
-		}
-		return err
-	}
-	if dial := cc.DialFunc; p.cfg.Semaphore != nil {
-		cc.ConnectTimeout += connectPermitWait // pgx counts that wait as part of connecting
-		cc.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if connected.Load() {
-				return dial(ctx, network, addr)
-			}
-			return p.dialWithPermit(ctx, dial, network, addr)
-		}
-	}
-	return cc, nil
-}
-
-// checkClient implements pgconn.Config.ValidateConnect. A client's role need not be allowed to read which shard of
-// which cluster the database is. The probes check that, and that it is a primary, so it is enough that this is their
-// database.
-func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error {
-	said, err := sayHello(ctx, conn)
-	if err != nil {
-		return err
-	}
-	result := conn.ExecParams(ctx, clientHelloSQL, nil, nil, nil, nil).Read()
-	switch {
-	case result.Err != nil:
-		return result.Err
-	case said.standby:
-		return pgconn.ErrReadOnlyConnection
-	case len(result.Rows) != 1 || string(result.Rows[0][0]) != server:
-		return errOtherServer
-	case string(result.Rows[0][1]) != "on":
-		return ErrPooler // it has dropped the start-up parameters
-	}
-	proxied := said.pid != strconv.FormatUint(uint64(conn.PID()), 10)
-	conn.CustomData()[linkKey] = &link{hello: said, proxied: proxied, hasPlainWrites: string(result.Rows[0][2]) == "t"}
-	return nil
 }
 
 // admit gives a new session its slot, returns its connect permit, and takes it away from pgx.

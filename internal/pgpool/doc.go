@@ -28,7 +28,7 @@
 // # Sessions of SQL clients
 //
 // SQL clients bring their own role and settings, and keep a session for as long as they like. So their sessions are a
-// class of their own (Clients). They pass steps 3 and 4 too (clientsession.go), but never enter the pool, and can take
+// class of their own (Clients). They pass steps 3 and 4 too (clientlogin.go), but never enter the pool, and can take
 // only the slots that are not reserved for pools (fleet.go). A sidecar opens them as its clients need them (Claimant).
 // One that finds no slot free waits on the server, and signals how many sessions its sidecar has (demand.go). The
 // probes of the others see that (arbiter.go), and those that have more yield (claim.go). A few sidecars also look for a

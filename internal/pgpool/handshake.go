@@ -129,5 +129,8 @@ func (h *handshake) finish(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	all := h.settings.over(l.defaults)
 	maps.Copy(all, h.keepalives)
+	if h.options.UTF8 && conn.ParameterStatus("client_encoding") != "UTF8" { // a proxy has dropped the parameter
+		all["client_encoding"] = "UTF8"
+	}
 	return conn.Exec(ctx, NoSlotYet+" "+readCommittedSQL+"; "+all.sql(false)).Close()
 }

@@ -62,17 +62,14 @@ func fatalCode(err error) string {
 // CheckLogin logs in and out again. Only that shows a changed password or pg_hba.conf to a role that is no superuser.
 // The session takes no slot: it keeps its connect permit until it has ended, so it stays within the budget.
 func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
-	c.mu.Lock()
-	dsn, server := c.dsn, c.server
-	c.mu.Unlock()
-	cc, err := c.configure(dsn, login, server)
-	if err != nil || c.pool.Refusal() != nil {
+	if c.pool.Refusal() != nil {
 		return LoginCheck{}
 	}
-	cc.AfterConnect = nil // the test for a pooler takes a second connection
+	d := c.dialer()
+	d.trustsProxy = true
 	ctx, cancel := context.WithTimeout(ctx, c.pool.ConnectTimeout()+c.pool.cfg.SlotTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, cc)
+	conn, err := d.connect(ctx, login)
 	if err != nil {
 		return c.explainRefusal(ctx, login.User, err)
 	}

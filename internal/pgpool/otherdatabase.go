@@ -83,7 +83,7 @@ func (c *Clients) OpenOther(
 func asOptions(settings map[string]string) string {
 	var options []byte
 	for name, value := range settings {
-		options = append(options, " --"...)
+		options = append(options, " -c "...)
 		for _, b := range []byte(name + "=" + value) {
 			if strings.IndexByte("\\ \t\n\v\f\r", b) >= 0 {
 				options = append(options, '\\')

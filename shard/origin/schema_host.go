@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard"
 )
 
@@ -84,6 +85,10 @@ func (h host) warnings() (list []string) {
 		list = append(list, fmt.Sprintf("PostgreSQL %d serves rows, but changes made outside ringside are not "+
 			"invalidated, and stay unseen for a keyspace's ttl: upgrade to %d or newer",
 			h.version/10000, fullServer/10000))
+	}
+	if pgcatalog.Untested(h.version) {
+		list = append(list, fmt.Sprintf("this build of ringside is not tested with PostgreSQL %d: use a build that is, "+
+			"or test your application first", h.version/10000))
 	}
 	if h.createsInSchema {
 		list = append(list, fmt.Sprintf("tables that this role creates without a schema's name land in the schema "+

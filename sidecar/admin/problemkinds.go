@@ -161,14 +161,15 @@ const (
 // cluster from changing.
 var severity = [...]ProblemKind{
 	OwnershipBroken,
-	ShardDown, ShardSetUp, CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
+	ShardDown, ShardSetUp, "shard_no_login", // package operator declares the kinds in quotes
+	CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
 	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
-	"sql_stranded", "name_unresolved", "table_blocked", "shard_roles", // package operator declares these
+	"sql_stranded", "name_unresolved", "table_blocked", "shard_roles",
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
-	ShardUncached, CatalogBehind,
+	ShardUncached, "shard_no_results", CatalogBehind,
 	TableStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLCode,

@@ -26,7 +26,7 @@ func (e *engine) poolStats() (pools []sqlstats.Pool, limits map[string]int) {
 		limits[p.Shard] = p.Limit
 		pools = append(pools, sqlstats.Pool{
 			Shard: p.Shard, User: p.User, InUse: p.InUse, Kept: kept[poolKey{p.Shard, p.User}], Idle: p.Idle,
-			Opening: p.Opening, Waiting: p.Waiting, OldestWait: p.OldestWait, Refusal: p.Refusal,
+			Opening: p.Opening, Waiting: p.Waiting, OldestWait: p.OldestWait, Refusal: p.Refusal, Fails: p.Fails,
 		})
 	}
 	return pools, limits

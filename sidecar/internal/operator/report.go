@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 
+	"ringside/internal/schema"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -41,6 +42,7 @@ type Reporter struct {
 	Events     *reconcile.EventsKeeper
 	Shards     *Shards
 	Near       *Near
+	Catalogs   *schema.Watcher // of the shards' system catalogs
 	// SQLStats returns the state of the SQL endpoint. It waits only for the endpoint's event loop. Nil: there is none.
 	SQLStats func() sqlstats.Snapshot
 	// SQLShapes is the same for the endpoint's table of statements.

@@ -38,6 +38,7 @@ type Overseer struct {
 	described                          shared[struct{}]
 	owners, cached, functions, locks   shared[findings]
 	fitness                            fitnessWatch
+	mainPath                           mainPath
 }
 
 type peerAnswers struct {
@@ -48,16 +49,22 @@ type peerAnswers struct {
 // NewOverseer returns an Overseer, and makes this sidecar answer those of the others. Call it before the peers run.
 // ready says why this sidecar takes no clients.
 func NewOverseer(r *Reporter, caches *Caches, ready func() error) *Overseer {
-	query := peers.NewQuery(r.Peers, peers.TopicProblems, func(struct{}) sidecarReport { return r.ownReport() })
-	return &Overseer{reporter: r, caches: caches, ready: ready, query: query}
+	o := &Overseer{reporter: r, caches: caches, ready: ready, mainPath: mainPath{reporter: r}}
+	o.query = peers.NewQuery(r.Peers, peers.TopicProblems, func(struct{}) sidecarReport {
+		o.mainPath.refreshForPeer()
+		return o.ownReport()
+	})
+	return o
 }
 
-func (r *Reporter) ownReport() sidecarReport {
+func (o *Overseer) ownReport() sidecarReport {
+	r := o.reporter
 	t := r.Topology.Current()
 	if t == nil {
 		return sidecarReport{}
 	}
 	found := r.ownFindings(t, r.progress(t))
+	found.include(o.mainPath.findings())
 	found.warn(configWarnings(r.Shards.Caches.Loaded())...)
 	return sidecarReport{
 		findings: found, Epoch: t.Epoch, EpochAge: r.Feed.Age(),
@@ -88,6 +95,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	asking.Go(func() { cached = o.cached.get(ctx, t.Epoch, inspectEvery, o.inspectCachedTables) })
 	asking.Go(func() { functions = o.functions.get(ctx, t.Epoch, tryFunctionsEvery, o.inspectFunctions) })
 	asking.Go(func() { locks = o.locks.get(ctx, t.Epoch, inspectEvery, o.inspectLocks) })
+	asking.Go(func() { o.mainPath.refresh(ctx) })
 	asking.Wait()
 
 	v := clusterView{
@@ -95,7 +103,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	}
 	v.noteDead(r.Peers.Members(), time.Now())
 	maps.Copy(v.reports, answers.reports)
-	v.reports[v.self] = r.ownReport() // the wait may have taken a second
+	v.reports[v.self] = o.ownReport() // the wait may have taken a second
 	for _, state := range r.Follower.States() {
 		if state.Degraded && r.silenceOf(state.Shard, time.Now()) < pollMissed {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)

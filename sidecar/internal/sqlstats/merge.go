@@ -23,6 +23,7 @@ func Merge(parts []Snapshot) Snapshot {
 			key := poolKey{p.Shard, p.User}
 			sum := Snapshot{Pools: []Pool{pools[key], p}}.Sum(AllPools)
 			sum.Shard, sum.User, sum.Refusal = p.Shard, p.User, cmp.Or(p.Refusal, pools[key].Refusal)
+			sum.Fails = p.Fails || pools[key].Fails
 			pools[key] = sum
 		}
 		for shard, limit := range part.Limits { // each loop could have all of them

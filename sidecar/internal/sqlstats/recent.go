@@ -14,7 +14,7 @@ type Recent struct {
 	Span                                  time.Duration
 	Transactions, Queries, Received, Sent uint64
 	TransactionTime, QueryTime, WaitTime  time.Duration
-	Overloaded                            uint64
+	Overloaded, ResultFaults              uint64
 }
 
 // History remembers the counts of the last Period. The zero value has no sample. It is for one goroutine.
@@ -47,5 +47,6 @@ func (h *History) Recent(now time.Time, c Counts) Recent {
 		Received: c.Received - was.Received, Sent: c.Sent - was.Sent,
 		TransactionTime: c.TransactionTime - was.TransactionTime, QueryTime: c.QueryTime - was.QueryTime,
 		WaitTime: c.WaitTime - was.WaitTime, Overloaded: c.Overloaded - was.Overloaded,
+		ResultFaults: c.ResultFaults - was.ResultFaults,
 	}
 }

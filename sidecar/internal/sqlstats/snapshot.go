@@ -57,6 +57,7 @@ type Counts struct {
 	ResultHits, ResultNearHits, ResultMisses uint64 // near hits are hits too
 	ResultBytes                              uint64 // stored
 	ResultsVerified, ResultsStale            uint64
+	ResultFaults                             uint64 // failed readings of a profile or of the catalogs
 
 	Statements Statements
 }
@@ -88,6 +89,7 @@ type Pool struct {
 	Waiting     int // clients
 	OldestWait  time.Duration
 	Refusal     string // why the shard has lately refused the user's login; empty: it has not
+	Fails       bool   // the last login was recent, and has failed for another cause than a lack of room
 }
 
 // Connection is a client, or a session on a shard.

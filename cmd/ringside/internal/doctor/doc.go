@@ -1,7 +1,7 @@
 // Package doctor says what would go wrong if a sidecar were started with a configuration, and how to cure it.
 //
 // Examine works in two steps. It first gathers facts from all servers at once (gather*.go), and then judges them by
-// pure functions (judge*.go); endpoint.go has both for the SQL endpoint.
+// pure functions (judge*.go); mainpath.go has both for the logins and queries of the SQL port.
 // Where the sidecar has a rule that works without the schema ringside, the facts hold that
 // rule's verdict, so that the two cannot disagree.
 // Script turns the same facts into one script for the administrator of a PostgreSQL server (script*.go).

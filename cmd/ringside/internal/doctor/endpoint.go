@@ -1,17 +1,13 @@
 package doctor
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"ringside/internal/check"
-	"ringside/internal/deployment"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
-	"ringside/shard"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -24,7 +20,7 @@ type sqlUser struct {
 	// USAGE on the schema ringside, and may not.
 	Ungranted []string
 
-	refusal error // of its login, with the password of the file
+	trial pgpool.Trial // of its login, with the password of the file, and of reading its profile
 }
 
 func userNames(p *config.Postgres) (names []string) {
@@ -32,21 +28,6 @@ func userNames(p *config.Postgres) (names []string) {
 		names = append(names, u.Name)
 	}
 	return names
-}
-
-// trySQLUsers logs in as each user that has a role, as the endpoint would.
-func (db *database) trySQLUsers(ctx context.Context, d *deployment.Deployment, users []config.PostgresUser) {
-	for i, u := range users {
-		if !db.Users[i].MayLogIn || db.noSession {
-			continue
-		}
-		password := cmp.Or(u.ServerPassword, u.Password)
-		session := deployment.Session{Name: application, User: u.Name, Password: string(password)}
-		conn, err := d.Connect(ctx, db.directDSN, session)
-		if db.sqlUsers[i].refusal = err; err == nil {
-			_ = conn.Close(ctx) // it has done nothing
-		}
-	}
 }
 
 const standbysFirst = "on its standbys first, " + thenRestart
@@ -90,34 +71,17 @@ func (f *facts) judgeEndpoint(all *findings, db *database) {
 		}
 	}
 	for i, u := range db.sqlUsers {
-		name := db.Users[i].Name
-		switch {
-		case !db.Users[i].MayLogIn:
-		case pgcatalog.SQLState(u.refusal) == codePassword:
-			key := "password"
-			if f.cfg.Postgres.Users[i].ServerPassword != "" {
-				key = "server_password"
-			}
-			all.add(Fault, "sql_users", db.name, "the shard refuses the "+key+" that postgres.users has for a user",
-				name).file("postgres.users", key+`: "env:APP_PASSWORD"`).
-				remark("with the password of the user's role in that variable")
-		case pgcatalog.SQLState(u.refusal) == codeAuthorization:
-			all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", name).
-				sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
-		case pgcatalog.SQLState(u.refusal) == codePrivilege:
-			all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", name).
-				grant(fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
-		case len(u.Ungranted) > 0:
+		if !db.Users[i].MayLogIn || f.judgeLogin(all, db, i) {
+			continue
+		}
+		if len(u.Ungranted) > 0 {
 			all.add(Fault, "sql_rights", db.name,
-				"users of the SQL port need USAGE on the schema ringside, which the role may not grant", name).
+				"users of the SQL port need USAGE on the schema ringside, which the role may not grant",
+				db.Users[i].Name).
 				grant(fmt.Sprintf("grant usage on schema ringside to %s;", strings.Join(u.Ungranted, ", ")))
-		case u.refusal != nil:
-			all.add(Warning, "sql_users", db.name, "a user of the SQL port could not log in",
-				name+": "+shard.Cause(u.refusal)).
-				sql(superuser, "select rolname, rolconnlimit from pg_roles where rolconnlimit >= 0;").
-				remark("and raise a limit that is reached; else run doctor again")
 		}
 	}
+	f.judgeResultQueries(all, db)
 	f.judgeOwnership(all, db)
 	f.judgeReaping(all, db)
 	f.judgeReporters(all, db, "the role does not own tables that need the SQL port's triggers; without those "+

@@ -58,6 +58,8 @@ type database struct {
 	sqlUsers []sqlUser // of the SQL endpoint
 	// spareGrants are the roles, quoted, that have USAGE on the schema ringside without needing it.
 	spareGrants []string
+	server      string // pgpool.Identify by the dsn
+	resultsErr  error  // of the queries of the catalogs that cached results need
 
 	roles    pgcatalog.ServerRoles // only if there are several shards
 	template pgcatalog.Template    // only of the home shard, and for Script
@@ -141,7 +143,7 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 	if db.contents, err = f.readContents(ctx, conn, db); err != nil {
 		return err
 	}
-	if p := f.cfg.Postgres; p != nil {
+	if f.cfg.Postgres != nil {
 		err := read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.sqlUsers, pgpool.UsersSQL, users) })
 		if err != nil {
 			return err
@@ -150,7 +152,7 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		if err != nil {
 			return err
 		}
-		db.trySQLUsers(ctx, d, p.Users)
+		db.tryMainPath(ctx, d, conn, f)
 	}
 	if f.follows(db) && !db.noSession && db.Senders < db.MaxSenders && !f.ownSlot(db).Active {
 		db.streamErr = cdc.TryStream(ctx, db.directDSN)
@@ -166,6 +168,9 @@ func (db *database) connect(ctx context.Context, d *deployment.Deployment) (*pgx
 	session := deployment.Session{Name: application, ReadOnly: true}
 	db.at = endpointOf("dsn", db.dsn)
 	conn, err := d.Connect(ctx, db.dsn, session)
+	if err == nil {
+		db.server, _ = pgpool.Identify(ctx, conn) // fetch.Server finds a function that is withheld
+	}
 	if db.pooled = err == nil && pgpool.Shared(conn); err == nil && db.directDSN != db.dsn {
 		_ = conn.Close(ctx) // it has only read
 		db.at = endpointOf("direct_dsn", db.directDSN)

@@ -85,6 +85,7 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 		all.add(Fault, "foreign", db.name, "its dsn leads to the database of shard "+db.holds).
 			file(db.entry, db.at.line("dsn", "HOST:PORT")).remark("naming the right database")
 	default:
+		db.judgeVersion(all)
 		f.judgeSchema(all, db)
 		f.judgeFunctions(all, db)
 		db.judgeHost(all, earlier)
@@ -274,7 +275,7 @@ func (f *facts) judgeFollowing(all *findings, db *database, usable []*database) 
 	replicate := "alter role " + db.Role + " replication;"
 	if db.shard && (db.noSession || pgpool.NeedsDirectDSN(db.streamErr)) {
 		level := Warning
-		if f.follows(db) {
+		if f.follows(db) || f.cfg.Postgres != nil {
 			level = Fault
 		}
 		addr := net.JoinHostPort(cmp.Or(db.Address, db.at.host), strconv.Itoa(db.Port))

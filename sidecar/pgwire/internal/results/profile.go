@@ -69,7 +69,17 @@ type profiles struct {
 type profileEntry struct {
 	last    atomic.Pointer[datedProfile] // its profile is nil before the first
 	readers atomic.Int32                 // the clients that are reading the next one
+	fault   atomic.Pointer[profileFault] // nil unless the last reading has failed for a lasting cause
 }
+
+// profileFault is a server's refusal to give a profile.
+type profileFault struct {
+	reason  string    // why results are not cached
+	retryAt time.Time // until then no client asks again, so that not every statement logs an error on the server
+}
+
+// faultPause is the time from a profileFault to the next reading.
+const faultPause = time.Second
 
 type datedProfile struct {
 	*profile
@@ -107,8 +117,10 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 	entry, now := snap.profiles.entry(key), c.deps.Runner.Now()
 	last := entry.last.Load()
 	leftToOthers := last.Valid(now) && entry.readers.Load() > 0
+	fault := entry.fault.Load()
+	paused := fault != nil && now.Before(fault.retryAt)
 	switch {
-	case !last.Due(now), leftToOthers:
+	case !last.Due(now), leftToOthers, paused:
 	case c.asking[entry] != nil: // a task can wait only for a client of its own loop
 		c.asking[entry].await(client.Task(), now)
 	case client.MayAsk():
@@ -116,11 +128,13 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 			return nil, "", err
 		}
 	}
-	last = entry.last.Load()
-	if !last.Valid(now) {
-		return nil, noProfile, nil
+	if last = entry.last.Load(); last.Valid(now) {
+		return last.profile, "", nil
 	}
-	return last.profile, "", nil
+	if fault = entry.fault.Load(); fault != nil {
+		return nil, fault.reason, nil
+	}
+	return nil, noProfile, nil
 }
 
 func (c *Cache) askProfile(
@@ -139,7 +153,8 @@ func (c *Cache) askProfile(
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
 	byOwnTimeout := len(locals) > 0 && client.Task().Interrupted() == nil // which the client's SET would not have met
 	if rejected && pg.Routine != "" && (pg.Code != sqlerr.Cancelled || byOwnTimeout) {
-		return nil // by the server, which may still take the statement
+		c.noteRejection(entry, pg, len(locals) > 0)
+		return nil // the server may still take the statement
 	} else if sqlerr.IsOutage(err) {
 		return nil // the statement may need only other shards
 	} else if err != nil {
@@ -160,8 +175,24 @@ func (c *Cache) askProfile(
 	} else if last != nil {
 		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in checker.after
 	}
+	entry.fault.Store(nil)
 	entry.last.Store(&datedProfile{next, schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)})
 	return nil
+}
+
+// noteRejection records that the home shard has answered the request for a profile with an error. Under the settings of
+// a transaction, that error may be the client's own and may quote its values, so it is only counted.
+func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLocals bool) {
+	if !pgcatalog.Recurs(pg) {
+		return
+	}
+	c.deps.Counts.ResultFaults++
+	if !underLocals {
+		entry.fault.Store(&profileFault{
+			reason:  "its role's settings cannot be read: " + pg.Message,
+			retryAt: c.deps.Runner.Now().Add(faultPause),
+		})
+	}
 }
 
 func newProfile(answer []byte, key profileKey, versions []string) (*profile, error) {

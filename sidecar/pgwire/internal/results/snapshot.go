@@ -145,6 +145,7 @@ func (s *snapshots) install(next *snapshot, err error) {
 		if s.obstacle == "" {
 			s.deps.Log.Warn("no results are cached for now", "error", err)
 		}
+		s.deps.Counts.ResultFaults++
 		s.fail("the system catalogs of a shard cannot be read", retryAfter)
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ringside/internal/each"
+	"ringside/internal/pgpool"
 	"ringside/shard"
 )
 
@@ -25,6 +26,8 @@ type Stats struct {
 	Limit int
 	// Refusal is why the shard has lately refused the user's login; empty if it has not, or has let it in since.
 	Refusal string
+	// Fails says that the last login was recent, and has failed for another cause than a lack of room.
+	Fails bool
 	Totals
 }
 
@@ -63,11 +66,13 @@ func (u *userPool[C]) stats() Stats {
 	if pool.opening == u {
 		s.Opening = 1
 	}
-	if u.failure != nil && pool.now().Sub(u.retryAt) < refusalShown && judgeFailure(u.failure, 0, 0) == loginRefused {
+	failedLately := u.failure != nil && pool.now().Sub(u.retryAt) < refusalShown
+	if failedLately && judgeFailure(u.failure, 0, 0) == loginRefused {
 		s.Refusal = shard.Cause(u.failure)
 	} else if u.role.refusal != nil && pool.now().Sub(u.role.checkedAt) < refusalShown {
 		s.Refusal = shard.Cause(u.role.refusal)
 	}
+	s.Fails = s.Refusal != "" || failedLately && !pgpool.IsNoSlot(u.failure)
 	if s.Waiting > 0 {
 		s.OldestWait = pool.now().Sub(u.oldest())
 	}
