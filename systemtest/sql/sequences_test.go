@@ -65,7 +65,7 @@ func TestOddSequencesAreAnsweredAsByAServer(t *testing.T) {
 	c := newComparison(t)
 	// The endpoint commits a pipeline at a Query, as servers before version 18 do. Later ones leave it open,
 	// unless the Query has several statements.
-	if c.shard.exec("select current_setting('server_version_num')::int < 180000") == "t" {
+	if !c.since(18) {
 		c.check("P - " + write + "|B - -|E -|Q select 1")
 	}
 	for _, s := range []script{

@@ -9,9 +9,8 @@ import (
 func TestWhatPostgreSQL18Changes(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{shards: 2, defaultLimits: true, config: "verify_rate: 0"})
-	app := connect(t, c.endpoint())
 	notNull, period := "check (tenant is not null) not valid", "during"
-	if app.exec("select current_setting('server_version_num')::int >= 180000") == "t" {
+	if c.since(18) {
 		notNull, period = "not null tenant not valid", "during without overlaps"
 	}
 
