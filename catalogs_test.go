@@ -31,7 +31,7 @@ func TestFewPackagesQueryTheSystemCatalogs(t *testing.T) {
 	// These files have the text of such a query, and ringside reads no answer to it.
 	maps.Copy(allowed, map[string]string{
 		"cmd/ringside/internal/doctor/scriptconditions.go": "it prints a script for psql",
-		"cmd/ringside/internal/doctor/endpoint.go":         "it prints a query as advice",
+		"cmd/ringside/internal/doctor/mainpath.go":         "it prints queries as advice",
 		"internal/sql/plan/typelookup.go":                  "it rewrites a client's own query of pg_type",
 	})
 	unused := maps.Clone(allowed)
