@@ -47,9 +47,11 @@ func RevocableUsageSQL() string {
 	return `(` + granteesSQL("plain_vnode") + ` except ` + needingUsageSQL(users) + `)`
 }
 
-// SpareUsageSQL returns a query for the OIDs of the roles that have an unmarked grant and do not need it, among those
-// that the users of another query are members of. Earlier releases have granted USAGE to all of these.
-func SpareUsageSQL(users string) string {
-	return `(` + reachSQL(users, "true") + ` intersect select g.grantee from ` + usageGranteesSQL + ` g
-	except ` + granteesSQL("plain_vnode") + ` except ` + needingUsageSQL(users) + `)`
+// SpareUsageSQL returns a query for a JSON array of the roles, quoted, that have an unmarked grant and do not need it,
+// among those that the users named by $1 are members of. Earlier releases have granted USAGE to all of these.
+func SpareUsageSQL() string {
+	const users = `select oid from pg_catalog.pg_roles where rolname = any ($1::text[])`
+	spare := reachSQL(users, "true") + ` intersect select g.grantee from ` + usageGranteesSQL + ` g
+	except ` + granteesSQL("plain_vnode") + ` except ` + needingUsageSQL(users)
+	return `select to_json(array(select a.oid::regrole::text from (` + spare + `) a(oid) order by 1))::text`
 }

@@ -148,7 +148,9 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		if err != nil {
 			return err
 		}
-		err = read(ctx, conn, func() error { return queryJSON(ctx, conn, &db.spareGrants, spareGrantsSQL, users) })
+		err = read(ctx, conn, func() error {
+			return queryJSON(ctx, conn, &db.spareGrants, pgcatalog.SpareUsageSQL(), users)
+		})
 		if err != nil {
 			return err
 		}

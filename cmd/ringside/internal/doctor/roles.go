@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"ringside/internal/check"
-	"ringside/internal/pgcatalog"
 )
 
 // judgeRoles reports how the roles of a shard differ from those of the home shard.
@@ -30,10 +29,6 @@ func (f *facts) judgeRoles(all *findings, db, home *database) {
 		}
 	}
 }
-
-// spareGrantsSQL gives database.spareGrants as JSON. $1 are the users of the SQL port.
-var spareGrantsSQL = `select to_json(array(select a.oid::regrole::text from ` +
-	pgcatalog.SpareUsageSQL(`select oid from pg_roles where rolname = any ($1::text[])`) + ` a(oid) order by 1))::text`
 
 // judgeSpareGrants notes the roles to which an earlier release has granted USAGE on the schema ringside, although the
 // users of the SQL port only administer them. The sidecars leave these grants, since an operator may have made them.
