@@ -41,7 +41,8 @@ type ResultRelation struct {
 	Keyed      string // the columns whose values it reports, with commas between
 	KeyedOnly  bool   // it reports its own id only with its bulk token
 	Hooked     bool   // a user's code casts or compares it, or one of its columns
-	// NamesRelations says that it has a regclass or a regtype, whose text changes with DDL of any other relation.
+	// NamesRelations says that it has a regclass, regtype, regrole or regdatabase, whose text changes with DDL of an
+	// object that no result depends on.
 	NamesRelations bool
 	// Times has its columns of a date or time type. True: it is timetz, whose input depends on today's zone offset.
 	Times map[string]bool

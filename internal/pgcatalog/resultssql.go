@@ -13,7 +13,7 @@ const viewFactsSQL = `select json_build_object(
 		from regexp_matches(w.tree, ':(funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') m
 		join pg_proc p on p.oid = m[2]::oid where m[1] <> 'opfuncid' or p.oid >= 16384),
 	'unfit', w.tree ~ '\{(ROWMARKCLAUSE|TABLESAMPLECLAUSE|SQLVALUEFUNCTION|COERCETODOMAIN|XMLEXPR|TABLEFUNC|JSON)'
-		or w.tree ~ ':varattno -|type (2205|2206|2210|2211) ' or exists (
+		or w.tree ~ ':varattno -|type (2205|2206|2210|2211|4096|4097) ' or exists (
 			select from regexp_matches(w.tree, ':resulttype ([0-9]+) :resultcollid [0-9]+ :coerceformat', 'g') m
 			join pg_type y on y.oid = m[1]::oid where y.typcategory in ('D', 'R', 'A', 'C') or y.typname ^@ 'reg'),
 	'zoneTime', w.tree ~ 'type 1266 ')
@@ -65,7 +65,8 @@ var resultsSQL = `with recursive ` + lastingSchemasSQL + `, readable as (
 	select y.oid from hooked h join pg_type y on y.oid >= 16384 and (h.oid in (y.typelem, y.typbasetype)
 		or exists (select from pg_attribute a where a.attrelid = y.typrelid and a.atttypid = h.oid))
 ), naming (oid) as (
-	select unnest('{regclass,_regclass,regtype,_regtype}'::regtype[])::oid
+	select unnest(array[y.oid, y.typarray]) from pg_type y
+	where y.typname in ('regclass', 'regtype', 'regrole', 'regdatabase') and y.typnamespace = 'pg_catalog'::regnamespace
 	union
 	select y.oid from naming h, lateral (
 		select x.oid from pg_type x where x.oid >= 16384 and h.oid in (x.typelem, x.typbasetype)

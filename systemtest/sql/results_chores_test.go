@@ -118,6 +118,12 @@ func changesShowAtOnce(t *testing.T, c *cluster) {
 	rig.Eventually(t, func() error {
 		return containsAll("the route", r.exec("explain (route) select named from assorted"), "regclass")
 	})
+	owner.exec("alter table assorted drop named")
+	r.hit("1", "select id from assorted")
+	owner.exec("alter table assorted add holder regrole default 'app'")
+	rig.Eventually(t, func() error {
+		return containsAll("the route", r.exec("explain (route) select holder from assorted"), "regrole")
+	})
 }
 
 // In each step a result comes to depend on a table after the migration has taken its snapshot.

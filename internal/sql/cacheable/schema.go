@@ -170,7 +170,7 @@ func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool
 			return !r.Partition && len(r.Parents) > 0 || r.Kind != "p" && len(r.children) > 0
 		}},
 		{"is a materialized view or a sequence", false, func(r *relation) bool { return r.Kind != "r" && r.Kind != "p" }},
-		{"has a column of regclass or regtype", false, func(r *relation) bool { return r.NamesRelations }},
+		{"has a column of regclass, regtype, regrole or regdatabase", false, func(r *relation) bool { return r.NamesRelations }},
 		{"is unlogged", false, func(r *relation) bool { return r.Unlogged }},
 		{"is written by a subscription", false, func(r *relation) bool { return r.Subscribed }},
 	} {
