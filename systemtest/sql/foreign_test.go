@@ -97,7 +97,7 @@ func TestNoAnswerIsAnotherTenants(t *testing.T) {
 	for _, r := range restrictions {
 		t.Run(r.name, func(t *testing.T) { r.keepsTenantsApart(c.handle(t)) })
 	}
-	t.Run("under load", func(t *testing.T) { tenantsUnderLoad(c.handle(t)) })
+	t.Run("under load", func(t *testing.T) { tenantsUnderLoad(c.handle(t), rig.Size(quickRounds, 24)) })
 	t.Run("a role that cannot confirm", func(t *testing.T) {
 		const query = "select count(*) from docs"
 		reader := c.handle(t).tenantOn(0, "acme")
@@ -195,8 +195,11 @@ func (l *tenantLoad) read(ctx context.Context, c *client, tenant string) error {
 	return nil
 }
 
+// quickRounds counts the first rounds, which lift their restriction through the port to spare the wait for a poll.
+const quickRounds = 3
+
 // tenantsUnderLoad runs a tenantLoad on both sidecars, while policies and views come and go.
-func tenantsUnderLoad(c *cluster) {
+func tenantsUnderLoad(c *cluster, rounds int) {
 	tenants := []string{"acme", "zeta", "kilo"}
 	var load tenantLoad
 	load.present.Store(&restrictions[0])
@@ -219,9 +222,8 @@ func tenantsUnderLoad(c *cluster) {
 		rig.Await(c, what, func() bool { return ctx.Err() != nil || count() >= goal })
 	}
 
-	const quickRounds = 3 // these lift the restriction through the port, which spares the wait for a poll
 	writer := connect(c, c.endpoint())
-	for round := 0; round < rig.Size(quickRounds, 24) && ctx.Err() == nil; round++ {
+	for round := 0; round < rounds && ctx.Err() == nil; round++ {
 		r := &restrictions[(2*round+round/3)%policiesAndViews]
 		load.present.Store(r)
 		for _, s := range c.Sidecars {
