@@ -189,7 +189,10 @@ func TestStatusAndDoctorNameWhatKeepsAllClientsOutOrAllResultsUncached(t *testin
 	awaitVerdict(t, s, 1, "no result is cached", missing)
 	wantDiagnosis(t, s, 1, missing)
 
-	c.admin(0, "alter function pg_catalog.gone rename to pg_is_other_temp_schema")
+	c.admin(0, "alter function pg_catalog.gone rename to pg_is_other_temp_schema; revoke select on pg_proc from public")
+	const cure = "grant select on pg_catalog.pg_proc to public;"
+	wantDiagnosis(t, s, 1, "cannot log in", cure)
+	c.admin(0, cure)
 	awaitVerdict(t, s, 0, "all is well")
 	app.hit("0", read)
 }

@@ -194,6 +194,9 @@ func TestJudge(t *testing.T) {
 		}, []string{"warning format : ringside cluster upgrade ringside table cache --all --follow"}},
 		{"the port lacks the servers' password", func(f *facts) { f.cfg.Redis.Password = "" },
 			[]string{`warning no_password : password: "env:RINGSIDE_PASSWORD"`}},
+		{"a system catalog is withheld", func(f *facts) {
+			f.databases[1].err = &pgconn.PgError{Code: codePrivilege, Message: "permission denied for table pg_proc"}
+		}, []string{"fault unreadable s2: grant select on pg_catalog.pg_proc to public;"}},
 		{"a wrong password is corrected in the file", func(f *facts) { refusePassword(&f.databases[0]) },
 			[]string{`fault credentials s1: dsn: "env:DSN_S1"`}},
 		{"a shard that the file lacks is listed", func(f *facts) {

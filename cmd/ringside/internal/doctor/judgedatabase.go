@@ -67,6 +67,9 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 			remark("to find it, then let it end")
 	case db.err != nil && db.Withheld.From(pgcatalog.Serving) != nil:
 		db.reportLoss(all, Fault, pgcatalog.Serving)
+	case catalogGrant(db.err) != "":
+		all.add(Fault, "unreadable", db.name, "the role may not read a system catalog", shard.Cause(db.err)).
+			sql(superuser, catalogGrant(db.err))
 	case db.err != nil:
 		all.add(Fault, "unreadable", db.name, "the database cannot be examined", display.OneLine(db.err.Error())).
 			shell("", "pg_isready "+db.at.flags()).remark("until it answers")

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
@@ -75,6 +77,9 @@ func (f *facts) judgeLogin(all *findings, db *database, i int) bool {
 	case state == codeAuthorization:
 		all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", name).
 			sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
+	case catalogGrant(err) != "":
+		all.add(Fault, "sql_users", db.name, "a user of the SQL port cannot log in", name+": "+shard.Cause(err)).
+			sql(superuser, catalogGrant(err))
 	case state == codePrivilege:
 		all.add(Fault, "sql_users", db.name, "users of the SQL port may not connect to the database", name).
 			grant(fmt.Sprintf("grant connect on database %s to %s;", db.Database, name))
@@ -106,6 +111,23 @@ func (f *facts) judgeLogin(all *findings, db *database, i int) bool {
 		return false
 	}
 	return true
+}
+
+// deniedCatalog matches the server's message for a system catalog that a role may not read.
+var deniedCatalog = regexp.MustCompile(`^permission denied for (?:table|view) (pg_[a-z_]+)$`)
+
+// catalogGrant returns the statement that gives back the right to read a system catalog, if err is for the lack of that
+// right. Otherwise it returns "".
+func catalogGrant(err error) string {
+	pg, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return ""
+	}
+	match := deniedCatalog.FindStringSubmatch(pg.Message)
+	if match == nil {
+		return ""
+	}
+	return "grant select on pg_catalog." + match[1] + " to public;"
 }
 
 func (db *database) admitsSomeUser() bool {
