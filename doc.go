@@ -18,6 +18,7 @@
 //	   sidecar/pgwire/internal/commit     commits that invalidate, on one shard or on several
 //	   sidecar/pgwire/internal/ddl        DDL on all shards: review, fences, audit
 //	   sidecar/pgwire/internal/listen     LISTEN: sessions that many clients share
+//	   sidecar/pgwire/internal/results    SELECTs answered from cached results
 //	   sidecar/pgwire/internal/sequences  ids for new rows; currval and lastval
 //	5  cmd/ringside/internal/top          the terminal view
 //	   internal/rehearsal                 recorded statements, routed on a proposed layout
@@ -28,7 +29,6 @@
 //	   sidecar/internal/rows              the row service: Read, Write, Invalidate
 //	   sidecar/internal/tables            the records of tables; sharding and detaching them
 //	   sidecar/pgwire/internal/backend    one session on a shard, and the replies that it owes
-//	   sidecar/pgwire/internal/results    SELECTs answered from cached results
 //	4  cmd/ringside/internal/adminclient  the client of the admin API
 //	   cmd/ringside/internal/fork         a copy of the databases made a cluster of its own
 //	   cmd/ringside/internal/propose      a configuration for the servers that a user has

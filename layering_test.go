@@ -104,7 +104,7 @@ func floors() map[string]place {
 		"internal/sql/cacheable": {1, []string{"internal/sql/syntax"}, "it is pure: a statement and a catalog in, a verdict out"},
 		"internal/cachepolicy":   {1, nil, "it is pure: counts in, a choice out"},
 		"internal/resultcache":   {1, []string{"shard/keyspace"}, "both front ends use it, without importing each other"},
-		"sidecar/pgwire/internal/results": {5, []string{
+		"sidecar/pgwire/internal/results": {6, []string{
 			"internal/schema", "sidecar/topology", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/task", "internal/evloop", "internal/panics",
 			"internal/sql/bind", "internal/sql/plan",
 			"internal/resultcache", "internal/tabletoken", "internal/sql/cacheable", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire",

@@ -38,6 +38,7 @@ func (s scope) shardsOf(t *topology.Topology) []string {
 // description is the part of a snapshot that lasts for as long as the catalogs and the enrolment do.
 type description struct {
 	scope    scope
+	serial   uint64             // is higher in each later description of the scope
 	format   int                // of the cluster
 	since    uint64             // topology.Results.Since
 	shards   []string           // of the scope

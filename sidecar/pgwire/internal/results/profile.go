@@ -84,6 +84,20 @@ const faultPause = time.Second
 type datedProfile struct {
 	*profile
 	schema.Freshness
+	serial uint64 // of the description under which it was read
+}
+
+// freshnessUnder has expired if the catalogs have changed since the profile was read. DDL that changes a grant often
+// changes a membership too, and the old profile must not meet the new grant in one key:
+//
+//  1. Direct DDL gives a group a view, and a role that group. The sidecar reads the catalogs.
+//  2. The role's result is stored under the view's new version and the profile without the group.
+//  3. The role leaves the group before its profile is due. So the profile never changes, and the result stays a hit.
+func (p *datedProfile) freshnessUnder(d *description) schema.Freshness {
+	if p.serial < d.serial {
+		return schema.Freshness{}
+	}
+	return p.Freshness
 }
 
 func (p *profiles) entry(key profileKey) *profileEntry {
@@ -115,12 +129,12 @@ const noProfile = "its role's settings are being read"
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry, now := snap.profiles.entry(key), c.deps.Runner.Now()
-	last := entry.last.Load()
-	leftToOthers := last.Valid(now) && entry.readers.Load() > 0
+	freshness := entry.last.Load().freshnessUnder(snap.description)
+	leftToOthers := freshness.Valid(now) && entry.readers.Load() > 0
 	fault := entry.fault.Load()
 	paused := fault != nil && now.Before(fault.retryAt)
 	switch {
-	case !last.Due(now), leftToOthers, paused:
+	case !freshness.Due(now), leftToOthers, paused:
 	case c.asking[entry] != nil: // a task can wait only for a client of its own loop
 		c.asking[entry].await(client.Task(), now)
 	case client.MayAsk():
@@ -128,7 +142,7 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 			return nil, "", err
 		}
 	}
-	if last = entry.last.Load(); last.Valid(now) {
+	if last := entry.last.Load(); last.freshnessUnder(snap.description).Valid(now) {
 		return last.profile, "", nil
 	}
 	if fault = entry.fault.Load(); fault != nil {
@@ -176,7 +190,8 @@ func (c *Cache) askProfile(
 		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in checker.after
 	}
 	entry.fault.Store(nil)
-	entry.last.Store(&datedProfile{next, schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)})
+	freshness := schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)
+	entry.last.Store(&datedProfile{next, freshness, snap.serial})
 	return nil
 }
 

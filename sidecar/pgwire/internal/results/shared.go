@@ -126,6 +126,9 @@ func (c *checker) describe(ctx context.Context, t *topology.Topology, services S
 	if last := c.last; last != nil && last.describes(t) && last.byStamps == d.byStamps && slices.Equal(last.sources, d.sources) {
 		return last.description, nil
 	}
+	if c.last != nil {
+		d.serial = c.last.serial + 1
+	}
 	d.derive(t, services.Usage)
 	return d, nil
 }
