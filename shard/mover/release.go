@@ -96,11 +96,12 @@ func (p *publication) letGo(ctx context.Context, lost bool) error {
 // drop lets the view of one shard change again, the source's only to an epoch that has the new map: a keeper may have heard of a change of the ring during the cut-over, and of
 // nothing since.
 func (p *publication) drop(ctx context.Context, s *side) error {
+	needsNewMap := s.source && !failpoint.Without(failpoint.NewMap)
 	return s.transaction(ctx, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 		if err := s.leave(ctx, tx, shard.MoveRelease); err != nil {
 			return err
 		}
-		if s.source && !failpoint.Without(failpoint.NewMap) {
+		if needsNewMap {
 			if _, err := tx.Exec(ctx, `update ringside.view set least_epoch = $2 where cutover = $1`, s.part, int64(p.deps.Ring().Epoch)); err != nil {
 				return err
 			}
