@@ -120,7 +120,7 @@ func changesShowAtOnce(t *testing.T, c *cluster) {
 	})
 	owner.exec("alter table assorted drop named")
 	r.hit("1", "select id from assorted")
-	owner.exec("alter table assorted add holder regrole default 'app'")
+	owner.exec("alter table assorted add holder regrole")
 	rig.Eventually(t, func() error {
 		return containsAll("the route", r.exec("explain (route) select holder from assorted"), "regrole")
 	})
