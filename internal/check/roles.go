@@ -14,8 +14,8 @@ import (
 const RolesDiffer Kind = "roles"
 
 // RoleDifferences returns how the roles on another shard differ from those on the home shard, with the SQL by which a
-// superuser makes them equal. Run it in the order of the findings. It compares the users of the SQL port, the roles that
-// they are members of, and the roles that the databases' objects name.
+// superuser makes them equal. Run it in the order of the findings. It compares the users of the SQL port, the roles
+// that they are members of, and the roles that the databases' objects name.
 //
 // A finding is Wrong if a client of the SQL port could see other rows than on one server. It is Conditional if only
 // statements may fail, or if the role is not one that such a client acts as.
@@ -77,7 +77,8 @@ func (s roleSet) reach(from []string, follow func(pgcatalog.Membership) bool) ma
 
 func isPredefined(role string) bool { return strings.HasPrefix(role, "pg_") }
 
-// isOfService reports whether a role is one by which a managed service gives rights. Shards may be on different services.
+// isOfService reports whether a role is one by which a managed service gives rights. Shards may be on different
+// services.
 func isOfService(role string) bool {
 	prefixes := []string{"rds_", "rdsadmin", "cloudsql", "alloydb", "azure_", "neon_", "supabase_"}
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(role, prefix) })

@@ -7,7 +7,8 @@ package pgcatalog
 // UsageMarker is the view whose privileges mark the sidecars' own grants.
 const UsageMarker = "ringside.plain_vnode"
 
-// AssumedSQL returns a query for the OIDs of the roles that another query gives, and of all that these reach by SET ROLE.
+// AssumedSQL returns a query for the OIDs of the roles that another query gives, and of all that these reach by SET
+// ROLE.
 func AssumedSQL(roles string) string { return reachSQL(roles, MaySetSQL) }
 
 // reachSQL is AssumedSQL for the rows m of pg_auth_members that meet any condition.

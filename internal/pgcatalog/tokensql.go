@@ -12,8 +12,8 @@ const replicaTriggerSQL = `select x.xmin from pg_catalog.pg_trigger x
 		and (x.tgfoid, x.tgargs) = (g.tgfoid, g.tgargs)`
 
 // LacksReplicaTriggerSQL is the condition that an apply worker could write the table of the statement trigger g without
-// ending a token. Such a worker fires no statement trigger but that of TRUNCATE. A keyed table has a row trigger anyway,
-// and a partitioned one has no rows of its own.
+// ending a token. Such a worker fires no statement trigger but that of TRUNCATE. A keyed table has a row trigger
+// anyway, and a partitioned one has no rows of its own.
 const LacksReplicaTriggerSQL = `(g.tgtype = 60 and ` + hasOriginSQL + ` and not exists (` + replicaTriggerSQL + `)
 	and (select x.relkind = 'r' from pg_catalog.pg_class x where x.oid = g.tgrelid))`
 

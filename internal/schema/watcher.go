@@ -21,8 +21,8 @@ type Snapshot struct {
 	homonyms uint64
 }
 
-// PublishedStamp returns the part of Stamp that all builds compute alike (pgcatalog.StampSQL). It covers all that routing
-// depends on.
+// PublishedStamp returns the part of Stamp that all builds compute alike (pgcatalog.StampSQL). It covers all that
+// routing depends on.
 func (s *Snapshot) PublishedStamp() string { return s.Stamp[strings.IndexByte(s.Stamp, '+')+1:] }
 
 // Watcher has the snapshots of all shards. It is safe for concurrent use, once Shards is set.

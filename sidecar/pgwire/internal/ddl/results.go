@@ -50,8 +50,8 @@ func (c *Change) PoisonCatalog(env Env, shard string) {
 	r.poison(env)
 }
 
-// maxSuspension bounds SuspendResults, since a batch job must not send all reads to the shard for hours. It is below the
-// life of a poison.
+// maxSuspension bounds SuspendResults, since a batch job must not send all reads to the shard for hours. It is below
+// the life of a poison.
 const maxSuspension = 10 * time.Second
 
 // SuspendResults keeps all sidecars from serving or storing results until the transaction ends, or for maxSuspension.

@@ -15,8 +15,8 @@ import (
 
 const instanceSQL = `select convert_to(` + pgcatalog.InstanceSQL + `, 'UTF8')`
 
-// sharedServers knows which shards of a transaction get a server-wide statement through another shard. It is empty until
-// the transaction runs such a statement.
+// sharedServers knows which shards of a transaction get a server-wide statement through another shard. It is empty
+// until the transaction runs such a statement.
 type sharedServers struct {
 	// through has an entry for each shard that has been asked: the shard that runs these statements on its server.
 	through map[string]string

@@ -113,8 +113,8 @@ func (d *Definition) LockReferences(t *topology.Topology) error {
 	return err
 }
 
-// FindServers precedes DDL that is meant for every shard of t, so that Spread sends a server-wide statement only once to
-// each server.
+// FindServers precedes DDL that is meant for every shard of t, so that Spread sends a server-wide statement only once
+// to each server.
 func (d *Definition) FindServers(env Env, t *topology.Topology) error {
 	if !d.Statement.Plan.Alteration.ServerWide || len(t.Shards) == 1 {
 		return nil

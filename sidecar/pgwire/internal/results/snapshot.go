@@ -87,9 +87,9 @@ func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 	}
 }
 
-// refute has the catalogs checked early, after a session has shown other definitions than old has. It does so once for a
-// description, since a lasting difference, such as another search path on one shard, must not cause check after check.
-// Hits go on meanwhile: they are at most late.
+// refute has the catalogs checked early, after a session has shown other definitions than old has. It does so once for
+// a description, since a lasting difference, such as another search path on one shard, must not cause check after
+// check. Hits go on meanwhile: they are at most late.
 func (s *snapshots) refute(old *snapshot) {
 	if s.current.description == old.description && !s.refuted {
 		s.refuted = true
