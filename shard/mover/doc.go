@@ -59,5 +59,6 @@
 //
 // Connections: of its own, one to each shard for each part under way, three parts at a time, four with a rate; text by
 // COPY straight from one shard to the other, so any type of column will do. A part whose clean-up waits for a row
-// lock gives its place and its connections up to the parts that have yet to begin.
+// lock gives its place and its connections up to the parts that have yet to begin. A new driver first resumes all parts
+// that may hold views (places.go).
 package mover

@@ -35,12 +35,7 @@ type Mover struct {
 	tableStall atomic.Pointer[Stall] // nil unless this sidecar's change of a table waits for a standby
 }
 
-const (
-	partsAtOnce = 3
-	// pacedPartsAtOnce leaves a move with a rate a part to copy while others are cut over and wait out their grace.
-	pacedPartsAtOnce = 4
-	reportEvery      = 500 * time.Millisecond
-)
+const reportEvery = 500 * time.Millisecond
 
 // New does no I/O.
 func New(cfg Config, deps Deps) (*Mover, error) {
@@ -194,7 +189,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 			}
 			return journal.Report(ctx, token, id, state, progress)
 		}
-		for _, spec := range aside.last(parts) {
+		for _, spec := range aside.last(holdersFirst(parts)) {
 			r := under[spec.ID]
 			switch {
 			case r != nil && spec.Cancel:
@@ -204,7 +199,7 @@ func (m *Mover) drive(ctx context.Context, journal *catalog.Catalog, token uint6
 				if err := report(spec.ID, catalog.PartCancelled, spec.Progress); err != nil {
 					return err
 				}
-			case len(under) < partsAtOnce || len(under) < pacedPartsAtOnce && spec.Pace > 0:
+			case hasPlace(spec, len(under)):
 				// What is still waiting in the journal has not been begun on any shard: only so it can be called off without asking them.
 				if spec.State == catalog.PartWaiting {
 					state := catalog.PartRunning

@@ -2,8 +2,10 @@ package mover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -11,6 +13,7 @@ import (
 	"ringside/internal/local/realpg"
 	"ringside/internal/rig"
 	"ringside/shard"
+	"ringside/shard/catalog"
 	"ringside/shard/origin"
 )
 
@@ -54,6 +57,48 @@ func TestNoViewIsReleasedToAMapThatHasGoneBack(t *testing.T) {
 	}
 	r.start(m)
 	r.wantDone(r.request("s1", "s2", vnodesOfCounters(1, 10), 1))
+	r.check()
+}
+
+// Promise P4, where more parts are open than a driver has places, and the last of them holds the views.
+func TestTheNextDriverResumesThePartThatHoldsTheViews(t *testing.T) {
+	t.Parallel()
+	const parts = partsAtOnce + 1
+	r := newFixture(t, 20)
+	locker := rig.Connect(t, r.dsn["s1"])
+	_, err := locker.Exec(t.Context(), `begin; select from counters for key share`) // each part is set aside
+	rig.Must(t, err)
+
+	var commits atomic.Int32
+	m := r.mover("a", nil)
+	m.after = func(step shard.MoveStep) error {
+		if step == shard.MoveCommit {
+			commits.Add(1)
+		}
+		if commits.Load() == parts {
+			return errors.New("killed")
+		}
+		return nil
+	}
+	stop := r.start(m)
+	id := r.request("s1", "s2", vnodesOfCounters(1, parts), parts)
+	rig.Await(t, "the last part is committed", func() bool { return commits.Load() == parts })
+	stop()
+	if r.text("s1", `select cutover::text from ringside.view`) == "<null>" {
+		t.Fatal("no part holds the source's view")
+	}
+
+	r.mu.Lock()
+	r.ring.Epoch++ // as a flush does
+	r.mu.Unlock()
+	_, err = locker.Exec(t.Context(), `rollback`)
+	rig.Must(t, err)
+	r.start(r.mover("b", nil))
+	for _, p := range r.await(id) {
+		if p.State != catalog.PartDone {
+			t.Errorf("part %d is %s: %+v", p.ID, p.State, p.Progress)
+		}
+	}
 	r.check()
 }
 
