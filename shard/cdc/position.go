@@ -10,7 +10,11 @@ import (
 
 // ringside.cdc.lsn is the position up to which the log has been handed out. A reader stores it before it confirms it to
 // the slot. So a slot that begins later has been moved by somebody else, as by pg_replication_slot_advance, and the
-// changes in between are lost. Released builds confirm first, so a reader that takes over from one may flush in vain.
+// changes in between are lost.
+
+// storesFirstMark is in ringside.cdc.keyspaces if the last reader kept that order. A released build replaces the list,
+// and confirms first. Its slot is usually ahead of the stored position, which must not cost an upgrade the cache.
+const storesFirstMark = "position: stored first"
 
 // storePositionSQL is the assignment of the position $1.
 const storePositionSQL = `lsn = greatest(lsn, $1::text::pg_lsn)`
@@ -26,13 +30,14 @@ func (s *site) resetPosition(ctx context.Context) error {
 set lsn = (select confirmed_flush_lsn from pg_catalog.pg_replication_slots where slot_name = $1)`, s.slot)
 }
 
-// gap describes the part of the log that the slot has skipped. It is empty if there is none.
+// gap describes the part of the log that the slot has skipped. It is empty if none is known.
 func (s *site) gap(ctx context.Context) (string, error) {
 	ctx, done := s.bounded(ctx)
 	defer done()
 	var stored, confirmed string
 	err := s.conn.QueryRow(ctx, `select c.lsn::text, r.confirmed_flush_lsn::text
-from ringside.cdc c, pg_catalog.pg_replication_slots r where r.slot_name = $1 and r.confirmed_flush_lsn > c.lsn`, s.slot).
+from ringside.cdc c, pg_catalog.pg_replication_slots r
+where r.slot_name = $1 and r.confirmed_flush_lsn > c.lsn and $2 = any(c.keyspaces)`, s.slot, storesFirstMark).
 		Scan(&stored, &confirmed)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return "", nil

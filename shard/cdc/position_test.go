@@ -36,8 +36,11 @@ func TestSlotAdvancedBeyondTheReader(t *testing.T) {
 	readAndStop(idle, "")
 	readAndStop(write, "")
 
-	// A released build confirms more to the slot than it stores.
+	// A released build confirms more to the slot than it stores, and has missed nothing.
+	b.exec("update ringside.cdc set lsn = lsn - 1, keyspaces = array_remove(keyspaces, $1)", storesFirstMark)
+	readAndStop(idle, "")
+	readAndStop(write, "")
+
 	b.exec("update ringside.cdc set lsn = lsn - 1")
-	readAndStop(write, "", "")
 	readAndStop(idle, "", "")
 }

@@ -171,7 +171,8 @@ func (s *site) paid(ctx context.Context, d due) error {
 func (s *site) takeOver(ctx context.Context, now server, sidecar string, keyspaces []string, process int) error {
 	ctx, done := s.bounded(ctx)
 	defer done()
-	tag, err := s.conn.Exec(ctx, `update ringside.cdc set slot = $1, system_id = $2, timeline = $3, follower = $4, keyspaces = $5
+	tag, err := s.conn.Exec(ctx, `update ringside.cdc set slot = $1, system_id = $2, timeline = $3, follower = $4, keyspaces = $5,
+	lsn = greatest(lsn, (select confirmed_flush_lsn from pg_catalog.pg_replication_slots where slot_name = $1::text))
 where exists (select from pg_catalog.pg_replication_slots where slot_name = $1::text and active_pid = $6)`,
 		s.slot, now.system, now.timeline, sidecar, keyspaces, process)
 	if err == nil && tag.RowsAffected() == 0 {

@@ -261,7 +261,7 @@ func (t *term) lead(ctx context.Context, stream *stream, seen sight) error {
 	if gap, err := t.site.gap(ctx); err != nil || gap != "" {
 		return cmp.Or(err, errChanged)
 	}
-	known := slices.Concat(t.known, published.marks(t.cfg.Keyspaces))
+	known := slices.Concat(t.known, published.marks(t.cfg.Keyspaces), []string{storesFirstMark})
 	if err := t.site.takeOver(ctx, now, t.cfg.Sidecar, known, stream.process); err != nil {
 		return err
 	}
