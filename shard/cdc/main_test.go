@@ -152,6 +152,7 @@ func (b *bed) text(sql string, args ...any) string {
 type sink struct {
 	mu      sync.Mutex
 	keys    []string
+	probes  []string             // left out of keys: a new stream may hand one out again
 	at      map[string]time.Time // when a key was handed out last
 	flushed []string             // shard/keyspace
 	changed []string             // keyspaces that were flushed for their fingerprints, which are not among flushed
@@ -209,10 +210,16 @@ func (s *sink) setFail(fail func() error) {
 func (s *sink) taken() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	keys := slices.Clone(s.keys)
+	keys := slices.DeleteFunc(s.keys, s.isProbe)
 	s.keys = nil
 	slices.Sort(keys)
 	return slices.Compact(keys)
+}
+
+// isProbe reports whether an element of keys is the row of a probe. The caller holds mu.
+func (s *sink) isProbe(key string) bool {
+	text, _, _ := strings.Cut(key, " ")
+	return slices.Contains(s.probes, text)
 }
 
 func (s *sink) has(key string) (time.Time, bool) {
@@ -297,5 +304,6 @@ func (b *bed) probe(s *sink) {
 	})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.keys = slices.DeleteFunc(s.keys, func(k string) bool { return strings.HasPrefix(k, fmt.Sprintf("user:%d ", n)) })
+	s.probes = append(s.probes, fmt.Sprintf("user:%d", n))
+	s.keys = slices.DeleteFunc(s.keys, s.isProbe)
 }
