@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"ringside/internal/resultcache"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
 )
 
 func TestOnlyAnUnchangedCopyConfirmsASnapshot(t *testing.T) {
@@ -48,5 +50,28 @@ func TestAKeyHasTheVersionsOfTheDefinitions(t *testing.T) {
 	}
 	if key == keyUnder(1, "b") {
 		t.Error("the key lacks the version of the other definitions")
+	}
+}
+
+// Direct DDL may have reached only one shard, so one session's answer does not stand for another's.
+func TestEverySessionMustConfirmTheDefinitions(t *testing.T) {
+	answered := func(checksum, want int64) question {
+		return question{&backend.Answer{Done: true, Rows: [][][]byte{{wire.Int8(checksum)}}}, want}
+	}
+	unanswered := question{&backend.Answer{}, 2}
+	for name, test := range map[string]struct {
+		questions []question
+		holds     bool
+	}{
+		"none was asked":          {nil, false},
+		"each confirms its own":   {[]question{answered(1, 1), answered(2, 2)}, true},
+		"the first differs":       {[]question{answered(3, 1), answered(2, 2)}, false},
+		"the last differs":        {[]question{answered(1, 1), answered(3, 2)}, false},
+		"the last gave no answer": {[]question{answered(1, 1), unanswered}, false},
+	} {
+		c := confirmation{questions: test.questions}
+		if got := c.holds(); got != test.holds {
+			t.Errorf("%s: holds is %v", name, got)
+		}
 	}
 }
