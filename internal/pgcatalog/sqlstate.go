@@ -1,6 +1,9 @@
 package pgcatalog
 
-import "errors"
+import (
+	"errors"
+	"strings"
+)
 
 // serverError is a *pgconn.PgError.
 type serverError interface {
@@ -29,6 +32,13 @@ func Recurs(err error) bool {
 		return false
 	}
 	return true
+}
+
+// LoginRecurs is Recurs for a login to a server that answers other sessions. There a system error or an internal one
+// lasts too: it is how the server reports a role's preloaded library that is missing or does not load.
+func LoginRecurs(err error) bool {
+	state := SQLState(err)
+	return Recurs(err) || strings.HasPrefix(state, "58") || strings.HasPrefix(state, "XX")
 }
 
 // CureOf says what an operator can do about an error of one of this package's queries that recurs.

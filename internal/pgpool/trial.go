@@ -82,7 +82,7 @@ func (c *Clients) mayPass(ctx context.Context, user string, err error) bool {
 	case IsNoSlot(err):
 		return !c.explainRefusal(ctx, user, err).Barred // by a connection limit of 0
 	case pgcatalog.SQLState(err) != "":
-		return !pgcatalog.Recurs(err)
+		return !pgcatalog.LoginRecurs(err)
 	}
 	return false
 }

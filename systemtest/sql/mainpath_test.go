@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -195,4 +196,34 @@ func TestStatusAndDoctorNameWhatKeepsAllClientsOutOrAllResultsUncached(t *testin
 	c.admin(0, cure)
 	awaitVerdict(t, s, 0, "all is well")
 	app.hit("0", read)
+}
+
+// Guards P12 where one shard refuses the logins that another accepts.
+func TestStatusAndDoctorNameWhatKeepsClientsOutOfOneShard(t *testing.T) {
+	t.Parallel()
+	c := start(t, plan{shards: 2, defaultLimits: true})
+	s := c.First()
+	alterUsers := func(change string) {
+		for _, user := range []string{"app", "other", "batch"} {
+			c.admin(1, "alter role "+user+" "+change)
+		}
+	}
+
+	for library, cause := range map[string]string{
+		"absent":    "could not access file",
+		"/dev/null": "could not load library",
+	} {
+		alterUsers("set session_preload_libraries = '" + library + "'")
+		awaitVerdict(t, s, 1, "no SQL client can log in to shard s2", cause)
+		wantDiagnosis(t, s, 1, cause, "pg_db_role_setting")
+		alterUsers("reset all")
+		awaitVerdict(t, s, 0, "all is well")
+	}
+
+	const hba = "host all app,other,batch 127.0.0.1/32 scram-sha-256\nhost all all 127.0.0.1/32 trust\n"
+	rig.Must(t, os.WriteFile(c.admin(1, "show hba_file"), []byte(hba), 0o600))
+	alterUsers("password 'another'")
+	c.admin(1, "select pg_reload_conf()")
+	awaitVerdict(t, s, 1, "no SQL client can log in to shard s2", "password")
+	wantDiagnosis(t, s, 1, `\\password \"app\"`)
 }

@@ -71,9 +71,14 @@ func (f *facts) judgeLogin(all *findings, db *database, i int) bool {
 		if f.cfg.Postgres.Users[i].ServerPassword != "" {
 			key = "server_password"
 		}
-		all.add(Fault, "sql_users", db.name, "the shard refuses the "+key+" that postgres.users has for a user",
-			name).file("postgres.users", key+`: "env:APP_PASSWORD"`).
+		what := "the shard refuses the " + key + " that postgres.users has for a user"
+		found := all.add(Fault, "sql_users", db.name, what, name)
+		found.file("postgres.users", key+`: "env:APP_PASSWORD"`).
 			remark("with the password of the user's role in that variable")
+		if len(f.topology.Shards) > 1 {
+			found.sql(superuser, `\password `+quote(name)).
+				remark("in psql instead, if other shards accept that password: the role needs the same one on all")
+		}
 	case state == codeAuthorization:
 		all.add(Fault, "sql_users", db.name, "pg_hba.conf does not admit users of the SQL port", name).
 			sql(superuser, "table pg_hba_file_rules;").remark("and add a line that fits")
@@ -95,7 +100,7 @@ func (f *facts) judgeLogin(all *findings, db *database, i int) bool {
 			"no SQL client can log in, since the direct_dsn leads to another database than the dsn").
 			file(db.entry, db.at.line("direct_dsn", "HOST:PORT")).
 			remark("naming the shard's database, with the password")
-	case pgcatalog.Recurs(err):
+	case pgcatalog.LoginRecurs(err):
 		all.add(Fault, "sql_users", db.name, "a user of the SQL port cannot log in", name+": "+shard.Cause(err)).
 			sql(superuser, "table pg_db_role_setting;",
 				"select evtname from pg_event_trigger where evtevent = 'login';").
