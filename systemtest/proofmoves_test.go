@@ -3,9 +3,12 @@ package systemtest
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
+	"ringside/internal/rig"
 	"ringside/ring"
 )
 
@@ -14,7 +17,11 @@ const (
 	moveMost = 4096
 	// moveWithin is how long a move is waited for before another one is begun. That it is not done by then, or is cancelled, is no failure.
 	moveWithin = 20 * time.Second
+
+	cancelledByMigration = "tables were attached or changed during the move"
 )
+
+var failedMove = regexp.MustCompile(`(?m)^- move \d+ has failed`) // as a problem of status
 
 // moveRows moves rows between the shards: those of some vnodes, or of one of the shard keys that are read and written.
 func (s *schedule) moveRows(rnd *rand.Rand) (string, error) {
@@ -38,6 +45,22 @@ func (s *schedule) moveRows(rnd *rand.Rand) (string, error) {
 		}
 	}
 	return what, err
+}
+
+// lastMove moves a row while nothing fails. A migration may have cancelled the schedule's last move, which status
+// rightly reports until another has begun. No other cause may have.
+func (s *schedule) lastMove() {
+	t, admin := s.p.t, s.p.c.First()
+	t.Helper()
+	rig.Await(t, "the schedule's moves have ended", func() bool { return !s.moving() })
+	said := admin.Run("status").Stdout
+	if failedMove.MatchString(said) && !strings.Contains(said, cancelledByMigration) {
+		t.Errorf("the last move has failed by no migration:\n%s", said)
+	}
+	key := strconv.Itoa(s.p.rows[0].id)
+	at, err := shardOfUser(admin, key)
+	rig.Must(t, err)
+	s.change("override", "set", key, s.p.another(at), "--wait")
 }
 
 // moving reports whether a move is under way, or nobody can say.

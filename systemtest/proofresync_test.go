@@ -47,8 +47,8 @@ func (s *schedule) resync(c *localcluster.Cache, rnd *rand.Rand) (err error) {
 			rig.Poll(recoverWithin, func() error { return server.Do(ctx, "REPLICAOF", "NO", "ONE").Err() }),
 			awaitInfo(ctx, server, "aof_rewrite_in_progress:0", "aof_rewrite_scheduled:0"),
 			replica.Close(), standby.Stop(),
-			// Hand-overs would wait for the replica.
-			awaitInfo(ctx, server, "connected_slaves:0"), server.Set(ctx, "rs:copy:replicas", 0, time.Hour).Err())
+			// Hand-overs would wait for the replica. The key has no expiry, which a step of the clock would pass.
+			awaitInfo(ctx, server, "connected_slaves:0"), server.Set(ctx, "rs:copy:replicas", 0, 0).Err())
 	}()
 	if err := awaitInfo(ctx, server, "state=online"); err != nil {
 		return err

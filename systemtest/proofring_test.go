@@ -126,6 +126,7 @@ func (s *schedule) lastChange() {
 	s.p.t.Helper()
 	s.change("cache", "weight", "c2", "1", "--wait")
 	s.change("cache", "drain", "c2", "--wait")
+	s.lastMove()
 	rig.Eventually(s.p.t, func() error { return s.p.c.First().Run("status").Err() })
 }
 
