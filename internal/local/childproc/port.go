@@ -8,8 +8,8 @@ import (
 	"sync"
 )
 
-// Ports are drawn from below the range that Linux and macOS give to outgoing connections, so that a server which is down for a
-// while does not find its port taken by somebody's client when it returns.
+// Ports are drawn from below the range that Linux and macOS give to outgoing connections, so that a server which is
+// down for a while does not find its port taken by somebody's client when it returns.
 const (
 	firstPort  = 20000
 	blockSize  = 100

@@ -52,7 +52,8 @@ type Process interface {
 	Kill() error
 }
 
-// NewSidecar describes a sidecar of this cluster; i fixes its ports. Start starts it. The cluster's Stop stops only those in Sidecars.
+// NewSidecar describes a sidecar of this cluster; i fixes its ports. Start starts it. The cluster's Stop stops only
+// those in Sidecars.
 func (c *Cluster) NewSidecar(name string, i int) *Sidecar {
 	place := i
 	if c.o.FreePorts {

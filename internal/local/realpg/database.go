@@ -50,8 +50,8 @@ func (s *Server) admin(ctx context.Context, f func(context.Context, *pgx.Conn) e
 	return errors.Join(f(ctx, c), c.Close(ctx))
 }
 
-// Database creates an empty database for one test, owned by ringside, and returns its DSN. It is dropped when the test ends, with
-// the sessions and replication slots that are left in it.
+// Database creates an empty database for one test, owned by ringside, and returns its DSN. It is dropped when the test
+// ends, with the sessions and replication slots that are left in it.
 func (s *Server) Database(t childproc.TB) string {
 	t.Helper()
 	name := s.nextName()

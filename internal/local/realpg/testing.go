@@ -35,7 +35,8 @@ func Attach(ctx context.Context, dir string) (s *Server, err error) {
 	return s, err
 }
 
-// Alone starts a server for one test and stops it at the end of that test. settings are added to the usual ones of tests.
+// Alone starts a server for one test and stops it at the end of that test. settings are added to the usual ones of
+// tests.
 func Alone(t childproc.TB, settings map[string]string) *Server {
 	t.Helper()
 	s, err := Start(context.Background(), Options{Settings: TestSettings(settings)})
@@ -50,7 +51,8 @@ func Alone(t childproc.TB, settings map[string]string) *Server {
 	return s
 }
 
-// Standby starts a standby that streams from s, for one test, and stops it at the end of that test. Until it is promoted (pg_promote) it answers reads only.
+// Standby starts a standby that streams from s, for one test, and stops it at the end of that test. Until it is
+// promoted (pg_promote) it answers reads only.
 func (s *Server) Standby(t childproc.TB) *Server {
 	t.Helper()
 	return s.derive(t, s.settings, func(dir string) error {
