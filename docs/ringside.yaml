@@ -130,6 +130,9 @@ near_prefixes:                    # default: none. GET of these plain keys from 
 near_writes: wait                 # nowait: writes do not wait, and reads are up to one lease old
 near_scripts: all                 # named: a script waits only if a key or an argument has a near prefix
 
+# true: a MULTI without WATCH may span cache servers, and only each server's part is atomic. See docs/guides/redis.md.
+split_transactions: false
+
 # How long a shard's confirmation of its view is valid: 100ms to 1m, the same on every sidecar.
 # A shorter value speeds up ring changes and costs more polls.
 view_ttl: 1s

@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/each"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/config/internal/section"
 )
 
 // Config is the configuration of one sidecar, with defaults filled in and references resolved. Tags are the keys of the file.
@@ -69,14 +70,7 @@ type Config struct {
 }
 
 // Redis is what the application connects to.
-type Redis struct {
-	Listen     string   `yaml:"listen"`      // IP:port, or unix:/path; default 127.0.0.1:6380
-	SocketMode FileMode `yaml:"socket_mode"` // permissions of the Unix socket; default 0600
-	Password   Secret   `yaml:"password"`    // empty: none; needed when others than this machine can connect
-	MaxClients int      `yaml:"max_clients"` // default 10000
-	// Users log in by name, beside the default user. It is a pointer so that Redis stays comparable; see NamedUsers.
-	Users *[]RedisUser `yaml:"users"`
-}
+type Redis = section.Redis
 
 // Admin is the HTTP interface.
 type Admin struct {

@@ -214,6 +214,7 @@ redis:
   socket_mode: "0600"
   password: '***'
   max_clients: 10000
+split_transactions: false
 admin:
   listen: 127.0.0.1:6381
   token: '***'

@@ -352,11 +352,9 @@ func (d *decoder) mapping(n *yaml.Node, v reflect.Value, path string) {
 	}
 	fields := map[string]reflect.Value{}
 	var known []string
-	for i := range v.NumField() {
-		if key := v.Type().Field(i).Tag.Get("yaml"); key != "" {
-			fields[key] = v.Field(i)
-			known = append(known, key)
-		}
+	for _, key := range keysOf(v.Type()) {
+		fields[key.name] = v.FieldByIndex(key.index)
+		known = append(known, key.name)
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {

@@ -69,16 +69,13 @@ func node(v reflect.Value, key string) *yaml.Node {
 
 func mappingNode(v reflect.Value) *yaml.Node {
 	m := &yaml.Node{Kind: yaml.MappingNode}
-	for i := range v.NumField() {
-		key := v.Type().Field(i).Tag.Get("yaml")
-		if key == "" {
+	for _, key := range keysOf(v.Type()) {
+		field := v.FieldByIndex(key.index)
+		value := node(field, key.name)
+		if value == nil || value.Kind == yaml.MappingNode && len(value.Content) == 0 && field.Kind() == reflect.Struct {
 			continue
 		}
-		value := node(v.Field(i), key)
-		if value == nil || value.Kind == yaml.MappingNode && len(value.Content) == 0 && v.Field(i).Kind() == reflect.Struct {
-			continue
-		}
-		m.Content = append(m.Content, scalar("!!str", key), value)
+		m.Content = append(m.Content, scalar("!!str", key.name), value)
 	}
 	return m
 }

@@ -3,22 +3,12 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"ringside/sidecar/config/internal/section"
 )
 
 // RedisUser is a login of the Redis port: AUTH name password.
-type RedisUser struct {
-	Name     string `yaml:"name"`
-	Password Secret `yaml:"password"`
-	ReadOnly bool   `yaml:"read_only"` // commands that may write get NOPERM
-}
-
-// NamedUsers returns the users beside the default one.
-func (r Redis) NamedUsers() []RedisUser {
-	if r.Users == nil {
-		return nil
-	}
-	return *r.Users
-}
+type RedisUser = section.RedisUser
 
 func (c *Config) checkRedisUsers(d *decoder) {
 	names := unique{d, map[string]string{}}

@@ -35,10 +35,9 @@ func TestReferenceHasEveryKey(t *testing.T) {
 	look = func(typ reflect.Type, path string) {
 		switch typ.Kind() {
 		case reflect.Struct:
-			for i := range typ.NumField() {
-				key := typ.Field(i).Tag.Get("yaml")
-				if key != "" && key != "tls" { // the files that it names would have to exist
-					look(typ.Field(i).Type, join(path, key))
+			for _, key := range keysOf(typ) {
+				if key.name != "tls" { // the files that it names would have to exist
+					look(typ.FieldByIndex(key.index).Type, join(path, key.name))
 				}
 			}
 			return
@@ -75,10 +74,8 @@ func TestReferenceShowsTheDefaults(t *testing.T) {
 			}
 			return
 		}
-		for i := range got.NumField() {
-			if key := got.Type().Field(i).Tag.Get("yaml"); key != "" {
-				compare(got.Field(i), want.Field(i), join(path, key))
-			}
+		for _, key := range keysOf(got.Type()) {
+			compare(got.FieldByIndex(key.index), want.FieldByIndex(key.index), join(path, key.name))
 		}
 	}
 	c := loadReference(t)
