@@ -52,7 +52,7 @@ type draft struct {
 
 	password  string // the variable with the clients' password; empty: they need none
 	token     string // for the text, unless the environment has one; empty: the text has none
-	keep      bool   // plain_keys: keep
+	split     bool   // split_transactions: true
 	whole     bool   // database 0 is whole on the only server
 	stateDir  string // data_dir as it stands in the text, unless Options.DataDir is given; empty: the default
 	variables []variable

@@ -68,7 +68,8 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 		}
 	}
 	d.placeKeys()
-	d.keep = d.whole || d.hasKeys()
+	d.chooseModes()
+	d.split = d.allEvictFreely()
 	if err := d.findCopy(ctx); err != nil {
 		return nil, err
 	}

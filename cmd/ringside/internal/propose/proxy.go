@@ -120,7 +120,9 @@ func (d *draft) begin(errs []error) error {
 		return err
 	}
 	d.placeKeys()
-	d.keep = d.whole // of several servers, auto keeps those that come with keys
+	if d.whole { // of several servers, auto keeps those that come with keys
+		d.chooseModes()
+	}
 	if i := slices.IndexFunc(d.servers, d.isForeign); i >= 0 {
 		return fmt.Errorf("the Redis server at %s belongs to another ringside cluster: leave it out, serve it with that "+
 			"cluster's file, or release it with `ringside uninstall -c FILE`", d.servers[i].Addr)

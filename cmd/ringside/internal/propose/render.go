@@ -12,6 +12,7 @@ import (
 	"unicode"
 
 	"ringside/internal/display"
+	"ringside/sidecar/topology"
 )
 
 // This file writes a draft as YAML. It is pure.
@@ -133,9 +134,27 @@ func (d *draft) renderSidecar(p *page) {
 		p.linef("  keys: [%s]", reference(gossipKeyVariable))
 	}
 
-	if d.pool != nil && d.pool.timeout > 0 {
-		p.section("The timeout of twemproxy: how long a cache server may owe a reply.")
-		p.linef("limits:\n  reply_timeout: %v", min(max(d.pool.timeout, 100*time.Millisecond), 10*time.Minute))
+	if d.pool != nil {
+		d.renderTimeout(p)
+	}
+}
+
+// The range of limits.reply_timeout.
+const (
+	shortestReplyTimeout = 100 * time.Millisecond
+	longestReplyTimeout  = 10 * time.Minute
+)
+
+// renderTimeout has commands fail when they would with the pool.
+func (d *draft) renderTimeout(p *page) {
+	switch {
+	case d.pool.timeout > 0:
+		p.section("The timeout of twemproxy: a command gets an error when its cache server has owed a reply for so long.")
+		p.linef("limits:\n  reply_timeout: %v", min(max(d.pool.timeout, shortestReplyTimeout), longestReplyTimeout))
+		p.linef("when_cache_unreachable: error")
+	case d.database == nil: // reads of rows go to their shards only after the timeout
+		p.section("twemproxy has no timeout, and this is the longest one.")
+		p.linef("limits:\n  reply_timeout: %v", longestReplyTimeout)
 	}
 }
 
@@ -160,6 +179,9 @@ func (d *draft) renderServers(p *page) {
 		if s.Weight != 1 {
 			p.linef("    weight: %d", s.Weight)
 		}
+		if s.mode != d.commonMode() {
+			p.linef("    plain_keys: %s", s.mode)
+		}
 		if d.common == (login{}) {
 			s.login().render(p, "    ")
 		}
@@ -169,16 +191,29 @@ func (d *draft) renderServers(p *page) {
 		p.linef("default_cache:")
 		d.common.render(p, "  ")
 	}
-	if d.keep {
+	switch d.commonMode() {
+	case topology.Keep:
 		p.section("ringside never empties these servers. While one is unreachable, its keys give an error rather than a miss.")
 		p.linef("plain_keys: keep")
+	case topology.Disposable:
+		p.section("auto_eject_hosts of twemproxy: the others take over the keys of a dead server. It is emptied when it returns.")
+		p.linef("plain_keys: disposable")
 	}
 	if d.whole {
 		p.section("Database 0 stays whole, so transactions and scripts may use any keys together, as on Redis itself.")
 		p.linef("databases:\n  - { number: 0, server: %s }", word(d.servers[0].Name))
 	} else if len(d.servers) > 1 {
-		p.section("Database 0 is spread over the servers: keys that are used together in a transaction or a script need " +
+		together := "a transaction or a script"
+		if d.split {
+			together = "a script or with WATCH"
+		}
+		p.section("Database 0 is spread over the servers: keys that are used together in " + together + " need " +
 			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/guides/redis.md).")
+	}
+	if d.split {
+		p.section("These servers evict keys, so they are taken for a cache. A MULTI without WATCH may span them, as the " +
+			"batches of cache libraries do. Only each server's part of it is atomic.")
+		p.linef("split_transactions: true")
 	}
 }
 

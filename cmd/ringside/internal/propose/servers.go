@@ -17,6 +17,7 @@ type server struct {
 	selected int    // the database that its URL names
 	variable string // holds its password; empty: it has none
 	watchers watchers
+	mode     topology.Mode // its plain_keys; empty: the default
 	found
 }
 

@@ -193,8 +193,17 @@ func (d *draft) warnOfPool() error {
 			"will be on different servers, and scripts or commands that use them together get CROSSSLOT", p.hashTag)
 	}
 	if spread && p.ejects {
-		d.warnf("auto_eject_hosts is not applied: while a server is unreachable, its keys give CACHEDOWN. " +
-			"`plain_keys: disposable` is the counterpart, but empties a server that returns")
+		d.warnf("auto_eject_hosts becomes `plain_keys: disposable`. Unlike twemproxy, ringside empties a server that " +
+			"returns or has restarted, so that no outdated value is read")
+	}
+	switch {
+	case p.timeout > 0:
+	case d.database != nil:
+		d.warnf("the pool has no timeout, but limits.reply_timeout keeps its default: reads of rows wait that long " +
+			"for a silent cache server")
+	case spread:
+		d.warnf("the pool has no timeout, so one silent server holds up every connection that uses it: lower " +
+			"limits.reply_timeout to have its keys fail instead")
 	}
 	if len(p.others) > 0 {
 		d.warnf("these settings of twemproxy have no counterpart: %s", strings.Join(p.others, ", "))
