@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Options of a proxy.
@@ -13,6 +14,10 @@ type Options struct {
 	Dir      string   // for its files; must exist
 	MbufSize int      // size of its buffers, in bytes; 0: its own default. The best size depends on the load.
 	Hash     string   // its hash function for keys, such as fnv1a_64; empty: murmur
+	// Weights are those of the servers, by address. A server without an entry has 1.
+	Weights map[string]int
+	// EjectFor is how long a server that has failed is left out of the ring; 0: it stays in, and its keys give errors.
+	EjectFor time.Duration
 }
 
 const (
@@ -31,7 +36,7 @@ func (o Options) tuning() []string {
 // pool returns the settings of the server pool that affect speed. It sets no timeout, which would cost a timer for
 // every request.
 func (o Options) pool() []string {
-	return []string{
+	settings := []string{
 		// murmur reads four bytes per step, where the default, fnv1a_64, reads one.
 		"hash: " + cmp.Or(o.Hash, "murmur"),
 		// Of twemproxy's distributions only ketama is consistent hashing, which is the job being compared.
@@ -40,9 +45,14 @@ func (o Options) pool() []string {
 		"server_connections: 1",
 		// No measured request waits for a connection to be opened.
 		"preconnect: true",
-		// A slow server must cost the proxy time, not a part of its keys.
-		"auto_eject_hosts: false",
 	}
+	if o.EjectFor == 0 {
+		// A slow server must cost the proxy time, not a part of its keys.
+		return append(settings, "auto_eject_hosts: false")
+	}
+	// Ejection at the first failure gives clients the fewest errors.
+	return append(settings, "auto_eject_hosts: true", "server_failure_limit: 1",
+		fmt.Sprintf("server_retry_timeout: %d", o.EjectFor.Milliseconds()))
 }
 
 // config returns the configuration file of a proxy that listens on addr.
@@ -54,7 +64,7 @@ func (o Options) config(addr string) string {
 	}
 	text.WriteString("  servers:\n")
 	for i, s := range o.Servers {
-		fmt.Fprintf(&text, "   - %s:1 c%d\n", s, i+1)
+		fmt.Fprintf(&text, "   - %s:%d c%d\n", s, cmp.Or(o.Weights[s], 1), i+1)
 	}
 	return text.String()
 }
