@@ -15,6 +15,7 @@ import (
 
 	"ringside/internal/each"
 	"ringside/internal/wait"
+	"ringside/loadtest/internal/zipf"
 )
 
 // Target is what is loaded: servers that speak Redis's protocol, or clients of something else.
@@ -73,7 +74,7 @@ const eventLimit = 2 * time.Minute
 // run is one load of one target.
 type run struct {
 	plan         Plan
-	distribution distribution
+	distribution zipf.Distribution
 	values       *values
 	ledger       *ledger
 	countFound   bool
@@ -94,7 +95,7 @@ func Run(ctx context.Context, target Target, plan Plan, events []Event, say func
 		return nil, err
 	}
 	r := &run{
-		plan: plan, distribution: newDistribution(plan.Keys, plan.Zipf), values: newValues(plan, keys), ledger: newLedger(keys, time.Now()),
+		plan: plan, distribution: zipf.New(plan.Keys, plan.Zipf), values: newValues(plan, keys), ledger: newLedger(keys, time.Now()),
 		countFound: target.CountFound, began: time.Now(),
 	}
 	if target.Warm != nil && (plan.Warm || target.Always) {

@@ -22,7 +22,7 @@ type drawer struct {
 	random *rand.Rand
 }
 
-func (d *drawer) key() uint32 { return d.run.distribution.draw(d.random) }
+func (d *drawer) key() uint32 { return d.run.distribution.Draw(d.random) }
 
 // request draws one: what is known of its key is noted now, before it is sent.
 func (d *drawer) request(due time.Duration) request {
