@@ -28,6 +28,7 @@ MOVE        ?=
 OVERLOAD    ?=
 SQLCOST     ?=
 SCATTER     ?=
+FULL        ?=
 ARGS        ?=
 
 .PHONY: build install uninstall dist demo test-setup test test-fast test-faults soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
@@ -106,11 +107,12 @@ staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'; changes of a full cache, FULL='--only 100B --phases add'
 	@scripts/setup bench pooler
 	missed=; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql) || missed=1; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest ./systemtest/sql || missed=1; \
+	$(GO) run ./loadtest/fullcache $(FULL) || missed=1; \
 	$(GO) run ./loadtest/sidebyside $(SIDE) && \
 	$(GO) run ./loadtest/rowcost $(COST) && \
 	$(GO) run ./loadtest/movecost $(MOVE) && \
