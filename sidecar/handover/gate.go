@@ -30,6 +30,8 @@ const (
 	causeMoved
 	// causeOwnerLost deletes the old values of keys whose new owner has served them, and has lost them since.
 	causeOwnerLost
+	// causeUnlisted deletes copies that their ledger no longer lists from a new owner that evicts freely.
+	causeUnlisted
 )
 
 func (c cause) String() string {
@@ -44,6 +46,8 @@ func (c cause) String() string {
 		return "their new owner has stored them"
 	case causeOwnerLost:
 		return "they are old values of keys that went down with their new owner"
+	case causeUnlisted:
+		return "they are copies of a hand-over that has not switched, on a server that evicts"
 	}
 	return "no cause"
 }
@@ -56,6 +60,7 @@ type warrant struct {
 	unused     bool // the topology names no server by this process, and no other cluster uses it
 	ordered    bool // by an operator's flag
 	delivered  bool // the new owner has confirmed each key, or has served it
+	evicts     bool // the server evicts freely
 }
 
 var errNoWarrant = errors.New("ringside may not delete these keys")
@@ -64,7 +69,7 @@ var errNoWarrant = errors.New("ringside may not delete these keys")
 func (w warrant) check() error {
 	missing := ""
 	switch {
-	case w.cause < causeOutdated || w.cause > causeOwnerLost:
+	case w.cause < causeOutdated || w.cause > causeUnlisted:
 		missing = "no cause is given"
 	case !w.unused && (w.cause == causeOutdated || w.cause == causeFlushFlag):
 		missing = "the server is in use"
@@ -76,6 +81,8 @@ func (w warrant) check() error {
 		missing = "no operator has asked for it"
 	case !w.delivered && (w.cause == causeMoved || w.cause == causeOwnerLost):
 		missing = "their new owner has not stored them"
+	case !w.evicts && w.cause == causeUnlisted:
+		missing = "the server does not evict freely"
 	default:
 		return nil
 	}
@@ -104,6 +111,8 @@ type deletions struct {
 	moved *redis.Script
 	// KEYS: marker, keys. ARGV: epoch, then for each key its digest, or "any". How many were deleted
 	strays *redis.Script
+	// KEYS: marker, claim, keys. ARGV: epoch, token, database. How many there were, or an error as of copyScripts
+	unlisted *redis.Script
 }
 
 const (
@@ -137,6 +146,10 @@ for i = 2, #KEYS do
   if ARGV[i] == 'any' or ARGV[i] == digest(KEYS[i]) then removed = removed + redis.call('UNLINK', KEYS[i]) end
 end
 return removed`),
+		unlisted: redis.NewScript(fence + inDatabase + `
+if fence(0, ARGV[1]) then return redis.error_reply('STALE marker') end
+if redis.call('GET', KEYS[2]) ~= ARGV[2] then return redis.error_reply('REVOKED claim') end
+return within(ARGV[3], redis.call, 'UNLINK', unpack(KEYS, 3))`),
 	}
 }
 
@@ -206,6 +219,28 @@ func (c *Carrier) removeMoved(ctx context.Context, from *redis.Client, h topolog
 		})
 		return removed, err
 	})
+}
+
+// removeUnlisted lets each delete keys from a destination of h, while its claim holds token. Only keys that h gives to
+// that destination may be given to the removal. The epoch keeps a late driver from the keys of a later hand-over.
+func (c *Carrier) removeUnlisted(
+	ctx context.Context, h topology.Handover, to *destination, token string, evicts bool, each func(removal) error,
+) error {
+	w := warrant{cause: causeUnlisted, ours: true, evicts: evicts}
+	_, err := c.destroy(ctx, to.name, w, slog.LevelWarn, func() (removed int64, err error) {
+		err = each(func(keys []string) (int64, error) {
+			t := c.deps.Current()
+			if !slices.Contains(t.Handovers, h) {
+				return 0, ErrMoved
+			}
+			names := withMarker(append([]string{to.claim}, keys...))
+			n, err := c.deletions.unlisted.Run(ctx, to.client, names, t.Epoch, token, to.db).Int64()
+			removed += n
+			return n, serverError(to.name, scriptError(err))
+		})
+		return removed, err
+	})
+	return err
 }
 
 // fenced is what the marker of a source must say for its keys to be deleted, and which database they are in.
