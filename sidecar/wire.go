@@ -288,7 +288,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			Topology: held, Shards: shards, Rows: service, IDs: sequences, Descriptors: s.proxy,
 			PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
 			Results: &pgwire.ResultServices{
-				Degraded: s.follower.Degraded, Memory: health.Memory, Usage: usage, HasOlderPeer: s.peers.HasOlderSQL,
+				Degraded: s.follower.Degraded, Usage: usage, HasOlderPeer: s.peers.HasOlderSQL,
+				Memory:     func(server string) (int64, int64) { return health.Memory(held.Current(), server) },
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
 			Down: s.fleet.Down, Load: heat, SlowLog: s.proxy,

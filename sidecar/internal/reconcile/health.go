@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"ringside/internal/redisinfo"
 	"ringside/internal/wait"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -130,14 +131,20 @@ func (h *Health) Version(server string) string {
 	return ""
 }
 
-// Memory returns the bytes that a server used at its last probe, and its maxmemory.
-func (h *Health) Memory(server string) (used, limit int64) {
+// Memory returns the bytes that a server used at its last probe, and the limit that it must not be made to reach. That
+// is its maxmemory, or 0 if it evicts freely.
+func (h *Health) Memory(t *topology.Topology, server string) (used, limit int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if r := h.records[server]; r != nil {
-		return r.facts.Usage.Used, r.facts.Usage.Max
+	r, i := h.records[server], t.CacheIndex(server)
+	if r == nil {
+		return 0, 0
 	}
-	return 0, 0
+	usage, disposable := r.facts.Usage, i >= 0 && !t.KeepsPlainKeys(&t.Caches[i])
+	if redisinfo.EvictsFreely(usage.Policy, disposable) {
+		return usage.Used, 0
+	}
+	return usage.Used, usage.Max
 }
 
 // KeepsInFormat1 reports whether a server keeps its plain keys although t, being of format 1, cannot say so.
