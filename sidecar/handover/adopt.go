@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
 	"ringside/ring"
@@ -23,18 +25,24 @@ var errAdoptionEnded = errors.New("the ring may change again, since another adop
 
 // adoption is one call of Adopt.
 type adoption struct {
-	c        *Carrier
-	t        *topology.Topology
-	clients  map[string]*redis.Client
+	c         *Carrier
+	t         *topology.Topology
+	clients   map[string]*redis.Client
+	evictions map[string]eviction
+
+	mu       sync.Mutex // guards the following
 	progress Adoption
+	left     map[string]topology.Strays
 	report   func(Adoption)
 }
 
 // Adopt carries all keys that lie on a server that does not own them to their owners; with flush it deletes them. A key
-// that two servers have is left alone. The topology must be Unadopted, which holds the ring still. report is told the
-// counts so far. After an error nothing is lost, and the call may be repeated.
+// that two servers have is left alone, unless one is its owner and both evict freely: then only the owner's stays. The
+// topology must be Unadopted, which holds the ring still. report is told the counts so far. After an error nothing is
+// lost, and the call may be repeated.
 func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) (Adoption, error) {
 	a := &adoption{c: c, t: c.deps.Current(), clients: map[string]*redis.Client{}, report: report}
+	a.evictions, a.left = map[string]eviction{}, map[string]topology.Strays{}
 	for _, s := range a.t.Caches {
 		if s.RunID == "" {
 			continue
@@ -47,28 +55,52 @@ func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) 
 		a.clients[s.Name] = c.deps.Servers.Open(cfg, c.cfg.StepTimeout)
 		defer a.clients[s.Name].Close()
 	}
-	left := map[string]topology.Strays{}
+	var evicting, others []*topology.Cache
 	for i := range a.t.Caches {
 		s := &a.t.Caches[i]
 		if s.RunID == "" {
 			continue
 		}
-		twice, err := a.server(ctx, s, flush)
+		e, err := c.evictionOf(ctx, a.t, s.Name, a.clients[s.Name])
 		if err != nil {
 			return a.progress, err
 		}
-		if twice.count > 0 {
-			left[s.Name] = twice.strays()
+		if a.evictions[s.Name] = e; e.freely {
+			evicting = append(evicting, s)
+		} else {
+			others = append(others, s)
 		}
 	}
-	a.progress.Left = left
+	// Servers that evict freely give their keys at the same time, so that each makes room as it gets some. Keys that must
+	// not be evicted come last, so that no others displace them.
+	var together errgroup.Group
+	for _, s := range evicting {
+		together.Go(func() error { return a.server(ctx, s, flush) })
+	}
+	if err := together.Wait(); err != nil {
+		return a.progress, err
+	}
+	for _, s := range others {
+		if err := a.server(ctx, s, flush); err != nil {
+			return a.progress, err
+		}
+	}
+	a.progress.Left = a.left
 	return a.progress, nil
 }
 
-// server adopts the strays of one server, and returns those that it has left.
-func (a *adoption) server(ctx context.Context, s *topology.Cache, flush bool) (twice tally, err error) {
+// note changes the state under its lock.
+func (a *adoption) note(change func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change()
+}
+
+// server adopts the strays of one server, and notes those that it has left.
+func (a *adoption) server(ctx context.Context, s *topology.Cache, flush bool) error {
 	hasher, client := ring.NewHasher(), a.clients[s.Name]
-	err = a.c.removeStrays(ctx, client, s, flush, func(remove strayRemoval) error {
+	var twice tally
+	err := a.c.removeStrays(ctx, client, s, flush, func(remove strayRemoval) error {
 		return serverError(s.Name, cache.EachPage(ctx, client, "", func(names []string) (bool, error) {
 			byOwner := map[string][]string{}
 			for _, name := range names {
@@ -83,12 +115,17 @@ func (a *adoption) server(ctx context.Context, s *topology.Cache, flush bool) (t
 					}
 				}
 			}
-			a.progress.Seen += int64(len(names))
-			a.report(a.progress)
+			a.note(func() {
+				a.progress.Seen += int64(len(names))
+				a.report(a.progress)
+			})
 			return true, nil
 		}))
 	})
-	return twice, err
+	if twice.count > 0 {
+		a.note(func() { a.left[s.Name] = twice.strays() })
+	}
+	return err
 }
 
 // batch adopts some keys of one owner. A key leaves its server only if it is still what was copied: a program that does
@@ -98,10 +135,28 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 		err = a.c.whenCurrent(ctx, func() error { n, err = remove(keys, digests); return err })
 		return n, err
 	}
-	if flush {
+	drop := func(keys []string) error {
 		n, err := removeWhenCurrent(keys, slices.Repeat([]string{anyValue}, len(keys)))
-		a.progress.Deleted += n
+		a.note(func() { a.progress.Deleted += n })
 		return err
+	}
+	if flush {
+		return drop(keys)
+	}
+	var allowed allowance
+	if a.evictions[from].freely {
+		allowed = a.evictions[to].allowance(1)
+	}
+	if allowed.granted() {
+		// What the owner has too must go: once the owner has evicted its own, another adoption would serve it again.
+		outdated, err := a.c.scripts.existing.Run(ctx, a.clients[to], keys).StringSlice()
+		if err != nil {
+			return serverError(to, err)
+		}
+		if err := drop(outdated); err != nil {
+			return err
+		}
+		keys = without(keys, outdated)
 	}
 	keys, err := a.single(ctx, from, keys, twice)
 	if err != nil || len(keys) == 0 {
@@ -112,22 +167,20 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 	if err := owner.replicated(ctx, a.t, replicaPatience); err != nil {
 		return err
 	}
-	digests, err := a.c.scripts.digests.Run(ctx, a.clients[from], keys).StringSlice()
-	if err != nil {
-		return serverError(from, err)
-	}
 	x := &transfer{c: a.c, from: a.clients[from], to: a.clients[to], fromName: from, toName: to}
-	x.room = &room{name: to, client: x.to}
+	x.allowed, x.digests, x.room = allowed, true, &room{name: to, client: x.to, allowed: allowed}
 	parcels, err := x.copy(ctx, keys)
 	if err != nil {
 		return err
 	}
 	var stored, unchanged []string
-	for i, p := range parcels {
-		switch p.outcome {
-		case copyNew:
-			stored, unchanged = append(stored, p.key), append(unchanged, digests[i])
-		case copyThere, copyChanged:
+	for _, p := range parcels {
+		switch {
+		case p.outcome == copyNew, p.evicted:
+			stored, unchanged = append(stored, p.key), append(unchanged, p.digest)
+		case p.outcome == copyThere && allowed.granted():
+			stored, unchanged = append(stored, p.key), append(unchanged, anyValue)
+		case p.outcome == copyThere, p.outcome == copyChanged:
 			twice.add(p.key)
 		}
 	}
@@ -138,7 +191,7 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 		return err
 	}
 	n, err := removeWhenCurrent(stored, unchanged)
-	a.progress.Carried += n
+	a.note(func() { a.progress.Carried += n })
 	if err != nil || n == int64(len(stored)) {
 		return err
 	}
@@ -147,6 +200,10 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 		twice.add(key)
 	}
 	return serverError(from, err)
+}
+
+func without(keys, others []string) []string {
+	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(others, key) })
 }
 
 // single returns those of the keys that no other server has, and counts the rest.
@@ -162,7 +219,7 @@ func (a *adoption) single(ctx context.Context, from string, keys []string, twice
 		for _, key := range there {
 			twice.add(key)
 		}
-		keys = slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(there, key) })
+		keys = without(keys, there)
 	}
 	return keys, nil
 }

@@ -29,6 +29,7 @@ type item struct {
 	progress
 	key     string
 	value   string // what DUMP made of it
+	heat    string // see heat.go
 	at      int64  // end of its life in ms since 1970, by the new owner's clock; 0: none
 	unfit   bool   // it has no payload that the new owner takes, and is carried by value
 	stored  bool   // it is on the new owner
@@ -187,10 +188,12 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 		switch one := list[i].(type) {
 		case []any:
 			life, ok1 := one[0].(int64)
-			value, ok2 := one[1].(string)
+			value, fits := one[1].(string)
+			heat, ok2 := one[2].(string)
 			if !ok1 || !ok2 {
 				return errors.New("strange element in the answer")
 			}
+			it.heat, it.unfit = heat, !fits
 			// The new owner's time was read before the former one said how much life is left: so it ends a moment too early there rather than
 			// too late, and what has expired is never put back.
 			if it.value = value; life >= 0 {
@@ -198,8 +201,7 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 			}
 			it.progress = it.hear(answerDone)
 		case int64:
-			it.unfit = one == 1
-			it.progress = it.hear([...]answer{answerAbsent, answerDone, answerLater}[one])
+			it.progress = it.hear([...]answer{answerAbsent, answerLater}[one])
 		default:
 			return errors.New("strange element in the answer")
 		}
@@ -210,10 +212,10 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) error {
 	names := make([]string, 1, 1+2*len(items))
 	names[0] = topology.MarkerName
-	args := append(make([]any, 0, 3+2*len(items)), r.token, r.h.Since, r.epoch)
+	args := append(make([]any, 0, 3+3*len(items)), r.token, r.h.Since, r.epoch)
 	for _, it := range items {
 		names = append(names, it.key, topology.CarryPrefix+it.key)
-		args = append(args, it.at, it.value)
+		args = append(args, it.at, it.value, it.heat)
 	}
 	reply, err := r.c.scripts.restore.Run(ctx, to, names, args...).Result()
 	if err != nil || stale(reply, items) {
@@ -249,7 +251,12 @@ func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) erro
 // byValue is the step restore for one of the items, whose payload is of no use. It reads the key anew, under the same
 // lease, and renews the leases of all items while that lasts.
 func (r *run) byValue(ctx context.Context, it *item, items []*item) error {
+	allowed, err := r.c.allowanceOf(ctx, r.c.deps.Current(), r.route.to)
+	if err != nil {
+		return err
+	}
 	x := &transfer{
+		allowed: allowed, heat: it.heat,
 		c: r.c, from: r.from, to: r.to, fromName: r.h.From, toName: r.route.to,
 		guard: topology.CarryPrefix + it.key, token: r.token, epoch: func() uint64 { return r.epoch },
 		onPiece: func() {

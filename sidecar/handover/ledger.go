@@ -71,6 +71,12 @@ func (d *destination) setClaim(ctx context.Context, value string, force bool) (s
 	return now, serverError(d.name, err)
 }
 
+// swapClaim makes the claim hold value if it holds was, and returns what it holds then. Empty stands for no claim.
+func (d *destination) swapClaim(ctx context.Context, was, value string) (string, error) {
+	now, err := d.c.scripts.swap.Run(ctx, d.client, []string{d.claim}, was, value).Text()
+	return now, serverError(d.name, err)
+}
+
 // getClaim returns what the claim holds; empty: there is none.
 func (d *destination) getClaim(ctx context.Context) (string, error) {
 	now, err := d.client.Get(ctx, d.claim).Result()
@@ -89,8 +95,8 @@ func (d *destination) seal(ctx context.Context, token string) error {
 	return serverError(d.name, scriptError(err))
 }
 
-// discard deletes all copies, while the claim holds token.
-func (d *destination) discard(ctx context.Context, token string) error {
+// discardListed deletes the copies that the ledger lists, while the claim holds token.
+func (d *destination) discardListed(ctx context.Context, token string) error {
 	for {
 		n, err := d.c.scripts.discard.Run(ctx, d.client, []string{d.claim, d.ledger}, token, d.c.cfg.Batch, d.db).Int64()
 		if err != nil || n == 0 {
@@ -115,6 +121,17 @@ func (d *destination) listed(ctx context.Context, keys []string) (yes, no []stri
 	return yes, no, nil
 }
 
+// ledgerEvicted reports whether a server that has evicted keys lacks the ledger, although close has not deleted it.
+func (d *destination) ledgerEvicted(ctx context.Context) (bool, error) {
+	pipe := d.client.Pipeline()
+	ledgers, life, stats := pipe.Exists(ctx, d.ledger), pipe.PTTL(ctx, d.claim), pipe.Info(ctx, "stats")
+	if _, err := pipe.Exec(ctx); err != nil {
+		return false, serverError(d.name, err)
+	}
+	closed := life.Val() > 0
+	return ledgers.Val() == 0 && !closed && cache.InfoNumber(stats.Val(), "evicted_keys") > 0, nil
+}
+
 // eachListed goes through the ledger, some keys at a time.
 func (d *destination) eachListed(ctx context.Context, visit func(keys []string) error) error {
 	for cursor := uint64(0); ; {
@@ -134,8 +151,8 @@ func (d *destination) eachListed(ctx context.Context, visit func(keys []string) 
 // close ends the hand-over on the destination: what copies it has are ordinary keys from now on.
 func (d *destination) close(ctx context.Context) error {
 	pipe := d.client.Pipeline()
+	pipe.PExpire(ctx, d.claim, claimLife) // first: see ledgerEvicted
 	pipe.Unlink(ctx, d.ledger)
-	pipe.PExpire(ctx, d.claim, claimLife)
 	_, err := pipe.Exec(ctx)
 	return serverError(d.name, err)
 }

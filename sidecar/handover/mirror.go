@@ -56,8 +56,11 @@ type mirrored struct {
 	streams  map[string]struct{}
 	large    map[string]struct{} // keys that filled a batch alone when they were last copied
 	expiring expiring
-	listed   int64 // keys in the ledger
+	listed   int64 // copies, all of which the ledger lists unless the destination may evict
 }
+
+// mayEvict reports whether the destination may lose copies, its ledger and its claim without harm to the attempt.
+func (to *mirrored) mayEvict() bool { return to.transfer.allowed.granted() }
 
 // errConcluded says that a claim is final: the hand-over is over for this driver, one way or the other.
 var errConcluded = errors.New("the hand-over was sealed or cancelled by another driver")
@@ -82,14 +85,21 @@ func (d *driver) newMirror(
 		} else if now != m.token {
 			return nil, errConcluded
 		}
-		if err := dest.discard(ctx, m.token); err != nil {
-			return nil, err
-		}
+	}
+	if err := d.requireOpen(ctx, from); err != nil { // a seal may have been evicted
+		return nil, err
 	}
 	rooms := map[string]*room{}
 	for _, dest := range all {
+		if err := d.discard(ctx, t, dest, m.token); err != nil {
+			return nil, err
+		}
 		if rooms[dest.name] == nil {
-			rooms[dest.name] = &room{name: dest.name, client: dest.client}
+			allowed, err := d.c.allowanceOf(ctx, t, dest.name)
+			if err != nil {
+				return nil, err
+			}
+			rooms[dest.name] = &room{name: dest.name, client: dest.client, allowed: allowed}
 		}
 		if err := m.add(ctx, dest, rooms[dest.name]); err != nil {
 			return nil, err
@@ -133,7 +143,10 @@ func (m *mirror) add(ctx context.Context, dest *destination, room *room) error {
 	}
 	one.transfer = &transfer{
 		c: m.d.c, from: one.originals, to: dest.client, fromName: h.From, toName: dest.name, db: dest.db,
-		guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: m.d.c.epoch, room: room,
+		guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: m.d.c.epoch, room: room, allowed: room.allowed,
+	}
+	if one.mayEvict() {
+		one.transfer.reclaim = (&reclaimer{d: m.d, from: m.from, to: dest, token: m.token}).reclaim
 	}
 	m.targets[at] = one
 	one.state, err = readState(ctx, dest.client, dest.name)
@@ -227,6 +240,19 @@ func (m *mirror) awaitReplicas(ctx context.Context) error {
 		_, err = m.converge(ctx, smallKeys)
 	}
 	return err
+}
+
+// reclaim puts evicted claims back, which cannot be done in the hold.
+func (m *mirror) reclaim(ctx context.Context) error {
+	for _, to := range m.targets {
+		if !to.mayEvict() {
+			continue
+		}
+		if err := to.transfer.reclaim(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // finish makes the copies exact and seals them. No command may reach the keys on the source any more.

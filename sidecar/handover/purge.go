@@ -52,6 +52,12 @@ func (d *driver) purgeDatabase(
 		}
 		lost = claim != claimSealed && d.renewed(t, to)
 	}
+	var arrived receipt
+	if !lost {
+		if arrived, err = d.receiptOf(ctx, t, from, to); err != nil {
+			return 0, err
+		}
+	}
 	source, err := d.c.openDatabase(d.h.From, d.h.RunID, to.db)
 	if err != nil {
 		return 0, err
@@ -63,7 +69,7 @@ func (d *driver) purgeDatabase(
 		return d.eachPage(ctx, source, func(unlisted []string) (err error) {
 			var stored []string
 			if !lost {
-				stored, unlisted, err = to.listed(ctx, unlisted)
+				stored, unlisted, err = arrived.covers(ctx, unlisted)
 			}
 			for _, key := range unlisted {
 				strays.addIn(to.db, key)
@@ -87,7 +93,7 @@ func (d *driver) purgeDatabase(
 func (d *driver) purgeVnodes(
 	ctx context.Context, t *topology.Topology, from *redis.Client, all []*destination, strays *tally,
 ) (dropped int64, err error) {
-	kept, lost, unsealed := map[string]*destination{}, map[string]bool{}, map[string]bool{}
+	kept, lost, unsealed := map[string]receipt{}, map[string]bool{}, map[string]bool{}
 	for _, to := range all {
 		claim := ""
 		if to.client != nil {
@@ -101,7 +107,9 @@ func (d *driver) purgeVnodes(
 		case to.client == nil, renewed && claim == "":
 			lost[to.name] = true
 		default:
-			kept[to.name] = to
+			if kept[to.name], err = d.receiptOf(ctx, t, from, to); err != nil {
+				return 0, err
+			}
 		}
 	}
 	_, err = d.removeEach(ctx, t, from, causeMoved, func(to string, keys []string) (stored []string, err error) {
@@ -111,8 +119,8 @@ func (d *driver) purgeVnodes(
 			return nil, nil
 		case unsealed[to]:
 			dropped += int64(len(keys))
-		case kept[to] != nil:
-			stored, unlisted, err = kept[to].listed(ctx, keys)
+		case kept[to].to != nil:
+			stored, unlisted, err = kept[to].covers(ctx, keys)
 		}
 		for _, key := range unlisted {
 			strays.add(key)

@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
+	"ringside/internal/redisinfo"
 )
 
 // Copies leave a sixteenth of a server's maxmemory free, within these bounds. That is for what clients write meanwhile,
@@ -19,10 +20,11 @@ const (
 )
 
 // room keeps copies from filling a destination up: a full server refuses the writes of its clients, or evicts their
-// keys. Safe for concurrent use.
+// keys. With an allowance, all that the server can evict counts as free. Safe for concurrent use.
 type room struct {
-	name   string
-	client *redis.Client
+	name    string
+	client  *redis.Client
+	allowed allowance
 
 	mu       sync.Mutex // guards the following
 	underWay int64      // bytes that take has granted, and that the server may not have yet
@@ -35,7 +37,11 @@ type room struct {
 func (r *room) take(ctx context.Context, bytes int64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	info, err := r.client.Info(ctx, "memory").Result()
+	if r.allowed.anyKey {
+		r.underWay += bytes
+		return nil
+	}
+	info, err := r.client.Info(ctx).Result()
 	if err != nil {
 		return serverError(r.name, err)
 	}
@@ -43,6 +49,9 @@ func (r *room) take(ctx context.Context, bytes int64) error {
 	reserve := min(max(limit/reserveShare, reserveMin), reserveMax)
 	used := cache.InfoNumber(info, "used_memory") - cache.InfoNumber(info, "mem_not_counted_for_evict")
 	free := limit - reserve - used - r.underWay
+	if r.allowed.granted() {
+		free += int64(float64(used) * expiringShare(info))
+	}
 	if limit > 0 && bytes > 0 && bytes > free {
 		if bytes > free+r.evictable && cache.InfoField(info, "maxmemory_policy") != "noeviction" {
 			if r.evictable, err = r.rowBytes(ctx); err != nil {
@@ -71,6 +80,16 @@ func (r *room) rowBytes(ctx context.Context) (int64, error) {
 	isEntry := func(key string) bool { _, _, _, entry := cache.ParseName(key); return entry }
 	scale, err := measure(ctx, r.client, isEntry, func(_, _ string, bytes int64) { sampled += bytes })
 	return scale.of(sampled), err
+}
+
+// expiringShare reads from INFO which share of a server's keys have a TTL.
+func expiringShare(info string) float64 {
+	databases, _ := redisinfo.Databases(info) // a malformed line counts as no keys
+	var keys, expiring int64
+	for _, db := range databases {
+		keys, expiring = keys+db.Keys, expiring+db.Expires
+	}
+	return float64(expiring) / float64(max(keys, 1))
 }
 
 func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }

@@ -7,8 +7,8 @@ import "github.com/redis/go-redis/v9"
 // has written go on when it is full, and a full server must be able to hand its keys over.
 type scripts struct {
 	lease   *redis.Script // KEYS: leases. ARGV: token, life in ms. {now in ms, then for each 1: ours, 0: another's}
-	dump    *redis.Script // KEYS: marker, keys. ARGV: since, epoch, max value, bytes, step. For each {life in ms, value}, or 0: absent, 1: unfit, 2: later
-	restore *redis.Script // KEYS: marker, key and lease of each. ARGV: token, since, epoch, end of life and value of each. {now, then for each 1, 0: lost, 2: there, or an error}
+	dump    *redis.Script // KEYS: marker, keys. ARGV: since, epoch, max value, bytes, step. For each {life in ms, value or nil: unfit, heat}, or 0: absent, 1: later
+	restore *redis.Script // KEYS: marker, key and lease of each. ARGV: token, since, epoch, end of life, value and heat of each. {now, then for each 1, 0: lost, 2: there, or an error}
 	marker  *redis.Script // KEYS: marker. ARGV: what it is (empty: nothing), what it becomes. 1: done, 0: it is another
 	drive   *redis.Script // KEYS: driver's lease. ARGV: token, our text, life in ms. 1: ours, else the other driver's text
 	records *redis.Script // KEYS: marker, ready. ARGV: what both are, what both become. 1: done, 0: they are others
@@ -47,7 +47,7 @@ for i, lease in ipairs(KEYS) do
   answer[i + 1] = redis.call('SET', lease, ARGV[1], 'NX', 'PX', ARGV[2]) and 1 or 0
 end
 return answer`),
-		dump: redis.NewScript(fence + payload + `
+		dump: redis.NewScript(fence + payload + readHeat + `
 local refused = fence(ARGV[1], ARGV[2], ARGV[5])
 if refused then return refused end
 local answer, bytes = {}, 0
@@ -56,15 +56,16 @@ for i = 2, #KEYS do
   if life == -2 then
     answer[i - 1] = 0
   elseif bytes >= tonumber(ARGV[4]) then
-    answer[i - 1] = 2
+    answer[i - 1] = 1
   else
+    local heat = heatOf(KEYS[i])
     local value = payload(KEYS[i], ARGV[3])
     bytes = bytes + #(value or '')
-    answer[i - 1] = value and {life, value} or 1
+    answer[i - 1] = value and {life, value, heat} or {life, false, heat}
   end
 end
 return answer`),
-		restore: redis.NewScript(fence + `
+		restore: redis.NewScript(fence + writeHeat + `
 local refused = fence(ARGV[2], ARGV[3])
 if refused then return refused end
 local answer = {now()}
@@ -75,7 +76,8 @@ for i = 1, (#KEYS - 1) / 2 do
   elseif redis.call('EXISTS', key) == 1 then
     answer[i + 1] = 2
   else
-    answer[i + 1] = redis.pcall('RESTORE', key, ARGV[2 * i + 2], ARGV[2 * i + 3], 'ABSTTL').err or 1
+    local at, value, heat = unpack(ARGV, 3 * i + 1, 3 * i + 3)
+    answer[i + 1] = redis.pcall('RESTORE', key, at, value, 'ABSTTL', withHeat(heat)).err or 1
   end
 end
 return answer`),

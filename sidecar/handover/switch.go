@@ -198,7 +198,7 @@ func (d *driver) attempt(ctx context.Context, from *redis.Client) error {
 	}
 	if _, stopped := errors.AsType[*StopError](err); stopped && d.get().Step == topology.Open {
 		for _, to := range all {
-			if err := to.discard(ctx, m.token); err != nil {
+			if err := d.discard(ctx, t, to, m.token); err != nil {
 				return err
 			}
 		}
@@ -220,6 +220,9 @@ func (d *driver) switchOver(ctx context.Context, from *redis.Client, m *mirror, 
 		return err
 	}
 	if err := d.awaitCallers(ctx, from, topology.Held, d.c.cfg.HearPatience); err != nil {
+		return err
+	}
+	if err := m.reclaim(ctx); err != nil {
 		return err
 	}
 	d.copying.Store(false)
@@ -285,7 +288,7 @@ func (d *driver) discardAll(ctx context.Context, all []*destination) error {
 		}
 	}
 	for _, to := range present(all) {
-		if err := to.discard(ctx, claimCancelled); err != nil {
+		if err := d.discard(ctx, d.c.deps.Current(), to, claimCancelled); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/sidecar/internal/keycopy"
 	"ringside/sidecar/topology"
@@ -31,7 +32,8 @@ func stop(format string, args ...any) error { return &StopError{Reason: fmt.Spri
 var errRevoked = errors.New("another carrier has taken over")
 
 // transfer copies keys from one server to another: by DUMP and RESTORE where that fits, else by value. It deletes
-// nothing from the source, and replaces on the destination only what its ledger lists. Safe for concurrent use.
+// nothing from the source. On the destination it replaces only what its ledger lists or, with a ledger and an
+// allowance, any key. Safe for concurrent use.
 type transfer struct {
 	c                *Carrier
 	from, to         *redis.Client
@@ -46,6 +48,12 @@ type transfer struct {
 	as      string // trials: the name that the key gets on the destination
 	onPiece func()
 	room    *room // of the destination; nil: its memory is not looked at
+	// allowed lets the destination evict. A key that it cannot hold then counts as evicted, and is no error.
+	allowed allowance
+	// reclaim is called when the guard does not hold token. Nil: the transfer fails then.
+	reclaim func(context.Context) error
+	digests bool   // parcels get a digest
+	heat    string // of a single key that the caller has touched; empty: it is read
 
 	foreignPayload atomic.Bool // the destination has refused a payload: strings go by value at once
 }
@@ -77,8 +85,13 @@ type parcel struct {
 	life    int64  // what was left of it on the source, in ms
 	bytes   int64  // about how much memory it takes
 	value   string // by how: the payload, the string, or the name under which it is staged
+	heat    string // see heat.go
+	digest  string // of the key on the source
 	outcome string
+	evicted bool // the destination could not hold it, and has treated it as gone
 }
+
+func (p *parcel) evict() { p.how, p.value, p.bytes, p.evicted = copyGone, "", 0, true }
 
 // copy brings the keys, as the source has them now, to the destination. A *StopError names what cannot be carried.
 func (x *transfer) copy(ctx context.Context, keys []string) ([]parcel, error) {
@@ -111,8 +124,9 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	for i := range parcels {
 		keys[i] = parcels[i].key
 	}
-	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, x.c.cfg.MaxValue, x.c.cfg.BatchBytes, x.foreignPayload.Load()).StringSlice()
-	const fields = 6
+	args := []any{x.c.cfg.MaxValue, x.c.cfg.BatchBytes, x.foreignPayload.Load(), x.digests}
+	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, args...).StringSlice()
+	const fields = 8
 	if n = len(reply) / fields; err == nil && (n == 0 || n > len(parcels)) {
 		err = errors.New("strange answer of the script that reads keys")
 	}
@@ -127,8 +141,11 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	for i := range n {
 		p, one := &parcels[i], reply[fields*i:]
 		p.kind, p.how, p.bytes, p.value = one[0], one[1], number(one[4]), one[5]
-		p.life = number(one[2])
+		p.life, p.heat, p.digest = number(one[2]), cmp.Or(x.heat, one[6]), one[7]
 		p.at = both.expiry(p.life, number(one[3]))
+		if x.allowed.tooLarge(p.bytes) {
+			p.evict()
+		}
 	}
 	return n, nil
 }
@@ -167,6 +184,10 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	if unfit, ok := errors.AsType[*keycopy.UnfitError](err); ok {
 		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s",
 			quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
+	}
+	if errors.Is(err, keycopy.ErrLost) && x.allowed.granted() {
+		p.evict()
+		return x.store(ctx, []*parcel{p})
 	}
 	if failed, ok := errors.AsType[*keycopy.Error](err); ok {
 		server := x.fromName
@@ -207,19 +228,16 @@ func (x *transfer) store(ctx context.Context, parcels []*parcel) error {
 		return nil
 	}
 	names := []string{topology.MarkerName, cmp.Or(x.guard, readyName), cmp.Or(x.ledger, readyName)}
-	args := []string{"", x.token, strconv.FormatBool(x.ledger != ""), strconv.Itoa(x.db)}
+	args := []string{"", x.token, strconv.FormatBool(x.ledger != ""), strconv.Itoa(x.db), ""}
+	if x.allowed.granted() {
+		length := each.Sum(parcels, func(p *parcel) int { return len(p.key) }) / len(parcels)
+		args[4] = strconv.FormatInt(x.allowed.ledgerKeys(length), 10)
+	}
 	for _, p := range parcels {
 		names = append(names, cmp.Or(x.as, p.key))
-		args = append(args, p.how, strconv.FormatInt(p.at, 10), p.value)
+		args = append(args, p.how, strconv.FormatInt(p.at, 10), p.value, p.heat)
 	}
-	var reply []string
-	err := x.c.whenCurrent(ctx, func() (err error) {
-		if x.epoch != nil {
-			args[0] = strconv.FormatUint(x.epoch(), 10)
-		}
-		reply, err = x.c.scripts.store.Run(ctx, x.to, names, args).StringSlice()
-		return scriptError(err)
-	})
+	reply, err := x.runStore(ctx, names, args)
 	if err == nil && len(reply) != len(parcels) {
 		err = errors.New("strange answer of the script that stores keys")
 	}
@@ -236,12 +254,34 @@ func (x *transfer) store(ctx context.Context, parcels []*parcel) error {
 			}
 		case p.how == asDump && !strings.Contains(answer, "OOM"):
 			x.foreignPayload.Store(true)
+		case p.how == asStaged && strings.Contains(answer, "no such key") && x.allowed.granted():
+			p.evict()
+			return x.store(ctx, parcels) // a staged key is stored alone
 		default:
 			return x.refusal(x.toName, p.key, answer)
 		}
 		p.value = ""
 	}
 	return nil
+}
+
+// runStore runs the script store, and fills in its first argument.
+func (x *transfer) runStore(ctx context.Context, names, args []string) (reply []string, err error) {
+	for {
+		err = x.c.whenCurrent(ctx, func() (err error) {
+			if x.epoch != nil {
+				args[0] = strconv.FormatUint(x.epoch(), 10)
+			}
+			reply, err = x.c.scripts.store.Run(ctx, x.to, names, args).StringSlice()
+			return scriptError(err)
+		})
+		if !errors.Is(err, errRevoked) || x.reclaim == nil {
+			return reply, err
+		}
+		if err := x.reclaim(ctx); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // scriptError gives the errors by which our scripts refuse to act their types.

@@ -60,7 +60,7 @@ func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []
 			_ = client.Close() // nothing is under way
 		}
 	}()
-	needs := map[string]int64{}
+	needs, lasting := map[string]int64{}, map[string]int64{}
 	for _, h := range all {
 		s, err := tr.source(ctx, h)
 		if err != nil {
@@ -68,21 +68,35 @@ func (c *Carrier) tryHandovers(ctx context.Context, t *topology.Topology, all []
 		}
 		for to, bytes := range s.bytes {
 			needs[to] += bytes
+			lasting[to] += int64(float64(bytes) * (1 - s.expiring))
 		}
 	}
 	for to, bytes := range needs {
 		if newcomer != nil && newcomer.Name == to && newcomer.Emptied {
 			continue // the sidecar that lets it join tries again
 		}
-		client, err := tr.client(to, 0)
-		if err == nil {
-			err = (&room{name: to, client: client}).take(ctx, bytes)
-		}
-		if err != nil {
+		if err := tr.room(ctx, to, bytes, lasting[to]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// room tries the memory of a new owner for so many bytes. If it may evict, only those of keys without a TTL count.
+func (tr *trial) room(ctx context.Context, to string, bytes, lasting int64) error {
+	clientOf := func(name string) (*redis.Client, error) { return tr.client(name, 0) }
+	client, err := clientOf(to)
+	if err != nil {
+		return err
+	}
+	allowed, err := tr.c.allowanceIn(ctx, tr.t, to, clientOf)
+	if err != nil {
+		return err
+	}
+	if allowed.granted() {
+		bytes = lasting
+	}
+	return (&room{name: to, client: client, allowed: allowed}).take(ctx, bytes)
 }
 
 // client returns a client of the process that the trial's topology names.
@@ -106,6 +120,7 @@ func (tr *trial) client(name string, db int) (*redis.Client, error) {
 // sample is what a source is to give, as estimated.
 type sample struct {
 	names, moving, tagged int64
+	expiring              float64            // the share of its keys that have a TTL
 	bytes                 map[string]int64   // by new owner
 	examples              map[example]string // the name of a small key for each
 }
@@ -132,6 +147,7 @@ func (tr *trial) source(ctx context.Context, h topology.Handover) (*sample, erro
 		return nil, stop("%s cannot hand its keys over: %s", h.From, lacks)
 	}
 	s := &sample{bytes: map[string]int64{}, examples: map[example]string{}}
+	s.expiring = float64(facts.Usage.Expiring) / float64(max(facts.Usage.Keys, 1))
 	for _, db := range databasesOf(tr.t, h) {
 		if err := tr.sample(ctx, s, h, db); err != nil {
 			return nil, err

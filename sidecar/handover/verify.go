@@ -3,6 +3,7 @@ package handover
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -90,15 +91,13 @@ func (m *mirror) addFlushed(ctx context.Context, changed map[string]struct{}, he
 	}
 	for _, to := range m.targets {
 		spared, err := m.spared(ctx, to, changed)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case spared:
-			continue
-		case held && to.listed > verifiedInHold:
-			return serverError(m.d.h.From, errors.New("a large database was flushed just before the hold"))
 		}
-		err = to.eachListed(ctx, func(keys []string) error {
+		if spared {
+			continue
+		}
+		err = m.eachCopy(ctx, to, held, func(keys []string) error {
 			gone, err := m.d.c.scripts.living.Run(ctx, to.originals, keys, false).StringSlice()
 			for _, key := range gone {
 				changed[key] = struct{}{}
@@ -110,6 +109,23 @@ func (m *mirror) addFlushed(ctx context.Context, changed map[string]struct{}, he
 		}
 	}
 	return nil
+}
+
+// eachCopy goes through the copies on a destination after a flush. It fails if commands would wait long for that.
+func (m *mirror) eachCopy(ctx context.Context, to *mirrored, held bool, visit func(keys []string) error) (err error) {
+	names := to.listed
+	if to.mayEvict() {
+		if names, err = to.copies.DBSize(ctx).Result(); err != nil {
+			return serverError(to.name, err)
+		}
+	}
+	switch {
+	case held && names > verifiedInHold:
+		return serverError(m.d.h.From, errors.New("a large database was flushed just before the hold"))
+	case to.mayEvict():
+		return m.d.eachCopy(ctx, m.t, to.destination, to.copies, visit)
+	}
+	return to.eachListed(ctx, visit)
 }
 
 // spared reports whether it is certain that the flush was not of a destination's database: one of its keys exists on
@@ -126,8 +142,8 @@ func (m *mirror) spared(ctx context.Context, to *mirrored, changed map[string]st
 	return m.changes.anyUnchanged(ctx, keys)
 }
 
-// verify makes sure that no destination has lost copies, by a resync or by evicting them, and that one which takes a
-// whole database has nothing else in it.
+// verify makes sure that no destination has lost copies, by a resync or by evicting what it may not, and that one which
+// takes a whole database has nothing else in it.
 func (m *mirror) verify(ctx context.Context, held bool) error {
 	for at, to := range m.targets {
 		now, err := readState(ctx, to.client, to.name)
@@ -138,31 +154,59 @@ func (m *mirror) verify(ctx context.Context, held bool) error {
 			return serverError(to.name, errReplaced)
 		case now.swaps != to.state.swaps:
 			return serverError(to.name, errSwapped)
-		case now.evicted != to.state.evicted && !(held && to.listed > verifiedInHold):
+		case to.mayEvict() && !held:
+			err = m.requireAllowance(ctx, to)
+		case !to.mayEvict() && now.evicted != to.state.evicted:
 			to.state = now
-			if err := m.findEvicted(ctx, to); err != nil {
-				return err
-			}
+			err = m.findEvicted(ctx, to, held)
 		}
-		if at.db == 0 {
-			continue
+		if err == nil && at.db > 0 {
+			err = m.findForeign(ctx, to)
 		}
-		if n, err := m.d.c.scripts.surplus.Run(ctx, to.client, []string{to.ledger}, at.db).Int64(); err != nil {
-			return serverError(to.name, err)
-		} else if n > 0 {
-			return occupied(at, "keys that another program has written during the move")
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// findEvicted fails if a key of the ledger is missing on the destination although the source has it for long.
-func (m *mirror) findEvicted(ctx context.Context, to *mirrored) error {
-	full := stop("%s evicts the keys that it gets from %s: give it more memory", to.name, m.d.h.From)
-	if n, err := to.client.SCard(ctx, to.ledger).Result(); err != nil {
+// requireAllowance fails if an operator has changed a policy or a mode during the copy, so that all keys must arrive.
+func (m *mirror) requireAllowance(ctx context.Context, to *mirrored) error {
+	source, err := m.d.c.evictionOf(ctx, m.d.c.deps.Current(), m.d.h.From, m.from)
+	if err == nil && !source.freely {
+		err = serverError(m.d.h.From, fmt.Errorf("it no longer evicts freely, and %s may have evicted its keys", to.name))
+	}
+	return err
+}
+
+// findForeign fails if a whole database has more keys on its destination than were copied there.
+func (m *mirror) findForeign(ctx context.Context, to *mirrored) error {
+	if to.mayEvict() { // its ledger may be incomplete
+		n, err := to.copies.DBSize(ctx).Result()
+		if err == nil && n > to.listed {
+			return stop("%s cannot take database %d: another program writes to it there", to.name, to.db)
+		}
 		return serverError(to.name, err)
-	} else if n < to.listed {
+	}
+	n, err := m.d.c.scripts.surplus.Run(ctx, to.client, []string{to.ledger}, to.db).Int64()
+	if err == nil && n > 0 {
+		return occupied(place{to.name, to.db}, "keys that another program has written during the move")
+	}
+	return serverError(to.name, err)
+}
+
+// findEvicted fails if the destination has lost its ledger, or a listed key that the source has for long. While
+// commands are held, it looks for keys only if they are few.
+func (m *mirror) findEvicted(ctx context.Context, to *mirrored, held bool) error {
+	full := stop("%s evicts the keys that it gets from %s: give it more memory", to.name, m.d.h.From)
+	n, err := to.client.SCard(ctx, to.ledger).Result()
+	switch {
+	case err != nil:
+		return serverError(to.name, err)
+	case n < to.listed:
 		return full
+	case held && n > verifiedInHold:
+		return nil
 	}
 	return to.eachListed(ctx, func(keys []string) error {
 		keys, err := m.d.c.scripts.living.Run(ctx, to.copies, keys, false).StringSlice()

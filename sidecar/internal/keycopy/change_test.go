@@ -17,7 +17,7 @@ func TestChangesBetweenPieces(t *testing.T) {
 	}{
 		"key vanishes":      {func(t *testing.T) { run(t, p.from, "del K") }, nil},
 		"key changes type":  {func(t *testing.T) { replaceByOtherType(t, p.from) }, ErrChanged},
-		"staged is evicted": {func(t *testing.T) { do(t, p.to, "del", staged) }, errLost},
+		"staged is evicted": {func(t *testing.T) { do(t, p.to, "del", staged) }, ErrLost},
 	}
 	for kind, grow := range growers() {
 		for name, c := range cases {
@@ -60,7 +60,7 @@ func TestStagedStreamIsLostAtAnyPiece(t *testing.T) {
 				do(t, p.to, "del", staged)
 			}
 		}})
-		wantServerError(t, err, true, errLost.Error())
+		wantServerError(t, err, true, ErrLost.Error())
 		p.wantNothingStaged(t)
 	}
 }

@@ -95,7 +95,7 @@ func (d *destination) write(ctx context.Context) error {
 	case d.volatile:
 		return ErrChanged
 	}
-	return &Error{Destination: true, Err: errLost}
+	return &Error{Destination: true, Err: ErrLost}
 }
 
 // An unsupportedError says that the destination lacks a feature that the value uses.

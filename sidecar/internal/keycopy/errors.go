@@ -9,9 +9,11 @@ import (
 // again.
 var ErrChanged = errors.New("keycopy: the key changed during the copy")
 
+// ErrLost says that the destination has lost what was staged so far. Stage returns it inside an *Error.
+var ErrLost = errors.New("the staged key expired or was evicted between two pieces")
+
 var (
 	errAbsent   = errors.New("the key is absent") // Stage turns it into Result.Found == false
-	errLost     = errors.New("the staged key expired or was evicted between two pieces")
 	errSameName = errors.New("keycopy: the staged key is the key itself; it needs another name or another server")
 )
 
