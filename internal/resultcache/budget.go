@@ -28,6 +28,7 @@ type Budget struct {
 
 // Take returns why a result cannot be stored on a server, or counts it and returns "". used and limit are the server's
 // memory and its maxmemory. Results leave it a quarter of that: beyond its limit it would evict or refuse plain keys.
+// limit is 0 for a server that may be filled.
 func (b *Budget) Take(now time.Time, size int, server string, used, limit int64) string {
 	return b.take(now, size, 0, server, used, limit)
 }

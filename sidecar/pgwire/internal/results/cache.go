@@ -26,7 +26,7 @@ type Services struct {
 	Shards Shards // not used: Catalogs has the sidecar's watcher
 	// Degraded reports whether direct writes on a shard may be noticed late.
 	Degraded func(shard string) bool
-	// Memory returns the bytes that a cache server uses, and its maxmemory.
+	// Memory returns the bytes that a cache server uses, and its maxmemory; 0 if it has none, or evicts freely.
 	Memory func(server string) (used, limit int64)
 	// HasOlderPeer reports whether a sidecar of a released build has the SQL port. It may be nil.
 	HasOlderPeer func() bool
