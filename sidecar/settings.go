@@ -53,6 +53,7 @@ func proxyConfig(cfg *config.Config, version string) proxy.Config {
 	c.Name, c.Version, c.Listen, c.Password, c.MaxClients = cfg.Name, version, cfg.Redis.Listen, string(cfg.Redis.Password), cfg.Redis.MaxClients
 	c.SocketMode, c.Loops = fs.FileMode(cfg.Redis.SocketMode), eventLoops(cfg)
 	c.CloseUnreachable, c.AutoUnreachable = cfg.WhenCacheUnreachable == "close", cfg.WhenCacheUnreachable == "auto"
+	c.SplitTransactions = cfg.Redis.SplitTransactions
 	var users []proxy.User
 	for _, u := range cfg.Redis.NamedUsers() {
 		users = append(users, proxy.User{Name: u.Name, Password: string(u.Password), ReadOnly: u.ReadOnly})

@@ -20,9 +20,9 @@ func (c *Config) Changed(next *Config) ([]string, error) { return c.ChangedIn(c.
 // What can be changed are limits, but for those of the shards' queues; of redis the logins and max_clients; the admin
 // port's tokens; gossip.keys; catalog.dsn; default_cache; log.level and log.slow_requests; of postgres the users,
 // max_clients and the certificate; the entries of servers, as changedShards and changedCaches say; and of the keyspaces
-// ttl, negative_ttl, sql_reads, near and sharded; near_prefixes, near_writes and near_scripts; split_transactions. A
-// value that names a certificate counts as changed if that file holds another. The caller must check sharded against
-// the cluster's tables, and connection strings against its databases.
+// ttl, negative_ttl, sql_reads, near and sharded; near_prefixes, near_writes and near_scripts. A value that names a
+// certificate counts as changed if that file holds another. The caller must check sharded against the cluster's tables,
+// and connection strings against its databases.
 // A keyspace can be added, but not taken away: its rows would become plain keys under the hands of those who use them.
 func (c *Config) ChangedIn(cluster Servers, next *Config) ([]string, error) {
 	var all, refused []string
@@ -68,7 +68,7 @@ func changeable(path string) bool {
 		return false
 	case "redis.max_clients", "log.level", "log.slow_requests", "postgres.max_clients", "postgres.tls.cert",
 		"postgres.tls.key", "near_writes", "near_scripts", "redis.password", "admin.token", "admin.metrics_token",
-		"catalog.dsn", "split_transactions":
+		"catalog.dsn":
 		return true
 	}
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||

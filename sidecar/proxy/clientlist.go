@@ -223,7 +223,7 @@ func killFilter(cfg *Config, args [][]byte) (clientFilter, error) {
 			f.laddr = value
 		case "user":
 			f.user = value
-			if _, known := cfg.user(value); !known {
+			if _, known := cfg.User(value); !known {
 				err = resp.Refusal("ERR No such user '" + printable(args[1]) + "'")
 			}
 		case "skipme":

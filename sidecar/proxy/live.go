@@ -24,7 +24,7 @@ func (s *Server) SetLimits(c Config) error {
 	if was.MaxClients != next.MaxClients {
 		s.warnOfDescriptors()
 	}
-	if next.hasOpenDefault() && !was.hasOpenDefault() {
+	if next.HasOpenDefault() && !was.HasOpenDefault() {
 		s.warnOfOpenDefault()
 	}
 	collectFrom(s.allWorkers(), func(w *worker) bool {

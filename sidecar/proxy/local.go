@@ -83,7 +83,7 @@ func (w *worker) auth(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, errSyntax)
 		return true
 	}
-	user, right := w.server.live().authenticate(name, password)
+	user, right := w.server.live().Authenticate(name, password)
 	if !right {
 		w.stats.badPasswords++
 		cl.refuse(w, errWrongPass)
@@ -119,7 +119,7 @@ func (w *worker) hello(cl *client, c *command, cmd resp.Command) bool {
 	for len(args) > 0 {
 		switch {
 		case bytes.EqualFold(args[0], []byte("auth")) && len(args) >= 3:
-			if user, authed = w.server.live().authenticate(args[1], args[2]); !authed {
+			if user, authed = w.server.live().Authenticate(args[1], args[2]); !authed {
 				w.stats.badPasswords++
 				cl.refuse(w, errWrongPass)
 				return true

@@ -107,7 +107,7 @@ func TestPermits(t *testing.T) {
 		{"secret", "other", "secret", false}, {"secret", "", "secret", false}, {"", "default", "anything", true}, {"", "other", "anything", false},
 	} {
 		cfg := Config{Password: c.configured}
-		if _, got := cfg.authenticate([]byte(c.user), []byte(c.password)); got != c.want {
+		if _, got := cfg.Authenticate([]byte(c.user), []byte(c.password)); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

@@ -149,7 +149,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 // Run serves until ctx ends, then stops at once: for a graceful stop call Drain first. It returns an error when it cannot listen or
 // a loop fails.
 func (s *Server) Run(ctx context.Context) error {
-	if s.live().hasOpenDefault() {
+	if s.live().HasOpenDefault() {
 		s.warnOfOpenDefault()
 	}
 	failed := make(chan error, len(s.workers)+1)

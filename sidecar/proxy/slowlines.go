@@ -6,10 +6,12 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"time"
+
+	"ringside/sidecar/proxy/internal/settings"
 )
 
 // SlowLines says how slow requests are logged.
-type SlowLines uint8
+type SlowLines = settings.SlowLines
 
 // The ways.
 const (

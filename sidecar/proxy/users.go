@@ -1,8 +1,6 @@
 package proxy
 
 import (
-	"crypto/sha256"
-	"crypto/subtle"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,56 +8,17 @@ import (
 
 	"ringside/internal/each"
 	"ringside/resp"
+	"ringside/sidecar/proxy/internal/settings"
 )
 
 // User is a login by name: AUTH name password.
-type User struct {
-	Name, Password string
-	ReadOnly       bool // commands that may write get NOPERM
-}
+type User = settings.User
 
-// defaultUser has Config.Password. As on Redis, a client is this user until it logs in as another, and needs no login
-// if there is no password.
-const defaultUser = "default"
-
-// users returns all users, the default one first.
-func (c *Config) users() []User {
-	all := []User{{Name: defaultUser, Password: c.Password}}
-	if c.Users != nil {
-		all = append(all, *c.Users...)
-	}
-	return all
-}
-
-func (c *Config) user(name string) (User, bool) {
-	return each.Find(c.users(), func(u User) bool { return u.Name == name })
-}
-
-func (c *Config) validateUsers() error {
-	names := map[string]bool{}
-	for i, u := range c.users() {
-		if i > 0 && (u.Name == "" || u.Password == "" || names[u.Name]) {
-			return fmt.Errorf("proxy: user %q needs a password, and a name that no other user has", u.Name)
-		}
-		names[u.Name] = true
-	}
-	return nil
-}
-
-// hasOpenDefault reports whether there are named users, and a client that does not log in may do everything.
-func (c *Config) hasOpenDefault() bool { return c.Password == "" && len(c.users()) > 1 }
+const defaultUser = settings.DefaultUser
 
 func (s *Server) warnOfOpenDefault() {
 	s.log.Warn("redis.users is set without redis.password, so a client that does not log in may do everything: " +
 		"set redis.password too")
-}
-
-// authenticate returns the user of a login. Its time does not depend on where the password differs.
-func (c *Config) authenticate(name, password []byte) (User, bool) {
-	u, known := c.user(string(name))
-	given, wanted := sha256.Sum256(password), sha256.Sum256([]byte(u.Password))
-	same := subtle.ConstantTimeCompare(given[:], wanted[:]) == 1
-	return u, known && (same || u.Password == "")
 }
 
 // logIn makes the client a user that has given its password.
@@ -80,7 +39,7 @@ var errUserRemoved = errors.New("its user was removed")
 // reviewLogin applies changed users to a client, as Redis does: it stays logged in when the password changes, and is
 // disconnected when its user is removed.
 func (cl *client) reviewLogin(c *Config) {
-	switch u, known := c.user(cl.user); {
+	switch u, known := c.User(cl.user); {
 	case !known:
 		cl.noReply = true
 		cl.conn.Close(errUserRemoved)
@@ -126,7 +85,7 @@ func (cl *client) noPermission(name string) resp.Refusal {
 func aclWhoAmI(cl *client, _ resp.Command, dst []byte) []byte { return resp.AppendBulk(dst, cl.user) }
 
 func aclUsers(cl *client, _ resp.Command, dst []byte) []byte {
-	names := each.Map(cl.worker.server.live().users(), func(u User) string { return u.Name })
+	names := each.Map(cl.worker.server.live().AllUsers(), func(u User) string { return u.Name })
 	slices.Sort(names)
 	return appendBulks(resp.AppendArray(dst, len(names)), names)
 }
