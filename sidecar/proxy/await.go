@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"fmt"
+	"iter"
+	"slices"
 
 	"ringside/resp"
 	"ringside/sidecar/topology"
@@ -47,11 +49,12 @@ func (e *behindError) Error() string {
 func (op *openings) await(cl *client, c *command, u *upstream) bool {
 	w := op.worker
 	o := op.waiting[cl]
+	unbounded := u.mayStall() && cl.affinity.isOnlyTo(u)
 	switch {
 	case o == nil:
 		o = &opening{since: w.now}
 		op.waiting[cl] = o
-	case w.now-o.since >= int64(w.waits.settle) && !u.mayStall():
+	case w.now-o.since >= int64(w.waits.settle) && !unbounded:
 		cl.restOwn()
 		w.turnAway(cl, c, errOpening)
 		return true
@@ -69,13 +72,16 @@ func whenOpen(servers func(w *worker, cl *client) ([]*upstream, error), run hand
 			cl.refuse(w, err)
 			return true
 		}
+		if slices.ContainsFunc(all, func(u *upstream) bool { return u.name != all[0].name }) {
+			cl.affinity.several = true
+		}
 		past := 0
 		if o := w.openings.waiting[cl]; o != nil {
 			past = o.past
 		}
 		for i := past; i < len(all); i++ {
 			u := all[i]
-			if u.room() != nil || u.ready {
+			if u.room() != nil || u.ready || u.turnsAway(cl) {
 				continue
 			}
 			if w.openings.await(cl, c, u) {
@@ -117,24 +123,28 @@ func (op *openings) wake(cl *client) {
 
 // opened wakes what waits for a handshake that is over; err: without success. owner is the client whose own connection it is; nil: all may use it.
 func (op *openings) opened(u *upstream, owner *client, err error) {
-	wake := func(cl *client, o *opening) {
-		if o != nil && o.upstream == u {
-			o.upstream = nil
-			if o.many && err != nil {
-				o.past = o.place + 1
-			} else {
-				o.err = err
-			}
-			op.wake(cl)
-		}
-	}
 	if owner != nil {
-		wake(owner, op.waiting[owner])
+		op.end(owner, u, err)
 		return
 	}
-	for cl, o := range op.waiting {
-		wake(cl, o)
+	for cl := range op.waiting {
+		op.end(cl, u, err)
 	}
+}
+
+// end wakes a client if it waits for the handshake of u; err: that will not be over in time.
+func (op *openings) end(cl *client, u *upstream, err error) {
+	o := op.waiting[cl]
+	if o == nil || o.upstream != u {
+		return
+	}
+	o.upstream = nil
+	if o.many && err != nil {
+		o.past = o.place + 1
+	} else {
+		o.err = err
+	}
+	op.wake(cl)
 }
 
 // unsettle has no command wait for a connection any more: each looks for one anew when it is woken.
@@ -151,18 +161,19 @@ func (op *openings) reopen() {
 	}
 }
 
-// waitsFor reports whether a command waits for the handshake of u, or has yet to look for another one. Otherwise:
+// clientsOf yields the clients that wait for the handshake of u, or have yet to look for another one. Otherwise:
 //
 //  1. The timer of a stalled connection fires, and the worker adopts a new topology, which calls unsettle.
 //  2. The timer finds no command that waits, and closes the connection.
 //  3. The command is woken, and fails.
-func (op *openings) waitsFor(u *upstream) bool {
-	for _, o := range op.waiting {
-		if o.last == u {
-			return true
+func (op *openings) clientsOf(u *upstream) iter.Seq[*client] {
+	return func(yield func(*client) bool) {
+		for cl, o := range op.waiting {
+			if o.last == u && !yield(cl) {
+				return
+			}
 		}
 	}
-	return false
 }
 
 // fallBehind has a connection wait until the worker has heard of a newer topology.

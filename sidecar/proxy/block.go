@@ -32,7 +32,7 @@ func (w *worker) block(cl *client, c *command, cmd resp.Command) bool {
 	}
 	fromNow := c.fromNow && hasFromNow(cmd.Args)
 	if err == nil && fromNow && !u.ready {
-		u, err = w.owner(to, cl.proto)
+		u, err = w.ownerFor(cl, to)
 	}
 	if err != nil {
 		cl.refuse(w, err)

@@ -27,6 +27,7 @@ type client struct {
 
 	session  *session // nil for most: see there
 	proto    int
+	affinity affinity
 	db       int  // the selected database, or noDatabase; inside MULTI, that of the commands that are queued next
 	last     int  // index of its latest command; stats.other: none, or an unknown one
 	screened bool // see screen.go

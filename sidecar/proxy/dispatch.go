@@ -91,7 +91,7 @@ func (w *worker) single(cl *client, c *command, cmd resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	u, err := w.owner(w.route(key), cl.proto)
+	u, err := w.ownerFor(cl, w.route(key))
 	if err != nil {
 		cl.refuse(w, err)
 		return true
@@ -129,7 +129,7 @@ func (w *worker) together(cl *client, c *command, cmd resp.Command) bool {
 
 // forward sends a command to one server once the connection is ready, after the script that the command needs.
 func (w *worker) forward(cl *client, c *command, cmd resp.Command, to route) bool {
-	u, err := w.owner(to, cl.proto)
+	u, err := w.ownerFor(cl, to)
 	if err != nil {
 		cl.refuse(w, err)
 		return true

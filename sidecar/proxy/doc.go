@@ -48,7 +48,8 @@
 // own: their shard decides.
 //
 // An outage of a cache server closes the clients that depend on it alone (unreachable.go), and a silent server that
-// keeps its keys is waited for (stall.go). Users and their rights are in users.go, and WAIT in wait.go.
+// keeps its keys is waited for by the clients that have used no other (stall.go, affinity.go). Users and their rights
+// are in users.go, and WAIT in wait.go.
 //
 // Loops share the scripts that clients have loaded (scripts.go) and the commands that were learned.
 //

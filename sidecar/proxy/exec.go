@@ -112,7 +112,7 @@ func (m *transactor) execVia(cl *client) (*upstream, error) {
 	case err != nil:
 		return nil, err
 	case s.watch == nil:
-		return w.owner(to, cl.proto)
+		return w.ownerFor(cl, to)
 	case s.watch.lost != nil:
 		return nil, &CacheDownError{Server: s.watch.place.name, Err: fmt.Errorf("the connection that watched the keys is lost; nothing has run: %w", s.watch.lost)}
 	}

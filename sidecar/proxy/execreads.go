@@ -119,7 +119,7 @@ func (m *transactor) execReads(cl *client, c *command) bool {
 				if cl.holdsWrite(key) {
 					return false
 				}
-			} else if u, err := w.owner(w.route(key), cl.proto); err != nil {
+			} else if u, err := w.ownerFor(cl, w.route(key)); err != nil {
 				w.turnAway(cl, c, err)
 				return true
 			} else if !u.ready {

@@ -112,6 +112,17 @@ func (u *upstream) gather(in []byte) (int, error) {
 	return taken, nil
 }
 
+// abandonGather gives the rest of the part that is being gathered to a request without a client, which drops it. The
+// caller fails the call that the part was for.
+func (u *upstream) abandonGather() {
+	c := u.calls.front()
+	left := c.request.join.parts[c.part].left
+	r := u.worker.takeRequest(kindJoin)
+	r.join = &join{kind: joinValues, waiting: 1, parts: []gathered{{left: left}}}
+	r.join.fail(errReplyTimeout)
+	c.request, c.part = r, 0
+}
+
 // joinGathered is told that one part is there as a whole.
 func (w *worker) joinGathered(u *upstream, r *request, part int32) {
 	j := r.join

@@ -75,6 +75,8 @@ func (h *hub) publisher(cl *client, c *command, to route) (u *upstream, begun bo
 			w.turnAway(cl, c, err)
 			return nil, true
 		case err != nil:
+		case u.turnsAway(cl):
+			err = u.silence()
 		case u.ready:
 			return u, false
 		case !spare || !u.doubted:

@@ -62,6 +62,13 @@ func (u *upstream) relay(in []byte) (int, bool) {
 	return n, true
 }
 
+// abandonRelay closes the client of the value that is being passed on. The rest of the value is dropped when it comes.
+func (u *upstream) abandonRelay() {
+	if cl := u.calls.front().request.client; cl != nil {
+		cl.conn.Close(errCutReply)
+	}
+}
+
 // endsAsAnnounced checks those of a value's last two bytes that are in its piece; left is what was to come before it.
 func endsAsAnnounced(piece []byte, left int) bool {
 	const end = "\r\n"

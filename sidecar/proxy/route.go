@@ -80,6 +80,20 @@ func (w *worker) owner(to route, proto int) (*upstream, error) {
 	return u, u.room()
 }
 
+// ownerFor is owner for a client's command on plain keys. It also fails if the server is silent, and this client does
+// not wait for it.
+func (w *worker) ownerFor(cl *client, to route) (*upstream, error) {
+	if to.server == ring.None {
+		return nil, w.noOwner()
+	}
+	cl.affinity.note(w, to)
+	u := w.shared(to, cl.proto)
+	if u.stall != nil && u.turnsAway(cl) {
+		return u, u.silence()
+	}
+	return u, u.room()
+}
+
 // shared is owner for a route that has a server. It does not open the connection.
 func (w *worker) shared(to route, proto int) *upstream {
 	if to.db != 0 {

@@ -218,6 +218,7 @@ func (w *worker) keysMoved() {
 // use, or when another server is wanted.
 func (w *worker) ownOf(cl *client, to route) (*upstream, error) {
 	s := cl.needSession()
+	cl.affinity.note(w, to)
 	c := &w.routes.topology.Caches[to.server]
 	if u := s.own; u != nil {
 		if u.name == c.Name && u.addr == c.Addr && u.proto == cl.proto && u.db == int(to.db) {

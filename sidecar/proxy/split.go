@@ -171,7 +171,7 @@ func (w *worker) group(cl *client, key []byte) error {
 	if err := checkPlain(key); err != nil {
 		return err
 	}
-	u, err := w.owner(w.route(key), cl.proto)
+	u, err := w.ownerFor(cl, w.route(key))
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,9 @@ import (
 //  2. After 3 s the sidecar gives an error or closes the connection, and the client sends INCR again.
 //  3. The server runs both.
 //
-// So those commands wait, as they would on the server itself, until the connection breaks, the topology names another
-// process, or all of their clients have left. Rows go to their shards meanwhile.
+// So the commands of a client that has used only this server wait, as they would on the server itself, until the
+// connection breaks, the topology names another process, or all such clients have left. The connection is shared, and
+// everyone else fares as if it had been closed: rows go to their shards, and other commands fail.
 type stall struct {
 	heard   int64 // upstream.heard when it began
 	probeAt int64 // worker.now from which to try a new connection
@@ -37,14 +38,13 @@ func (u *upstream) mayStall() bool {
 // stalls reports whether a connection whose reply is overdue stays open.
 func (u *upstream) stalls() bool {
 	w := u.worker
-	if !u.mayStall() || !u.isAwaited() || u.gathering && u.calls.front().readsOnlyRows() {
+	if !u.mayStall() || !u.isAwaited() {
 		return false
 	}
 	if u.stall == nil {
-		w.server.log.Warn("cache server is silent: commands on its plain keys wait", "server", u.name, "addr", u.addr)
+		w.server.log.Warn("cache server is silent: clients that use no other one wait", "server", u.name, "addr", u.addr)
 		u.stall = &stall{heard: u.heard, probeAt: w.now + int64(w.waits.probe), endAt: math.MaxInt64}
 		u.doubted = true
-		u.releaseRows()
 	}
 	if w.now >= u.stall.probeAt {
 		u.stall.probe(u)
@@ -52,35 +52,81 @@ func (u *upstream) stalls() bool {
 	return w.now < u.stall.endAt
 }
 
-// isAwaited reports whether a client waits for the connection with a command that no shard can answer.
+// turnsAway reports whether the server is known to be silent, and the client does not wait for it. Its command is
+// then not sent, so that it neither runs late nor fills the queue of those who wait.
+func (u *upstream) turnsAway(cl *client) bool {
+	return u.stall != nil && u.stall.heard == u.heard && !cl.affinity.isOnlyTo(u)
+}
+
+// silence is the error of a command that was not sent because the server is silent.
+func (u *upstream) silence() error { return &CacheDownError{Server: u.name, Err: errReplyTimeout} }
+
+// isAwaited reports whether a client that has used only this server waits for the connection, with a command that no
+// shard can answer. It first brings the affinities of the waiting clients up to date.
 func (u *upstream) isAwaited() bool {
+	waiting := map[*client]bool{}
 	for _, q := range []*callQueue{&u.calls, &u.waiting} {
 		for c := range q.all() {
-			if c.request != nil && c.request.client != nil && !c.readsOnlyRows() {
-				return true
+			if u.keeps(c) {
+				waiting[c.request.client] = true
 			}
 		}
 	}
-	return u.worker.openings.waitsFor(u)
+	for cl := range u.worker.openings.clientsOf(u) {
+		waiting[cl] = true
+	}
+	awaited := false
+	buf := make([]byte, readAhead)
+	for cl := range waiting {
+		cl.noteUnread(buf)
+		awaited = awaited || cl.affinity.isOnlyTo(u)
+	}
+	return awaited
+}
+
+// keeps reports whether a call waits for the server however long it is silent.
+func (u *upstream) keeps(c *call) bool {
+	r := c.request
+	return r != nil && r.client != nil && !c.readsOnlyRows() && r.client.affinity.isOnlyTo(u)
 }
 
 func (c *call) readsOnlyRows() bool {
 	r := c.request
-	return r != nil && (r.kind == kindRow || r.kind == kindJoin && r.join.kind == joinValues && !r.join.holdsPlain(c.part))
+	return r.kind == kindRow || r.kind == kindJoin && r.join.kind == joinValues && !r.join.holdsPlain(c.part)
 }
 
-// releaseRows sends the reads of rows to their shards. Their calls keep their places, for the replies that may come.
-func (u *upstream) releaseRows() {
-	var rows callQueue
+// releaseOthers fails the calls, and the waits for the handshake, of all but the clients that wait for the server. The
+// calls keep their places in the queue, so the replies that may still come are dropped.
+func (u *upstream) releaseOthers() {
+	if u.owner != nil {
+		return
+	}
+	w := u.worker
+	var released callQueue
 	for _, q := range []*callQueue{&u.calls, &u.waiting} {
 		for c := range q.all() {
-			if c.readsOnlyRows() {
-				rows.push(*c)
+			// The kept read that an arming precedes relies on its reply.
+			if c.request == nil || c.request == w.tracker.arming || u.keeps(c) {
+				continue
+			}
+			switch begun := q == &u.calls && c == q.front(); {
+			case begun && u.relayLeft > 0:
+				u.abandonRelay()
+			case begun && u.gathering:
+				released.push(*c)
+				u.abandonGather()
+			default:
+				released.push(*c)
 				c.request, c.part = nil, stepNone
 			}
 		}
 	}
-	u.fail(&rows, errReplyTimeout, true)
+	u.fail(&released, errReplyTimeout, true)
+	for cl := range w.openings.clientsOf(u) {
+		if !cl.affinity.isOnlyTo(u) {
+			w.openings.end(cl, u, u.silence())
+		}
+	}
 }
 
 // probe sends PING by a new connection. The kernel takes a quarter of an hour to give up a connection whose peer has

@@ -1,7 +1,11 @@
 package proxy
 
 import (
+	"fmt"
+	"io"
+	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -204,22 +208,150 @@ func TestOnlyAutoWaitsAndOnlyForAKeepServer(t *testing.T) {
 	}
 }
 
-func TestAKeepServerOfASpreadDatabaseIsWaitedForAlone(t *testing.T) {
-	t.Parallel()
+// keeping returns a proxy before two servers, of which c1 keeps its plain keys.
+func keeping(t *testing.T) *motion {
+	t.Helper()
 	m := inMotion(t, 2, automatic).place(nil)
 	content := m.holder.Current().Content()
 	content.Epoch++
 	content.Caches[0].PlainKeys = topology.Keep
 	m.follow(topology.New(content))
-	waiting, incr := m.dial(), "INCR "+m.keyOn("c1", 0)
-	waiting.want(incr, ":1\r\n")
+	return m
+}
+
+// wantEach is wantNext for several replies.
+func (w *wire) wantEach(replies ...string) {
+	w.t.Helper()
+	for _, reply := range replies {
+		w.wantNext(reply)
+	}
+}
+
+const replySilent = "-CACHEDOWN c1 no reply in time\r\n"
+
+// Guards that a silent server costs a client of several servers only its share, although another client keeps their
+// shared connection open, and that the late replies reach only those who have waited for them.
+func TestOnlyAClientOfOneServerWaitsForIt(t *testing.T) {
+	t.Parallel()
+	m := keeping(t)
+	counter, silent, healthy := m.keyOn("c1", 0), m.keyOn("c1", 1), m.keyOn("c2", 0)
+	waiting, spread, turning, sweeping := m.dial(), m.dial(), m.dial(), m.dial()
+	spread.want("MSET "+silent+" s "+healthy+" h", replyOK)
+
 	rig.Must(t, m.caches[0].Pause())
-	waiting.send(incr)
+	spread.send("GET "+silent, "MGET "+silent+" "+healthy, "MULTI", "GET "+silent, "EXEC", "GET "+healthy)
+	rig.Await(t, "the commands are sent", func() bool { return m.owedByServers() == 5 })
+	waiting.send("INCR " + counter)
+	turning.send("GET " + silent)
+	rig.Await(t, "all are sent", func() bool { return m.owedByServers() == 7 })
+	m.shortenTimeouts()
+	m.awaitStalls(1)
+	spread.wantEach(replySilent, replySilent, replyOK, "+QUEUED\r\n")
+	spread.wantNext("-CACHEDOWN c1 no reply in time; whether the transaction has run is not known\r\n")
+	spread.wantNext(bulk("h"))
+
+	spread.want("INCR "+counter, replySilent) // and is not sent, as the counter shows below
+	turning.send("GET " + healthy)
+	turning.wantEach(replySilent, bulk("h"))
+	sweeping.want("DBSIZE", replySilent)
+	waiting.send("INCR " + counter)
+
+	m.setReplyTimeout(time.Hour)
+	rig.Must(t, m.caches[0].Resume())
+	waiting.wantNext(":1\r\n")
+	waiting.wantNext(":2\r\n")
+	spread.want("GET "+counter, bulk("2"))
+	turning.want("GET "+silent, bulk("s"))
+}
+
+// Guards the same for commands that wait for a handshake, behind which a client's input is left unread.
+func TestUnreadCommandsForAnotherServerEndTheWait(t *testing.T) {
+	t.Parallel()
+	m := keeping(t)
+	silent, healthy := "INCR "+m.keyOn("c1", 0), "INCR "+m.keyOn("c2", 0)
+	waiting, together, later := m.dial(), m.dial(), m.dial()
+	m.dial().want(healthy, ":1\r\n")
+	rig.Must(t, m.caches[0].Pause())
+	waiting.send(silent, silent)
+	together.send(silent, healthy)
+	later.send(silent)
+	rig.Await(t, "all wait", func() bool { return m.waitsForConnections() == 3 })
+	m.shortenTimeouts()
+	m.awaitStalls(1)
+	together.wantEach(replySilent, ":2\r\n")
+	later.send(healthy)
+	later.wantEach(replySilent, ":3\r\n")
+
+	m.setReplyTimeout(time.Hour)
+	rig.Must(t, m.caches[0].Resume())
+	waiting.wantNext(":1\r\n")
+	waiting.wantNext(":2\r\n")
+}
+
+// Guards that the rest of a reply in whose middle the server has fallen silent is not taken for the next one.
+func TestTheRestOfAnAbandonedReplyIsDropped(t *testing.T) {
+	t.Parallel()
+	large := bulk(strings.Repeat("v", relayFrom))
+	for name, c := range map[string]struct{ command, reply string }{
+		"GET":  {"GET %[1]s", large},
+		"MGET": {"MGET %[1]s %[1]s %[2]s", "*2\r\n" + bulk("a") + bulk("long enough to be cut")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			m := keeping(t)
+			silent, healthy := m.keyOn("c1", 0), m.keyOn("c2", 0)
+			begun, resume := make(chan struct{}), make(chan struct{})
+			server := fake(t, func(args []string) string {
+				return map[string]string{name: trickling, "INCR": ":1\r\n"}[args[0]]
+			})
+			server.trickle = func(conn net.Conn) {
+				cut := len(c.reply) - 10
+				_, _ = io.WriteString(conn, c.reply[:cut]) // the replies below show a failure
+				close(begun)
+				select {
+				case <-resume:
+				case <-t.Context().Done():
+				}
+				_, _ = io.WriteString(conn, c.reply[cut:])
+			}
+			m.readdress("c1", server.addr, fakeRunID)
+			waiting, spread := m.dial(), m.dial()
+			spread.want("SET "+healthy+" h", replyOK)
+			spread.send(fmt.Sprintf(c.command, silent, healthy))
+			<-begun
+			waiting.send("INCR " + silent)
+			rig.Await(t, "both are sent", func() bool { return m.owedByServers() == 2 })
+			m.shortenTimeouts()
+			if name == "MGET" {
+				spread.wantNext(replySilent)
+			} else if got := spread.rest(); !strings.HasPrefix(large, got) || got == large {
+				t.Errorf("got %d bytes, want the beginning of the value", len(got))
+			}
+			m.setReplyTimeout(time.Hour)
+			close(resume)
+			waiting.wantNext(":1\r\n")
+		})
+	}
+}
+
+// Guards that a job queue still waits for its server after its keys have moved there from another one.
+func TestAClientsAffinityFollowsItsKeys(t *testing.T) {
+	t.Parallel()
+	m := keeping(t)
+	w, incr := m.dial(), "INCR "+m.keyOn("c2", 0)
+	w.want(incr, ":1\r\n")
+	content := m.holder.Current().Content()
+	content.Epoch++
+	content.Caches = content.Caches[:1]
+	m.follow(topology.New(content))
+	w.want(incr, ":1\r\n")
+
+	rig.Must(t, m.caches[0].Pause())
+	w.send(incr)
 	rig.Await(t, "the command is sent", func() bool { return m.owedByServers() == 1 })
 	m.shortenTimeouts()
 	m.awaitStalls(1)
 	m.setReplyTimeout(time.Hour)
-	m.dial().want("INCR "+m.keyOn("c2", 0), ":1\r\n")
 	rig.Must(t, m.caches[0].Resume())
-	waiting.wantNext(":2\r\n")
+	w.wantNext(":2\r\n")
 }

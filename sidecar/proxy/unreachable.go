@@ -27,6 +27,9 @@ func (r *request) closesClient(err error) bool {
 	if !unreachable && err != errRingChanged || isNoOutage(err) {
 		return false
 	}
+	if cl.affinity.several && isDown && errors.Is(down.Err, errReplyTimeout) {
+		return false // its library would repeat a command that the server may still run
+	}
 	server := cl.worker.wholes.soleServer(cl.db)
 	return server != "" && (!isDown || down.Server == server) && !cl.owesRowWrite()
 }

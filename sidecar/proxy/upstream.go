@@ -191,6 +191,7 @@ func (u *upstream) checkTimeout() {
 	}
 	if u.stalls() {
 		u.timer = u.worker.loop.AfterFunc(stallLook, u.checkTimeout)
+		u.releaseOthers() // only now: what it fails may send again, which would start a second timer
 		return
 	}
 	u.worker.stats.upstreamTimeouts++

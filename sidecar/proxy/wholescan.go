@@ -37,7 +37,7 @@ func ownCursor(cursor, tag uint64) uint64 {
 func (wd *wholeDatabases) scan(cl *client, c *command, cmd resp.Command) bool {
 	w := wd.worker
 	to, _ := wd.route(cl.db)
-	u, err := w.owner(to, cl.proto)
+	u, err := w.ownerFor(cl, to)
 	cursor, isNumber := parseCursor(cmd.Args[1])
 	if err != nil || !u.ready || !isNumber {
 		return w.forward(cl, c, cmd, to)
