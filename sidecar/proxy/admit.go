@@ -73,7 +73,7 @@ func (g *gate) admit(cl *client, c *command, cmd resp.Command) (bool, error) {
 		if cl.session.withoutKeys() {
 			return g.admitMessage(cl, g.worker.routeOf(publishVnode))
 		}
-		if to, ok := cl.session.execUnit(); ok && to.whole {
+		if to, ok := cl.session.execUnit(); ok && to.whole && !g.worker.multi.splits(cl) {
 			return g.admitWhole(cl, int(to.db), nil)
 		}
 		if err := g.transactionKeys(cl.session.tx); err != nil {

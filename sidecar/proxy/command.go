@@ -37,6 +37,9 @@ type command struct {
 	// subscribes marks SUBSCRIBE, UNSUBSCRIBE and their kin, which do not wait for each other's replies.
 	subscribes bool
 
+	// split says how the command is divided among the servers of its keys; nil: it needs them all on one.
+	split *splitRule
+
 	// row answers for a key that is a row; nil: the command is refused on a row.
 	row rowHandler
 	// near: the command is GET, which the near cache may answer at once.

@@ -22,6 +22,7 @@ func generalCommands() map[string]command {
 	flushAll := whenOpen(flushed, ofSweeper((*sweeper).flushAll))
 	scan, watch := onOwners(ofSweeper((*sweeper).scan)), ofMulti((*transactor).watchKeys)
 	scriptLoad := inWhole(toServing((*worker).scriptLoad), ofWholes((*wholeDatabases).scriptLoad))
+	summed := &splitRule{joinSum, onlyKeys}
 	return map[string]command{
 		// Commands on one key that also apply to a row.
 		"get":     {row: reading(readGet), near: true},
@@ -41,13 +42,13 @@ func generalCommands() map[string]command {
 		"hmset":   {row: (*worker).hmsetRow},
 		"hincrby": {row: (*worker).incrementRow},
 
-		// Commands that are split by server. All but MSET take rows among their keys.
-		"mget":   {run: (*worker).mget},
-		"mset":   {run: (*worker).mset},
-		"del":    {run: (*worker).deleteKeys},
-		"unlink": {run: (*worker).deleteKeys},
-		"exists": {run: (*worker).findKeys, row: reading(readExists)},
-		"touch":  {run: (*worker).findKeys, row: reading(readExists)},
+		// Commands that are split by server. All but MSET take rows among their keys. MSETEX is learned.
+		"mget":   {run: (*worker).mget, split: &splitRule{joinValues, onlyKeys}},
+		"mset":   {run: (*worker).mset, split: &splitRule{joinOK, pairs}},
+		"del":    {run: (*worker).deleteKeys, split: summed},
+		"unlink": {run: (*worker).deleteKeys, split: summed},
+		"exists": {run: (*worker).findKeys, split: summed, row: reading(readExists)},
+		"touch":  {run: (*worker).findKeys, split: summed, row: reading(readExists)},
 
 		// Expiry.
 		"expire":    {expires: true},

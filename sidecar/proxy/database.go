@@ -150,9 +150,13 @@ func (w *worker) crossSlot() error {
 	next := &w.server.nextCrossSlot
 	if due := next.Load(); w.now >= due && next.CompareAndSwap(due, w.now+int64(crossSlotEvery)) {
 		w.server.lastCrossSlot.Store(new(time.Now()))
-		w.server.log.Warn("a client got CROSSSLOT: database 0 is spread, so keys that are used together need one {tag}. " +
+		warning := "a client got CROSSSLOT: database 0 is spread, so keys that are used together need one {tag}. " +
 			"To allow any keys, run `ringside database move 0 --to SERVER`, which keeps the present ones, " +
-			"or end the client's URL in /1 or the number of another unused database")
+			"or end the client's URL in /1 or the number of another unused database"
+		if !w.server.cfg.SplitTransactions {
+			warning += ". For the batches of a cache library, `split_transactions: true` is enough"
+		}
+		w.server.log.Warn(warning)
 	}
 	return errCrossSlot
 }

@@ -17,7 +17,7 @@
 // The worker dispatches and routes. Each further feature is a part of it with its own state (parts.go):
 //
 //	wholeDatabases  database.go, whole*.go    SELECT, and databases that live on one server
-//	transactor      transaction.go, exec*.go  MULTI and WATCH
+//	transactor      transaction.go, exec*.go  MULTI and WATCH; splitmulti.go divides one among servers
 //	sweeper         sweeper.go                commands about all keys
 //	hub             topic.go, publish.go      pub/sub: subscribed on every server, published on one
 //	tracker         track*.go                 CLIENT TRACKING

@@ -13,6 +13,7 @@ const (
 	execMulti int32 = iota
 	execQueued
 	execLast
+	execSteps // their number
 )
 
 // exec is EXEC.
@@ -35,6 +36,9 @@ func (m *transactor) exec(cl *client, c *command, _ resp.Command) bool {
 	}
 	if tx.reads.apart {
 		return m.execReads(cl, c)
+	}
+	if m.splits(cl) {
+		return m.execSplit(cl, c)
 	}
 	if watched != nil && watched.moved {
 		// The keys were handed over, and whether anybody has changed them meanwhile nobody knows.
@@ -60,31 +64,43 @@ func (m *transactor) exec(cl *client, c *command, _ resp.Command) bool {
 		cl.refuse(w, err)
 		return true
 	}
-	s.tx, s.watch = nil, nil
-	cl.selectDatabase(tx.began) // a queued SELECT takes effect when the server has run the transaction
-	r := w.begin(cl, c, tx)
-	tx.request, tx.alone = r, u != nil && (watched != nil || tx.selects)
+	r := m.start(cl, c, tx, u != nil && (watched != nil || tx.selects))
+	r.task = tx
 	if u == nil {
 		m.finishExec(tx, emptyArray)
 		return true
 	}
-	if tx.alone {
-		cl.hold() // what follows goes by another connection and must not overtake it
-	}
 	tx.selectOnServer(int(tx.unit.db))
+	m.send(tx, u, r, 0)
+	return true
+}
+
+// start takes the transaction from its session, and begins the request of its EXEC. The caller sets the task. alone:
+// the client's later commands wait for it, since they may go by another connection and must not overtake it.
+func (m *transactor) start(cl *client, c *command, tx *transaction, alone bool) *request {
+	cl.session.tx, cl.session.watch = nil, nil
+	cl.selectDatabase(tx.began) // a queued SELECT takes effect when the server has run the transaction
+	tx.request, tx.alone = m.worker.newRequest(cl, c.index, kindTask), alone
+	if alone {
+		cl.hold()
+	}
+	return tx.request
+}
+
+// send sends the commands of tx between MULTI and EXEC. Its calls have base added to their parts.
+func (m *transactor) send(tx *transaction, u *upstream, r *request, base int32) {
 	if tx.sent == 0 {
 		tx.raw = resp.AppendCommandString(tx.raw, "MULTI")
 	}
-	if s.tracking != nil {
-		w.tracker.sending(u)
+	if r.client.tracking() != nil {
+		m.worker.tracker.sending(u)
 	}
-	u.expect(r, execMulti)
+	u.expect(r, base+execMulti)
 	for range tx.sent {
-		u.expect(r, execQueued)
+		u.expect(r, base+execQueued)
 	}
-	u.send(resp.AppendCommandString(tx.raw, "EXEC"), r, execLast)
+	u.send(resp.AppendCommandString(tx.raw, "EXEC"), r, base+execLast)
 	tx.raw = nil
-	return true
 }
 
 var emptyArray = []byte("*0\r\n")
@@ -126,10 +142,7 @@ func (tx *transaction) replied(w *worker, u *upstream, part int32, frame []byte)
 		return
 	}
 	if part != execLast {
-		if frame[0] == '-' && tx.refusal == "" {
-			tx.refusal = string(bytes.TrimRight(frame[1:], "\r\n"))
-			tx.multiRefused = part == execMulti
-		}
+		tx.noteRefusal(part, frame)
 		return
 	}
 	tx.over(w)
@@ -147,6 +160,14 @@ func (tx *transaction) replied(w *worker, u *upstream, part int32, frame []byte)
 		w.finish(r, frame)
 	default:
 		w.multi.finishExec(tx, frame)
+	}
+}
+
+// noteRefusal takes the reply to MULTI or to a queued command, and keeps the first error.
+func (tx *transaction) noteRefusal(part int32, frame []byte) {
+	if frame[0] == '-' && tx.refusal == "" {
+		tx.refusal = string(bytes.TrimRight(frame[1:], "\r\n"))
+		tx.multiRefused = part == execMulti
 	}
 }
 

@@ -51,6 +51,10 @@ func (m *transactor) enqueueRead(cl *client, c *command, cmd resp.Command) (bool
 		return false, nil
 	case shape.rowError != nil:
 		return true, shape.rowError
+	case m.maySplit(cl):
+		shape.apart, shape.other = false, true
+		tx.unit, tx.placed, tx.across = allOfZero, true, tx.across.with(0)
+		return false, nil
 	}
 	return true, m.worker.crossSlot()
 }

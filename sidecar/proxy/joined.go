@@ -159,9 +159,12 @@ func (w *worker) endJoin(r *request) {
 		w.endValues(r)
 		return
 	}
-	if j.kind == joinOK {
+	switch j.kind {
+	case joinOK:
 		w.scratch = resp.AppendSimple(w.scratch[:0], "OK")
-	} else {
+	case joinAll:
+		w.scratch = append(w.scratch[:0], allSet...)
+	default:
 		w.scratch = resp.AppendInt(w.scratch[:0], j.sum)
 	}
 	w.finish(r, w.scratch)

@@ -138,6 +138,9 @@ func learnedEntry(info *resp.CommandInfo) command {
 		// Any argument $ may mean what it does to XREAD.
 		c.run, c.whole, c.timeout, c.fromNow = (*worker).block, (*worker).block, unknownTimeout, true
 	}
+	if info.Name == "msetex" && reach == reachByKeys {
+		c.run, c.split = (*worker).msetex, &splitRule{joinAll, countedPairs}
+	}
 	if reach == reachWhole {
 		if c.run == nil {
 			c.run = (*worker).together

@@ -19,7 +19,7 @@ type groups struct {
 
 type group struct {
 	upstream *upstream
-	names    [][]byte // keys, and names of entries; of MSET values too
+	names    [][]byte // keys, and names of entries; of MSET and MSETEX all arguments
 }
 
 const rowKey int32 = -1
@@ -66,7 +66,11 @@ const (
 	joinValues joinKind = iota // MGET: the values in the order of the keys
 	joinSum                    // DEL, UNLINK, EXISTS, TOUCH: the sum
 	joinOK                     // MSET: OK
+	joinAll                    // MSETEX: 1, which each part says if it has set its keys
 )
+
+// allSet is the reply to an MSETEX that has set its keys.
+const allSet = ":1\r\n"
 
 // join is a request that is answered in parts. Its reply is an error if any part fails: a value that could not be asked for must not
 // look like nil, nor a deletion that did not happen like a key that was not there (P7).
@@ -201,16 +205,31 @@ func (w *worker) sendParts(cl *client, c *command, j *join, name string) {
 	}
 }
 
-// mset writes plain keys on as many servers as they lie on. Unlike on one server it is not atomic across servers.
+// mset is MSET.
 func (w *worker) mset(cl *client, c *command, cmd resp.Command) bool {
-	args := cmd.Args[1:]
-	if len(args)%2 != 0 {
+	run, ok := pairs(cmd.Args)
+	if !ok {
 		cl.refuse(w, resp.WrongArity("mset"))
 		return true
 	}
+	return w.setKeys(cl, c, cmd, run)
+}
+
+// msetex is MSETEX.
+func (w *worker) msetex(cl *client, c *command, cmd resp.Command) bool {
+	run, ok := countedPairs(cmd.Args)
+	if !ok {
+		return w.together(cl, c, cmd)
+	}
+	return w.setKeys(cl, c, cmd, run)
+}
+
+// setKeys writes plain keys on as many servers as they lie on. Unlike on one server it is not atomic across servers.
+func (w *worker) setKeys(cl *client, c *command, cmd resp.Command, run keyRun) bool {
+	args := cmd.Args
 	g := &w.groups
 	defer g.done()
-	for i := 0; i < len(args); i += 2 {
+	for i := run.first; i < run.end; i += run.step {
 		w.sample(c, args[i])
 		isRow, err := w.server.keyspaces.Match(w.hasher, args[i], &w.key)
 		if err == nil && isRow {
@@ -233,7 +252,10 @@ func (w *worker) mset(cl *client, c *command, cmd resp.Command) bool {
 		w.pass(cl, c, cmd, g.each[0].upstream)
 		return true
 	}
-	w.sendParts(cl, c, &join{kind: joinOK, proto: cl.proto}, "MSET")
+	for i := range g.each {
+		g.each[i].names = run.partArgs(g.each[i].names, args)
+	}
+	w.sendParts(cl, c, &join{kind: c.split.join, proto: cl.proto}, spoken(c.info.Name))
 	return true
 }
 
@@ -305,6 +327,8 @@ func (w *worker) joinReplied(r *request, frame []byte) {
 			j.fail(errStrangeReply)
 		}
 		j.sum += n
+	case j.kind == joinAll && string(frame) != allSet:
+		j.fail(errStrangeReply)
 	}
 	if j.waiting == 0 {
 		w.joined(r)

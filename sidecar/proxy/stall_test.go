@@ -219,14 +219,6 @@ func keeping(t *testing.T) *motion {
 	return m
 }
 
-// wantEach is wantNext for several replies.
-func (w *wire) wantEach(replies ...string) {
-	w.t.Helper()
-	for _, reply := range replies {
-		w.wantNext(reply)
-	}
-}
-
 const replySilent = "-CACHEDOWN c1 no reply in time\r\n"
 
 // Guards that a silent server costs a client of several servers only its share, although another client keeps their
@@ -246,13 +238,13 @@ func TestOnlyAClientOfOneServerWaitsForIt(t *testing.T) {
 	rig.Await(t, "all are sent", func() bool { return m.owedByServers() == 7 })
 	m.shortenTimeouts()
 	m.awaitStalls(1)
-	spread.wantEach(replySilent, replySilent, replyOK, "+QUEUED\r\n")
+	spread.wantNext(replySilent, replySilent, replyOK, "+QUEUED\r\n")
 	spread.wantNext("-CACHEDOWN c1 no reply in time; whether the transaction has run is not known\r\n")
 	spread.wantNext(bulk("h"))
 
 	spread.want("INCR "+counter, replySilent) // and is not sent, as the counter shows below
 	turning.send("GET " + healthy)
-	turning.wantEach(replySilent, bulk("h"))
+	turning.wantNext(replySilent, bulk("h"))
 	sweeping.want("DBSIZE", replySilent)
 	waiting.send("INCR " + counter)
 
@@ -278,9 +270,9 @@ func TestUnreadCommandsForAnotherServerEndTheWait(t *testing.T) {
 	rig.Await(t, "all wait", func() bool { return m.waitsForConnections() == 3 })
 	m.shortenTimeouts()
 	m.awaitStalls(1)
-	together.wantEach(replySilent, ":2\r\n")
+	together.wantNext(replySilent, ":2\r\n")
 	later.send(healthy)
-	later.wantEach(replySilent, ":3\r\n")
+	later.wantNext(replySilent, ":3\r\n")
 
 	m.setReplyTimeout(time.Hour)
 	rig.Must(t, m.caches[0].Resume())

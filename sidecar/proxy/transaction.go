@@ -22,8 +22,8 @@ type transactor struct {
 // it is sent on the connection that watches, which is the client's own. The price: an error that only the server can know (no memory
 // left) shows at EXEC, not in place of +QUEUED; the transaction is called off then just the same.
 //
-// All keys are in one unit, or in whole databases on one server (wholemulti.go). Commands that are answered here are
-// run when the server has answered, if it has run the transaction.
+// All keys are in one unit, or in whole databases on one server (wholemulti.go), unless the transaction is split
+// (splitmulti.go). Commands that are answered here are run when the server has answered, if it has run the transaction.
 type transaction struct {
 	raw    []byte // MULTI and the commands for the server; nothing while there are none
 	sent   int    // how many those are
@@ -38,6 +38,8 @@ type transaction struct {
 	// ordered: one of the commands is about publish and subscribe, so EXEC waits until nothing is owed.
 	ordered bool
 	pubsub  []queuedPubSub
+	// indivisible: one of the commands needs a whole database.
+	indivisible bool
 	// aborted: a command was refused, so EXEC will be.
 	aborted bool
 	near    queuedWait
@@ -251,7 +253,7 @@ func (m *transactor) enqueue(cl *client, c *command, cmd resp.Command) error {
 		}
 		tx.add(cmd)
 	default:
-		to, err := m.unitOf(cl.db, c, cmd)
+		to, err := m.queuedUnit(cl, c, cmd)
 		if err != nil || tx.aborted {
 			return err
 		}

@@ -52,8 +52,12 @@ func (m *transactor) widen(cl *client, to unit, c *command, args [][]byte) error
 		tx.unit, tx.placed = unit{db: base.db, whole: true}, true
 		return w.wholes.sideBySide(tx.across)
 	}
-	tx.unit, err = w.commonUnit(base, to)
 	tx.placed = true
+	if base != to && m.maySplit(cl) {
+		tx.unit = allOfZero
+		return nil
+	}
+	tx.unit, err = w.commonUnit(base, to)
 	return err
 }
 

@@ -66,7 +66,12 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.add(r.connectionProblems(t)...)
 	f.include(reloadFindings(r.Config.Name, r.ReloadError()))
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
-	f.warn(crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now)...)
+	for _, p := range crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now) {
+		if !r.Config.Redis.SplitTransactions {
+			p.Cure += splitCure
+		}
+		f.warn(p)
+	}
 	f.warn(r.nearWarnings(t)...)
 	if r.SQLStats != nil {
 		stats := r.SQLStats()
@@ -229,6 +234,9 @@ func divergenceProblems(t *topology.Topology, statuses map[string]reconcile.Stat
 	}
 	return []admin.Problem{p}
 }
+
+// splitCure continues the cure of a warning of CROSSSLOT.
+const splitCure = "; or, for the batches of a cache library, which need not be atomic, set `split_transactions: true`"
 
 // crossSlotWarnings reports that clients of a spread database 0 have lately used keys together that lie apart.
 func crossSlotWarnings(t *topology.Topology, last, now time.Time) []admin.Problem {
