@@ -193,7 +193,9 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 			if !ok1 || !ok2 {
 				return errors.New("strange element in the answer")
 			}
-			it.heat, it.unfit = heat, !fits
+			if it.heat, it.unfit = heat, !fits || r.overwhelms(ctx, len(value)); it.unfit {
+				value = ""
+			}
 			// The new owner's time was read before the former one said how much life is left: so it ends a moment too early there rather than
 			// too late, and what has expired is never put back.
 			if it.value = value; life >= 0 {
@@ -207,6 +209,15 @@ func (r *run) dump(ctx context.Context, from *redis.Client, items []*item) error
 		}
 	}
 	return nil
+}
+
+// overwhelms reports whether a payload is too large for one request to a new owner that may evict.
+func (r *run) overwhelms(ctx context.Context, bytes int) bool {
+	if bytes <= r.c.cfg.BatchBytes {
+		return false
+	}
+	allowed, _ := r.c.allowanceOf(ctx, r.c.deps.Current(), r.route.to) // the next step meets that error too
+	return allowed.atOnce(int64(bytes)) < int64(bytes)
 }
 
 func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) error {

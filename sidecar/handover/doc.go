@@ -49,6 +49,25 @@
 // A wait that fails in the hold cancels it. The others last, and show in Progress.Err. Format 1 and Adopt wait between
 // storing a batch and deleting it.
 //
+// # Full servers
+//
+// Copies need room on their destination (room.go), unless it evicts freely and so do all servers that hand keys to it
+// (redisinfo.EvictsFreely). It then has an allowance: it evicts by its own policy, and a copy that it loses is a miss.
+// Each key takes its idle time or its frequency along (heat.go), so the coldest keys of both servers go. Reading a key
+// counts as a use on the source, so a second attempt finds the keys warmer than they are.
+//
+// A server may evict the hand-over's own keys too:
+//
+//	ledger      Copies are also discarded by their ownership (unlisted.go), and originals deleted so. With an allowance
+//	            the attempt goes on, and replaces whatever it finds. Without one it stops, unless it has sealed.
+//	claim       With an allowance it is put back while the hand-over is open (reclaim.go). Else the attempt fails.
+//	seal        A driver that finds the hold cancels it. One that is late reads the marker after it has taken the claims.
+//	staged key  With an allowance the key counts as evicted. Else the attempt fails.
+//	lease       Another driver may take it, and begins anew.
+//
+// The ledger is written with an allowance too, as far as it has room, because drivers of the releases know copies only
+// by it.
+//
 // # Whole databases
 //
 // A whole database 0 is a placement of vnodes like any other. Each other database that moves is one more destination of
@@ -57,7 +76,7 @@
 //   - Claims, ledgers and staged keys are in database 0, and the scripts SELECT. In another database every name is the
 //     application's, and ringside has no key there.
 //   - The database must be empty on the destination, and get no other keys until the seal. Only what a ledger lists is
-//     ever discarded or purged.
+//     ever discarded or purged, except on servers that evict.
 //   - Function libraries that the destination lacks are loaded there before the hold. None is replaced or deleted.
 //   - A driver that finds a hold completes it only if every database is sealed. If a destination is given up after the
 //     switch, or comes back without its seal, the source keeps what it still has of that database, as strays.
@@ -150,6 +169,6 @@
 // # Imports
 //
 // It imports ring, sidecar/topology, cache (connections, names, errors), sidecar/internal/keycopy, internal/redisinfo,
-// internal/durability, internal/failpoint, internal/wait and go-redis.
+// internal/durability, internal/each, internal/failpoint, internal/wait and go-redis.
 // It knows no client, no row and no shard.
 package handover

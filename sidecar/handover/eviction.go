@@ -69,6 +69,15 @@ func (a allowance) tooLarge(bytes int64) bool {
 	return a.granted() && bytes > a.limit-a.limit/reserveShare
 }
 
+// atOnce bounds the bytes of one request. They count against the destination's limit before the script runs, and must
+// not make it evict its marker and the claim each time.
+func (a allowance) atOnce(bytes int64) int64 {
+	if !a.granted() {
+		return bytes
+	}
+	return min(bytes, a.limit/reserveShare)
+}
+
 // ledgerKeys is how many names of that length one ledger may list. A ledger keeps the names of evicted copies, so all
 // of them together get only half of the memory.
 func (a allowance) ledgerKeys(nameLength int) int64 {

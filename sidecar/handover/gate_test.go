@@ -40,6 +40,9 @@ func TestWhatAWarrantAllows(t *testing.T) {
 
 		{"old values of lost keys", warrant{cause: causeOwnerLost, ours: true, delivered: true}, ""},
 		{"the only values", warrant{cause: causeOwnerLost, ours: true}, "not stored"},
+
+		{"unlisted copies", warrant{cause: causeUnlisted, ours: true, evicts: true}, ""},
+		{"keys that may not go", warrant{cause: causeUnlisted, ours: true, disposable: true}, "not evict freely"},
 	} {
 		var log bytes.Buffer
 		c, ran := &Carrier{log: slog.New(slog.NewTextHandler(&log, nil))}, false

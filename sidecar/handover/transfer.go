@@ -124,7 +124,7 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	for i := range parcels {
 		keys[i] = parcels[i].key
 	}
-	args := []any{x.c.cfg.MaxValue, x.c.cfg.BatchBytes, x.foreignPayload.Load(), x.digests}
+	args := []any{x.allowed.atOnce(x.c.cfg.MaxValue), x.batchBytes(), x.foreignPayload.Load(), x.digests}
 	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, args...).StringSlice()
 	const fields = 8
 	if n = len(reply) / fields; err == nil && (n == 0 || n > len(parcels)) {
@@ -149,6 +149,8 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	}
 	return n, nil
 }
+
+func (x *transfer) batchBytes() int { return int(x.allowed.atOnce(int64(x.c.cfg.BatchBytes))) }
 
 // deliver stores what was read, and copies by value what has no payload or one that the destination refuses.
 func (x *transfer) deliver(ctx context.Context, parcels []parcel) error {
@@ -180,7 +182,7 @@ func (x *transfer) deliver(ctx context.Context, parcels []parcel) error {
 
 func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	staged := cache.Prefix + "stage:" + rand.Text()
-	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, keycopy.Options{PieceBytes: x.c.cfg.BatchBytes, OnPiece: x.onPiece})
+	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, keycopy.Options{PieceBytes: x.batchBytes(), OnPiece: x.onPiece})
 	if unfit, ok := errors.AsType[*keycopy.UnfitError](err); ok {
 		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s",
 			quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)

@@ -17,6 +17,14 @@ const (
 
 var policies = []string{"noeviction", "allkeys-lru"}
 
+// newPair has two servers: c1, whose keys must not be evicted, and c2 with the given policy.
+func newPair(t *testing.T, policy string, sidecars int) *cluster {
+	t.Helper()
+	c := newCluster(t, layout{servers: 2, sidecars: sidecars})
+	c.server("c2").configure("maxmemory-policy", policy)
+	return c
+}
+
 func wantNoEvictions(t *testing.T, s *server) {
 	t.Helper()
 	if n := s.info("evicted_keys"); n != "0" {
@@ -24,14 +32,15 @@ func wantNoEvictions(t *testing.T, s *server) {
 	}
 }
 
-// P9: what cannot be done safely is refused before anything changes.
+// P9: keys that must not be evicted need room, whatever the destination's policy. Without it nothing changes.
 func TestDrainToAFullServerIsRefused(t *testing.T) {
 	t.Parallel()
 	for _, policy := range policies {
 		t.Run(policy, func(t *testing.T) {
 			rig.SoakIf(t, policy != "allkeys-lru")
 			t.Parallel()
-			c := startCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", policy}})
+			c := newPair(t, policy, 1)
+			c.startSidecars()
 			data := fill(t, c.asked.Client, largeKeys, largeSize)
 			c.server("c2").leaveFree(littleRoom)
 
@@ -46,7 +55,8 @@ func TestDrainToAFullServerIsRefused(t *testing.T) {
 	}
 }
 
-// P9: copies never cost a destination its own keys or its clients their writes, and the operator has two ways out.
+// P9: copies of such keys never cost a destination its own keys or its clients their writes, and the operator has two
+// ways out.
 func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
@@ -65,7 +75,8 @@ func TestDestinationFillsUpAfterTheCommit(t *testing.T) {
 		} {
 			t.Run(policy+" "+name, func(t *testing.T) {
 				t.Parallel()
-				c := startCluster(t, layout{servers: 2, sidecars: 2, redisArgs: []string{"--maxmemory-policy", policy}})
+				c := newPair(t, policy, 2)
+				c.startSidecars()
 				data := fill(t, c.asked.Client, largeKeys, largeSize)
 				load := c.startLoad()
 				trap := c.trapAt(copying)
@@ -108,11 +119,11 @@ func TestFullSourceHandsOver(t *testing.T) {
 	data.each(t, c.asked.Client, func(pipe redis.Pipeliner, key string) { pipe.Set(t.Context(), key, "new", 0) })
 }
 
-// P9: adoption fills no server either.
+// P9: adoption fills no server with keys that must not be evicted either.
 func TestAdoptionStopsAtAFullServer(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	c := newCluster(t, layout{servers: 2, redisArgs: []string{"--maxmemory-policy", "allkeys-lru"}})
+	c := newPair(t, "allkeys-lru", 1)
 	data := fill(t, c.server("c1").direct, largeKeys, largeSize)
 	c.startSidecars()
 	c.server("c2").leaveFree(littleRoom)
