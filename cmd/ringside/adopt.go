@@ -32,6 +32,8 @@ func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
 	line := fmt.Sprintf("%d keys carried to their owners", result.Carried)
 	if c.Flush {
 		line = fmt.Sprintf("%d keys deleted", result.Deleted)
+	} else if result.Deleted > 0 {
+		line += fmt.Sprintf(" and %d deleted that their owners had", result.Deleted)
 	}
 	_, err = fmt.Fprintf(env.stdout, "%s, of %d looked at\n", line, result.Seen)
 	return errors.Join(err, unadopted(result))

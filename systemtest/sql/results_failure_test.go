@@ -259,6 +259,21 @@ func TestResultsGetOutOfTheWay(t *testing.T) {
 	})
 }
 
+// Results are stored on a server that evicts freely, however full it is.
+func TestResultsAreStoredOnAFullServer(t *testing.T) {
+	t.Parallel()
+	c := startServers(t, resultsPlan(1, 1), 1)
+	c.onCaches("CONFIG", "SET", "maxmemory", 4<<20, "maxmemory-policy", "allkeys-lru")
+	const fill = `local value = redis.call('SETRANGE', 'plain', 999, 'x') and redis.call('DUMP', 'plain')
+		for i = 1, 5000 do redis.call('RESTORE', 'plain:' .. i, 0, value, 'IDLETIME', 3600) end
+		return 0`
+	c.onCaches("EVAL", fill, 0)
+	r := newResultReader(t, c.Add().MustStart(), "app")
+	r.hit("0", labelCount)
+	r.exec("insert into labels values (1, 'red')")
+	r.hit("1", labelCount)
+}
+
 // Results never fill a cache server that would then refuse plain keys.
 func TestResultsLeaveRoomForPlainKeys(t *testing.T) {
 	t.Parallel()

@@ -145,6 +145,9 @@ func effectOnRows(t *topology.Topology, c *topology.Cache) string {
 
 func moreMemory(t *topology.Topology, c *topology.Cache) string {
 	const cure = "raise its maxmemory, delete keys, or "
+	if t.MayCarry() != nil { // a change would be refused now, and another finding says why
+		return "raise its maxmemory, or delete keys"
+	}
 	if whole := t.DatabasesOn(c.Name); len(whole) > 0 { // a new server would take none of their keys
 		return cure + fmt.Sprintf("give its keys a larger server with `ringside database move %d --to SERVER`", whole[0])
 	}
@@ -173,7 +176,7 @@ func describeMemory(u cache.Usage) string {
 		float64(u.Used)/mib, float64(u.Max)/mib, u.Policy)
 }
 
-// memoryFindings reports a server that takes writes, and is near its limit.
+// memoryFindings reports a server that takes writes, and is near its limit. That is never more than a warning.
 func memoryFindings(t *topology.Topology, c *topology.Cache, now reconcile.Condition) (f findings) {
 	evicted := fmt.Sprintf("%d in about the last minute; %s", now.EvictedLately, describeMemory(now.Usage))
 	switch {
@@ -182,9 +185,12 @@ func memoryFindings(t *topology.Topology, c *topology.Cache, now reconcile.Condi
 		f.warn(cacheProblem(admin.CacheNearlyFull, c.Name, "is nearly full", describeMemory(now.Usage), moreMemory(t, c)))
 	case now.EvictedLately <= 0:
 	case now.Usage.EvictsAny() && mustKeep(t, c, now.Status):
-		f.add(cacheProblem(admin.CacheEvicts, c.Name, "is full and evicts keys that must be kept", evicted,
-			"raise its maxmemory and set its maxmemory-policy to noeviction; if it is only a cache, run "+
-				"`ringside cache set "+c.Name+" --plain-keys disposable`"))
+		onlyCache := "run `ringside cache set " + c.Name + " --plain-keys disposable`"
+		if t.Format() == topology.Format1 { // which records no mode
+			onlyCache = "take its `plain_keys: keep` out of the file"
+		}
+		f.warn(cacheProblem(admin.CacheEvicts, c.Name, "is full and evicts keys that must be kept", evicted,
+			"raise its maxmemory and set its maxmemory-policy to noeviction; if it is only a cache, "+onlyCache))
 	default:
 		f.warn(cacheProblem(admin.CacheEvicts, c.Name, "evicts keys", evicted, "unless that is meant, "+moreMemory(t, c)))
 	}

@@ -129,9 +129,9 @@ func TestCacheFindings(t *testing.T) {
 		"the only one evicts": {server: topology.Cache{Kept: topology.OnlyServer}, now: evicting,
 			warning: "cache server c1 evicts keys"},
 		"it evicts with AOF": {server: topology.Cache{Kept: topology.HasAOF}, now: evicting,
-			problem: "cache server c1 is full and evicts keys that must be kept"},
+			warning: "cache server c1 is full and evicts keys that must be kept"},
 		"it evicts what is kept": {server: topology.Cache{PlainKeys: topology.Keep}, now: evicting,
-			problem: "cache server c1 is full and evicts keys that must be kept"},
+			warning: "cache server c1 is full and evicts keys that must be kept"},
 		"it has got more memory": {server: topology.Cache{PlainKeys: topology.Keep},
 			now: condition{Usage: usage(50, "allkeys-lru"), EvictedLately: 5}},
 	} {
@@ -141,6 +141,22 @@ func TestCacheFindings(t *testing.T) {
 		f := cacheFindings(top, &server, admin.ServerProgress{Name: "c1", Well: c.fault == "", Fault: c.fault}, c.now)
 		wantProblems(t, name, f.Problems, c.problem)
 		wantProblems(t, name, f.Warnings, c.warning)
+	}
+}
+
+func TestAFullServerGetsNoAdviceThatWouldBeRefused(t *testing.T) {
+	settled, err := topology.Found(topology.NewID(), withDatabases(t).Content().Caches, nil, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	unadopted, err := topology.BeginAdoption(settled)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for top, adds := range map[*topology.Topology]bool{settled: true, unadopted: false} {
+		if cure := moreMemory(top, &top.Caches[0]); strings.Contains(cure, "cache add") != adds {
+			t.Errorf("unadopted: %v, and the cure is %q", top.Unadopted(), cure)
+		}
 	}
 }
 
