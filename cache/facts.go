@@ -88,7 +88,7 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...r
 	replication, marker := pipe.Info(ctx, "replication"), pipe.Get(ctx, markerName)
 	var all *redis.StringCmd
 	if persistence {
-		all = pipe.Info(ctx)
+		all = pipe.Info(ctx, usageSections(f.Version)...)
 	}
 	_ = pipe.BatchProcess(ctx, last...) // it only queues them
 	// The error may be the marker's. A handshake that the server has refused leaves the commands without any.
@@ -104,7 +104,7 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...r
 	}
 	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
 	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
-	if all != nil {
+	if all != nil && all.Err() == nil { // a process that has just replaced a newer one may refuse the sections
 		f.AOF = InfoNumber(all.Val(), "aof_enabled") > 0
 		if f.Evicts, f.Usage = "", usageOf(all.Val()); f.Usage.EvictsAny() {
 			f.Evicts = f.Usage.Policy
@@ -130,11 +130,16 @@ func unfitMode(info string) string {
 
 func tooOld(info string) string {
 	version := InfoField(info, "redis_version")
-	major, _, _ := strings.Cut(version, ".")
-	if n, err := strconv.Atoi(major); err == nil && n < 7 {
+	if major, known := majorVersion(version); known && major < 7 {
 		return "it is Redis " + version + ", and ringside needs 7.0 or later"
 	}
 	return ""
+}
+
+func majorVersion(version string) (major int, known bool) {
+	first, _, _ := strings.Cut(version, ".")
+	major, err := strconv.Atoi(first)
+	return major, err == nil
 }
 
 // trial is a command that changes nothing and succeeds wherever it is there and allowed.
@@ -157,7 +162,7 @@ const (
 const noClient = "9000000000000000000"
 
 // trials are the commands that ringside cannot do without. It works around FLUSHDB, DUMP, RESTORE, MEMORY USAGE and
-// CLIENT UNBLOCK.
+// CLIENT UNBLOCK. activityOf takes them out of a server's statistics, so it has to change with this list.
 func trials() []trial {
 	return []trial{
 		{name: "CLIENT SETNAME", args: []string{"ringside-trial"}},

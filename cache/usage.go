@@ -1,40 +1,83 @@
 package cache
 
 import (
+	"slices"
 	"strings"
 
 	"ringside/internal/redisinfo"
 )
 
-// Usage is what a cache server says of its memory and its keys.
-type Usage struct {
-	// Used is the memory that counts against Max, which leaves out the buffers of replicas and of the AOF.
-	Used     int64
-	Max      int64  // maxmemory; 0: no limit
-	Policy   string // maxmemory-policy; empty: the server has not been asked yet
-	Keys     int64  // in all databases
-	Expiring int64  // those of Keys that have a TTL
-	Evicted  int64  // keys, since the process started or its statistics were reset
+// Usage is what a cache server says of its memory, its keys and its work.
+type Usage = redisinfo.Usage
+
+// usageSections returns the sections of INFO that usageOf reads. Before Redis 7, INFO takes only one name. From then
+// on, "all" would make the server compute percentiles for every command.
+func usageSections(version string) []string {
+	if major, known := majorVersion(version); known && major >= 7 {
+		return []string{"default", "commandstats"}
+	}
+	return []string{"all"}
 }
 
-// EvictsAny reports whether the server has a limit, and evicts any key when it reaches that.
-func (u Usage) EvictsAny() bool { return u.Max > 0 && strings.HasPrefix(u.Policy, "allkeys-") }
-
-// CanEvict reports whether the server can make room by evicting keys.
-func (u Usage) CanEvict() bool {
-	return u.EvictsAny() || strings.HasPrefix(u.Policy, "volatile-") && u.Expiring > 0
-}
-
-// usageOf reads the default sections of INFO.
+// usageOf reads the usageSections of INFO.
 func usageOf(info string) Usage {
 	u := Usage{
 		Used: InfoNumber(info, "used_memory") - InfoNumber(info, "mem_not_counted_for_evict"),
 		Max:  InfoNumber(info, "maxmemory"), Policy: InfoField(info, "maxmemory_policy"),
-		Evicted: InfoNumber(info, "evicted_keys"),
+		Evicted: InfoNumber(info, "evicted_keys"), Activity: activityOf(info),
 	}
 	databases, _ := redisinfo.Databases(info) // a malformed line must not fail the health check
-	for _, db := range databases {
-		u.Keys, u.Expiring = u.Keys+db.Keys, u.Expiring+db.Expires
+	for n, db := range databases {
+		u.Keys += db.Keys
+		u.Expiring += db.Expires
+		if n < len(u.KeysIn) {
+			u.KeysIn[n] = db.Keys
+		}
 	}
 	return u
+}
+
+// What probes add to a server's statistics, apart from administrative commands. Each also reads the marker once.
+const (
+	lookCommands    = 2 // Watcher.Look sends GET and RPUSHX
+	examineCommands = 6 // Examine sends EVAL, GET, TYPE, PTTL and SCAN as trials, and another GET
+	examineMisses   = 3 // its trials look up noKey three times
+)
+
+// activityOf takes the probes of all sidecars, of whichever build, out of a server's statistics. Without that, an idle
+// server would seem to have a hit ratio of 100%, and each sidecar would raise that of a busy one.
+//
+// A server does not count by client. But a probe sends a fixed set of commands, so there were at most as many probes as
+// calls of the rarest of them, and exactly as many if applications do not use one of them.
+func activityOf(info string) redisinfo.Activity {
+	calls := redisinfo.Calls(info)
+	if len(calls) == 0 {
+		return redisinfo.Activity{}
+	}
+	looks := min(calls["rpushx"], calls["info"])
+	examinations := min(calls["eval"], calls["type"], calls["pttl"], calls["time"], calls["dbsize"], calls["scan"])
+	if kills, counted := calls["client|kill"]; counted {
+		examinations = min(examinations, kills)
+	}
+	var commands int64
+	for name, n := range calls {
+		if !isAdministrative(name) {
+			commands += n
+		}
+	}
+	return redisinfo.Activity{
+		Commands:    commands - lookCommands*looks - examineCommands*examinations,
+		Hits:        InfoNumber(info, "keyspace_hits"),
+		Misses:      InfoNumber(info, "keyspace_misses") - examineMisses*examinations,
+		MarkerReads: looks + examinations,
+	}
+}
+
+// isAdministrative reports whether a command of INFO commandstats is about a connection or the server, and not data.
+func isAdministrative(name string) bool {
+	command, _, _ := strings.Cut(name, "|")
+	return slices.Contains([]string{
+		"acl", "auth", "client", "command", "config", "dbsize", "hello", "info", "latency", "ping", "psync", "replconf",
+		"role", "select", "slowlog", "time",
+	}, command)
 }
