@@ -50,6 +50,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.results.Run)
 	start(s.placer.Run)
 	start(s.handover.Run)
+	start(s.reporter.Forecast.Run)
 	start(s.caches.Adopter.Run)
 	start(s.follower.Run)
 	start(s.shards.Run)

@@ -28,9 +28,11 @@ import (
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/balancer"
 	"ringside/sidecar/internal/bootstrap"
+	"ringside/sidecar/internal/cacheload"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/failover"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/internal/operator"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
@@ -94,6 +96,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// Shared state, which depends on no server.
 	identity := &feed.Identity{}
 	health := reconcile.NewHealth(reconcile.DownAfter(cfg.Limits))
+	cacheLoad, hotTags := &cacheload.Monitor{}, &heat.Group{}
+	reg.MustRegister(cacheload.NewCollector(cacheLoad))
+	reg.MustRegister(operator.NewShareCollectors(held)...)
 	trigger, gossip := wait.NewTrigger(), wait.NewTrigger()
 	hasCatalog, hasSeeds, scope := cfg.Catalog.DSN != "", peers.HasSeeds(cfg), feed.Scope(cfg)
 	inbox := feed.NewInbox(feed.InboxDeps{
@@ -169,6 +174,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Topology: held, Servers: s.servers, Vote: s.peers.SetVotes, Changed: inbox.Changed, OnNews: trigger.Wake, Log: log,
 		Watch: func(server string) reconcile.Watcher { return with.watch(s.servers, server) },
 		Keeps: func(server string) bool { return loaded.current().PlainKeysOf(server) == string(topology.Keep) },
+		Load:  cacheLoad,
 	}, reg)
 	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
 		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,
@@ -224,9 +230,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.outbox = rows.NewOutbox(backend, s.peers.Rank, reg, log) // a strict sidecar works off the others' writes too
 	s.verifier = rows.NewVerifier(backend, s.servers, cfg.Set(), reg, log)
-	heat := rows.NewHeat(held, proxy.HotHalfLife)
-	load := peers.NewQuery(s.peers, peers.TopicLoad, heat.Meter.Answer).Ask
-	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: heat}
+	rowHeat := rows.NewHeat(held, proxy.HotHalfLife)
+	load := peers.NewQuery(s.peers, peers.TopicLoad, rowHeat.Meter.Answer).Ask
+	rowsCfg := rows.Config{PhaseTimeout: reconcile.PhaseTimeout(cfg.ViewTTL), Degraded: s.follower.Degraded, Heat: rowHeat}
 	rowsCfg.Usage = usage
 	rowsCfg.Flusher = &rows.Flusher{Backend: backend, Update: s.feed.Update, Log: log}
 	s.outbox.Flusher = rowsCfg.Flusher
@@ -250,7 +256,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	cluster := struct {
 		*peers.Peers
 		*reconcile.Depositions
-	}{s.peers, deposed}
+		*cacheload.Monitor
+		*heat.Group
+	}{s.peers, deposed, cacheLoad, hotTags}
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: cluster, Plain: s.handover,
 		Credentials: loaded.credentials, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
@@ -292,7 +300,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 				Memory:     func(server string) (int64, int64) { return health.Memory(held.Current(), server) },
 				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
-			Down: s.fleet.Down, Load: heat, SlowLog: s.proxy,
+			Down: s.fleet.Down, Load: rowHeat, SlowLog: s.proxy,
 			HomeCatalog: origin.HomeCatalog{Fleet: s.fleet}, Rank: s.peers.SQLRank,
 			NewReader:    func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
@@ -346,18 +354,21 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.balancer = balancer.New(balancer.Deps{
 		Name: cfg.Name, Boot: boot, Round: with.round, Topology: held, Journal: s.shards.Journal(), Refresh: s.feed.Refresh,
-		Meter: heat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
+		Meter: rowHeat.Meter, Load: load, Mover: s.shards, Down: s.shards.Down, Rank: s.peers.Rank, Log: log,
 	}, reg)
 	near := &operator.Near{Caches: s.caches, Stalled: s.near.Stalled}
 	cached := &operator.CachedTables{Shards: s.shards, Following: s.follower.States}
 	constraints := &operator.Uniques{Shards: s.shards, Cluster: uniques}
 	warnings := func() []admin.Problem { return slices.Concat(s.balancer.Warnings(), constraints.Warnings()) }
+	forecast := &operator.Forecaster{Topology: held, Changed: inbox.Changed, Handover: s.handover, Health: health}
+	reg.MustRegister(forecast.Collectors()...)
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
-		Follower: s.follower, Verifier: s.verifier, Heat: heat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
+		Follower: s.follower, Verifier: s.verifier, Heat: rowHeat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
 		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: warnings,
 		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores, Catalogs: catalogs.Watcher,
+		Load: cacheLoad, HotTags: hotTags, Forecast: forecast,
 	}
 	if s.postgres != nil {
 		s.reporter.SQLStats, s.reporter.SQLShapes = s.postgres.Stats, s.postgres.Shapes

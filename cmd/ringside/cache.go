@@ -220,6 +220,8 @@ func describeChange(change admin.Change, state string, waited bool) string {
 		return name + " is at " + display.Printable(change.Addr)
 	case change.Verb == admin.SetCache:
 		return name + " has plain_keys " + change.PlainKeys
+	case change.Verb == admin.DrainCache && waited && state == string(topology.Draining):
+		return name + " is drained, and can be removed"
 	case change.Verb == admin.ClaimCache && !waited:
 		return name + " is claimed"
 	}

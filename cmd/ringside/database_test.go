@@ -156,7 +156,7 @@ func TestServersWithDatabasesLeave(t *testing.T) {
 		commandIn(t, server.Addr(), 0, "CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "allkeys-lru")
 	}
 
-	s.expect(t, "cache drain c1 --wait", 0, "database 1 moves from c1 to c4\nc1 is draining, epoch …\n",
+	s.expect(t, "cache drain c1 --wait", 0, "database 1 moves from c1 to c4\nc1 is drained, and can be removed, epoch …\n",
 		"…stay behind on c1 (1 in database 7). To take them along: `ringside database move 7 --to SERVER`…")
 	s.expect(t, "database move 7 --to c4 --wait", 0, "database 7 is on c4, epoch …\n", "…")
 	s.wantKeys(t, 7, map[string]int64{"c4": 1})

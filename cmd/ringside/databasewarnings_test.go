@@ -25,7 +25,7 @@ func TestKeysThatStayBehindAreNamed(t *testing.T) {
 		in0    = "…1 key in database 0…`ringside cache adopt`"
 		others = "…2 keys in database 1, which is on c1…3 keys in database 20, which clients cannot select…"
 	)
-	s.expect(t, "cache drain old --wait", 0, "old is draining…", in0+others)
+	s.expect(t, "cache drain old --wait", 0, "old is drained…", in0+others)
 	s.expect(t, "cache drain old", 0, "old is draining…", in0+others)
 	s.expect(t, "cache adopt", 0, "…", "…")
 	if got := commandIn(t, s.redis, 0, "GET", "stray"); got != "1" {

@@ -58,7 +58,7 @@ func (c *nodesCmd) Run(ctx context.Context, env *environment, client *adminclien
 	}
 	problems := messageTable("PROBLEM", progress.Value.Problems)
 	status := knownProblems(ctx, client)
-	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value.Caches, status),
+	return display.WriteTables(env.stdout, sidecars, cacheTable(ring.Value, status),
 		databaseTable(ring.Value.Databases), shardTable(ring.Value.Shards, status), connections, replicas, blockers, problems)
 }
 

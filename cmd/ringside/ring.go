@@ -29,28 +29,41 @@ func (c *ringCmd) Run(ctx context.Context, env *environment, client *adminclient
 		overrides.Add(o.ShardKey, o.Shard)
 	}
 	status := knownProblems(ctx, client)
-	return display.WriteTables(env.stdout, cacheTable(ring.Caches, status), databaseTable(ring.Databases),
+	return display.WriteTables(env.stdout, cacheTable(ring, status), databaseTable(ring.Databases),
 		shardTable(ring.Shards, status), overrides)
 }
 
-func cacheTable(caches []admin.RingCache, status admin.Status) *display.Table {
-	heading := []string{"CACHE", "ADDRESS", "STATE", "WEIGHT", "VNODES", "SHARE"}
-	if len(caches) == 0 || caches[0].PlainKeys == "" { // format 1 has no modes
-		t := display.NewTable(heading...)
-		for _, s := range caches {
-			t.Add(s.Name, s.Addr, status.CacheState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share))
-		}
-		return t
+func cacheTable(ring adminclient.Ring, status admin.Status) *display.Table {
+	hasModes := len(ring.Caches) > 0 && ring.Caches[0].PlainKeys != "" // format 1 has none
+	plainApart := len(ring.PlainShares) > 0 && len(ring.PlainShares) == len(ring.Caches)
+	heading := []string{"CACHE", "ADDRESS", "STATE", "WEIGHT", "VNODES"}
+	if plainApart {
+		heading = append(heading, "ROW SHARE", "PLAIN SHARE")
+	} else {
+		heading = append(heading, "SHARE")
 	}
-	t := display.NewTable(append(heading, "PLAIN KEYS")...)
-	for _, s := range caches {
-		mode := string(s.PlainKeys)
-		if s.Mode == topology.Auto {
-			mode += " (auto)"
+	if hasModes {
+		heading = append(heading, "PLAIN KEYS")
+	}
+	t := display.NewTable(heading...)
+	for i, s := range ring.Caches {
+		cells := []any{s.Name, s.Addr, status.CacheState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share)}
+		if plainApart {
+			cells = append(cells, display.Percent(ring.PlainShares[i].Share))
 		}
-		t.Add(s.Name, s.Addr, status.CacheState(s.Name, string(s.State)), s.Weight, s.Vnodes, display.Percent(s.Share), mode)
+		if hasModes {
+			cells = append(cells, describeMode(s))
+		}
+		t.Add(cells...)
 	}
 	return t
+}
+
+func describeMode(s admin.RingCache) string {
+	if s.Mode == topology.Auto {
+		return string(s.PlainKeys) + " (auto)"
+	}
+	return string(s.PlainKeys)
 }
 
 func shardTable(shards []admin.RingShard, status admin.Status) *display.Table {

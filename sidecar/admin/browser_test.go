@@ -49,10 +49,10 @@ func (s *setup) dress(top *topology.Topology, sidecars int) {
 	}
 	s.deps.Progress = func() Progress {
 		return Progress{
-			Summary:   "keys from c1: 12034 carried; rows: 1 of 3 shards done",
+			Summary:   "keys from c1: 12034 moved; rows: 1 of 3 shards done",
 			Changing:  true,
 			Shards:    []ShardProgress{{Name: "s1", Epoch: 8, Phase: "active", Done: true}, {Name: "s2", Epoch: 7, Phase: "done", Down: 4}, {Name: "s3"}},
-			Handovers: []HandoverProgress{{From: "c1", Since: 8, Step: "handed", Seen: 40211, Carried: 12034, Swept: 3, Dropped: 1, Fault: "i/o timeout"}},
+			Handovers: []HandoverProgress{{From: "c1", Since: 8, Step: "handed", Seen: 40211, Carried: 12034, Total: 30000, ETA: 95, Swept: 3, Dropped: 1, Fault: "i/o timeout"}},
 			Servers:   []ServerProgress{{Name: "c7", State: topology.Joining, Fault: "dial tcp 10.0.0.7:6379: connection refused", Votes: []string{"a1"}, Needed: 2}},
 			Lost:      []Loss{{From: "c2", Since: 3, Epoch: 4}},
 		}
@@ -60,6 +60,7 @@ func (s *setup) dress(top *topology.Topology, sidecars int) {
 	s.deps.HotKeys = func(n int) HotKeys {
 		return HotKeys{
 			Keys:      []HotKey{{Key: "user:42", Cache: "c2", Rate: 1234.6}, {Key: "session:" + strings.Repeat("0123456789abcdef", 15), Cache: "c1", Rate: 3.21}}[:min(2, n)],
+			Tags:      []HotKey{{Key: "{acme}", Cache: "c2", Rate: 4321}},
 			ShardKeys: []HotShardKey{{ShardKey: "acme", Shard: "s1", Override: true, Rate: 77}},
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
+	"ringside/sidecar/admin/internal/payload"
 	"ringside/sidecar/topology"
 )
 
@@ -121,22 +122,7 @@ type ShardProgress struct {
 }
 
 // HandoverProgress is how far plain keys have been carried over from one cache server.
-type HandoverProgress struct {
-	From  string `json:"from"`
-	Since uint64 `json:"since"` // epoch in which it lost them
-	Step  string `json:"step"`  // open, held, handed or cancelled; empty: not known here
-	Done  bool   `json:"done"`  // nothing is left to carry
-	// Keys that were looked at there, carried to their new owners, swept (always 0), or lost because their new owner
-	// went down.
-	Seen    int64  `json:"keys_seen"`
-	Carried int64  `json:"keys_carried"`
-	Swept   int64  `json:"keys_swept"`
-	Dropped int64  `json:"keys_dropped"`
-	Fault   string `json:"fault"` // why it does not go on; empty: it does
-	// Stopped: the fault stays until an operator mends it or cancels the change. The source serves the keys meanwhile.
-	Stopped bool  `json:"stopped,omitempty"`
-	Strays  int64 `json:"keys_stray,omitempty"` // that the server holds and does not own
-}
+type HandoverProgress = payload.HandoverProgress
 
 // ServerProgress is how a cache server is.
 type ServerProgress struct {

@@ -141,7 +141,7 @@ func TestProgress(t *testing.T) {
 	}
 	server = s.server(t)
 	const want = `{"epoch":9,"changing":true,"summary":"keys from c1: 5 \u003ccarried\u003e","shards":[{"name":"s1","epoch":9,"phase":"active","done":false,"down":0}],` +
-		`"handovers":[{"from":"c1","since":9,"step":"handed","done":false,"keys_seen":7,"keys_carried":5,"keys_swept":1,"keys_dropped":1,"fault":"slow"}],` +
+		`"handovers":[{"from":"c1","since":9,"step":"handed","done":false,"keys_seen":7,"keys_carried":5,"keys_swept":1,"keys_dropped":1,"fault":"slow","keys_total":0,"eta_seconds":0}],` +
 		`"servers":[{"name":"c1","state":"draining","well":true,"fault":"","votes":[],"needed":2},{"name":"c2","state":"active","well":false,"fault":"gone","votes":["a1"],"needed":2}],"lost":[{"from":"c2","since":7,"epoch":8}]}`
 	if got := strings.TrimSpace(get(server, "/changes").Body.String()); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

@@ -26,16 +26,29 @@ type Sample = payload.Sample
 // Sample returns the latest slot of this sidecar's history. It does not block.
 func (s *Server) Sample() Sample {
 	s.recorder.mu.Lock()
-	defer s.recorder.mu.Unlock()
-	return s.recorder.past.latest
+	sample := s.recorder.past.latest
+	s.recorder.mu.Unlock()
+	for _, u := range s.cacheUsage() {
+		if u.Load.Errors <= 0 {
+			continue
+		}
+		if sample.CacheErrors == nil {
+			sample.CacheErrors = map[string]float64{}
+		}
+		sample.CacheErrors[u.Name] = u.Load.Errors
+	}
+	return sample
+}
+
+func (s *Server) cacheUsage() []CacheUsage {
+	if s.deps.CacheUsage == nil {
+		return nil
+	}
+	return s.deps.CacheUsage()
 }
 
 // Figures is the answer of /figures: the traffic of the whole cluster in the last few seconds.
-type Figures struct {
-	Cluster  Traffic          `json:"cluster"`  // of the sidecars that answered, together
-	Sidecars []SidecarTraffic `json:"sidecars"` // those that answered, by name
-	Silent   []string         `json:"silent"`   // live sidecars that did not answer
-}
+type Figures = payload.Figures
 
 // SidecarTraffic is one sidecar in the answer of /figures.
 type SidecarTraffic = payload.SidecarTraffic
@@ -43,12 +56,9 @@ type SidecarTraffic = payload.SidecarTraffic
 // Traffic is the load of one sidecar or of several. A ratio or a latency is -1 if there was nothing to measure.
 type Traffic = payload.Traffic
 
-// Asked is the number of sidecars that were asked.
-func (f Figures) Asked() int { return len(f.Sidecars) + len(f.Silent) }
-
 // trafficOf adds samples up. Quantiles cannot be added, so they come from the sum of the histograms.
 func trafficOf(samples ...Sample) Traffic {
-	t := Traffic{HitRatio: unknown, CacheShare: unknown}
+	t := Traffic{CacheShare: unknown}
 	var hits, misses, fromCache float64
 	var latency Histogram
 	for _, s := range samples {
@@ -66,9 +76,7 @@ func trafficOf(samples ...Sample) Traffic {
 		fromCache += float64(s.FromCache) / s.Seconds
 		latency = latency.Plus(s.Latency)
 	}
-	if hits+misses > 0 {
-		t.HitRatio = hits / (hits + misses)
-	}
+	t.HitRatio = hitRatio(hits, misses)
 	if t.Counted > 0 {
 		t.CacheShare = min(fromCache/t.Counted, 1) // a late event loop can put the two counts into different slots
 	}
@@ -88,12 +96,40 @@ func newFigures(answers map[string]Sample, silent []string) Figures {
 	return f
 }
 
+// cacheTraffic returns the load of each cache server, with the errors of all sidecars that answered.
+func cacheTraffic(usage []CacheUsage, answers map[string]Sample) []payload.CacheTraffic {
+	all := make([]payload.CacheTraffic, len(usage))
+	for i, u := range usage {
+		all[i] = payload.CacheTraffic{Name: u.Name, CacheLoad: u.Load, HitRatio: hitRatio(u.Load.Hits, u.Load.Misses)}
+		all[i].Errors = 0
+		for _, sample := range answers {
+			all[i].Errors += sample.CacheErrors[u.Name]
+		}
+	}
+	return all
+}
+
+// hitRatio is unknown if there was no lookup.
+func hitRatio(hits, misses float64) float64 {
+	if hits+misses <= 0 {
+		return unknown
+	}
+	return hits / (hits + misses)
+}
+
 // askFigures queries the cluster.
 func (s *Server) askFigures(ctx context.Context) (Figures, error) {
+	answers, silent := s.askSamples(ctx)
+	f := newFigures(answers, silent)
+	f.Caches = cacheTraffic(s.cacheUsage(), answers)
+	return f, nil
+}
+
+func (s *Server) askSamples(ctx context.Context) (answers map[string]Sample, silent []string) {
 	if s.deps.Samples == nil {
-		return newFigures(map[string]Sample{s.deps.Name: s.Sample()}, nil), nil
+		return map[string]Sample{s.deps.Name: s.Sample()}, nil
 	}
-	return newFigures(s.deps.Samples(ctx)), nil
+	return s.deps.Samples(ctx)
 }
 
 // serveFigures is /figures.

@@ -88,7 +88,7 @@ func TestFiguresOfTheCluster(t *testing.T) {
 		"a2 alive 25/s 2.0/s 0.0% 55 ms 99 ms 4 1", "a4 alive has sent no figures")
 	const want = `{"name":"a3","requests_per_second":0,"errors_per_second":0,"hit_ratio":-1,"p50_ms":-1,"p99_ms":-1,` +
 		`"clients":0,"sessions":0,"near_hits_per_second":0,"counted_per_second":0,"cache_share":-1}],` +
-		`"silent":["a4"]}` + "\n"
+		`"silent":["a4"],"caches":[]}` + "\n"
 	got := get(s.server(t), "/figures").Body.String()
 	if !strings.HasPrefix(got, `{"cluster":{"requests_per_second":205,`) || !strings.HasSuffix(got, want) {
 		t.Errorf("/figures: %s", got)

@@ -52,8 +52,11 @@ func spans(message string) []span {
 	return all
 }
 
-// rate writes how often something happens, each second.
+// rate writes how often something happens, each second. That may be unknown.
 func rate(perSecond float64) string {
+	if perSecond < 0 {
+		return notMeasured
+	}
 	if perSecond > 0 && perSecond < 10 {
 		return fmt.Sprintf("%.1f/s", perSecond)
 	}

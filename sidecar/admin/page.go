@@ -172,11 +172,10 @@ func (s *Server) observe(r *http.Request, t *topology.Topology) (*view, verdict)
 
 	progress := s.deps.Progress()
 	read.probes, read.pools, read.invalidation = progress.Servers, s.deps.Pools(), s.deps.Invalidation().Shards
-	if s.deps.CacheUsage != nil {
-		read.usage = s.deps.CacheUsage()
-	}
+	read.usage = s.cacheUsage()
 	v := newView(t, s.deps.Members(), s.deps.Ready())
 	read.addTo(v)
+	v.Failing = failingKeys(t, progress.Handovers, read.status.Problems, s.deps.Name)
 	v.SQL = s.sqlEndpoint()
 	v.Statements, _, _ = s.statements.page.get(brief) // the last answer, if any, stands in for a late one
 	if len(t.Shards) > 0 {

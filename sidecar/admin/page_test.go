@@ -141,7 +141,7 @@ func TestHostileTexts(t *testing.T) {
 		return Invalidation{Shards: []Following{{Name: "s" + evil, State: evil, Follower: evil}}}
 	}
 	s.deps.HotKeys = func(int) HotKeys {
-		return HotKeys{Keys: []HotKey{{Key: evil + "\x00\xff", Cache: evil}}, ShardKeys: []HotShardKey{{ShardKey: evil, Shard: evil}}}
+		return HotKeys{Keys: []HotKey{{Key: evil + "\x00\xff", Cache: evil}}, Tags: []HotKey{{Key: evil, Cache: evil}}, ShardKeys: []HotShardKey{{ShardKey: evil, Shard: evil}}}
 	}
 	body, _ := pageOfServer(t, s, "/ring?add=%22%3E%3Cscript%3Ealert(1)%3C/script%3E")
 	contains(t, body, `<p class="bad">name is &#34;\&#34;&gt;&lt;script&gt;alert(1)&lt;/script&gt;&#34;: a name is 1 to 63`)

@@ -162,7 +162,7 @@ const (
 var severity = [...]ProblemKind{
 	OwnershipBroken,
 	ShardDown, ShardSetUp, "shard_no_login", // package operator declares the kinds in quotes
-	CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty,
+	CacheDown, CacheFull, CacheReadOnly, CacheRefusesWrites, CacheBusy, CacheRefused, RingEmpty, "cache_slow",
 	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
@@ -200,6 +200,8 @@ func (k ProblemKind) word() string {
 		return "refuses writes"
 	case CacheBusy:
 		return "busy"
+	case "cache_slow":
+		return "slow"
 	case ShardSetUp, CacheRefused:
 		return "unusable"
 	case ShardOverloaded:

@@ -1,6 +1,9 @@
 package admin
 
-import "ringside/internal/each"
+import (
+	"ringside/internal/each"
+	"ringside/sidecar/admin/internal/payload"
+)
 
 // readings is what is measured of the servers and the sidecars, as opposed to what the topology says of them.
 type readings struct {
@@ -17,6 +20,22 @@ type usageRow struct{ CacheUsage }
 
 // Filled is how much of its maximum the server uses, from 0 to 100. The server must have a maximum.
 func (r usageRow) Filled() float64 { return min(100, 100*float64(r.UsedBytes)/float64(r.MaxBytes)) }
+
+// lookups sums the lookups of keys on all cache servers.
+type lookups struct {
+	Rate     float64 // per second
+	HitRatio float64 // may be unknown
+}
+
+// Lookups returns those of the servers that were measured. v must have Figures.
+func (v *view) Lookups() lookups {
+	var hits, misses float64
+	for _, c := range v.Figures.Caches {
+		hits += max(c.Hits, 0)
+		misses += max(c.Misses, 0)
+	}
+	return lookups{Rate: hits + misses, HitRatio: hitRatio(hits, misses)}
+}
 
 // invalidationRow is how a shard's changes are followed, in its table.
 type invalidationRow struct {
@@ -51,8 +70,15 @@ func (r readings) addTo(v *view) {
 func (r readings) addToCache(row *serverRow) {
 	probe, _ := each.Find(r.probes, func(p ServerProgress) bool { return p.Name == row.Name })
 	row.Marks = stateMarks(r.status, "cache", row.Name, string(row.State), !probe.Well && probe.Fault != "")
-	if usage, ok := each.Find(r.usage, func(u CacheUsage) bool { return u.Name == row.Name }); ok {
+	usage, _ := each.Find(r.usage, func(u CacheUsage) bool { return u.Name == row.Name })
+	if answers := usage.Policy != ""; answers {
 		row.Usage = &usageRow{usage}
+	}
+	if r.figures == nil {
+		return
+	}
+	if load, ok := each.Find(r.figures.Caches, func(c payload.CacheTraffic) bool { return c.Name == row.Name }); ok {
+		row.Load = &load
 	}
 }
 

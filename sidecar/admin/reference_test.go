@@ -94,7 +94,11 @@ var getRoutes = map[string]struct{ fields, text string }{
 			"not answer within a second. Latency is estimated from histogram buckets, and includes the wait of " +
 			"blocking commands. `counted_per_second` is the SQL statements of all kinds and the rows read through the " +
 			"Redis port, and `cache_share` is the share of them that the cache answered. `hit_ratio` is only of " +
-			"those that looked in the cache."},
+			"those that looked in the cache.\n\n`caches` covers the last 5 s. Requests, hits and misses are each " +
+			"server's own counts for all its clients, without the sidecars' probes; commands inside scripts and the " +
+			"reads of a hand-over count. `latency_ms` is the median time of this sidecar's probes. " +
+			"`errors_per_second` sums the requests of all sidecars' Redis clients that the server refused or did not " +
+			"answer."},
 	"/history": {refpage.Fields[historyAnswer](),
 		"This sidecar's last 15 minutes as parallel arrays, oldest first. `at` is in Unix milliseconds, `lag_ms` " +
 			"is the longest invalidation lag of any shard, and -1 means unknown. `from_cache` of `counted` is the " +
@@ -103,7 +107,10 @@ var getRoutes = map[string]struct{ fields, text string }{
 		"The [ring page](#the-ring-page) or, with `Accept: application/json`, the ring, which is identical on all " +
 			"sidecars. A cache server is `joining`, `active`, `draining` or `down`; `plain_keys` is its effective " +
 			"mode and `plain_keys_mode` the configured one. Each of `owners` is the base64 of one little-endian " +
-			"16-bit index per vnode, where 65535 means no owner."},
+			"16-bit index per vnode, where 65535 means no owner.\n\nFor cache servers, `vnodes`, `share` and `owners` " +
+			"place the copies of rows or, in a cluster without shards, the plain keys of database 0, as they are " +
+			"once any hand-over is done. With shards, `plain_shares` appears while plain keys lie elsewhere: a " +
+			"server that is down keeps them, or database 0 is whole."},
 	"/ring/lookup": {refpage.Fields[topology.Location](),
 		"Where `key=KEY` is stored. Accepts `database=N`. `keyspace` is `plain` for a plain key, and `cache` is " +
 			"empty while its database has no server."},
@@ -119,7 +126,9 @@ var getRoutes = map[string]struct{ fields, text string }{
 			"transaction. `sql` appears if the sidecar has a SQL port, with one pool per user and shard; `kept` " +
 			"counts sessions that stay with their client between transactions."},
 	"/changes": {refpage.Fields[Progress](),
-		"Running ring changes, the cache servers' health, and the problems that this sidecar sees."},
+		"Running ring changes, the cache servers' health, and the problems that this sidecar sees. `keys_total` " +
+			"estimates what `keys_carried` will be in the end, and `eta_seconds` the time until then; -1 means " +
+			"unknown. Deleting the originals comes after that."},
 	"/databases": {refpage.Fields[DatabaseList](),
 		"All 16 Redis databases, with their key counts by server. `state` is `spread`, `whole`, `moving` or " +
 			"`unused`. During a move, `server` is the destination and `from` the source."},
@@ -157,7 +166,8 @@ var getRoutes = map[string]struct{ fields, text string }{
 			"statements, and `queries` those that a form stands for, listed or not."},
 	"/hotkeys": {refpage.Fields[HotKeys](),
 		"This sidecar's `n=20` busiest keys, from samples, in uses per second. `at_least` excludes the possible " +
-			"overcount. `keys` covers database 0, includes cache hits and cuts names to 256 bytes; the other lists " +
+			"overcount. `keys` covers database 0, includes cache hits and cuts names to 256 bytes. `tags` sums " +
+			"those keys by their hash tag, which is in `key`. The other lists " +
 			"count only rows and SQL statements that reach a shard. A script counts as a write unless it is read-only. " +
 			"`near` is `near` for a key in the near cache. It is `would_gain` if the near cache could answer 90% of " +
 			"the key's uses, and they come more than once per lease and event loop. `near_command` then turns it on, " +

@@ -15,7 +15,16 @@ import (
 // ringAnswer is /ring as JSON. Its fields and their order are fixed: it is the same on every sidecar, byte for byte.
 type ringAnswer struct {
 	Ring
-	Owners ownersAnswer `json:"owners"`
+	// PlainShares is set where the plain keys are placed otherwise than the copies of rows, which Caches then counts.
+	PlainShares []plainShare `json:"plain_shares,omitempty"`
+	Owners      ownersAnswer `json:"owners"`
+}
+
+// plainShare is one cache server's part of the plain keys of database 0.
+type plainShare struct {
+	Name   string  `json:"name"`
+	Vnodes int     `json:"vnodes"`
+	Share  float64 `json:"share"` // 0 to 1
 }
 
 // Ring is the answer of /ring without the tables of vnode owners.
@@ -35,7 +44,7 @@ type RingCache struct {
 	Weight uint32         `json:"weight"`
 	State  topology.State `json:"state"`
 	Vnodes int            `json:"vnodes"`
-	Share  float64        `json:"share"` // of the ring, 0 to 1
+	Share  float64        `json:"share"` // of the copies of rows or, without shards, of the plain keys; 0 to 1
 	// PlainKeys is keep or disposable: what counts now. Mode is what was chosen, which may be auto. Format 1 has
 	// neither.
 	PlainKeys topology.Mode `json:"plain_keys,omitempty"`
@@ -64,7 +73,8 @@ func newRingAnswer(t *topology.Topology) ringAnswer {
 		Caches: make([]RingCache, len(t.Caches)), Shards: make([]RingShard, len(t.Shards)),
 		Overrides: append([]topology.Override{}, t.Overrides...), Databases: WholeDatabases(t),
 	}
-	counts := ring.Counts(t.CacheTable(), len(t.Caches))
+	owned := sharesOf(t)
+	counts := owned.Main()
 	for i, c := range t.Caches {
 		a.Caches[i] = RingCache{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i], Share: ring.Share(counts[i])}
 		if t.Format() > topology.Format1 {
@@ -76,7 +86,13 @@ func newRingAnswer(t *topology.Topology) ringAnswer {
 	for i, s := range t.Shards {
 		a.Shards[i] = RingShard{s.Name, s.Weight, s.State, counts[i], ring.Share(counts[i])}
 	}
-	return ringAnswer{a, ownersAnswer{encodeOwners(t.CacheTable()), encodeOwners(t.ShardTable())}}
+	answer := ringAnswer{Ring: a, Owners: ownersAnswer{encodeOwners(owned.Owners), encodeOwners(t.ShardTable())}}
+	if owned.Differ() {
+		for i, vnodes := range owned.Plain {
+			answer.PlainShares = append(answer.PlainShares, plainShare{t.Caches[i].Name, vnodes, ring.Share(vnodes)})
+		}
+	}
+	return answer
 }
 
 func encodeOwners(table []uint16) string {

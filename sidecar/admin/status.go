@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"ringside/sidecar/admin/internal/payload"
 )
 
 // Status is the answer of /status: what is wrong in the cluster, as all its sidecars see it.
@@ -75,17 +77,8 @@ func FewNames(names []string) string {
 	return text
 }
 
-// CacheUsage is the memory and the keys of a cache server, as this sidecar's probes last read them.
-type CacheUsage struct {
-	Name      string `json:"name"`
-	UsedBytes int64  `json:"used_bytes"`
-	MaxBytes  int64  `json:"max_bytes"` // maxmemory; 0: no limit
-	Policy    string `json:"policy"`    // maxmemory-policy
-	Keys      int64  `json:"keys"`      // in all databases, ringside's own included
-	Evicted   int64  `json:"evicted"`   // keys, since the process started
-	// EvictedLately is how many keys it has evicted in about the last minute.
-	EvictedLately int64 `json:"evicted_lately"`
-}
+// CacheUsage is the memory, the keys and the load of a cache server, as this sidecar's probes last read them.
+type CacheUsage = payload.CacheUsage
 
 const statusPath = "/status"
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/sidecar/admin/internal/payload"
+
 	"ringside/sidecar/topology"
 )
 
@@ -76,8 +78,10 @@ func TestRowsOfServers(t *testing.T) {
 	s.deps.CacheUsage = func() []CacheUsage {
 		return []CacheUsage{
 			{Name: "c1", UsedBytes: 3 << 29, MaxBytes: 2 << 30, Policy: "allkeys-lru",
-				Keys: 12345, Evicted: 70, EvictedLately: 7},
-			{Name: "c2", UsedBytes: 1 << 20, Policy: "noeviction"},
+				Keys: 12345, Evicted: 70, EvictedLately: 7,
+				Load: payload.CacheLoad{Requests: 1500, Hits: 900, Misses: 100, Errors: 12, LatencyMS: 0.25}},
+			{Name: "c2", UsedBytes: 1 << 20, Policy: "noeviction",
+				Load: payload.CacheLoad{Requests: unknown, Hits: unknown, Misses: unknown, LatencyMS: unknown}},
 		}
 	}
 	s.deps.Invalidation = func() Invalidation {
@@ -94,11 +98,11 @@ func TestRowsOfServers(t *testing.T) {
 		page, name, begins string
 		green              int
 	}{
-		{page, "c1", "c1 active 1.5 GiB of 2 GiB 12,345 70 7 allkeys-lru 10.0.0.1:6379", 1},
-		{page, "c2", "c2 active 1 MiB without a limit 0 0 0 noeviction", 1},
+		{page, "c1", "c1 active 1,500/s 12/s 0.25 ms 90.0% 1 21,865 33.36%", 1},
+		{page, "c2", "c2 active – 0/s – – 2 43,671 66.64%", 1},
 		{page, "c3", "c3 active not known", 1},
 		{page, "s1", "s1 active following 420 ms 2 KiB a2", 2},
-		{brokenPage, "c1", "c1 full 1.5 GiB", 0},
+		{brokenPage, "c1", "c1 full 1,500/s", 0},
 		{brokenPage, "s1", "s1 active degraded 420 ms", 1},
 		{brokenPage, "s2", "s2 down not known – – a1", 0},
 	} {
@@ -107,6 +111,8 @@ func TestRowsOfServers(t *testing.T) {
 			t.Errorf("%q with %d green marks, want %q with %d", words, green, test.begins, test.green)
 		}
 	}
+	contains(t, wordsOf(page), "c1 1.5 GiB of 2 GiB 12,345 70 7 allkeys-lru 10.0.0.1:6379",
+		"c2 1 MiB without a limit 0 0 0 noeviction", "c3 not known 10.0.0.3:6379")
 	contains(t, wordsOf(brokenPage), "Cache servers, outside: c1 full c2 c3 Shards, inside: s1 s2 down")
 }
 

@@ -11,6 +11,7 @@ import (
 	"ringside/internal/each"
 	"ringside/ring"
 	"ringside/shard/keyspace"
+	"ringside/sidecar/admin/internal/payload"
 	"ringside/sidecar/topology"
 )
 
@@ -22,6 +23,7 @@ type view struct {
 	RingTag   string // ETag of /ring as JSON, so that the page sees when to fetch it anew
 	NotReady  string // why; empty: ready
 	Change    string // what is being carried out, and how far; empty: nothing
+	Failing   string // which keys give errors; empty: none
 	Vnodes    int
 	Caches    []serverRow
 	Shards    []serverRow
@@ -41,6 +43,8 @@ type view struct {
 	Hot       HotKeys
 
 	Statements Statements
+	// PlainApart says that plain keys have other shares than the copies of rows, so that the page shows both.
+	PlainApart bool
 }
 
 // serverRow is one cache server or shard in its table, which is the legend of the ring too.
@@ -53,10 +57,15 @@ type serverRow struct {
 	Fair       float64 // what its weight asks for, 0 to 1
 	// Bar and Tick are Share and Fair on the scale of the balance bars, of which the largest of the fleet takes fullBar.
 	Bar, Tick float64
+	// Holds says that the server is down and keeps its share. Whole says that it has all of database 0, whatever the
+	// weights ask for. Neither is set where Share is that of the copies of rows.
+	Holds, Whole bool
+	PlainShare   float64 // of a cache server: its share of the plain keys, 0 to 1
 
 	Marks        []mark
-	Usage        *usageRow       // of a cache server; nil: not known
-	Invalidation invalidationRow // of a shard
+	Usage        *usageRow             // of a cache server; nil: not known
+	Load         *payload.CacheTraffic // likewise
+	Invalidation invalidationRow       // of a shard
 }
 
 // legend names one fleet's servers below the drawing of the ring.
@@ -82,6 +91,8 @@ const fullBar = 94.0
 // Off says how far the share is from the fair one, for instance "+1.2%".
 func (r serverRow) Off() string {
 	switch {
+	case r.Whole:
+		return "all of database 0"
 	case r.Fair > 0:
 		off := fmt.Sprintf("%+.1f%%", 100*(r.Share/r.Fair-1))
 		if off == "-0.0%" || off == "+0.0%" {
@@ -123,11 +134,20 @@ func newView(t *topology.Topology, members []Member, notReady error) *view {
 		v.NotReady = notReady.Error()
 	}
 	v.Databases, v.Cached = WholeDatabases(t), cachedRows(t)
-	counts := ring.Counts(t.CacheTable(), len(t.Caches))
+	owned := sharesOf(t)
+	v.PlainApart = owned.Differ()
 	for i, c := range t.Caches {
-		v.Caches = append(v.Caches, serverRow{Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State, Vnodes: counts[i]})
+		row := serverRow{
+			Name: c.Name, Addr: c.Addr, Weight: c.Weight, State: c.State,
+			Vnodes: owned.Main()[i], PlainShare: ring.Share(owned.Plain[i]),
+		}
+		if len(t.Shards) == 0 {
+			row.Holds = c.Holds
+			row.Whole = int(t.DatabaseOf(0)) == i
+		}
+		v.Caches = append(v.Caches, row)
 	}
-	counts = ring.Counts(t.ShardTable(), len(t.Shards))
+	counts := ring.Counts(t.ShardTable(), len(t.Shards))
 	for i, s := range t.Shards {
 		v.Shards = append(v.Shards, serverRow{Name: s.Name, Weight: s.Weight, State: s.State, Vnodes: counts[i]})
 	}
@@ -138,11 +158,14 @@ func newView(t *topology.Topology, members []Member, notReady error) *view {
 	return v
 }
 
-// balance works out shares and bars. Only active servers have a claim to a share.
+// balance works out shares and bars. Only servers that are active or hold their keys have a claim to a share, and none
+// has while one has all.
 func balance(rows []serverRow) {
+	byWeight := !slices.ContainsFunc(rows, func(r serverRow) bool { return r.Whole })
+	claims := func(r serverRow) bool { return byWeight && (r.State == topology.Active || r.Holds) }
 	var total uint64
 	for _, r := range rows {
-		if r.State == topology.Active {
+		if claims(r) {
 			total += uint64(r.Weight)
 		}
 	}
@@ -150,7 +173,7 @@ func balance(rows []serverRow) {
 	for i := range rows {
 		r := &rows[i]
 		r.Share = ring.Share(r.Vnodes)
-		if r.State == topology.Active && total > 0 {
+		if claims(*r) && total > 0 {
 			r.Fair = float64(r.Weight) / float64(total)
 		}
 		largest = max(largest, r.Share, r.Fair)

@@ -1,31 +1,37 @@
 package proxy
 
 import (
+	"bytes"
 	"time"
 
 	"ringside/internal/each"
 	"ringside/resp"
+	"ringside/ring"
 	"ringside/sidecar/internal/heat"
 )
 
 const (
 	// sampledOneIn is of how many keys about one is counted. The rest costs a subtraction.
 	sampledOneIn = 64
-	// hotKeysKept is how many keys each loop remembers.
+	// hotKeysKept is how many keys each loop remembers, and how many hash tags.
 	hotKeysKept = 128
 	// HotHalfLife is after which time a use counts half.
 	HotHalfLife = time.Minute
 )
 
-// sampler counts some of the keys that clients name.
+// sampler counts some of the keys that clients name, and their hash tags.
 type sampler struct {
 	skip   uint32
 	random uint32
 	keys   *heat.Keys
+	tags   *heat.Keys // with their braces
 }
 
 func newSampler() sampler {
-	return sampler{skip: sampledOneIn, random: 2463534242, keys: heat.NewKeys(hotKeysKept, HotHalfLife)}
+	return sampler{
+		skip: sampledOneIn, random: 2463534242,
+		keys: heat.NewKeys(hotKeysKept, HotHalfLife), tags: heat.NewKeys(hotKeysKept, HotHalfLife),
+	}
 }
 
 // sample is called with every key of a command, which is nil for a Reader. It is made to be inlined.
@@ -67,7 +73,12 @@ func (s *sampler) count(key []byte, use int) {
 	s.random ^= s.random >> 17
 	s.random ^= s.random << 5
 	s.skip = 1 + s.random%(2*sampledOneIn-1)
-	s.keys.AddKind(key[:min(len(key), maxHotKey)], use, sampledOneIn, time.Now())
+	now := time.Now()
+	s.keys.AddKind(key[:min(len(key), maxHotKey)], use, sampledOneIn, now)
+	if tag := ring.CacheKey(key); len(tag) < len(key) {
+		braced := key[bytes.IndexByte(key, '{'):][:len(tag)+2]
+		s.tags.AddKind(braced[:min(len(braced), maxHotKey)], use, sampledOneIn, now)
+	}
 }
 
 // maxHotKey bounds what is remembered of a key, in bytes.

@@ -61,6 +61,7 @@ func (s *surveyor) failInOutage(in inquiry, answers map[string]*serverAnswer) bo
 	case how == outageFails:
 		code, text := errorReply(err)
 		w.stats.failed(code)
+		w.server.countOutage(r, err)
 		w.finish(r, resp.AppendError(nil, text))
 		cl.endAfterReplies()
 	case !silent && r.closesClient(err):

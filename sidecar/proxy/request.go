@@ -207,6 +207,7 @@ func (w *worker) finishBulk(r *request, body []byte) {
 func (w *worker) fail(r *request, err error) {
 	code, text := errorReply(err)
 	w.stats.failed(code)
+	w.server.countOutage(r, err)
 	w.tracker.gotError(r.client)
 	if r.closesClient(err) {
 		r.client.closeAt(r)

@@ -5,6 +5,7 @@ import (
 
 	"ringside/resp"
 	"ringside/ring"
+	"ringside/sidecar/internal/shares"
 )
 
 // ring serves RING. LOOKUP, NODES and INFO give what the admin endpoint shows, to those who have only a Redis client.
@@ -36,14 +37,21 @@ func (w *worker) ring(cl *client, cmd resp.Command) {
 		}
 		dst = appendFields(dst, cl.proto, append(fields, "epoch", int64(l.Epoch))...)
 	case sub == "nodes" && len(cmd.Args) == 2:
-		shares := ring.Counts(t.CacheTable(), len(t.Caches))
+		owned := shares.Of(t, len(t.Caches), len(t.Shards))
 		dst = resp.AppendArray(dst, len(t.Caches)+len(t.Shards))
 		for i, c := range t.Caches {
-			dst = appendFields(dst, cl.proto, "kind", "cache", "name", c.Name, "addr", c.Addr, "weight", int64(c.Weight), "state", string(c.State), "vnodes", int64(shares[i]))
+			fields := []any{
+				"kind", "cache", "name", c.Name, "addr", c.Addr, "weight", int64(c.Weight), "state", string(c.State),
+				"vnodes", int64(owned.Main()[i]),
+			}
+			if owned.Differ() {
+				fields = append(fields, "plain_vnodes", int64(owned.Plain[i]))
+			}
+			dst = appendFields(dst, cl.proto, fields...)
 		}
-		shares = ring.Counts(t.ShardTable(), len(t.Shards))
+		counts := ring.Counts(t.ShardTable(), len(t.Shards))
 		for i, s := range t.Shards {
-			dst = appendFields(dst, cl.proto, "kind", "shard", "name", s.Name, "weight", int64(s.Weight), "state", string(s.State), "vnodes", int64(shares[i]))
+			dst = appendFields(dst, cl.proto, "kind", "shard", "name", s.Name, "weight", int64(s.Weight), "state", string(s.State), "vnodes", int64(counts[i]))
 		}
 	case sub == "info" && len(cmd.Args) == 2:
 		dst = appendFields(dst, cl.proto, "epoch", int64(t.Epoch), "digest", t.Digest().String(), "vnodes", int64(ring.Vnodes),

@@ -93,6 +93,7 @@ func newWorker(s *Server, loop *evloop.Loop) *worker {
 	}
 	w.routes.placement = vnodetable.Pack(func(uint16) uint16 { return ring.None })
 	w.stats.slowFrom = s.live().SlowFrom
+	s.observe(func(o loadObserver) { o.AddCounter(w.hot.tags) })
 	w.initParts()
 	w.watchIdle()
 	w.stats.meter.sampleRates()
@@ -178,12 +179,15 @@ func (w *worker) replied(u *upstream, c call, frame []byte) {
 	case kindRow:
 		w.rowReplied(u, r, c.part, frame)
 	case kindJoin:
+		w.server.countErrorReply(u, r, frame)
 		w.joinReplied(r, frame)
 	case kindTask:
+		w.server.countErrorReply(u, r, frame)
 		r.task.replied(w, u, c.part, frame)
 	default:
 		if frame[0] == '-' {
 			w.stats.passedErrors++
+			w.server.countErrorReply(u, r, frame)
 			w.tracker.gotError(r.client)
 			if bytes.HasPrefix(frame, []byte("-NOSCRIPT")) {
 				u.taught = taught{} // somebody has flushed its scripts

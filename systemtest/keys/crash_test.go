@@ -54,7 +54,7 @@ func TestDriverIsKilled(t *testing.T) {
 			rig.Must(t, driver.Kill())
 			trap.disarm()
 			c.asked = other
-			c.asked.Run("cache", "drain", "c1", "--wait").Succeeds("c1 is draining")
+			c.asked.Run("cache", "drain", "c1", "--wait").Succeeds("c1 is drained")
 			load.awaitRound()
 			load.outage.Store(false)
 			trap.release()
@@ -89,7 +89,7 @@ func TestKeepServerRestarts(t *testing.T) {
 				trap.release()
 				rig.Await(t, name+" is missed", func() bool { return !c.changesAt(c.asked).server(name).Well })
 				victim.start()
-				drain().Succeeds("c1 is draining")
+				drain().Succeeds("c1 is drained")
 
 				load.finish()
 				c.wantRing("c1 draining 1, c2 active 1, c3 active 1")

@@ -104,7 +104,7 @@ func TestDatabaseMovesUnderLoad(t *testing.T) {
 	// A drain moves several databases and a share of database 0 at once.
 	c.asked.Run("database", "move", "1", "--to", "c1", "--wait").Succeeds()
 	spread := fill(t, c.asked.Client, someKeys, 0)
-	c.asked.Run("cache", "drain", "c1", "--wait").Succeeds("c1 is draining")
+	c.asked.Run("cache", "drain", "c1", "--wait").Succeeds("c1 is drained")
 	c.wantOn("c2")
 	c.wantUntouched(2, 3)
 	c.wantReadable(spread)

@@ -36,7 +36,7 @@ func TestLateHoldIsEnded(t *testing.T) {
 	trap.release()
 	rig.Await(t, "that hand-over has ended", func() bool { return c.changesAt(c.asked).Epoch > epoch })
 	slow.Store(false)
-	drain().Succeeds("c1 is draining")
+	drain().Succeeds("c1 is drained")
 
 	load.finish()
 	c.wantReadable(data)

@@ -10,7 +10,7 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// HotKeys returns this sidecar's n hottest keys and shard keys, and the load of each vnode and shard.
+// HotKeys returns this sidecar's n hottest keys, hash tags and shard keys, and the load of each vnode and shard.
 func (r *Reporter) HotKeys(n int) admin.HotKeys {
 	t, now := r.Topology.Current(), time.Now()
 	out := admin.HotKeys{Sidecar: r.Config.Name, HalfLife: proxy.HotHalfLife.Seconds()}
@@ -22,6 +22,13 @@ func (r *Reporter) HotKeys(n int) admin.HotKeys {
 		out.Keys = append(out.Keys, admin.HotKey{
 			Key: h.Key, Cache: serverOfHotKey(t, r.Config.Set(), h.Key), Rate: h.Rate, AtLeast: h.AtLeast,
 			Reads: uses.Reads, Writes: uses.Writes, Near: verdict, NearCommand: command,
+		})
+	}
+	for _, h := range r.HotTags.Top(n, now) {
+		uses := proxy.UsesOf(h)
+		out.Tags = append(out.Tags, admin.HotKey{
+			Key: h.Key, Cache: serverOfHotKey(t, r.Config.Set(), h.Key), Rate: h.Rate, AtLeast: h.AtLeast,
+			Reads: uses.Reads, Writes: uses.Writes,
 		})
 	}
 	nameOf := func(i uint16) string {

@@ -2,12 +2,12 @@ package operator
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"ringside/sidecar/admin"
-	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
@@ -27,7 +27,7 @@ func (r *Reporter) Progress() admin.Progress {
 
 // progress is Progress without the problems.
 func (r *Reporter) progress(t *topology.Topology) admin.Progress {
-	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: handovers(r.Handover.Progress())}
+	p := admin.Progress{Epoch: t.Epoch, Changing: t.Changing(), Handovers: r.Forecast.handovers(t)}
 	p.Cluster, p.Format, p.Cancelling, p.Adoption = t.ID(), t.Format(), t.Cancelling(), r.Adopter.progress()
 	for i, st := range reconcile.ShardStatuses(r.Fleet, t) {
 		sp := admin.ShardProgress{Name: t.Shards[i].Name, Epoch: st.View.Epoch, Done: st.Settled(t)}
@@ -65,21 +65,6 @@ func (r *Reporter) progress(t *topology.Topology) admin.Progress {
 	return p
 }
 
-func handovers(all []handover.Progress) []admin.HandoverProgress {
-	out := make([]admin.HandoverProgress, len(all))
-	for i, h := range all {
-		out[i] = admin.HandoverProgress{
-			From: h.From, Since: h.Since, Step: h.Step.String(), Done: h.Done,
-			Seen: h.Scanned, Carried: h.Carried, Swept: h.Swept,
-			Dropped: h.TooBig, Strays: h.Strays.Count, Stopped: h.Stopped,
-		}
-		if h.Err != nil {
-			out[i].Fault = h.Err.Error()
-		}
-	}
-	return out
-}
-
 // summary describes in one line what is under way and what is wrong. former is the epoch before the change under way.
 func summary(p admin.Progress, former uint64) string {
 	var parts []string
@@ -105,18 +90,7 @@ func summary(p admin.Progress, former uint64) string {
 		}
 	}
 	for _, h := range p.Handovers {
-		switch {
-		case h.Stopped:
-			parts = append(parts, fmt.Sprintf("keys from %s: stopped (%s)", h.From, h.Fault))
-		case h.Fault != "":
-			parts = append(parts, fmt.Sprintf("keys from %s: stuck (%s)", h.From, h.Fault))
-		case h.Step == topology.Handed.String():
-			parts = append(parts, fmt.Sprintf("keys from %s: %d carried", h.From, h.Carried))
-		case h.Step == topology.Open.String() && h.Carried > 0:
-			parts = append(parts, fmt.Sprintf("keys from %s: %d copied", h.From, h.Carried))
-		default:
-			parts = append(parts, fmt.Sprintf("keys from %s: %s", h.From, h.Step))
-		}
+		parts = append(parts, "keys from "+h.From+": "+handoverSummary(h))
 	}
 	if p.Cancelling {
 		parts = append(parts, "the change is being taken back")
@@ -140,6 +114,32 @@ func summary(p admin.Progress, former uint64) string {
 		parts = append(parts, "the last change is being finished")
 	}
 	return strings.Join(parts, "; ")
+}
+
+// handoverSummary describes how far a hand-over has come, as in "copying, 200 of about 900, 7s left".
+func handoverSummary(h admin.HandoverProgress) string {
+	text := h.Activity()
+	switch {
+	case h.Stopped:
+		return "stopped (" + h.Fault + ")"
+	case h.Fault != "":
+		return "stuck (" + h.Fault + ")"
+	case h.Step == topology.Handed.String():
+		text = fmt.Sprintf("%d moved", h.Carried)
+		if h.Total > h.Carried { // format 1 moves the keys after the switch
+			text += fmt.Sprintf(" of about %d", h.Total)
+		}
+	case h.Step != topology.Open.String():
+		return text
+	case h.Total > 0:
+		text += fmt.Sprintf(", %d of about %d", h.Carried, h.Total)
+	case h.Carried > 0:
+		text += fmt.Sprintf(", %d so far", h.Carried)
+	}
+	if h.ETA > 0 {
+		text += fmt.Sprintf(", %v left", time.Duration(math.Ceil(h.ETA))*time.Second)
+	}
+	return text
 }
 
 // rowsSummary describes how many shards are done, and which down shards the change still waits for.

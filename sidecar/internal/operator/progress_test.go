@@ -37,8 +37,8 @@ func TestSummary(t *testing.T) {
 				{From: "c4", Step: "handed", Fault: "timeout"},
 			},
 			Shards: []admin.ShardProgress{{Done: true}, {}},
-		}, "c3 joins when the change before is done; keys from c1: open; " +
-			"keys from c2: 5 carried; keys from c4: stuck (timeout); rows: 1 of 2 shards done"},
+		}, "c3 joins when the change before is done; keys from c1: copying; " +
+			"keys from c2: 5 moved; keys from c4: stuck (timeout); rows: 1 of 2 shards done"},
 	} {
 		if got := summary(test.p, 4); got != test.want {
 			t.Errorf("%q, want %q", got, test.want)

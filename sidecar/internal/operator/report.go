@@ -8,7 +8,9 @@ import (
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/cacheload"
 	"ringside/sidecar/internal/feed"
+	"ringside/sidecar/internal/heat"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/internal/rows"
@@ -28,6 +30,8 @@ type Reporter struct {
 	Fleet     *origin.Fleet
 	Handover  *handover.Carrier
 	Health    *reconcile.Health
+	Load      *cacheload.Monitor
+	Forecast  *Forecaster
 	Agreement *reconcile.Agreement
 	Adopter   *Adopter
 	Losses    *Losses
@@ -38,6 +42,7 @@ type Reporter struct {
 	// IDObstacle returns why the home shard gives no ids. It may be nil.
 	IDObstacle func(home string) error
 	Heat       *rows.Heat
+	HotTags    *heat.Group
 	Proxy      *proxy.Server
 	Events     *reconcile.EventsKeeper
 	Shards     *Shards
@@ -95,25 +100,6 @@ func (r *Reporter) Pools() []admin.Pool {
 		}
 	}
 	return out
-}
-
-// CacheUsage returns the memory and the keys of the cache servers that answer, for the ring page.
-func (r *Reporter) CacheUsage() []admin.CacheUsage {
-	t := r.Topology.Current()
-	if t == nil {
-		return nil
-	}
-	var all []admin.CacheUsage
-	conditions := r.Health.Conditions()
-	for _, c := range t.Caches {
-		if now := conditions[c.Name]; now.Usage.Policy != "" && now.Silence < silenceLimit {
-			all = append(all, admin.CacheUsage{
-				Name: c.Name, UsedBytes: now.Usage.Used, MaxBytes: now.Usage.Max, Policy: now.Usage.Policy,
-				Keys: now.Usage.Keys, Evicted: now.Usage.Evicted, EvictedLately: now.EvictedLately,
-			})
-		}
-	}
-	return all
 }
 
 // Counts returns the request counters that /history samples.

@@ -13,6 +13,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/each"
 	"ringside/internal/wait"
+	"ringside/sidecar/internal/cacheload"
 	"ringside/sidecar/topology"
 )
 
@@ -39,7 +40,9 @@ type ProberDeps struct {
 	OnNews func()
 	// Keeps reports whether the configuration says plain_keys: keep. A topology of format 1 cannot record that.
 	Keeps func(server string) bool
-	Log   *slog.Logger
+	// Load is told of every probe, for operators.
+	Load *cacheload.Monitor
+	Log  *slog.Logger
 }
 
 // NewProber returns a Prober that records its results in health.
@@ -119,6 +122,7 @@ func (p *Prober) addRecord(server string) *record {
 		r.kept = KeptByConfiguration
 	}
 	p.records[server] = r
+	p.Load.AddServer(server)
 	return r
 }
 
@@ -127,6 +131,7 @@ func (p *Prober) removeRecord(server string) {
 	defer p.mu.Unlock()
 	delete(p.records, server)
 	p.met.forget(server)
+	p.Load.RemoveServer(server)
 }
 
 // probeLoop probes one server until ctx ends.
@@ -169,6 +174,7 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		if result.hasFacts && result.facts.RunID == result.server.RunID && len(t.Shards) > 0 {
 			guard.follow(ctx, result.facts.RunID)
 		}
+		p.Load.RecordProbe(server, measurementOf(result, timeout))
 		pause := p.handleProbe(t, server, r, result) - jitter
 		if due = result.began.Add(pause); result.err == nil { // the spacing of failures decides votes
 			due = wait.Aligned(result.began, pause)
@@ -177,6 +183,14 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 			due = result.ended
 		}
 		timer.Reset(due.Sub(result.ended))
+	}
+}
+
+// measurementOf returns what a probe says of its server's load.
+func measurementOf(p probe, timeout time.Duration) cacheload.Probe {
+	return cacheload.Probe{
+		Timing:   wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: timeout, Stalled: p.stalled},
+		Answered: p.err == nil, RunID: p.facts.RunID, HasMarker: p.facts.Marker != "", Activity: p.facts.Usage.Activity,
 	}
 }
 

@@ -28,9 +28,18 @@ func (c *Client) Metrics(ctx context.Context) ([]byte, error) {
 	return c.do(ctx, http.MethodGet, "/metrics", nil, nil)
 }
 
+// Ring is the answer of /ring without the tables of vnode owners.
+type Ring struct {
+	admin.Ring
+	// PlainShares has an entry for each of Caches if plain keys are placed otherwise than the copies of rows.
+	PlainShares []struct {
+		Share float64 `json:"share"`
+	} `json:"plain_shares"`
+}
+
 // Ring returns the cache servers, the shards and the overrides.
-func (c *Client) Ring(ctx context.Context) (Answer[admin.Ring], error) {
-	return get[admin.Ring](ctx, c, "/ring", nil)
+func (c *Client) Ring(ctx context.Context) (Answer[Ring], error) {
+	return get[Ring](ctx, c, "/ring", nil)
 }
 
 // Lookup returns the cache server of a key of database db and, for a row, its shard.
@@ -97,6 +106,8 @@ type RawNodes struct {
 	Databases json.RawMessage `json:"databases,omitempty"`
 	Pools     RawPools        `json:"pools"`
 	Problems  []string        `json:"problems"`
+
+	PlainShares json.RawMessage `json:"plain_shares,omitempty"`
 }
 
 // RawPools is the undecoded answer of /pools.

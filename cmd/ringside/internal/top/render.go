@@ -15,7 +15,8 @@ func (v *view) lines() []string {
 	_ = display.WriteTables(&b, // a strings.Builder does not fail
 		v.sidecarTable(), v.faultTable(), v.cacheTable(), v.databaseTable(), v.shardTable(), v.sqlTable(),
 		StatementTable(v.Statements, statementWidth),
-		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
+		hotKeyTable("HOT KEY", "CACHE", v.HotKeys), hotKeyTable("HOT TAG", "CACHE", v.HotTags),
+		hotKeyTable("HOT SHARD KEY", "SHARD", v.HotShardKeys))
 	writeRates(&b, "commands/s", v.Commands)
 	writeRates(&b, "errors/s", v.Errors)
 	return strings.Split(strings.TrimRight(b.String(), "\n"), "\n")

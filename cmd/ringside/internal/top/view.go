@@ -22,8 +22,9 @@ type view struct {
 	Shards   []shardRow   `json:"shards"`
 	Commands []namedRate  `json:"commands"` // the most frequent ones
 	Errors   []namedRate  `json:"errors"`   // by the first word of the reply
-	// The keys and shard keys that were used most lately, according to the sidecars' samples.
+	// The keys, hash tags and shard keys that were used most lately, according to the sidecars' samples.
 	HotKeys      []hotKey `json:"hot_keys"`
+	HotTags      []hotKey `json:"hot_tags,omitempty"`
 	HotShardKeys []hotKey `json:"hot_shard_keys"`
 
 	Databases []admin.Database `json:"databases,omitempty"` // those that are whole or moving
@@ -97,7 +98,7 @@ type namedRate struct {
 	Rate float64 `json:"rate"`
 }
 
-// hotKey is a key with its cache server, or a shard key with its shard.
+// hotKey is a key or a hash tag with its cache server, or a shard key with its shard.
 type hotKey struct {
 	Key  string  `json:"key"`
 	On   string  `json:"on"`
@@ -116,6 +117,7 @@ func newView(samples []sample) view {
 	caches, shards := map[string]*cacheRow{}, map[string]*shardRow{}
 	commands, errs := map[string]float64{}, map[string]float64{}
 	keys, shardKeys := map[placedKey]float64{}, map[placedKey]float64{}
+	tags := map[placedKey]float64{}
 	for _, s := range samples {
 		if s.err != nil {
 			v.Sidecars = append(v.Sidecars, sidecarRow{Name: s.name, Fault: s.err.Error()})
@@ -135,6 +137,9 @@ func newView(samples []sample) view {
 		for _, k := range s.hot.Keys {
 			keys[placedKey{k.Key, k.Cache}] += k.Rate
 		}
+		for _, k := range s.hot.Tags {
+			tags[placedKey{k.Key, k.Cache}] += k.Rate
+		}
 		for _, k := range s.hot.ShardKeys {
 			shardKeys[placedKey{k.ShardKey, k.Shard}] += k.Rate
 		}
@@ -151,6 +156,7 @@ func newView(samples []sample) view {
 		v.Shards = append(v.Shards, *s)
 	}
 	v.HotKeys, v.HotShardKeys = hottest(keys), hottest(shardKeys)
+	v.HotTags = hottest(tags)
 	for i := range v.HotKeys {
 		v.HotKeys[i].addVerdict(samples)
 	}

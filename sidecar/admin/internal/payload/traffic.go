@@ -29,7 +29,21 @@ type Sample struct {
 
 	Counted   uint64 `json:"counted"` // see Counts; an older build sends neither
 	FromCache uint64 `json:"from_cache"`
+
+	// CacheErrors has the errors per second of each cache server that has caused any. An older build sends none.
+	CacheErrors map[string]float64 `json:"cache_errors,omitempty"`
 }
+
+// Figures is the answer of /figures: the traffic of the whole cluster in the last few seconds.
+type Figures struct {
+	Cluster  Traffic          `json:"cluster"`  // of the sidecars that answered, together
+	Sidecars []SidecarTraffic `json:"sidecars"` // those that answered, by name
+	Silent   []string         `json:"silent"`   // live sidecars that did not answer
+	Caches   []CacheTraffic   `json:"caches"`   // in the order of the topology
+}
+
+// Asked is the number of sidecars that were asked.
+func (f Figures) Asked() int { return len(f.Sidecars) + len(f.Silent) }
 
 // SidecarTraffic is one sidecar in the answer of /figures.
 type SidecarTraffic struct {
