@@ -39,6 +39,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	for i, server := range p.Servers {
 		f.include(cacheFindings(t, &t.Caches[i], server, conditions[server.Name]))
 	}
+	f.warn(flapWarnings(t, r.Health.Statuses())...)
 	f.add(ringProblems(t, p, r.Feed.Age())...)
 	f.add(identityProblems(t, r.Config.Name)...)
 	if r.Catalog == nil {

@@ -85,6 +85,7 @@ type record struct {
 	replied   bool         // see Condition.Replies
 	refuses   string       // see Condition.Refuses
 	evictions evictions
+	outages   outages
 	facts     cache.Facts
 	objection string // why the process must not be used: it is unfit, or belongs to another cluster
 	rejection rejection
@@ -104,6 +105,7 @@ type record struct {
 
 // update applies the result of a probe. rows says whether the cluster has shards.
 func (r *record) update(p probe, rows bool) {
+	r.outages.note(&p.server, p.ended)
 	if outOfDescriptors(p.err) {
 		// The server was not asked, so the time until now is not its silence. Nor does it count towards its return.
 		if r.healthySince = (time.Time{}); !r.against {
@@ -234,6 +236,7 @@ type Status struct {
 	Lacks       string              // what the server lacks that ringside needs
 	Kept        topology.KeepReason // why its plain keys are to be kept
 	ReplacedGen uint64              // the generation whose entries may have been replaced; 0 if none
+	Outages     int                 // how often the others have lately taken over its share
 
 	against  bool   // this sidecar votes against the server
 	alive    bool   // see record.alive
@@ -257,7 +260,7 @@ func (r *record) status(now time.Time) Status {
 		marker: r.facts.Marker, Lacks: r.facts.Lacks(), ReplID: r.facts.ReplID, ReplacedGen: r.replacedGen,
 		busy: r.busy, tookDown: r.tookDown, replica: r.refuses == "READONLY", replicated: r.facts.Replicated,
 		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF", ownFault: r.ownFault, deposedGen: r.deposedGen,
-		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM",
+		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM", Outages: r.outages.count,
 	}
 	if !r.healthySince.IsZero() {
 		s.HealthyFor = max(1, now.Sub(r.healthySince))

@@ -13,7 +13,7 @@ import (
 // Each sidecar votes by its own probes. A server goes down only when most sidecars vote against it, so one sidecar's
 // bad network moves no keys.
 
-// healthyToReturn is how long a server that is down must have been healthy before it returns.
+// healthyToReturn is how long a server that is down must have been healthy before it returns, at the least.
 const healthyToReturn = time.Second
 
 // Aliased reports whether runID, found at c's address, is the process of another server of t: the address was changed
@@ -132,8 +132,8 @@ func withoutRevived(t *topology.Topology, names []string, before, now map[string
 func returning(t *topology.Topology, tally *Tally, statuses map[string]Status) []string {
 	return namesOf(t, func(c *topology.Cache) bool {
 		s := statuses[c.Name]
-		return c.State == topology.Down && !c.Holds && !c.Leaving &&
-			!tally.majority(c.Name) && s.HealthyFor >= healthyToReturn && !Aliased(t, c, s.RunID)
+		return isReplaced(c) && !c.Leaving &&
+			!tally.majority(c.Name) && s.HealthyFor >= probation(t, c, statuses) && !Aliased(t, c, s.RunID)
 	})
 }
 
