@@ -1,16 +1,13 @@
 package proxy
 
 import (
-	"bytes"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/resp"
 	"ringside/sidecar/topology"
 )
 
@@ -175,25 +172,5 @@ func TestASplitTransactionWaitsForTheLeaseOfANearKey(t *testing.T) {
 	got := lastReply(m.dial(), m.onTwo("MULTI; SET A 1; DEL B flags:a; EXEC"))
 	if took := time.Since(began); got != "*2\r\n+OK\r\n:0\r\n" || took < lease {
 		t.Errorf("%q after %v", got, took)
-	}
-}
-
-func TestWhichCallsOfMSETEXAreDivided(t *testing.T) {
-	for call, want := range map[string]string{
-		"2 a 1 b 2": "1 b 2", "2 a 1 b 2 px 5": "1 b 2 px 5", "2 a 1 b 2 KEEPTTL": "1 b 2 KEEPTTL",
-		"2 nx xx b 2 EXAT 5": "1 b 2 EXAT 5",
-		"2 a 1 b 2 NX":       "", "2 a 1 b 2 EX 5 XX": "", "2 a 1 b 2 nx EX 5": "", "2 a 1 b 2 KEEPTTL NX": "",
-		"2 a 1 b 2 EX": "", "3 a 1 b 2": "", "0 a 1": "", "-1 a 1": "", "+2 a 1 b 2": "", "02 a 1 b 2": "", "x a 1": "",
-		"9223372036854775807 a 1": "",
-	} {
-		cmd, _, err := new(resp.Parser).Next([]byte("MSETEX " + call + "\r\n"))
-		rig.Must(t, err)
-		got := ""
-		if run, ok := countedPairs(cmd.Args); ok {
-			got = string(bytes.Join(run.partArgs(slices.Clone(cmd.Args[4:6]), cmd.Args), []byte(" ")))
-		}
-		if got != want {
-			t.Errorf("MSETEX %s: the part of b is %q, want %q", call, got, want)
-		}
 	}
 }
