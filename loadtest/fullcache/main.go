@@ -21,6 +21,9 @@ type options struct {
 // AfterApply is called by the parser of the flags. The bounds are promises, so a missed one always fails the run.
 func (o *options) AfterApply() error {
 	o.Check, o.Rounds = true, 1
+	if len(o.Proxies) == 0 {
+		return errors.New("--proxies is empty; allowed are ringside and twemproxy")
+	}
 	if o.Keys < 10_000 || o.Keys > 5_000_000 {
 		return fmt.Errorf("--keys is %d; allowed are 10000 to 5000000", o.Keys)
 	}

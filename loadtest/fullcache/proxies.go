@@ -33,8 +33,8 @@ type proxy interface {
 	add(context.Context, server) error
 	weigh(ctx context.Context, s server, weight int) error
 	drain(context.Context, server) error
-	// uses reports whether a server that was restarted has its share of the keys again.
-	uses(context.Context, server) (bool, error)
+	// awaitReturn waits until a server that was restarted has its share of the keys again.
+	awaitReturn(context.Context, server) error
 }
 
 // sidecar is one ringside process.
@@ -86,20 +86,25 @@ func (p *sidecar) drain(ctx context.Context, s server) error {
 	return p.cluster.Change(ctx, "cache", "remove", s.name)
 }
 
-func (p *sidecar) uses(ctx context.Context, s server) (bool, error) {
-	page, err := p.cluster.Page(ctx, p.cluster.Sidecars[0], "/changes")
-	if err != nil {
-		return false, err
-	}
+func (p *sidecar) awaitReturn(ctx context.Context, s server) error {
 	type state struct{ Name, State string }
 	var progress struct {
 		Changing bool
+		Summary  string
 		Servers  []state
 	}
-	if err := json.Unmarshal([]byte(page), &progress); err != nil {
-		return false, err
+	err := await(ctx, "the return of "+s.name, func() (bool, error) {
+		page, err := p.cluster.Page(ctx, p.cluster.Sidecars[0], "/changes")
+		if err != nil {
+			return false, err
+		}
+		err = json.Unmarshal([]byte(page), &progress)
+		return !progress.Changing && slices.Contains(progress.Servers, state{s.name, "active"}), err
+	})
+	if err != nil {
+		return fmt.Errorf("%w; the sidecar says: %s", err, progress.Summary)
 	}
-	return !progress.Changing && slices.Contains(progress.Servers, state{s.name, "active"}), nil
+	return nil
 }
 
 const (
@@ -155,7 +160,9 @@ func (p *nutcracker) drain(ctx context.Context, s server) error {
 	return p.restart(ctx)
 }
 
-func (p *nutcracker) uses(ctx context.Context, s server) (bool, error) {
-	held, _, err := s.keys(ctx)
-	return held > 0, err
+func (p *nutcracker) awaitReturn(ctx context.Context, s server) error {
+	return await(ctx, "the return of "+s.name, func() (bool, error) {
+		held, _, err := s.keys(ctx)
+		return held > 0, err
+	})
 }

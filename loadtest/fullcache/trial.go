@@ -22,9 +22,7 @@ const (
 	turnover = 4
 	// steadyReads is how many reads measure a steady hit ratio. Its standard deviation is then 0.1 points.
 	steadyReads = 3 * windowReads
-	// phaseLimit bounds a phase together with the warming after it.
-	phaseLimit = 10 * time.Minute
-	pollEvery  = 100 * time.Millisecond
+	pollEvery   = 100 * time.Millisecond
 )
 
 // filling names the result of the time from empty servers to the first steady state.
@@ -58,8 +56,8 @@ type result struct {
 }
 
 func (r result) outcome() string {
-	return fmt.Sprintf("%d errors, %d wrong; took %.1f s; %.0f k/s",
-		r.errors, r.wrong, r.took.Seconds(), float64(r.requests)/r.elapsed.Seconds()/1000)
+	return fmt.Sprintf("%d errors, %d wrong; took %.1f s; %d keys; %.0f k/s",
+		r.errors, r.wrong, r.took.Seconds(), r.keys, float64(r.requests)/r.elapsed.Seconds()/1000)
 }
 
 // trial takes one proxy through the phases, with one size of values.
@@ -131,8 +129,14 @@ func (t *trial) startServer(ctx context.Context) (server, error) {
 	return s, nil
 }
 
+// phaseLimit bounds a phase together with the warming after it, which takes a tenth of that at the chosen rate.
+func (t *trial) phaseLimit() time.Duration {
+	requests := turnover*t.o.Keys + steadyReads
+	return time.Minute + 10*time.Duration(requests)*time.Second/time.Duration(t.o.Rate)
+}
+
 func (t *trial) measure(ctx context.Context, p phase, before float64) (r result, err error) {
-	ctx, cancel := context.WithTimeout(ctx, phaseLimit)
+	ctx, cancel := context.WithTimeout(ctx, t.phaseLimit())
 	defer cancel()
 	began := time.Now()
 	if err := p.run(t, ctx); err != nil {
@@ -209,7 +213,7 @@ func (t *trial) restart(ctx context.Context) error {
 		return err
 	}
 	t.servers = append(t.servers, t.killed)
-	return await(ctx, "the return of "+t.killed.name, func() (bool, error) { return t.proxy.uses(ctx, t.killed) })
+	return t.proxy.awaitReturn(ctx, t.killed)
 }
 
 func (t *trial) takeLast() server {
