@@ -56,6 +56,9 @@ func (op *openings) await(cl *client, c *command, u *upstream) bool {
 		op.waiting[cl] = o
 	case w.now-o.since >= int64(w.waits.settle) && !unbounded:
 		cl.restOwn()
+		if u.behind == nil { // else the server has answered, and this sidecar is late
+			w.server.observe(func(o loadObserver) { o.CountUnreachable(u.name) })
+		}
 		w.turnAway(cl, c, errOpening)
 		return true
 	}
