@@ -40,6 +40,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 		f.include(cacheFindings(t, &t.Caches[i], server, conditions[server.Name]))
 	}
 	f.warn(flapWarnings(t, r.Health.Statuses())...)
+	f.include(slowFindings(t, p.Servers, r.Load.Loads(now)))
 	f.add(ringProblems(t, p, r.Feed.Age())...)
 	f.add(identityProblems(t, r.Config.Name)...)
 	if r.Catalog == nil {
