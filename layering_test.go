@@ -64,6 +64,7 @@ func floors() map[string]place {
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "sidecar/internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
 		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema",
+		"sidecar/internal/cacheload", "sidecar/internal/shares",
 	}
 	return map[string]place{
 		".":                           {0, nil, "the root is a map, not a package to use"},
@@ -87,9 +88,9 @@ func floors() map[string]place {
 		"internal/sentinel":           {1, nil, "it asks Sentinels, and decides nothing"},
 		"sidecar/internal/keycopy":    {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":                 {3, []string{"internal/movepause", "internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "shard/internal/ownership", "shard/internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
-		"sidecar/proxy":               {4, []string{"internal/resultcache", "internal/tabletoken", "internal/panics", "sidecar/internal/rowroute", "sidecar/internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "sidecar/internal/heat", "internal/nearcache", "sidecar/internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
+		"sidecar/proxy":               {4, []string{"sidecar/internal/shares", "internal/resultcache", "internal/tabletoken", "internal/panics", "sidecar/internal/rowroute", "sidecar/internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "sidecar/internal/heat", "internal/nearcache", "sidecar/internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
 		"sidecar/handover":            {3, []string{"ring", "sidecar/topology", "cache", "sidecar/internal/keycopy", "internal/durability", "internal/failpoint"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
-		"sidecar/admin":               {3, []string{"sidecar/admin/internal/payload", "ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
+		"sidecar/admin":               {3, []string{"sidecar/admin/internal/payload", "sidecar/internal/shares", "ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
 		"shard/internal/ownership":    {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
 		"shard/internal/standby":      {2, []string{"internal/pgpool"}, "it asks one server and knows no shard"},
 		"internal/movepause":          {1, []string{"ring"}, "the mover and the SQL port use it, without importing each other"},
@@ -123,6 +124,8 @@ func floors() map[string]place {
 			"it works on the shards, and knows no client"},
 		"cmd/ringside/internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
 			"it works on two databases, and knows no sidecar"},
+		"sidecar/internal/shares":         {1, []string{"ring"}, "all that shows shares takes them from it"},
+		"sidecar/internal/cacheload":      {1, nil, "the prober and the Redis port fill it, and it decides nothing"},
 		"sidecar/internal/sqlstats":       {1, nil, "the endpoint fills it and others show it, without importing each other"},
 		"sidecar/config/internal/section": {1, nil, "it has only the types of the file's sections"},
 		"sidecar/admin/internal/payload":  {1, nil, "it has only the types of requests and answers"},
@@ -192,7 +195,7 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "sidecar/internal/rowroute", "sidecar/internal/feed",
-			"internal/sentinel", "internal/durability",
+			"internal/sentinel", "internal/durability", "sidecar/internal/cacheload",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
 			"it reads the shards and judges them, and changes nothing"},
