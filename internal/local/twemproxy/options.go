@@ -14,6 +14,10 @@ type Options struct {
 	Dir      string   // for its files; must exist
 	MbufSize int      // size of its buffers, in bytes; 0: its own default. The best size depends on the load.
 	Hash     string   // its hash function for keys, such as fnv1a_64; empty: murmur
+	// Distribution is ketama, if empty, or another one. HashTag is the two characters around a tag, or empty.
+	Distribution, HashTag string
+	// Names are those of the servers, by address. A server without an entry is c1, c2 and so on; "" gives it no name.
+	Names map[string]string
 	// Weights are those of the servers, by address. A server without an entry has 1.
 	Weights map[string]int
 	// EjectFor is how long a server that has failed is left out of the ring; 0: it stays in, and its keys give errors.
@@ -40,7 +44,7 @@ func (o Options) pool() []string {
 		// murmur reads four bytes per step, where the default, fnv1a_64, reads one.
 		"hash: " + cmp.Or(o.Hash, "murmur"),
 		// Of twemproxy's distributions only ketama is consistent hashing, which is the job being compared.
-		"distribution: ketama",
+		"distribution: " + cmp.Or(o.Distribution, "ketama"),
 		// One connection per server puts the most requests into each system call, and keeps them in order.
 		"server_connections: 1",
 		// No measured request waits for a connection to be opened.
@@ -62,9 +66,17 @@ func (o Options) config(addr string) string {
 	for _, setting := range o.pool() {
 		fmt.Fprintf(&text, "  %s\n", setting)
 	}
+	if o.HashTag != "" {
+		fmt.Fprintf(&text, "  hash_tag: %q\n", o.HashTag)
+	}
 	text.WriteString("  servers:\n")
 	for i, s := range o.Servers {
-		fmt.Fprintf(&text, "   - %s:%d c%d\n", s, cmp.Or(o.Weights[s], 1), i+1)
+		name, named := o.Names[s]
+		if !named {
+			name = fmt.Sprintf("c%d", i+1)
+		}
+		entry := fmt.Sprintf("%s:%d %s", s, cmp.Or(o.Weights[s], 1), name)
+		fmt.Fprintf(&text, "   - %s\n", strings.TrimSpace(entry))
 	}
 	return text.String()
 }

@@ -17,6 +17,7 @@ import (
 type Server struct {
 	*childproc.Process
 	Addr string // host:port
+	File string // its configuration
 	// Settings lists what affects the proxy's speed, for reports.
 	Settings string
 }
@@ -57,7 +58,7 @@ func Start(ctx context.Context, o Options) (_ *Server, err error) {
 	if err := childproc.AwaitReady(ctx, proc, 20*time.Millisecond, func() error { return ask(addr) }); err != nil {
 		return nil, fmt.Errorf("twemproxy: %w", errors.Join(err, proc.Kill()))
 	}
-	return &Server{Process: proc, Addr: addr, Settings: o.settings()}, nil
+	return &Server{Process: proc, Addr: addr, File: name + ".yml", Settings: o.settings()}, nil
 }
 
 // ask wants any reply that is no error.

@@ -1,0 +1,14 @@
+// Package twempool places keys exactly as a pool of twemproxy does, so that both proxies can serve one set of Redis
+// servers at once. A key's tag, or else the whole key, is hashed to 32 bits, and the distribution turns that number
+// into a server. No server is ever ejected. All functions are pure.
+//
+// A Pool is the part of a topology that places database 0 so, until `ringside cache adopt` has moved it onto the ring.
+// A key's place in the pool has nothing to do with its vnode, so the keys leave the pool by their member: each member
+// is the source of one hand-over, which takes its keys to the owners of their vnodes.
+//
+//	holding   the member serves the keys that the pool gives it
+//	moving    its hand-over decides who serves them; if that is cancelled, the member is holding again
+//	moved     the ring places them
+//
+// The topology drops the pool when all members have moved. Package keyplace applies these rules to keys.
+package twempool
