@@ -130,7 +130,7 @@ func DrainCacheAmong(t *Topology, name string, offers map[string]Offer) (*Topolo
 		return nil, refuse("cache server %s is still joining and owns nothing: remove it", name)
 	case Down:
 		if t.holdsPlainKeys(&t.Caches[i]) {
-			return nil, awayWithKeys(name)
+			return nil, t.awayWithKeys(name)
 		}
 		if t.HandsOverFrom(name) {
 			return nil, t.settledFirst()
@@ -169,7 +169,7 @@ func WeighCache(t *Topology, name string, weight uint32) (*Topology, error) {
 		}
 	}
 	if c.Holds {
-		return nil, awayWithKeys(name)
+		return nil, t.awayWithKeys(name)
 	}
 	moves := c.State == Active || c.State == Draining
 	if moves {
@@ -215,7 +215,7 @@ func RemoveCacheAmong(t *Topology, name string, offers map[string]Offer) (*Topol
 		return t.evacuate(i, offers, true)
 	}
 	if t.holdsPlainKeys(c) {
-		return nil, awayWithKeys(name)
+		return nil, t.awayWithKeys(name)
 	}
 	if c.State != Joining {
 		if err := cmp.Or(t.adoptedFirst(), t.settledFirst()); err != nil {

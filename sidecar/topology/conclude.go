@@ -93,7 +93,7 @@ func Cancel(t *Topology) (*Topology, error) {
 	}
 	added := func(c Cache) bool { return c.State == Joining && c.Gen == 0 && !t.content.hasDatabase(c.Name) }
 	switch {
-	case len(t.content.Undo) > 0 || len(t.content.UndoDatabases) > 0:
+	case len(t.content.Undo) > 0 || len(t.content.UndoDatabases) > 0 || t.content.pool().Moving():
 		return t.next(func(next *Content) { next.Cancel = true })
 	case slices.ContainsFunc(t.Caches, added):
 		return t.next(func(next *Content) { next.Caches = slices.DeleteFunc(next.Caches, added) })
@@ -127,6 +127,7 @@ func Conclude(t *Topology, outcomes []Outcome, rows bool) (*Topology, error) {
 	return t.nextFrom(func(i int) bool { return ended[t.Handovers[i]].Cancelled }, func(next *Content) {
 		t.noteLosses(next, ended)
 		t.dropHandovers(next, ended)
+		next.concludePool(ended, !t.Ending())
 		switch {
 		case t.Ending():
 			next.end()

@@ -254,7 +254,9 @@ func (d Digest) compare(other Digest) int { return bytes.Compare(d[:], other[:])
 type encoding struct {
 	Epoch  uint64 `json:"epoch"`
 	Format int    `json:"format,omitempty"`
-	// Guard4 is Guard for format 4. It comes first, so that each older build names it in its error.
+	// GuardPool is Guard for a topology with a pool of twemproxy; see poolFormat.
+	GuardPool bool `json:"needs_a_build_that_knows_twemproxy,omitempty"`
+	// Guard4 is Guard for format 4. It precedes Guard, so that each older build names it in its error.
 	Guard4 bool `json:"needs_a_build_that_knows_format_4,omitempty"`
 	// Guard is set from format 3 on, and shuts out the builds of format 2. Their Decode refuses it by its name. Their
 	// Identify stops at it, before the id, so they take the shards for another cluster's and open no session there.
@@ -262,16 +264,20 @@ type encoding struct {
 	Content
 }
 
-// The names of encoding.Guard and encoding.Guard4.
+// The names of the guards of encoding.
 const (
-	guardField  = "needs_a_build_that_knows_format_3"
-	guard4Field = "needs_a_build_that_knows_format_4"
+	guardField     = "needs_a_build_that_knows_format_3"
+	guard4Field    = "needs_a_build_that_knows_format_4"
+	guardPoolField = "needs_a_build_that_knows_twemproxy"
 )
 
 func (c Content) encode() ([]byte, Digest) {
-	body, err := json.Marshal(encoding{
-		Epoch: c.Epoch, Format: c.Format, Guard: c.Format >= Format3, Guard4: c.Format > Format3, Content: c,
-	})
+	e := encoding{Epoch: c.Epoch, Format: c.Format, Guard: c.Format >= Format3, Guard4: c.Format > Format3, Content: c}
+	if c.pool() != nil {
+		e.Format = poolFormat
+		e.GuardPool = true
+	}
+	body, err := json.Marshal(e)
 	if err != nil {
 		panic("topology content cannot fail to encode: " + err.Error()) // only numbers and strings
 	}
@@ -317,6 +323,9 @@ func Decode(encoded []byte, known ...*Topology) (*Topology, error) {
 	}
 	c := e.Content
 	c.Epoch, c.Format = e.Epoch, e.Format
+	if e.GuardPool && e.Format == poolFormat {
+		c.Format = NewestFormat
+	}
 	t, err := newBeside(c, known...)
 	if err == nil && bytes.Equal(body, t.body) {
 		kept := bytes.Clone(encoded) // not made anew

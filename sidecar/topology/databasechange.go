@@ -259,7 +259,7 @@ func (t *Topology) databaseHolders(cancelled func(handover int) bool) (holders [
 	stayed := func(number uint64) bool { return number > 0 && cancelled(int(number)-1) }
 	for _, d := range t.content.Databases {
 		holders[d.Number] = d.Server
-		if i := slices.IndexFunc(t.Handovers, d.movedBy); i >= 0 && cancelled(i) {
+		if i := slices.IndexFunc(t.Handovers, handoverOf(d)); i >= 0 && cancelled(i) {
 			holders[d.Number] = d.From
 		} else if d.Number == 0 && slices.ContainsFunc(t.handing, stayed) {
 			holders[0] = "" // it is not gathered yet
@@ -274,7 +274,7 @@ func (t *Topology) databaseHolders(cancelled func(handover int) bool) (holders [
 func (c *Content) settleDatabases(holders [Databases]string) {
 	for i := range c.Databases {
 		d := &c.Databases[i]
-		if slices.ContainsFunc(c.Handovers, d.movedBy) {
+		if slices.ContainsFunc(c.Handovers, handoverOf(*d)) {
 			continue
 		}
 		d.From, d.Since = "", 0
@@ -323,7 +323,7 @@ func (h *handingOver) databases(holders [Databases]string) []Database {
 			h.from(&h.next.Caches[at])
 			d.From, d.Since = holder, h.next.Epoch
 		}
-		if d.Number > 0 || d.Server != "" || d.From != "" {
+		if d.Number > 0 || d.Server != "" || d.From != "" || d.Pool != nil {
 			out = append(out, d)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ringside/ring"
+	"ringside/sidecar/topology/internal/record"
 )
 
 // A whole database lives on one cache server, as that server's own database of the same number. This file says where
@@ -18,26 +19,12 @@ import (
 const Databases = 16
 
 // Database is a whole database. It is of format 2.
-type Database struct {
-	Number int `json:"number"`
-	// Server has the database once any hand-over is done. It is empty while database 0 is being spread, and for another
-	// database that is Wanted, Proposed or was given up.
-	Server string `json:"server"`
-	// First is the server that the database got first.
-	First string `json:"first,omitempty"`
-	// Listed: the configuration of the first topology named the database.
-	Listed bool `json:"listed,omitempty"`
-	// Wanted is the server that the configuration named, while the database has none because a server that may have its
-	// keys could not be asked.
-	Wanted string `json:"wanted,omitempty"`
-	// Proposed is the server that the database is about to get; see ProposeDatabase.
-	Proposed string `json:"proposed,omitempty"`
-	// From and Since name the hand-over that takes the whole database from its former server, if there is one.
-	From  string `json:"from,omitempty"`
-	Since uint64 `json:"since,omitempty"`
-}
+type Database = record.Database
 
-func (d Database) movedBy(h Handover) bool { return d.From == h.From && d.Since == h.Since }
+// handoverOf returns a test for the hand-over that takes d from its former server.
+func handoverOf(d Database) func(Handover) bool {
+	return func(h Handover) bool { return d.From == h.From && d.Since == h.Since }
+}
 
 // DatabaseOf returns the index in Caches of the server that has whole database n once any hand-over is done. It returns
 // ring.None if database 0 is spread, or if another one has no server yet. n must be below Databases.
@@ -52,7 +39,7 @@ func (t *Topology) DatabaseHandover(n int) int {
 	if n == 0 || len(t.Handovers) == 0 {
 		return -1
 	}
-	return slices.IndexFunc(t.Handovers, t.content.database(n).movedBy)
+	return slices.IndexFunc(t.Handovers, handoverOf(t.content.database(n)))
 }
 
 // DatabaseMove reports whether database n is on its way to another server or, if it is database 0, onto one server or
@@ -67,7 +54,7 @@ func (t *Topology) DatabaseMove(n int) (from string, moving bool) {
 func (t *Topology) MovingDatabases(h Handover) []int {
 	var numbers []int
 	for _, d := range t.content.Databases {
-		if d.Number > 0 && d.movedBy(h) {
+		if d.Number > 0 && handoverOf(d)(h) {
 			numbers = append(numbers, d.Number)
 		}
 	}
@@ -158,7 +145,7 @@ func (c Content) checkDatabases() error {
 			return fmt.Errorf("database %d is out of range, out of order or listed twice", d.Number)
 		case indexOf(c.Caches, d.Server) < 0 && d.Server != "":
 			return fmt.Errorf("database %d is on unknown cache server %q", d.Number, d.Server)
-		case d.From != "" && !slices.ContainsFunc(c.Handovers, d.movedBy):
+		case d.From != "" && !slices.ContainsFunc(c.Handovers, handoverOf(d)):
 			return fmt.Errorf("database %d names no hand-over: from %q since %d", d.Number, d.From, d.Since)
 		}
 	}

@@ -126,6 +126,8 @@ func LoseCache(t *Topology, name string) (*Topology, error) {
 	switch {
 	case i < 0:
 		return nil, unknownCache(name)
+	case t.content.pool() != nil && t.Caches[i].holdsShare():
+		return nil, t.awayWithKeys(name)
 	case len(t.Handovers) == 0 || t.Caches[i].State == Joining && !t.content.movesDatabase(name):
 		return t.next(func(next *Content) { next.Caches = slices.Delete(next.Caches, i, i+1) })
 	case t.Format() == Format1:

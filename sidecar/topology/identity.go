@@ -97,6 +97,9 @@ func Identify(encoded []byte) (Identity, error) {
 			err = dec.Decode(&id.Epoch)
 		case "format":
 			err = dec.Decode(&id.Format)
+		case guardPoolField:
+			id.Format = NewestFormat
+			err = dec.Decode(new(bool))
 		case guardField, guard4Field:
 			err = dec.Decode(new(bool))
 		case "id":
@@ -123,7 +126,7 @@ func Found(id string, caches []Cache, shards []Shard, unadopted bool) (*Topology
 	return FoundWith(id, caches, shards, nil, unadopted)
 }
 
-// FoundWith is Found with whole databases: of each, Number, Server, Listed and Wanted count.
+// FoundWith is Found with whole databases: of each, Number, Server, Listed and Wanted count, or else Pool.
 func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
 	return FoundAs(Identity{Format: NewestFormat, ID: id}, caches, shards, databases, unadopted)
 }
@@ -132,6 +135,10 @@ func FoundWith(id string, caches []Cache, shards []Shard, databases []Database, 
 func FoundAs(cluster Identity, caches []Cache, shards []Shard, databases []Database, unadopted bool) (*Topology, error) {
 	c := Content{Format: cluster.Format, ID: cluster.ID, Unadopted: unadopted}
 	for _, d := range databases {
+		if d.Pool != nil {
+			c.takePool(d.Pool)
+			continue
+		}
 		c.assign(d.Number, d.Server)
 		entry := c.entry(d.Number)
 		entry.Listed, entry.Wanted = d.Listed, d.Wanted

@@ -16,6 +16,7 @@ const LedgerPrefix = "rs:copied:"
 // a catalog, a displaced topology may have had another hand-over of the same epoch.
 func (t *Topology) Ledger(h Handover) (name string, servers []string) {
 	plan := fnv.New64a()
+	servers = t.poolTargets(h)
 	for v := range ring.Vnodes {
 		i, to := t.HandoverOf(uint16(v)), t.plainOwnerName(uint16(v))
 		if i < 0 || t.Handovers[i] != h || to == "" {

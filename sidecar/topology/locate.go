@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"cmp"
+
 	"ringside/ring"
 	"ringside/shard/keyspace"
 )
@@ -44,7 +46,8 @@ func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error)
 	}
 	l := Location{Key: string(key), Keyspace: Plain, CacheVnode: h.Vnode(ring.CacheKey(key)), Epoch: t.Epoch}
 	if !isRow {
-		l.Cache, l.Whole = t.plainOwnerName(l.CacheVnode), t.databaseOf[0] != ring.None
+		l.Cache = cmp.Or(t.poolHolder(key), t.plainOwnerName(l.CacheVnode))
+		l.Whole = t.databaseOf[0] != ring.None
 		return l, nil
 	}
 	l.Cache = t.ownerName(l.CacheVnode)

@@ -43,6 +43,7 @@ func (t *Topology) OtherRing(m Marker) bool {
 func ringDigest(caches []Cache, databases []Database, weightless bool) string {
 	var lines []string
 	for _, d := range databases {
+		lines = append(lines, poolLines(d.Pool)...)
 		if server := cmp.Or(d.Server, d.Wanted); server != "" && (d.Number == 0 || d.Listed) {
 			lines = append(lines, fmt.Sprintln("database", d.Number, "on", server))
 		}

@@ -1,6 +1,9 @@
 package topology
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // Mode says what the failure of a cache server means for its plain keys.
 type Mode string
@@ -174,10 +177,19 @@ func BeginAdoption(t *Topology) (*Topology, error) {
 	return t.next(func(next *Content) { next.Unadopted = true })
 }
 
-// EndAdoption lets the ring change again. left is what stayed on each server, by its name.
+// EndAdoption lets the ring change again. left is what stayed on each server, by its name. Where a pool of
+// twemproxy places the keys, it begins the hand-overs that take them onto the ring, and the ring may change after those.
 func EndAdoption(t *Topology, left map[string]Strays) (*Topology, error) {
+	if t.content.pool() != nil {
+		if err := cmp.Or(t.allPresent(), t.settledFirst()); err != nil {
+			return nil, err
+		}
+	}
 	return t.next(func(next *Content) {
-		next.Unadopted, next.RingLost = false, false
+		next.Unadopted, next.RingLost = next.pool() != nil, false
+		if next.pool() != nil {
+			next.leavePool()
+		}
 		for i := range next.Caches {
 			next.Caches[i].Strays = left[next.Caches[i].Name]
 		}
@@ -206,6 +218,9 @@ func (t *Topology) adoptedFirst() error {
 	if !t.content.Unadopted {
 		return nil
 	}
+	if t.content.pool() != nil {
+		return errPooled()
+	}
 	return refuse("keys lie on cache servers that do not own them: carry them to their owners with " +
 		"`ringside cache adopt`, or delete them with `ringside cache adopt --flush`")
 }
@@ -213,13 +228,17 @@ func (t *Topology) adoptedFirst() error {
 func (t *Topology) allPresent() error {
 	for i := range t.Caches {
 		if c := &t.Caches[i]; t.Format() >= Format2 && t.holdsPlainKeys(c) && !c.present() {
-			return awayWithKeys(c.Name)
+			return t.awayWithKeys(c.Name)
 		}
 	}
 	return nil
 }
 
-func awayWithKeys(name string) error {
+func (t *Topology) awayWithKeys(name string) error {
+	if t.content.pool() != nil {
+		return refuse("cache server %s is unreachable, and the ring cannot change before `ringside cache adopt`: bring "+
+			"it back, or replace it by an empty one with `ringside cache set %[1]s --addr HOST:PORT --lose-keys`", name)
+	}
 	return refuse("cache server %s is unreachable and holds plain keys: bring it back, or give them up with "+
 		"`ringside cache remove %s --lose-keys`", name, name)
 }

@@ -112,6 +112,9 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
+	if err := c.compilePool(); err != nil {
+		return nil, err
+	}
 	placement, err := placeCaches(c.Caches, c.Params, known)
 	if err != nil {
 		return nil, fmt.Errorf("placing the cache servers: %w", err)
