@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"hash/fnv"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/each"
+	"ringside/internal/twempool"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -84,7 +87,25 @@ func ReadCatalog(ctx context.Context, conn *pgx.Conn) (*topology.Topology, error
 
 // ListedDatabases returns the whole databases of a configuration.
 func ListedDatabases(cfg *config.Config) []topology.Database {
-	return each.Map(cfg.Databases, func(d config.Database) topology.Database {
+	listed := each.Map(cfg.Databases, func(d config.Database) topology.Database {
 		return topology.Database{Number: d.Number, Server: d.Server, Listed: true}
 	})
+	return append(listed, PooledDatabase(cfg)...)
+}
+
+// PooledDatabase returns the entry of database 0 for a configuration with the key twemproxy, and else none.
+func PooledDatabase(cfg *config.Config) []topology.Database {
+	listed := cfg.Redis.Twemproxy
+	if listed == nil {
+		return nil
+	}
+	pool := &twempool.Pool{
+		Settings: twempool.Settings{Hash: listed.Hash, Distribution: listed.Distribution, HashTag: listed.HashTag},
+	}
+	for _, s := range listed.Servers {
+		server := twempool.Server{Name: s.Name, Weight: uint32(s.Weight)}
+		pool.Members = append(pool.Members, twempool.Member{Cache: s.Cache, Server: server})
+	}
+	slices.SortFunc(pool.Members, func(a, b twempool.Member) int { return strings.Compare(a.Cache, b.Cache) })
+	return []topology.Database{{Number: 0, Pool: pool}}
 }

@@ -39,7 +39,7 @@ keyspaces:
 			`1:1: unknown key "nmae" (did you mean "name"?)`,
 			`2:10: unknown key "port" in redis (known: listen, socket_mode, password, max_clients, users)`,
 			`2:19: unknown key "lissten" in redis (did you mean "listen"?)`,
-			`3:1: unknown key "zzz" (known: name, data_dir, redis, split_transactions, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
+			`3:1: unknown key "zzz" (known: name, data_dir, redis, split_transactions, twemproxy, admin, gossip, catalog, postgres, plain_keys, default_cache, caches, databases, shards, ` +
 				`keyspaces, view_ttl, when_shard_unreachable, when_cache_unreachable, consistency, invalidation, verify_rate, near_prefixes, ` +
 				`near_writes, near_scripts, loops, limits, log)`,
 		}},

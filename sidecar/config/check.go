@@ -71,6 +71,7 @@ func (c *Config) check(d *decoder) {
 	}
 	c.checkCaches(d)
 	c.checkDatabases(d)
+	c.checkTwemproxy(d)
 	c.checkShards(d)
 	c.checkKeyspaces(d)
 	c.checkPostgres(d)

@@ -11,6 +11,8 @@ type Redis struct {
 
 	// SplitTransactions lets a MULTI without WATCH span cache servers. Each server's part is atomic.
 	SplitTransactions bool `top:"split_transactions"`
+	// Twemproxy places database 0 of a first topology as a pool of twemproxy does; nil: the ring places it.
+	Twemproxy *Twemproxy `top:"twemproxy"`
 }
 
 // RedisUser is a login of the Redis port: AUTH name password.
