@@ -303,9 +303,16 @@ func (s *Servers) open(c ServerConfig) *server {
 	return &server{cfg: c, client: client, trust: s.trustOf(c.Name), listener: newListener(client, s.cfg.IdleTimeout), gate: gate{min: s.cfg.RetryMin, max: s.cfg.RetryMax}}
 }
 
-// check refuses a connection to any process but the one named.
+// connectionName tells a sidecar's connections from those of other programs in a server's list of clients.
+const connectionName = "ringside-internal"
+
+// check names a connection, and refuses one to any process but the one named. It takes one round trip.
 func (s *Servers) check(ctx context.Context, cn *redis.Conn, c ServerConfig) error {
-	got, err := askRunID(ctx, cn)
+	pipe := cn.Pipeline()
+	info := pipe.Info(ctx, "server")
+	pipe.Do(ctx, "CLIENT", "SETNAME", connectionName)
+	_, _ = pipe.Exec(ctx) // info has its own error, and a connection works without a name
+	got, err := runIDOf(info)
 	if err != nil {
 		return err
 	}
@@ -340,7 +347,12 @@ func (s *Servers) options(c ServerConfig) *redis.Options {
 func askRunID(ctx context.Context, c interface {
 	Info(ctx context.Context, sections ...string) *redis.StringCmd
 }) (string, error) {
-	info, err := c.Info(ctx, "server").Result()
+	return runIDOf(c.Info(ctx, "server"))
+}
+
+// runIDOf reads the reply to INFO server.
+func runIDOf(reply *redis.StringCmd) (string, error) {
+	info, err := reply.Result()
 	if err != nil {
 		return "", fmt.Errorf("INFO server: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 const (
 	info = "# Memory\r\nused_memory_rss:9\r\nused_memory:7\r\nmaster_host:::1\r\ndbfilename:x\r\n\r\n" +
 		"# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=10,subexpiry=0\r\ndb20:keys=4\r\n"
-	list = "id=7 addr=127.0.0.1:9 laddr=127.0.0.1:1 name=a=b age=3 idle=2 lib-name=c\nid=x name=\n"
+	list = "id=7 addr=127.0.0.1:9 laddr=127.0.0.1:1 name=a=b age=3 idle=2 flags=N db=1 cmd=get lib-name=c\nid=x name=\n"
 )
 
 func TestAFieldIsFoundByItsWholeName(t *testing.T) {
@@ -35,7 +35,10 @@ func TestAMalformedDatabaseIsNotTakenForEmpty(t *testing.T) {
 }
 
 func TestEachLineIsAClient(t *testing.T) {
-	want := []Client{{7, "a=b", "127.0.0.1:9", 3 * time.Second, 2 * time.Second}, {}}
+	want := []Client{{
+		ID: 7, Name: "a=b", Addr: "127.0.0.1:9", Age: 3 * time.Second, Idle: 2 * time.Second,
+		Database: 1, Flags: "N", Command: "get",
+	}, {}}
 	if got := Clients(list); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
