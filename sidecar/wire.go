@@ -319,7 +319,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	// The admin API.
 	s.caches = &operator.Caches{
 		Config: cfg, Topology: held, Feed: s.feed, Servers: s.servers, Handover: s.handover, Prober: s.prober,
-		Adopter: operator.NewAdopter(s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
+		Adopter: operator.NewAdopter(held, s.feed, s.handover, log), ServerConfig: loaded.serverConfig,
 		Members: s.peers.Members, Unanimous: agreement.Unanimous, Placer: s.placer, Loaded: loaded.current, Ring: s.ring,
 		ResultSecret: catalogs.Watcher.ResultSecret,
 	}

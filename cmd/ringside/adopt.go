@@ -30,9 +30,12 @@ func (c *cacheAdoptCmd) Run(ctx context.Context, env *environment) error {
 		return errors.Join(encodeJSON(env.stdout, result), unadopted(result))
 	}
 	line := fmt.Sprintf("%d keys carried to their owners", result.Carried)
-	if c.Flush {
+	switch {
+	case c.Flush && result.Carried > 0: // from a pool of twemproxy
+		line = fmt.Sprintf("%d keys deleted and %s", result.Deleted, line)
+	case c.Flush:
 		line = fmt.Sprintf("%d keys deleted", result.Deleted)
-	} else if result.Deleted > 0 {
+	case result.Deleted > 0:
 		line += fmt.Sprintf(" and %d deleted that their owners had", result.Deleted)
 	}
 	_, err = fmt.Fprintf(env.stdout, "%s, of %d looked at\n", line, result.Seen)

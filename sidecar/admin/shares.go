@@ -7,12 +7,15 @@ import (
 	"strings"
 
 	"ringside/internal/each"
+	"ringside/internal/keyplace"
 	"ringside/ring"
 	"ringside/sidecar/internal/shares"
 	"ringside/sidecar/topology"
 )
 
-func sharesOf(t *topology.Topology) shares.Shares { return shares.Of(t, len(t.Caches), len(t.Shards)) }
+func sharesOf(t *topology.Topology) shares.Shares {
+	return shares.Of(t, keyplace.Vnodes(t), len(t.Shards))
+}
 
 // failingKeys says which plain keys give errors because their cache servers cannot be used, as in "33% of the keys give
 // errors". It returns "" if none do. self is the sidecar whose clients are meant.

@@ -9,8 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
+	"ringside/internal/each"
 	"ringside/cache"
-	"ringside/ring"
+	"ringside/internal/keyplace"
 	"ringside/sidecar/topology"
 )
 
@@ -40,6 +41,8 @@ type adoption struct {
 // that two servers have is left alone, unless one is its owner and both evict freely: then only the owner's stays. The
 // topology must be Unadopted, which holds the ring still. report is told the counts so far. After an error nothing is
 // lost, and the call may be repeated.
+//
+// Where a pool of twemproxy places the keys, it carries none: without flush, Left has all that are misplaced.
 func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) (Adoption, error) {
 	a := &adoption{c: c, t: c.deps.Current(), clients: map[string]*redis.Client{}, report: report}
 	a.evictions, a.left = map[string]eviction{}, map[string]topology.Strays{}
@@ -54,6 +57,9 @@ func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) 
 		cfg.RunID = s.RunID
 		a.clients[s.Name] = c.deps.Servers.Open(cfg, c.cfg.StepTimeout)
 		defer a.clients[s.Name].Close()
+	}
+	if keyplace.PoolOf(a.t) != nil && !flush {
+		return a.countLeftovers(ctx)
 	}
 	var evicting, others []*topology.Cache
 	for i := range a.t.Caches {
@@ -98,13 +104,17 @@ func (a *adoption) note(change func()) {
 
 // server adopts the strays of one server, and notes those that it has left.
 func (a *adoption) server(ctx context.Context, s *topology.Cache, flush bool) error {
-	hasher, client := ring.NewHasher(), a.clients[s.Name]
+	placer, client := newPlacer(a.t), a.clients[s.Name]
 	var twice tally
-	err := a.c.removeStrays(ctx, client, s, flush, func(remove strayRemoval) error {
+	why := causeMoved
+	if flush {
+		why = causeStrayFlag
+	}
+	err := a.c.removeStrays(ctx, client, s, why, func(remove strayRemoval) error {
 		return serverError(s.Name, cache.EachPage(ctx, client, "", func(names []string) (bool, error) {
 			byOwner := map[string][]string{}
 			for _, name := range names {
-				if owner := plainOwner(a.t, hasher, name); isPlain(name) && owner != s.Name && owner != "" {
+				if owner := placer.owner(name); isPlain(name) && owner != s.Name && owner != "" {
 					byOwner[owner] = append(byOwner[owner], name)
 				}
 			}
@@ -173,6 +183,9 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 	if err != nil {
 		return err
 	}
+	if err := a.withdrawDeleted(ctx, from, to, parcels); err != nil {
+		return err
+	}
 	var stored, unchanged []string
 	for _, p := range parcels {
 		switch {
@@ -200,6 +213,29 @@ func (a *adoption) batch(ctx context.Context, from, to string, keys []string, fl
 		twice.add(key)
 	}
 	return serverError(from, err)
+}
+
+// withdrawDeleted takes back the new copies whose originals are gone, unless a client has written them since:
+//
+//  1. The adoption reads a key from its server.
+//  2. A client's DEL reaches that server and the owner.
+//  3. The adoption stores the key on the owner.
+func (a *adoption) withdrawDeleted(ctx context.Context, from, to string, parcels []parcel) error {
+	copies := each.Filter(parcels, func(p parcel) bool { return p.outcome == copyNew })
+	if len(copies) == 0 {
+		return nil
+	}
+	keyOf := func(p parcel) string { return p.key }
+	originals, err := a.c.scripts.existing.Run(ctx, a.clients[from], each.Map(copies, keyOf)).StringSlice()
+	if err != nil || len(originals) == len(copies) {
+		return serverError(from, err)
+	}
+	deleted := each.Filter(copies, func(p parcel) bool { return !slices.Contains(originals, p.key) })
+	digests := each.Map(deleted, func(p parcel) string { return p.digest })
+	owner := &a.t.Caches[a.t.CacheIndex(to)]
+	return a.c.removeStrays(ctx, a.clients[to], owner, causeDeleted, func(remove strayRemoval) error {
+		return a.c.whenCurrent(ctx, func() error { _, err := remove(each.Map(deleted, keyOf), digests); return err })
+	})
 }
 
 func without(keys, others []string) []string {

@@ -243,12 +243,7 @@ func target(t *topology.Topology, h topology.Handover, vnode uint16) (string, bo
 
 // targetsOf lists the names of the servers that get keys in the hand-over h.
 func targetsOf(t *topology.Topology, h topology.Handover) []string {
-	var names []string
-	for v := range ring.Vnodes {
-		if to, ok := target(t, h, uint16(v)); ok && !slices.Contains(names, to) {
-			names = append(names, to)
-		}
-	}
+	_, names := t.Ledger(h)
 	for _, db := range t.MovingDatabases(h) {
 		if to := serverOf(t, db); !slices.Contains(names, to) {
 			names = append(names, to)

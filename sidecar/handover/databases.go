@@ -17,22 +17,10 @@ import (
 
 // databasesOf lists the databases from which a hand-over takes keys.
 func databasesOf(t *topology.Topology, h topology.Handover) []int {
-	for v := range ring.Vnodes {
-		if _, moves := target(t, h, uint16(v)); moves {
-			return append([]int{0}, t.MovingDatabases(h)...)
-		}
+	if _, newOwners := t.Ledger(h); len(newOwners) > 0 {
+		return append([]int{0}, t.MovingDatabases(h)...)
 	}
 	return t.MovingDatabases(h)
-}
-
-// newOwner returns the name of the server that gets a key of one of databasesOf; empty: the key stays. Outside database
-// 0 every name is the application's, also one that begins like ringside's own.
-func newOwner(t *topology.Topology, h topology.Handover, hasher *ring.Hasher, db int, key string) string {
-	if db > 0 {
-		return serverOf(t, db)
-	}
-	_, to := dutyOf(t, h, hasher, key)
-	return to
 }
 
 // getsWhole reports whether a new owner gets keys of a database that is whole before the hand-over or after it.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -251,7 +250,7 @@ func TestDatabase0OutlivesItsCopies(t *testing.T) {
 func TestDatabase0IsMadeWholeMovedAndSpread(t *testing.T) {
 	t.Parallel()
 	f := newWholeFleet(t, nil)
-	owner := func(key string) string { return plainOwner(f.current(), ring.NewHasher(), key) }
+	owner := func(key string) string { return newPlacer(f.current()).owner(key) }
 	var keys []string
 	for i := range 600 {
 		keys = append(keys, fmt.Sprint("key:", i))

@@ -30,6 +30,8 @@ const (
 	causeMoved
 	// causeOwnerLost deletes the old values of keys whose new owner has served them, and has lost them since.
 	causeOwnerLost
+	// causeDeleted deletes the copies that an adoption has made of keys which a client was deleting.
+	causeDeleted
 	// causeUnlisted deletes copies that their ledger no longer lists from a new owner that evicts freely.
 	causeUnlisted
 )
@@ -46,6 +48,8 @@ func (c cause) String() string {
 		return "their new owner has stored them"
 	case causeOwnerLost:
 		return "they are old values of keys that went down with their new owner"
+	case causeDeleted:
+		return "their originals were deleted while they were copied"
 	case causeUnlisted:
 		return "they are copies of a hand-over that has not switched, on a server that evicts"
 	}
@@ -257,12 +261,9 @@ const anyValue = "any"
 type strayRemoval func(keys, digests []string) (int64, error)
 
 // removeStrays lets each delete keys from a server that does not own them: by an operator's flag, or because their
-// owner has stored them.
-func (c *Carrier) removeStrays(ctx context.Context, client *redis.Client, s *topology.Cache, flush bool, each func(strayRemoval) error) error {
-	w := warrant{cause: causeMoved, ours: s.RunID != "", delivered: true}
-	if flush {
-		w = warrant{cause: causeStrayFlag, ours: s.RunID != "", ordered: true}
-	}
+// owner has stored them. With causeDeleted it deletes copies from their owner.
+func (c *Carrier) removeStrays(ctx context.Context, client *redis.Client, s *topology.Cache, why cause, each func(strayRemoval) error) error {
+	w := warrant{cause: why, ours: s.RunID != "", delivered: why == causeMoved, ordered: why == causeStrayFlag}
 	_, err := c.destroy(ctx, s.Name, w, slog.LevelWarn, func() (removed int64, err error) {
 		err = each(func(keys, digests []string) (int64, error) {
 			t := c.deps.Current()

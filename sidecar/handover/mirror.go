@@ -15,7 +15,6 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -41,7 +40,7 @@ type mirror struct {
 	targets   map[place]*mirrored
 	owners    primaries // the servers of the targets
 	changes   *tracker  // nil: the source does not offer tracking, and all is copied while commands wait
-	hasher    *ring.Hasher
+	placer    *placer
 	opened    []*redis.Client // of databases other than 0
 }
 
@@ -72,7 +71,7 @@ func (d *driver) newMirror(
 ) (_ *mirror, err error) {
 	m := &mirror{
 		d: d, t: t, from: from, token: rand.Text(), databases: databasesOf(t, d.h),
-		targets: map[place]*mirrored{}, owners: primariesOf(all), hasher: ring.NewHasher(),
+		targets: map[place]*mirrored{}, owners: primariesOf(all), placer: newPlacer(t),
 	}
 	defer func() {
 		if err != nil {
@@ -113,9 +112,9 @@ func (d *driver) newMirror(
 		return nil, serverError(d.h.From, err)
 	}
 	cfg.RunID = d.h.RunID
-	hasher, anyName := ring.NewHasher(), len(t.MovingDatabases(d.h)) > 0
+	placer, anyName := newPlacer(t), len(t.MovingDatabases(d.h)) > 0
 	m.changes, err = d.c.track(ctx, cfg, func(key string) bool {
-		return anyName || newOwner(t, d.h, hasher, 0, key) != ""
+		return anyName || placer.newOwner(d.h, 0, key) != ""
 	})
 	if err != nil && !cache.IsMissing(err) {
 		return nil, err
@@ -366,7 +365,7 @@ func (m *mirror) byTarget(keys []string, databases ...int) (moving map[*mirrored
 	moving = map[*mirrored][]string{}
 	for _, db := range databases {
 		for _, key := range keys {
-			if to := m.targets[place{newOwner(m.t, m.d.h, m.hasher, db, key), db}]; to != nil {
+			if to := m.targets[place{m.placer.newOwner(m.d.h, db, key), db}]; to != nil {
 				moving[to] = append(moving[to], key)
 				n++
 			}

@@ -10,6 +10,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/durability"
+	"ringside/internal/keyplace"
 	"ringside/sidecar/topology"
 )
 
@@ -184,6 +185,9 @@ func (c *Carrier) inspect(ctx context.Context, conn *redis.Conn, t *topology.Top
 		first: s.Gen == 0, joining: s.State == topology.Joining, shareless: s.Weight == 0, superseded: s.Superseded(t.Format()),
 		keep:  t.KeepsPlainKeys(s) || s.PlainKeys == "" && (KeepReasonOf(facts) != "" || m.Found) || c.deps.Keeps != nil && c.deps.Keeps(s.Name),
 		known: facts.RunID == readyRun || facts.RunID == s.GivenUp || facts.RunID == s.RunID,
+	}
+	if keyplace.PoolOf(t).Intact() && met.owner == unmarked {
+		met.known = true // twemproxy uses whatever answers at the address, and may have been the first to write there
 	}
 	met.replaced = wasReplaced(s, facts.RunID, was)
 	if met.whole, err = countWhole(ctx, conn, t, s.Name); err != nil {

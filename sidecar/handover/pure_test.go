@@ -82,14 +82,14 @@ func TestWhatIsDoneWithEachKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hasher := ring.NewHasher()
+	hasher, placer := ring.NewHasher(), newPlacer(now)
 	seen := map[string]int{}
 	for _, h := range now.Handovers {
 		for i := range 3000 {
 			key := fmt.Sprintf("k{%d}", i)
 			v := hasher.Vnode(ring.CacheKey([]byte(key)))
 			was, is := old.Caches[old.CacheOf(v)].Name, now.Caches[now.CacheOf(v)].Name
-			d, to := dutyOf(now, h, hasher, key)
+			d, to := placer.duty(h, key)
 			want := stray
 			switch {
 			case is == h.From:
@@ -101,7 +101,7 @@ func TestWhatIsDoneWithEachKey(t *testing.T) {
 				t.Fatalf("%s on %s, before of %s, now of %s: duty %d to %q", key, h.From, was, is, d, to)
 			}
 			seen[fmt.Sprint(d)]++
-			if d, _ := dutyOf(now, h, hasher, "rs:1.1:"+key); d != leave {
+			if d, _ := placer.duty(h, "rs:1.1:"+key); d != leave {
 				t.Fatalf("an entry of a row: duty %d", d)
 			}
 		}

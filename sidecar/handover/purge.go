@@ -146,13 +146,13 @@ func (d *driver) removeEach(
 	ctx context.Context, t *topology.Topology, from *redis.Client, why cause,
 	pick func(to string, keys []string) ([]string, error),
 ) (int64, error) {
-	hasher := ring.NewHasher()
+	placer := newPlacer(t)
 	at := fenced{step: topology.Handed, epoch: d.c.epoch}
 	return d.c.removeMoved(ctx, from, d.h, at, why, slog.LevelWarn, func(remove removal) error {
 		return d.eachPage(ctx, from, func(names []string) error {
 			byOwner := map[string][]string{}
 			for _, name := range names {
-				if duty, to := dutyOf(t, d.h, hasher, name); duty != leave {
+				if duty, to := placer.duty(d.h, name); duty != leave {
 					byOwner[to] = append(byOwner[to], name)
 				}
 			}

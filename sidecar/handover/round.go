@@ -11,38 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/internal/wait"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
-
-// duty is what is to be done with a key that a former owner has.
-type duty uint8
-
-const (
-	leave duty = iota // it belongs there, or somebody else sees to it
-	carry             // to its new owner
-	stray             // it is of a vnode that the server has no business with: count it, and leave it
-)
-
-// dutyOf decides that for one key on h.From. Entries of rows are left: their names are of a generation that is never read again, and they
-// expire. to is the new owner of what is carried.
-func dutyOf(t *topology.Topology, h topology.Handover, hasher *ring.Hasher, key string) (d duty, to string) {
-	if !isPlain(key) {
-		return leave, ""
-	}
-	vnode := hasher.Vnode(ring.CacheKey([]byte(key)))
-	if to, ok := target(t, h, vnode); ok {
-		return carry, to
-	}
-	owner := t.PlainOf(vnode)
-	if owner == ring.None || t.Caches[owner].Name == h.From {
-		return leave, ""
-	}
-	if i := t.HandoverOf(vnode); i >= 0 && t.Handovers[i].From == h.From {
-		return leave, ""
-	}
-	return stray, ""
-}
 
 const (
 	pageKeys = 1000 // COUNT of SCAN
@@ -54,7 +24,7 @@ const (
 // with the keys of the others.
 func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topology, round int) (found int, err error) {
 	p := &pages{d: d, t: t, at: topology.Handed, round: round, failed: map[string]error{}}
-	cursor, hasher := uint64(0), ring.NewHasher()
+	cursor, placer := uint64(0), newPlacer(t)
 	var strays tally
 	for {
 		step, cancel := context.WithTimeout(ctx, d.c.cfg.StepTimeout)
@@ -66,7 +36,7 @@ func (d *driver) round(ctx context.Context, from *redis.Client, t *topology.Topo
 		to := map[string][]*item{}
 		busy := 0
 		for _, name := range names {
-			switch duty, owner := dutyOf(t, d.h, hasher, name); duty {
+			switch duty, owner := placer.duty(d.h, name); duty {
 			case carry:
 				to[owner] = append(to[owner], &item{key: name})
 				busy++

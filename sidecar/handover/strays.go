@@ -9,7 +9,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -61,20 +60,12 @@ func quotedIn(db int, key string) string {
 // isPlain reports whether clients can use a key of that name.
 func isPlain(key string) bool { return !strings.HasPrefix(key, cache.Prefix) }
 
-// plainOwner returns the name of the server that owns a plain key; empty: none does.
-func plainOwner(t *topology.Topology, hasher *ring.Hasher, key string) string {
-	if i := t.PlainOf(hasher.Vnode(ring.CacheKey([]byte(key)))); i != ring.None {
-		return t.Caches[i].Name
-	}
-	return ""
-}
-
 func countMisplaced(ctx context.Context, c redis.Cmdable, t *topology.Topology, server string) (topology.Strays, error) {
 	var found tally
-	seen, hasher := 0, ring.NewHasher()
+	seen, placer := 0, newPlacer(t)
 	err := cache.EachPage(ctx, c, "", func(names []string) (bool, error) {
 		for _, name := range names {
-			if isPlain(name) && plainOwner(t, hasher, name) != server {
+			if isPlain(name) && placer.owner(name) != server {
 				found.add(name)
 			}
 		}

@@ -23,11 +23,11 @@ func hasTag(key string) bool { return len(ring.CacheKey([]byte(key))) != len(key
 // eachTagged tells visit the moving keys that have a tag, by their new owner, page by page. The key whose whole name is
 // the tag is among them.
 func (d *driver) eachTagged(ctx context.Context, from *redis.Client, t *topology.Topology, visit func(map[string][]string) (bool, error)) error {
-	hasher := ring.NewHasher()
+	placer := newPlacer(t)
 	return serverError(d.h.From, cache.EachPage(ctx, from, "*{*}*", func(names []string) (bool, error) {
 		all := map[string]string{}
 		for _, name := range names {
-			if duty, to := dutyOf(t, d.h, hasher, name); duty == carry && hasTag(name) {
+			if duty, to := placer.duty(d.h, name); duty == carry && hasTag(name) {
 				all[name] = to
 				if tag := string(ring.CacheKey([]byte(name))); isPlain(tag) && !hasTag(tag) {
 					all[tag] = to

@@ -8,7 +8,6 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/each"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -182,13 +181,13 @@ func (tr *trial) sample(ctx context.Context, s *sample, h topology.Handover, db 
 	if err != nil {
 		return err
 	}
-	hasher := ring.NewHasher()
+	placer := newPlacer(tr.t)
 	var moving, tagged int64
 	bytesTo := map[string]int64{}
 	scale, err := measure(ctx, from, func(key string) bool {
-		return newOwner(tr.t, h, hasher, db, key) != ""
+		return placer.newOwner(h, db, key) != ""
 	}, func(key, kind string, bytes int64) {
-		to := newOwner(tr.t, h, hasher, db, key)
+		to := placer.newOwner(h, db, key)
 		bytesTo[to] += bytes + int64(len(key)) + ledgerBytes
 		if moving++; hasTag(key) {
 			tagged++

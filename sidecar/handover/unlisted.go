@@ -7,7 +7,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"ringside/cache"
-	"ringside/ring"
 	"ringside/sidecar/topology"
 )
 
@@ -47,12 +46,12 @@ func (d *driver) discard(ctx context.Context, t *topology.Topology, to *destinat
 func (d *driver) eachCopy(
 	ctx context.Context, t *topology.Topology, to *destination, copies *redis.Client, visit func(keys []string) error,
 ) error {
-	hasher := ring.NewHasher()
+	placer := newPlacer(t)
 	return serverError(to.name, cache.EachPage(ctx, copies, "", func(names []string) (bool, error) {
 		if !d.pace.wait(ctx, scanShare*float64(len(names))) {
 			return false, context.Cause(ctx)
 		}
-		keys := slices.DeleteFunc(names, func(key string) bool { return newOwner(t, d.h, hasher, to.db, key) != to.name })
+		keys := slices.DeleteFunc(names, func(key string) bool { return placer.newOwner(d.h, to.db, key) != to.name })
 		if len(keys) == 0 {
 			return true, nil
 		}

@@ -30,7 +30,7 @@ func (a *affinity) change(w *worker, to route) {
 // server returns the index of the server that has the client's keys now, or ring.None.
 func (a *affinity) server(w *worker) uint16 {
 	if a.last.db == 0 {
-		return w.routeOf(a.last.vnode).server
+		return w.routeFrom(a.last.vnode, a.last.origin).server
 	}
 	to, _ := w.wholes.route(int(a.last.db))
 	return to.server

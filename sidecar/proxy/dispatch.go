@@ -195,14 +195,14 @@ func (w *worker) routeKeys(db int, c *command, cmd resp.Command, onRow func(*wor
 		if err := w.checkPlainKey(c, key, onRow); err != nil {
 			return route{}, err
 		}
-		if i > 0 && !all.whole && w.route(key).vnode != all.vnode {
+		if i > 0 && !all.whole && w.route(key).unit != all.unit {
 			if !isWhole {
 				return route{}, w.crossSlot()
 			}
 			all = whole
 		}
 	}
-	if c.sorts && !all.whole && w.sortsElsewhere(cmd.Args, all.vnode) {
+	if c.sorts && !all.whole && w.sortsElsewhere(cmd.Args, all.unit) {
 		if !isWhole {
 			return route{}, errSortPattern
 		}

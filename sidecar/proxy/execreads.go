@@ -87,7 +87,7 @@ func (m *transactor) addToShape(shape *readShape, c *command, args [][]byte) boo
 		if isRow && shape.rowError == nil {
 			shape.rowError = resp.Refusal(w.rowInTransaction(c).Error() + ", and a transaction can only read it by itself")
 		}
-		shape.scattered = shape.scattered || isRow || !whole && w.route(key).vnode != w.route(shape.first).vnode
+		shape.scattered = shape.scattered || isRow || !whole && w.route(key).unit != w.route(shape.first).unit
 	}
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strconv"
 
+	"ringside/internal/keyplace"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -49,13 +50,13 @@ type handoverID struct {
 // ahead of a feed that has messages to read, and behind the marker until the next poll. So a feed takes over the
 // worker's ownership at the reply to a PING, and a switch at the driver's announcement, which comes earlier.
 type ownership struct {
-	topology *topology.Topology
-	ended    map[handoverID]topology.Step // Handed or Cancelled
+	keys  keyplace.Map
+	ended map[handoverID]topology.Step // Handed or Cancelled
 }
 
 // ownership returns the one by which the worker routes.
 func (rc *ringChange) ownership() ownership {
-	o := ownership{topology: rc.worker.routes.topology, ended: map[handoverID]topology.Step{}}
+	o := ownership{keys: rc.worker.routes.keys, ended: map[handoverID]topology.Step{}}
 	if rc.gate != nil {
 		for _, h := range rc.gate.handovers {
 			if h.step >= topology.Handed {
@@ -74,7 +75,7 @@ func (o *ownership) reach(a topology.Announcement) {
 
 // advance takes over a later ownership, and keeps the announcements that it has not caught up with.
 func (o *ownership) advance(later ownership) {
-	t := later.topology
+	t := later.keys.Topology()
 	maps.DeleteFunc(o.ended, func(id handoverID, _ topology.Step) bool {
 		for _, h := range t.Handovers {
 			if id == (handoverID{h.From, h.Since}) {
@@ -84,14 +85,14 @@ func (o *ownership) advance(later ownership) {
 		return id.since <= t.Epoch
 	})
 	maps.Copy(o.ended, later.ended)
-	o.topology = t
+	o.keys = later.keys
 }
 
 // parties returns the name of a key's owner once any hand-over is done, and that hand-over, or nil. The name is empty
 // if there is no owner.
-func (o *ownership) parties(db int, vnode uint16) (owner string, moving *topology.Handover) {
-	t := o.topology
-	i, n := t.PlainOf(vnode), t.HandoverOf(vnode)
+func (o *ownership) parties(db int, vnode uint16, key []byte) (owner string, moving *topology.Handover) {
+	t := o.keys.Topology()
+	i, n := o.keys.Place(vnode, o.keys.OriginOf(key))
 	if db > 0 {
 		i, n = t.DatabaseOf(db), t.DatabaseHandover(db)
 	}
@@ -115,8 +116,8 @@ func (f *feed) passes(channel, payload []byte) bool {
 	}
 	w, server := f.hub.worker, f.key.name
 	to := w.route(n.key)
-	owner, moving := f.owners.parties(n.db, to.vnode)
-	switch copies := f.owners.topology.Format() > topology.Format1; {
+	owner, moving := f.owners.parties(n.db, to.vnode, n.key)
+	switch copies := f.owners.keys.Topology().Format() > topology.Format1; {
 	case moving == nil:
 		// A database gets its server with its first command, of which another sidecar may have heard first.
 		return server == owner || owner == "" || !copies

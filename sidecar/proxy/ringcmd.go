@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 
+	"ringside/internal/keyplace"
 	"ringside/resp"
 	"ringside/ring"
 	"ringside/sidecar/internal/shares"
@@ -37,7 +38,7 @@ func (w *worker) ring(cl *client, cmd resp.Command) {
 		}
 		dst = appendFields(dst, cl.proto, append(fields, "epoch", int64(l.Epoch))...)
 	case sub == "nodes" && len(cmd.Args) == 2:
-		owned := shares.Of(t, len(t.Caches), len(t.Shards))
+		owned := shares.Of(t, keyplace.Vnodes(t), len(t.Shards))
 		dst = resp.AppendArray(dst, len(t.Caches)+len(t.Shards))
 		for i, c := range t.Caches {
 			fields := []any{

@@ -1,6 +1,10 @@
 package proxy
 
-import "ringside/ring"
+import (
+	"ringside/internal/keyplace"
+	"ringside/ring"
+	"ringside/sidecar/topology"
+)
 
 // route says where a plain key goes. It holds until the worker adopts a topology or hears that a hand-over has gone
 // on. State that lasts longer (a transaction, a watch, a blocked command) keeps the unit and asks again.
@@ -17,13 +21,40 @@ type route struct {
 // be used in one command only if one unit has them all.
 type unit struct {
 	vnode uint16 // 0 if whole
-	db    int8
-	whole bool
+	// origin divides a vnode while a pool of twemproxy places the keys. It means nothing once the pool is gone.
+	origin keyplace.Origin
+	db     int8
+	whole  bool
 }
 
 // route returns where a plain key of database 0 goes, or in format 1 a channel. It is the only place that turns
 // such a name into a vnode.
-func (w *worker) route(key []byte) route { return w.routeOf(w.hasher.Vnode(ring.CacheKey(key))) }
+func (w *worker) route(key []byte) route {
+	vnode := w.hasher.Vnode(ring.CacheKey(key))
+	if w.routes.keys.Pool() == nil {
+		return w.routeOf(vnode)
+	}
+	return w.routeFrom(vnode, w.routes.keys.OriginOf(key))
+}
+
+// routeFrom returns where the plain keys of a vnode and an origin go.
+func (w *worker) routeFrom(vnode uint16, origin keyplace.Origin) route {
+	to := w.routeOf(vnode)
+	to.origin = origin
+	if holder := w.poolHolder(origin); holder != ring.None {
+		to.server = holder
+	}
+	return to
+}
+
+// poolHolder returns the index of the server that still serves the keys of an origin; ring.None if the ring places them.
+func (w *worker) poolHolder(origin keyplace.Origin) uint16 {
+	holder, n := w.routes.keys.Holder(origin)
+	if n >= 0 && w.change.gate.handovers[n].step == topology.Handed {
+		return ring.None
+	}
+	return holder
+}
 
 // routeOf returns where the plain keys of a vnode go.
 func (w *worker) routeOf(vnode uint16) route {
@@ -52,7 +83,7 @@ func (wd *wholeDatabases) route(db int) (route, bool) {
 // routeAgain returns where a unit goes now. It fails for database 0 as a whole once that is spread.
 func (w *worker) routeAgain(u unit) (route, error) {
 	if !u.whole {
-		return w.routeOf(u.vnode), nil
+		return w.routeFrom(u.vnode, u.origin), nil
 	}
 	to, ok := w.wholes.route(int(u.db))
 	if !ok && u.db == 0 {
@@ -63,6 +94,10 @@ func (w *worker) routeAgain(u unit) (route, error) {
 
 // commonUnit returns the smallest unit that has the keys of two units of one database.
 func (w *worker) commonUnit(a, b unit) (unit, error) {
+	if w.routes.keys.Pool() == nil { // one of them may be from before the adoption
+		a.origin = keyplace.NoOrigin
+		b.origin = keyplace.NoOrigin
+	}
 	if a == b {
 		return a, nil
 	}
@@ -117,7 +152,7 @@ func (rc *ringChange) handoverOf(to route) *handover {
 	if rc.gate == nil {
 		return nil
 	}
-	n := w.routes.topology.HandoverOf(to.vnode)
+	_, n := w.routes.keys.Place(to.vnode, to.origin)
 	if to.db != 0 {
 		n = w.routes.topology.DatabaseHandover(int(to.db))
 	}
@@ -133,5 +168,6 @@ func (w *worker) finalOwner(to route) uint16 {
 	if to.db != 0 {
 		return w.routes.topology.DatabaseOf(int(to.db))
 	}
-	return w.routes.topology.PlainOf(to.vnode)
+	owner, _ := w.routes.keys.Place(to.vnode, to.origin)
+	return owner
 }

@@ -79,7 +79,8 @@ type join struct {
 	proto   int
 	waiting int // parts still to come
 	partFailure
-	sum int64
+	sum     int64
+	counted int32 // joinSum: the parts that go into sum; those after them delete strays
 
 	part  []int32 // joinValues: by key, the part that brings its value; rowKey: rows has it
 	parts []gathered
@@ -294,17 +295,23 @@ func (w *worker) countKeys(cl *client, c *command, cmd resp.Command, write bool)
 			return true
 		}
 	}
+	owners := len(g.each)
+	var unreached error
+	if write && w.routes.mayHaveStrays() {
+		unreached = g.addStrays(&w.routes, cl.proto)
+	}
 	if g.shut != nil {
 		return w.openings.await(cl, c, g.shut)
 	}
 	switch {
-	case len(rows) == 0 && len(g.each) == 1:
+	case len(rows) == 0 && len(g.each) == 1 && unreached == nil:
 		w.pass(cl, c, cmd, g.each[0].upstream)
 		return true
 	case len(rows) == 1 && len(keys) == 1 && !write:
 		return w.row(cl, c, cmd)
 	}
-	j := &join{kind: joinSum, proto: cl.proto, rows: rows, write: write && len(rows) > 0}
+	j := &join{kind: joinSum, proto: cl.proto, rows: rows, write: write && len(rows) > 0, counted: int32(owners)}
+	j.fail(unreached)
 	if j.write {
 		cl.writes++
 	}
@@ -313,7 +320,7 @@ func (w *worker) countKeys(cl *client, c *command, cmd resp.Command, write bool)
 }
 
 // joinReplied takes one part's reply.
-func (w *worker) joinReplied(r *request, frame []byte) {
+func (w *worker) joinReplied(r *request, part int32, frame []byte) {
 	j := r.join
 	j.waiting--
 	switch {
@@ -326,7 +333,9 @@ func (w *worker) joinReplied(r *request, frame []byte) {
 		if !ok {
 			j.fail(errStrangeReply)
 		}
-		j.sum += n
+		if part < j.counted {
+			j.sum += n
+		}
 	case j.kind == joinAll && string(frame) != allSet:
 		j.fail(errStrangeReply)
 	}

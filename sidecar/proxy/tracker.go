@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/evloop"
+	"ringside/internal/keyplace"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/vnodetable"
@@ -202,6 +203,7 @@ type placement struct {
 	topology  *topology.Topology
 	vnodes    vnodetable.Table[uint16]
 	databases [topology.Databases]uint16
+	pooled    []uint16 // the servers that still serve their keys of twemproxy's pool
 }
 
 func (k *tracker) placementNow() placement {
@@ -210,6 +212,11 @@ func (k *tracker) placementNow() placement {
 	for db := range p.databases {
 		to, _ := w.wholes.route(db)
 		p.databases[db] = to.server
+	}
+	if pool := w.routes.keys.Pool(); pool != nil {
+		for i := range pool.Members {
+			p.pooled = append(p.pooled, w.poolHolder(keyplace.Origin(i+1)))
+		}
 	}
 	return p
 }
@@ -230,6 +237,11 @@ func (p *placement) losers(next *placement) map[string]bool {
 	}
 	for db := 1; db < topology.Databases; db++ { // the vnodes stand for database 0
 		compare(p.databases[db], next.databases[db])
+	}
+	for _, was := range p.pooled {
+		if !slices.Contains(next.pooled, was) {
+			compare(was, ring.None)
+		}
 	}
 	return names
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"slices"
 
+	"ringside/internal/keyplace"
 	"ringside/sidecar/internal/rowroute"
 	"ringside/sidecar/internal/vnodetable"
 	"ringside/sidecar/topology"
@@ -40,9 +41,10 @@ func (s *Server) tablesOf(t *topology.Topology) *vnodeTables {
 type vnodeTables struct {
 	topology *topology.Topology
 	owners   vnodetable.Table[uint16] // of plain keys, once all are handed over
+	keys     keyplace.Map
 	rows     rowroute.Index
 }
 
 func newVnodeTables(t *topology.Topology) *vnodeTables {
-	return &vnodeTables{topology: t, owners: vnodetable.Pack(t.PlainOf), rows: rowroute.Pack(t)}
+	return &vnodeTables{topology: t, owners: vnodetable.Pack(t.PlainOf), keys: keyplace.Of(t), rows: rowroute.Pack(t)}
 }

@@ -5,6 +5,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/failpoint"
+	"ringside/internal/keyplace"
 	"ringside/internal/panics"
 	"ringside/resp"
 	"ringside/ring"
@@ -66,7 +67,9 @@ type routes struct {
 	topology *topology.Topology
 	// placement has the indexes of the cache servers that own the vnodes; ring.None before there is a topology.
 	placement vnodetable.Table[uint16]
-	rows      rowroute.Index
+	// keys says which plain keys a pool of twemproxy places instead.
+	keys keyplace.Map
+	rows rowroute.Index
 	// upstreams by index of the cache server: for protocol 2 and 3.
 	upstreams [][2]*upstream
 	// confirmations by index of the shard.
@@ -114,7 +117,7 @@ func (w *worker) adopt(t *topology.Topology) {
 	w.openings.unsettle()
 	tables := w.server.tablesOf(t)
 	r := routes{
-		topology: t, rows: tables.rows,
+		topology: t, keys: tables.keys, rows: tables.rows,
 		upstreams: make([][2]*upstream, len(t.Caches)), confirmations: make([]*shard.Confirmation, len(t.Shards)),
 	}
 	for i := range t.Caches {
@@ -180,7 +183,7 @@ func (w *worker) replied(u *upstream, c call, frame []byte) {
 		w.rowReplied(u, r, c.part, frame)
 	case kindJoin:
 		w.server.countErrorReply(u, r, frame)
-		w.joinReplied(r, frame)
+		w.joinReplied(r, c.part, frame)
 	case kindTask:
 		w.server.countErrorReply(u, r, frame)
 		r.task.replied(w, u, c.part, frame)

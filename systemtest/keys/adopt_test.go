@@ -100,7 +100,7 @@ func (f *fleet) wantWhole() {
 // hidden returns the keys that no client of ringside can read.
 func (f *fleet) hidden() []string { return f.data.without(f.data.found(f.t, f.asked.Client)).keys() }
 
-// P9, and the documented procedure for coming from twemproxy.
+// P9, and the documented procedure for a proxy whose placement ringside does not know.
 func TestComingFromTwemproxy(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

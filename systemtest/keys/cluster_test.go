@@ -16,6 +16,7 @@ type layout struct {
 	sidecars  int // 0: one
 	catalog   bool
 	plainKeys string   // empty: the default
+	config    string   // further lines of the file
 	redisArgs []string // of every server
 }
 
@@ -52,8 +53,9 @@ func (c *cluster) startSidecars() {
 		plan.Catalog = rig.Postgres(c.t).Database(c.t)
 	}
 	if c.layout.plainKeys != "" {
-		plan.Config = "plain_keys: " + c.layout.plainKeys
+		plan.Config = "plain_keys: " + c.layout.plainKeys + "\n"
 	}
+	plan.Config += c.layout.config
 	for _, s := range c.servers[:c.layout.servers] {
 		plan.Caches = append(plan.Caches, rig.Cache{Addr: s.relay.Addr()})
 	}

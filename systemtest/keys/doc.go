@@ -5,7 +5,8 @@
 //
 //	queue_test.go     BullMQ and asynq run each job once while their server is drained and brought back
 //	stray_test.go     keys that a script made outside its tag stay, and are counted and named
-//	adopt_test.go     the way from twemproxy to ringside, and keys that two servers have
+//	adopt_test.go     keys that lie by an unknown hash, and keys that two servers have
+//	twemproxy_test.go both proxies serve one pool, and its keys move onto the ring under traffic
 //	payload_test.go   every type arrives at a server that refuses DUMP payloads
 //	memory_test.go    destinations and sources that are full
 //	cancel_test.go    cache cancel at each step of a change

@@ -65,7 +65,7 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 	}
 	keys := s.surveyDatabases(ctx, cl, caches, surveys)
 	// This comes before the markers get the digest, which covers the databases.
-	listed := followKeys(deployment.ListedDatabases(s.Config), keys, caches)
+	listed := followKeys(s.listedDatabases(cl, caches, surveys), keys, caches)
 	configured, err := topology.FoundAs(topology.Identity{Format: max(cl.Format, topology.Format2)}, caches, nil, listed, false)
 	if err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ringside/internal/keyplace"
 	"ringside/sidecar/internal/tables"
 	"ringside/sidecar/topology"
 )
@@ -82,7 +83,8 @@ func (s *Starter) warnOfKeys(t *topology.Topology) {
 				"server", c.Name)
 		}
 	}
-	if t.Unadopted() {
+	s.logPool(t)
+	if t.Unadopted() && keyplace.PoolOf(t) == nil {
 		s.Log.Warn("keys lie on cache servers that do not own them: clients cannot read them, and the ring cannot change, "+
 			"until `ringside cache adopt` has carried them to their owners", "keys", misplaced)
 	}

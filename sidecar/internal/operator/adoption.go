@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"ringside/internal/keyplace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/feed"
@@ -16,18 +17,23 @@ import (
 // Adopter runs `ringside cache adopt` on the sidecar that received the command. If that sidecar stops, the topology
 // stays Unadopted, and the operator has to repeat the command.
 type Adopter struct {
-	adopt    func(ctx context.Context, flush bool, report func(handover.Adoption)) (handover.Adoption, error)
-	feed     *feed.Feed
-	log      *slog.Logger
-	requests chan bool // the flush flag of a request; buffered for the one that begin admits
+	adopt     func(ctx context.Context, flush bool, report func(handover.Adoption)) (handover.Adoption, error)
+	handovers func() []handover.Progress
+	topology  *topology.Holder
+	feed      *feed.Feed
+	log       *slog.Logger
+	requests  chan bool // the flush flag of a request; buffered for the one that begin admits
 
 	mu   sync.Mutex // guards last
 	last *admin.Adoption
 }
 
 // NewAdopter returns an idle Adopter.
-func NewAdopter(f *feed.Feed, carrier *handover.Carrier, log *slog.Logger) *Adopter {
-	return &Adopter{adopt: carrier.Adopt, feed: f, log: log, requests: make(chan bool, 1)}
+func NewAdopter(held *topology.Holder, f *feed.Feed, carrier *handover.Carrier, log *slog.Logger) *Adopter {
+	return &Adopter{
+		adopt: carrier.Adopt, handovers: carrier.Progress, topology: held, feed: f, log: log,
+		requests: make(chan bool, 1),
+	}
 }
 
 // running reports whether an adoption is under way here.
@@ -78,10 +84,7 @@ func (a *Adopter) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case flush := <-a.requests:
-			result, err := a.adopt(ctx, flush, func(state handover.Adoption) { a.setProgress(state, false, nil) })
-			if err == nil {
-				err = a.end(ctx, result.Left)
-			}
+			result, err := a.carryOut(ctx, flush)
 			if a.setProgress(result, true, err); err != nil {
 				a.log.Warn("keys were not all adopted, and none is lost: run `ringside cache adopt` again",
 					"carried", result.Carried, "error", err)
@@ -94,6 +97,19 @@ func (a *Adopter) Run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// carryOut does one adoption.
+func (a *Adopter) carryOut(ctx context.Context, flush bool) (handover.Adoption, error) {
+	pooled := keyplace.PoolOf(a.topology.Current()) != nil
+	result, err := a.adopt(ctx, flush, func(state handover.Adoption) { a.setProgress(state, false, nil) })
+	switch {
+	case err != nil:
+		return result, err
+	case pooled:
+		return a.leavePool(ctx, result)
+	}
+	return result, a.end(ctx, result.Left)
 }
 
 // end commits the end of the adoption, with the stray keys that are left on each server.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/keyplace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/reconcile"
@@ -28,7 +29,7 @@ const (
 // cacheFindings reports one cache server. It has at most one problem of its health.
 func cacheFindings(t *topology.Topology, c *topology.Cache, s admin.ServerProgress, now reconcile.Condition) findings {
 	var f findings
-	if c.Strays.Count > 0 {
+	if c.Strays.Count > 0 && keyplace.PoolOf(t) == nil { // else see poolWarnings
 		f.add(admin.Problem{
 			Kind: admin.CacheStrays, Subject: c.Name,
 			What:   fmt.Sprintf("cache server %s holds %d keys that it does not own", c.Name, c.Strays.Count),
@@ -216,7 +217,7 @@ func ringProblems(t *topology.Topology, p admin.Progress, age time.Duration) []a
 			Cure: "run `ringside cache add`",
 		})
 	}
-	if t.Unadopted() {
+	if t.Unadopted() && keyplace.PoolOf(t) == nil {
 		all = append(all, admin.Problem{
 			Kind: admin.RingUnadopted, What: "the ring cannot change until `ringside cache adopt` has run to its end",
 			Cure: "run `ringside cache adopt`",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"ringside/cache"
+	"ringside/internal/deployment"
 	"ringside/membership"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -112,7 +113,8 @@ func (c *Caches) requireRing(t *topology.Topology) error {
 
 // createCluster turns an undecided topology into a new cluster, because an operator has given it a server.
 func (c *Caches) createCluster(t *topology.Topology) error {
-	next, err := topology.FoundWith(topology.NewID(), t.Caches, t.Shards, t.Content().Databases, false)
+	listed := append(t.Content().Databases, deployment.PooledDatabase(c.Config)...)
+	next, err := topology.FoundWith(topology.NewID(), t.Caches, t.Shards, listed, false)
 	if err == nil {
 		c.Feed.Publish(next)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/keyplace"
 	"ringside/ring"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
@@ -66,7 +67,7 @@ func NewShareCollectors(h *topology.Holder) []prometheus.Collector {
 			if t == nil {
 				return
 			}
-			for i, vnodes := range vnodesOf(shares.Of(t, len(t.Caches), len(t.Shards))) {
+			for i, vnodes := range vnodesOf(shares.Of(t, keyplace.Vnodes(t), len(t.Shards))) {
 				set(t.Caches[i].Name, ring.Share(vnodes))
 			}
 		}}

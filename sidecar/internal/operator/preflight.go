@@ -50,6 +50,8 @@ func (c *Caches) check(
 	switch {
 	case err != nil:
 		return preflight{}, err
+	case want.Verb == admin.AdoptKeys:
+		return c.checkAdoption(ctx, t)
 	case to == t && want.Verb == admin.DrainCache:
 		return preflight{warning: c.leftBehind(ctx, survey, t, want)}, nil
 	case to == t:

@@ -67,6 +67,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.add(r.sidecarProblems()...)
 	f.add(r.connectionProblems(t)...)
 	f.include(reloadFindings(r.Config.Name, r.ReloadError()))
+	f.warn(poolWarnings(t)...)
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	for _, p := range crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now) {
 		if !r.Config.Redis.SplitTransactions {

@@ -21,12 +21,12 @@ type Shares struct {
 	Owners []uint16
 }
 
-// Of returns the shares in a cluster with so many cache servers and shards.
-func Of(p Placement, servers, shards int) Shares {
-	s := Shares{Plain: ring.Counts(p.PlainTable(), servers), Owners: p.PlainTable()}
+// Of returns the shares in a cluster with so many shards. plain is the result of keyplace.Vnodes.
+func Of(p Placement, plain []int, shards int) Shares {
+	s := Shares{Plain: plain, Owners: p.PlainTable()}
 	if shards > 0 {
 		s.Owners = p.CacheTable()
-		s.Rows = ring.Counts(s.Owners, servers)
+		s.Rows = ring.Counts(s.Owners, len(plain))
 	}
 	return s
 }

@@ -12,6 +12,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/durability"
+	"ringside/internal/keyplace"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -157,6 +158,7 @@ func (c *cacheServer) scan(ctx context.Context, client *redis.Client, set *keysp
 	deadline, _ := ctx.Deadline()
 	stop := time.Now().Add(time.Until(deadline) / 2)
 	hasher, seen, k := ring.NewHasher(), 0, &c.keys
+	places := keyplace.Of(t)
 	k.hidden = map[string]tally{}
 	return cache.EachPage(ctx, client, "", func(names []string) (bool, error) {
 		for _, name := range names {
@@ -164,7 +166,7 @@ func (c *cacheServer) scan(ctx context.Context, client *redis.Client, set *keysp
 				continue
 			}
 			k.all++
-			owner := t.PlainOf(hasher.Vnode(ring.CacheKey([]byte(name))))
+			owner, _ := places.PlaceKey(hasher, []byte(name))
 			if strings.HasPrefix(name, cache.Prefix) {
 				k.reserved = k.reserved.with(name)
 				continue
