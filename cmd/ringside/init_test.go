@@ -298,10 +298,14 @@ func TestInitFromTwemproxy(t *testing.T) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*.yml"))
 
 	s, path, got := proposed(t, map[string]string{"RINGSIDE_TOKEN": "token"}, "--from-twemproxy", files[0])
-	wantSaid(t, got.stdout, "lie by another hash", "plain_keys: keep", `token: "${RINGSIDE_TOKEN}"`)
-	wantSaid(t, got.stderr, "3 Redis servers with 300 keys", "no counterpart: backlog, distribution, hash, ",
+	wantSaid(t, got.stdout, "twemproxy:\n  hash: fnv1a_64", "plain_keys: keep", `token: "${RINGSIDE_TOKEN}"`)
+	wantSaid(t, got.stderr, "3 Redis servers with 300 keys", "no counterpart: backlog, preconnect",
 		"ringside cache adopt -c ringside.yaml")
 	s.start(t, path)
+	if got := commandIn(t, s.redis, 0, mget...); got != fmt.Sprint(want) {
+		t.Errorf("the keys before their adoption: %s", got)
+	}
+	_ = old.Stop(syscall.SIGINT, time.Minute) // its exit status is that of the signal
 	s.expect(t, "cache adopt", 0, "…", "…")
 	if got := commandIn(t, s.redis, 0, mget...); got != fmt.Sprint(want) {
 		t.Errorf("the keys after their adoption: %s", got)

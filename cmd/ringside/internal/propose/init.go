@@ -223,7 +223,7 @@ func (d *draft) steps() []Step {
 		add(d.command("cluster", "fork"), "makes the copy a cluster of its own")
 	}
 	add(d.command("doctor"), "what will be installed, and what is missing")
-	if d.pool != nil {
+	if d.pool != nil && !d.sharesWithPool() {
 		add("", "Stop the application's traffic, then twemproxy.")
 	} else if adopt {
 		add("", "Stop the application's traffic.")
@@ -258,6 +258,12 @@ func (d *draft) steps() []Step {
 		target += ", with the password in " + d.password
 	}
 	add("", "Point the application at "+target+".")
+	if d.sharesWithPool() {
+		add("", "Switch pod by pod, or back: both proxies find every key. Then stop the last twemproxy.")
+	}
+	if d.placesLikePool() {
+		add(d.command("cache", "adopt"), "moves the keys onto the ring, under traffic; there is no way back then")
+	}
 	return steps
 }
 

@@ -387,17 +387,16 @@ func TestPools(t *testing.T) {
 		t.Errorf("alpha:\n%s", d.render())
 	}
 	d.servers[0].keys = map[int]int64{2: 1}
-	if err := d.warnOfPool(); err != nil || !d.needsAdoption() {
+	if err := d.warnOfPool(); err != nil || !d.placesLikePool() || d.sharesWithPool() {
 		t.Fatal(err)
 	}
-	wantAll(t, d.warnings, "the sidecar on loopback", "SWAPDB 0 2", `hash_tag "::"`, "auto_eject_hosts",
-		"no counterpart: distribution, hash")
+	wantAll(t, d.warnings, "the sidecar on loopback", "SWAPDB 0 2", `hash_tag "::"`, "auto_eject_hosts")
 	d.servers[1].keys = map[int]int64{0: 1}
 	if err := d.warnOfPool(); err == nil || !strings.Contains(err.Error(), "move other keys out") {
 		t.Errorf("with keys in database 0: %v", err)
 	}
 	d.servers[0].keys = nil
-	if err := d.warnOfPool(); err != nil || !d.needsAdoption() || d.spreadDatabase() != 0 {
+	if err := d.warnOfPool(); err != nil || !d.sharesWithPool() || d.spreadDatabase() != 0 {
 		t.Errorf("with keys in database 0 only: %v", err)
 	}
 

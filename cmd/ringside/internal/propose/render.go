@@ -82,6 +82,7 @@ func (d *draft) render() []byte {
 	}
 	d.renderSidecar(&p)
 	d.renderServers(&p)
+	d.renderPlacement(&p)
 	if d.database != nil {
 		d.database.render(&p)
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ringside/internal/twempool"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -17,7 +18,8 @@ type server struct {
 	selected int    // the database that its URL names
 	variable string // holds its password; empty: it has none
 	watchers watchers
-	mode     topology.Mode // its plain_keys; empty: the default
+	pooled   twempool.Server // as twemproxy hashes it, if it is from a pool
+	mode     topology.Mode   // its plain_keys; empty: the default
 	found
 }
 
@@ -175,7 +177,7 @@ func (d *draft) hasKeys() bool {
 
 // needsAdoption reports whether keys that will be in the spread database lie by another hash than ringside's.
 func (d *draft) needsAdoption() bool {
-	return len(d.servers) > 1 && slices.ContainsFunc(d.servers, func(s server) bool {
+	return len(d.servers) > 1 && !d.placesLikePool() && slices.ContainsFunc(d.servers, func(s server) bool {
 		return s.keys[d.spreadDatabase()] > 0 && !isMarked(s)
 	})
 }

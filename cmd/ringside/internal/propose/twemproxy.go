@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,23 +14,26 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"ringside/internal/twempool"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
 
 // pool is a server pool of twemproxy.
 type pool struct {
-	name       string
-	servers    []server
-	listen     string // host:port, or the path of a socket
-	socketMode string // in octal; empty: not given
-	password   string // redis_auth, which clients send and the servers want
-	database   int
-	hashTag    string
-	timeout    time.Duration // 0: none
-	maxClients int           // 0: no limit
-	ejects     bool
-	others     []string // the settings without a counterpart
+	name         string
+	servers      []server
+	listen       string // host:port, or the path of a socket
+	socketMode   string // in octal; empty: not given
+	password     string // redis_auth, which clients send and the servers want
+	database     int
+	hash         string
+	distribution string
+	hashTag      string
+	timeout      time.Duration // 0: none
+	maxClients   int           // 0: no limit
+	ejects       bool
+	others       []string // the settings without a counterpart
 }
 
 var yamlLine = regexp.MustCompile(`line [0-9]+`)
@@ -101,6 +105,10 @@ func (p *pool) set(key string, node *yaml.Node) (err error) {
 		p.password = node.Value
 	case "redis_db":
 		p.database, err = number(node)
+	case "hash":
+		p.hash = node.Value
+	case "distribution":
+		p.distribution = node.Value
 	case "hash_tag":
 		p.hashTag = node.Value
 	case "timeout":
@@ -141,6 +149,7 @@ func parsePoolServer(text string) (s server, err error) {
 	}
 	s.Weight, _ = strconv.Atoi(m[3]) // at most six digits
 	s.Name = strings.ToLower(m[4])
+	s.pooled = twempool.Server{Name: cmp.Or(m[4], twempool.DefaultName(m[1], m[2])), Weight: uint32(s.Weight)}
 	return s, nil
 }
 
@@ -188,9 +197,10 @@ func (d *draft) warnOfPool() error {
 		d.warnf("redis_db %d has no counterpart, since ringside spreads database 0 only: stop twemproxy, then run "+
 			"SWAPDB 0 %[1]d on each server before the sidecar starts", p.database)
 	}
+	d.warnOfPlacement()
 	if spread && p.hashTag != "" && p.hashTag != "{}" {
-		d.warnf("hash_tag %q has no counterpart: ringside's tag is always in braces. Keys that share such a tag "+
-			"will be on different servers, and scripts or commands that use them together get CROSSSLOT", p.hashTag)
+		d.warnf("hash_tag %q has no counterpart on the ring, whose tag is always in braces: scripts or commands "+
+			"that use several keys with such a tag get CROSSSLOT", p.hashTag)
 	}
 	if spread && p.ejects {
 		d.warnf("auto_eject_hosts becomes `plain_keys: disposable`. Unlike twemproxy, ringside empties a server that " +
