@@ -36,3 +36,18 @@ func TestProbesDoNotCountAsActivity(t *testing.T) {
 		t.Errorf("commands, hits and misses are %v, want %v", got, want)
 	}
 }
+
+func TestATrialWaitsWhileAServerIsTooSlowForIt(t *testing.T) {
+	r := rig.Redis(t)
+	w := watch(t, ServerConfig{Name: "c1", Addr: r.Addr()})
+	well := Health{RunID: runIDOf(t, r)}
+	wantHealth(t, w, well)
+	for took, wantTrial := range map[time.Duration]bool{10 * time.Second: false, time.Millisecond: true} {
+		w.tried = time.Time{}
+		w.took = took
+		wantHealth(t, w, well) // within 30 s
+		if tried := !w.tried.IsZero(); tried != wantTrial {
+			t.Errorf("after a look of %v: tried is %v", took, tried)
+		}
+	}
+}

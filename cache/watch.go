@@ -32,7 +32,8 @@ type Watcher struct {
 	asked   time.Time // when its persistence was
 	tried   time.Time // when its commands were
 
-	writable bool // at the last look
+	writable bool          // at the last look
+	took     time.Duration // the last look
 }
 
 const (
@@ -41,6 +42,8 @@ const (
 	// A watcher tries the commands of its server anew after so long: rights are given and taken while a server runs.
 	retryLacking = 5 * time.Second
 	retryFit     = time.Minute
+	// connectRoundTrips is about how many round trips a look takes on a new connection. A later one takes one.
+	connectRoundTrips = 8
 )
 
 // errWritesWait says that a server answers reads and lets writes wait, as under CLIENT PAUSE WRITE.
@@ -82,10 +85,12 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 	w.fresh = false
 	// A connection stays with the process that it has met, wherever the address leads by now. So the watcher dials anew
 	// when the topology names another process, and after it has met a replica: a failover may have moved the address.
-	if w.client == nil || cfg != w.cfg || w.facts.Replica || w.trialDue() {
+	if w.client == nil || cfg != w.cfg || w.facts.Replica || w.trialDue() && w.trialFits(ctx) {
 		w.connect(cfg)
 	}
+	began := time.Now()
 	h, err := w.ask(ctx)
+	w.took = time.Since(began)
 	if err != nil {
 		w.Close() // its pool would go on giving the same error for a while
 		return Health{}, &ServerError{Server: w.name, Err: err}
@@ -99,6 +104,13 @@ func (w *Watcher) Facts() (Facts, bool) { return w.facts, w.fresh }
 func (w *Watcher) trialDue() bool {
 	since := time.Since(w.tried)
 	return since >= retryFit || since >= retryLacking && w.facts.Lacks() != ""
+}
+
+// trialFits reports whether there is time for a new connection, at the pace of the last look. A server that is only
+// slow would else fail this look and all later ones, and count as down.
+func (w *Watcher) trialFits(ctx context.Context) bool {
+	deadline, bounded := ctx.Deadline()
+	return !bounded || connectRoundTrips*w.took < time.Until(deadline)
 }
 
 // connect prepares a client of one connection; it is made with the first question.
