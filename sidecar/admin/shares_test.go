@@ -89,3 +89,13 @@ func TestTheSourceOfAHandoverFailsItsKeysUntilTheSwitch(t *testing.T) {
 		t.Errorf("only another sidecar is cut off: %q", got)
 	}
 }
+
+func TestAPreviewStartsFromTheSharesOfThePage(t *testing.T) {
+	top := threeServers(t, nil, func(c *topology.Content) { c.Caches[1].State, c.Caches[1].Holds = topology.Down, true })
+	got := rig.Decode[previewAnswer](t, get(newSetup(t, top).server(t), "/ring/preview?add=c4").Body.String())
+	for i, c := range newRingAnswer(top).Caches {
+		if s := got.Servers[i]; s.ShareBefore != c.Share || math.Round(100*s.ShareAfter) != 25 {
+			t.Errorf("%+v, while /ring has the share %v", s, c.Share)
+		}
+	}
+}

@@ -98,6 +98,7 @@ func (t *Topology) previewCaches(p Proposal) (*Outlook, error) {
 			}
 		}
 		caches[i].State = Draining
+		caches[i].Holds = false
 	case ProposeWeigh:
 		if caches[i].State == Draining && caches[i].RunID != "" {
 			caches[i].State = Active
@@ -113,16 +114,21 @@ func (t *Topology) previewCaches(p Proposal) (*Outlook, error) {
 	if p.Weight != nil {
 		caches[i].Weight = *p.Weight
 	}
+	now, placed := t.Caches, t.placement
+	if len(t.Shards) == 0 { // there are only plain keys, and a server that is down may hold its share of them
+		now, placed = asPlainOwners(now), t.plain
+		caches = asPlainOwners(caches)
+	}
 	nodes := nodesOf(caches)
 	placement, err := ring.Place(nodes, ring.CacheSalt, t.Params)
 	if err != nil {
 		return nil, fmt.Errorf("preview: %w", err)
 	}
-	before, err := ring.Reindex(t.cacheOf, t.placement.Names(), placement.Names())
+	before, err := ring.Reindex(placed.Table(), placed.Names(), placement.Names())
 	if err != nil {
 		return nil, fmt.Errorf("preview: %w", err)
 	}
-	o := newOutlook(p.Name, nodesOf(t.Caches), nodes, before, placement.Table())
+	o := newOutlook(p.Name, nodesOf(now), nodes, before, placement.Table())
 	if err := t.MayCarry(); err != nil {
 		o.Wait = err.Error()
 	}
