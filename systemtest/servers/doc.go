@@ -17,6 +17,7 @@
 //	stranger_test.go  keys that ringside did not make
 //	fitness_test.go   cluster mode, old versions, missing commands and rights, slow connections
 //	foreign_test.go   servers, shards, catalogs and sidecars of another cluster
+//	truth_test.go     the ring page, its JSON and the metrics tell the truth about each server
 //	founding_test.go  a cluster gets one id
 //
 // The other files hold what these share. The tests use the first redis-server in PATH, so they run with another version

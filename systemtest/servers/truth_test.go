@@ -55,10 +55,10 @@ func (s *sidecar) awaitFigures(right func(c []cacheFigures) bool) {
 }
 
 // keepReading reads the keys through a sidecar until the test ends, and ignores the replies.
-func (k keySet) keepReading(s *sidecar) (stop func()) {
+func (k keySet) keepReading(s *sidecar) {
 	conn := &client{addr: s.addr}
 	s.r.Cleanup(conn.close)
-	return rig.Background(s.r, 100*time.Millisecond, func() { _, _ = conn.send(k.reads()...) })
+	rig.Background(s.r, 100*time.Millisecond, func() { _, _ = conn.send(k.reads()...) })
 }
 
 func TestEachServersLoadLeavesOutTheProbes(t *testing.T) {
@@ -203,13 +203,16 @@ func TestThePageInABrowserDuringAFailure(t *testing.T) {
 	await("#verdict", `cache server c3 is slow`)
 	await(table, `c3 slow \S+ 0\/s [5-7]\d\d ms`)
 	photograph("slow")
+	c.toC3.Hold(rig.ToClient)
+	await("header", `33% of the keys give errors`)
+	await(table, `c3 down \S+ [1-9]\S*\/s`)
 	c.toC3.Heal()
 	await("#verdict", `all is well$`)
 
 	rig.Must(r, c.servers[1].Kill())
 	c.awaitState("c2", "down")
 	await("header", `33% of the keys give errors`)
-	await(table, `c1 active [1-9]\S* 0\/s .* c2 down – [1-9]\S* – – 1 \S+ 33\.\d\d% .* c3 active`)
+	await(table, `Requests Errors Latency Hit ratio .* c1 active [1-9]\S* 0\/s .* c2 down – [1-9]\S* – – 1 \S+ 33\.\d\d% .* c3 active`)
 	photograph("dead")
 	if complaints := tab.Complaints(); len(complaints) > 0 {
 		t.Errorf("on the page: %q", complaints)

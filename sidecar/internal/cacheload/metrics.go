@@ -18,7 +18,7 @@ func NewCollector(m *Monitor) prometheus.Collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("ringside_cache_server_"+name, help, append([]string{"server"}, labels...), nil)
 	}
-	const shared = " Every sidecar reports the same, so do not add them up."
+	const shared = " All sidecars report the same rate, so do not add them up."
 	return &collector{
 		monitor:  m,
 		requests: desc("requests_total", "Commands that a cache server ran for all its clients, without probes."+shared),
