@@ -9,8 +9,10 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// cacheFlaps warns that a healthy server is still out of the ring, because it has lately failed several times.
-const cacheFlaps admin.ProblemKind = "cache_flaps"
+const (
+	// Warning: a healthy cache server is still out of the ring, because it has lately failed several times.
+	cacheFlaps admin.ProblemKind = "cache_flaps"
+)
 
 // flapWarnings says why healthy servers have not returned yet.
 func flapWarnings(t *topology.Topology, statuses map[string]reconcile.Status) []admin.Problem {
