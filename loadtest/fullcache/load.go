@@ -19,7 +19,7 @@ import (
 
 const (
 	clients  = 8
-	pipeline = 50 // new requests in a client's batch
+	pipeline = 100 // new requests in a client's batch
 	exponent = 0.99
 	// keysPerHeld is how many times more keys the load has than the first servers hold.
 	keysPerHeld = 10

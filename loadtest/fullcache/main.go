@@ -52,7 +52,7 @@ func main() {
 		Name:   "fullcache",
 		About:  "Changes a full cache under traffic. It runs once, always as with --check; --keys sets its size.",
 		Ratios: "hits : answered reads, in %", Flags: &p.o, Options: &p.o.Options,
-		Measures: []gauge.Measure{p.measure(valueSize{"100B", 100, 200}), p.measure(valueSize{"1kB", 1000, 1120})},
+		Measures: []gauge.Measure{p.measure(valueSize{"100B", 100, 200}), p.measure(valueSize{"1kB", 1000, 1130})},
 	})
 }
 
