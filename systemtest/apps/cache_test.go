@@ -33,8 +33,8 @@ func startFromInit(t *testing.T, args string) proposedCache {
 	}
 	port := rig.BasePort(t)
 	addr := func(offset int) string { return "127.0.0.1:" + strconv.Itoa(port+offset) }
-	c.redis = addr(0)
-	command = append(command, "--listen", c.redis, "--admin", addr(1), "--gossip", addr(2))
+	c.redis = addr(1)
+	command = append(command, "--listen", c.redis, "--admin", addr(101), "--gossip", addr(201))
 	rig.Must(t, os.WriteFile(c.file, []byte(rig.Command{}.Run(t, command...).Succeeds().Stdout), 0o600))
 	startApp(t, []string{rig.Program(t), "serve", "-c", c.file})
 	rig.Eventually(t, func() error { return c.status(t).Err() })
