@@ -12,7 +12,7 @@ import (
 // options are the flags.
 type options struct {
 	gauge.Options
-	Keys    int      `default:"500000" help:"Keys that the four servers hold at least. The load asks for ten times as many."`
+	Keys    int      `default:"500000" help:"Keys that four servers hold at least. The load has ten times as many."`
 	Rate    int      `default:"150000" help:"Requests a second, without the writes that follow misses."`
 	Phases  []string `default:"add,weight,drain,kill" enum:"add,weight,drain,kill" help:"They run in this order: ${enum}."`
 	Proxies []string `default:"ringside,twemproxy" enum:"ringside,twemproxy" help:"Which to measure: ${enum}."`
