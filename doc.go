@@ -93,6 +93,7 @@
 //	   sidecar/internal/sqlstats          snapshots, statement shapes and metrics of the SQL endpoint
 //	   sidecar/internal/vnodetable        packed tables by vnode
 //	   sidecar/pgwire/internal/login      start-up, TLS and SCRAM
+//	   sidecar/proxy/internal/settings    the configuration and the users of the Redis port
 //	0  internal/dial                      connections to servers: names, lost packets, vanished peers
 //	   internal/display                   tables and quoting for terminals
 //	   internal/each                      loops over slices: map, filter, in parallel

@@ -173,7 +173,8 @@ var severity = [...]ProblemKind{
 	TableStuck,
 	TableUncopied, RingUnadopted, CacheLacks, SidecarReloadFailed, SidecarRefused, SQLLoginRefused, SQLPolicy,
 	SQLCode,
-	SQLOverloaded, GossipSplit, CacheEmptied, CacheNearlyFull, InvalidationSlotLost, DatabaseAtRisk, ClientsCrossSlot,
+	SQLOverloaded, GossipSplit, "cache_flaps", CacheEmptied, CacheNearlyFull, InvalidationSlotLost,
+	DatabaseAtRisk, ClientsCrossSlot,
 	TableUncached, NearLeaseLong, NearStalled, CacheRefusesNear, NearFileDiffers, ShardNewTimeline,
 }
 
