@@ -1,0 +1,28 @@
+// Package topologycopy keeps the topology of a cluster without a catalog on its cache servers, so that the ring
+// outlives the sidecars. Keeper writes the copies, and Finder reads them for a sidecar that has no topology, or an old
+// one. A cluster of format 1 has no id to tell its copies by, and gets none.
+//
+// # The copy
+//
+// It is the hash Key in database 0. It holds the encoded topology, which has no password, and the marker that the
+// server had when the copy was written. Only a server with the cluster's marker gets one.
+//
+// A client's script can write the key. So where gossip keys are set, a copy counts only with a signature by one of
+// them. Each sidecar signs with all of its keys, and leaves the signatures of others in place. A rotation therefore has
+// no stage at which sidecars replace each other's copies, or at which a new sidecar cannot read them.
+//
+// # Invariants
+//
+//	C1  A change is stored before it is published, and so before a marker or a key shows it.
+//	C2  A copy counts only if the latest marker is of no later epoch or format, and has either the copy's ring or the
+//	    one that the copy has replaced. Older builds change the topology without writing a copy.
+//	C3  A server that leaves the ring gets the topology in which it has left, which leads to the other servers.
+//	C4  A copy that was evicted, or that a server has missed, is written again within about a second.
+//
+// A server that evicts can lose its marker and keep its copy. The marker in the copy then stands in for it, as long as
+// the server is the process that the copy names.
+//
+// # Imports
+//
+// It imports cache, sidecar/config, sidecar/topology, internal/each, internal/wait and go-redis.
+package topologycopy
