@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// Without a catalog a topology can be lost with the sidecars that had it, while the cache servers remember its epoch
-// and its ring in their markers. This file makes the topology that follows such a one.
+// Without a catalog a topology can be lost with the sidecars that had it, if an older build has made it or the cache
+// servers have evicted its copies. They still remember its epoch and its ring in their markers. This file makes the
+// topology that follows such a one.
 
 // overtakeGap is how far format 2 goes beyond the epoch of the markers. Not every change is marked, and a sidecar that
 // comes back with the lost topology must find itself behind.

@@ -28,15 +28,21 @@ import (
 // surveyTimeout bounds each inspection of the configured cache servers, apart from the time to connect.
 const surveyTimeout = 20 * time.Second
 
-// NewTopology makes a first topology from the configuration, for a sidecar whose present one is undecided.
+// NewTopology finds or makes a first topology, for a sidecar whose present one is undecided.
 func (s *Starter) NewTopology(ctx context.Context) (*topology.Topology, error) {
 	return s.create(ctx, nil)
 }
 
-// create makes a first topology from the configuration. Cache servers that answer now, and do not belong to another
-// cluster, are used from the start with the keys that they hold. saved is the topology from the last run, or nil.
+// create makes a first topology from the configuration, unless the cache servers have a copy of the cluster's. Those
+// that answer now, and do not belong to another cluster, are used from the start with the keys that they hold. saved is
+// the topology from the last run, or nil.
 func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topology.Topology, error) {
 	caches := s.locateAll(ctx)
+	if s.Copies != nil {
+		if copied := s.takeCopy(s.Copies.Find(ctx, caches, s.firstReplyTimeout())); copied != nil {
+			return copied, nil
+		}
+	}
 	surveys := s.surveyAll(ctx, caches)
 	if err := s.checkDistinct(caches, surveys); err != nil {
 		return nil, err
@@ -71,6 +77,7 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 		return nil, err
 	}
 	lost := s.otherRing(cl, configured, surveys)
+	s.noteMarker(lost)
 	if lost.Epoch > 0 && !s.ringIsLost(cl, surveys) {
 		return s.undecided(ctx, caches)
 	}
@@ -83,7 +90,8 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 		if survey, ok := surveys[c.Name]; ok {
 			surveys[c.Name] = s.admit(ctx, &cl, c, survey, configured.RingDigest())
 		}
-		if lost.Epoch == 0 && s.otherRing(cl, configured, surveys).Epoch > 0 { // a peer with another configuration won
+		if won := s.otherRing(cl, configured, surveys); lost.Epoch == 0 && won.Epoch > 0 { // by another configuration
+			s.noteMarker(won)
 			return s.undecided(ctx, caches)
 		}
 	}
@@ -171,6 +179,11 @@ func (s *Starter) undecided(ctx context.Context, caches []topology.Cache) (*topo
 	return s.build(ctx, cl, caches, deployment.ListedDatabases(s.Config), nil)
 }
 
+// firstReplyTimeout is how long a sidecar without a topology waits for a cache server.
+func (s *Starter) firstReplyTimeout() time.Duration {
+	return max(feed.Timeout, 4*s.Config.Limits.ConnectTimeout)
+}
+
 // surveyAll inspects the servers concurrently, and returns the results of those that answer, by name.
 func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[string]handover.Sight {
 	var mu sync.Mutex // guards surveys
@@ -179,8 +192,7 @@ func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[st
 		if c.Addr == topology.UnknownAddr(c.Name) {
 			return
 		}
-		firstReply := max(feed.Timeout, 4*s.Config.Limits.ConnectTimeout)
-		survey, err := s.Handover.Survey(ctx, s.ServerConfig(c), firstReply, surveyTimeout)
+		survey, err := s.Handover.Survey(ctx, s.ServerConfig(c), s.firstReplyTimeout(), surveyTimeout)
 		if err != nil {
 			s.Log.Warn("a cache server does not answer; it will be used when it does", "server", c.Name, "error", err)
 			return

@@ -1,16 +1,19 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/each"
+	"ringside/internal/topologycopy"
 	"ringside/internal/wait"
 	"ringside/shard/catalog"
 	"ringside/shard/origin"
@@ -44,11 +47,13 @@ type Starter struct {
 	Handover *handover.Carrier
 	Health   *reconcile.Health
 	Tables   *tables.Registry
+	Copies   *topologycopy.Finder // nil: the cluster has a catalog
 	// ServerConfig adds this sidecar's credentials to a cache server of a topology.
 	ServerConfig func(topology.Cache) cache.ServerConfig
 	Log          *slog.Logger
 
-	endTurn func() // see awaitTurn; nil: the start has none
+	endTurn func()                             // see awaitTurn; nil: the start has none
+	found   atomic.Pointer[topologycopy.Found] // by the last search for copies; nil: there was none
 }
 
 // Start publishes the first topology and returns it.
@@ -69,7 +74,7 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 
 // firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, the one saved by the
 // last run, or else the shards'; if none exists, a new one from the configuration, unless another sidecar creates
-// one first.
+// one first. Without a catalog, it is the later of the saved one and the cache servers' copy.
 func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error) {
 	saved, err := topology.LoadFile(s.File)
 	if err != nil {
@@ -79,10 +84,13 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 		saved = nil
 	}
 	if s.Feed.Catalog() == nil {
-		if saved != nil {
+		if saved == nil {
+			return s.create(ctx, nil)
+		}
+		if s.Copies == nil {
 			return saved, nil
 		}
-		return s.create(ctx, nil)
+		return cmp.Or(s.takeCopy(s.Copies.FindLater(ctx, saved)), saved), nil
 	}
 	d, err := deployment.New(s.Config)
 	if err != nil {
@@ -167,17 +175,16 @@ func (s *Starter) loadOrCreate(ctx context.Context, saved *topology.Topology) (*
 	return s.Feed.Catalog().Create(ctx, t)
 }
 
-// markServers writes the cluster's marker to the servers of t before clients write to them. Without a catalog it does
-// nothing: either the servers were marked when t was created, or it is not known yet whether t will survive.
-// reconcile.CacheReconciler retries what fails here.
+// markServers writes the cluster's marker to the servers of t before clients write to them. Without a catalog it marks
+// only the sources of hand-overs: either the servers were marked when t was created, or it is not known yet whether t
+// will survive. reconcile.CacheReconciler retries what fails here.
 func (s *Starter) markServers(ctx context.Context, t *topology.Topology) {
-	if s.Feed.Catalog() == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, feed.Timeout)
 	defer cancel()
 	each.Parallel(t.Caches, func(_ int, c topology.Cache) {
-		if c.RunID != "" && c.State != topology.Down {
+		// A source whose marker was evicted would get the commands for keys that it has handed over.
+		due := s.Feed.Catalog() != nil || t.ID() != "" && t.HandsOverFrom(c.Name)
+		if due && c.RunID != "" && c.State != topology.Down {
 			_ = s.Handover.Mark(ctx, c.Name)
 		}
 	})

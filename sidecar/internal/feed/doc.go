@@ -3,7 +3,8 @@
 // With a catalog, the catalog is the authority. A higher epoch heard by gossip or from a shard only makes the feed read
 // the catalog; without such news, only three sidecars poll it. A shard's own copy of the topology counts too, because
 // the catalog held it once, so the cluster keeps working while the catalog is down. Without a catalog, topologies
-// arrive by gossip and the highest (epoch, digest) wins.
+// arrive by gossip and the highest (epoch, digest) wins. A commit then stores its topology on the cache servers before
+// it publishes it (package topologycopy).
 //
 // Inbox collects news from gossip, shards and cache servers, and Notifier wakes the goroutines that wait for a change.
 // Neither depends on another component, so the wiring builds them first. Feed acts on the news. Any goroutine may

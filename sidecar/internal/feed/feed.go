@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/topologycopy"
 	"ringside/internal/wait"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/topology"
@@ -36,7 +37,8 @@ const (
 type Deps struct {
 	Inbox   *Inbox
 	History *History
-	Catalog *Catalog // nil: the cluster has none
+	Catalog *Catalog             // nil: the cluster has none
+	Copies  *topologycopy.Keeper // nil: the cluster has a catalog
 	Peers   *peers.Peers
 	// CheckFork says why this sidecar must not commit a change in a cluster without a catalog.
 	CheckFork func(ctx context.Context, from, next *topology.Topology) error
@@ -79,8 +81,13 @@ func (f *Feed) rank() int {
 // Catalog returns the cluster's catalog, or nil.
 func (f *Feed) Catalog() *Catalog { return f.deps.Catalog }
 
-// Run keeps the topology up to date until ctx ends.
+// Run keeps the topology, and its copies on the cache servers, up to date until ctx ends.
 func (f *Feed) Run(ctx context.Context) error {
+	var keeper sync.WaitGroup
+	defer keeper.Wait()
+	if f.deps.Copies != nil {
+		keeper.Go(func() { f.deps.Copies.Run(ctx) })
+	}
 	timer := time.NewTimer(pollInterval)
 	defer timer.Stop()
 	for {
@@ -178,6 +185,20 @@ func (f *Feed) Refresh(ctx context.Context) {
 	if best != f.topology.Current() {
 		f.Publish(best)
 	}
+}
+
+// Recover publishes the cache servers' copy of the topology if that is later than t, and reports whether it is. It is
+// for a topology that no sidecar has. While one may have it, only gossip can tell it from a rival that was displaced.
+func (f *Feed) Recover(ctx context.Context, t *topology.Topology) bool {
+	if f.deps.Copies == nil {
+		return false
+	}
+	copied := f.deps.Copies.Successor(ctx, t)
+	if copied != nil {
+		f.deps.Log.Info("no sidecar has the latest topology: taking it from the cache servers", "epoch", copied.Epoch)
+		f.Publish(copied)
+	}
+	return copied != nil
 }
 
 // Publish makes t this sidecar's topology, unless it has a later one. It does not write to the catalog.

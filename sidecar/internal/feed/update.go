@@ -101,7 +101,13 @@ func (f *Feed) commitAs(ctx context.Context, driver uint64, from, next *topology
 	}
 	f.publishing.Lock()
 	defer f.publishing.Unlock()
-	if f.topology.Current() != from || !f.publishLocked(next) {
+	if f.topology.Current() != from {
+		return catalog.ErrConflict
+	}
+	if f.deps.Copies != nil { // under the lock, so that no server gets a topology that then loses to a conflict
+		f.deps.Copies.Store(context.WithoutCancel(ctx), from, next)
+	}
+	if !f.publishLocked(next) {
 		return catalog.ErrConflict
 	}
 	return nil

@@ -14,9 +14,9 @@ const RingLost = "the cluster's ring was lost with the sidecars that had it, and
 const RingLostCure = "run `ringside cache adopt`; then, for each server that is missing from `ringside ring`, " +
 	"`ringside cache add NAME ADDR --adopt`"
 
-// overtake commits a topology later than any that the cache servers know of, if no sidecar has the latest one: its
-// author died before gossiping it, or all sidecars have lost their saved copies. Otherwise the markers would bar those
-// servers from plain keys for ever. It reports whether it committed.
+// overtake acts if the cache servers know of a topology that no sidecar has, such as one whose author died before
+// gossiping it. It takes their copy or, if none counts, commits a still later topology. Otherwise the markers would bar
+// those servers from plain keys for ever. It reports whether the topology has changed.
 func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, tally *Tally, p *pending) bool {
 	heard := r.Feed.Heard()
 	if r.Feed.Catalog() != nil || heard <= t.Epoch || !r.Agreement.Agreed() {
@@ -33,6 +33,9 @@ func (r *CacheReconciler) overtake(ctx context.Context, t *topology.Topology, ta
 			"it is waited for",
 			"epoch", t.Epoch, "theirs", heard, "sidecars", sidecars, "known", len(tally.live), "asked", answered)
 		return false
+	}
+	if r.Feed.Recover(ctx, t) {
+		return true
 	}
 	lost := topology.Latest(MarkersOf(t, r.Prober.Statuses()), t.ID())
 	if lost.Epoch = heard; t.OtherRing(lost) {

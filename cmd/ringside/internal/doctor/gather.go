@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ringside/internal/deployment"
+	"ringside/internal/topologycopy"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -85,6 +86,9 @@ func (f *facts) readTopology(ctx context.Context, d *deployment.Deployment, time
 		if err := d.CheckCluster(ctx, f.topology); err != nil {
 			return f.cfg.At("catalog.dsn", err)
 		}
+	}
+	if f.cfg.Catalog.DSN == "" {
+		f.topology = topologycopy.Latest(ctx, f.cfg, deployment.Scope(f.cfg), d.Cache, f.topology)
 	}
 	if f.exists = f.topology != nil; !f.exists {
 		f.topology, err = firstTopology(f.cfg)

@@ -54,6 +54,7 @@ var (
 		newForm(`cop(y|ied):\d+:.+:(db\d+|[0-9a-f]+)`, ``, false),
 		newForm(`(founding|driver:\d+|carry:.*)`, token, true),
 		newForm(`copy:replicas`, `\d+$`, false),
+		newForm(`copy:topology`, `$`, false), // a hash
 		newForm(`carrying:.+`, ``, true),
 		newForm(resultName, `R[\x01\x02]`, true),
 		newForm(resultName+`:[0-9a-z]+`, `1$`, true), // its lease

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/deployment"
+	"ringside/internal/topologycopy"
 	"ringside/sidecar/topology"
 )
 
@@ -46,7 +47,9 @@ func (s *survey) close(ctx context.Context) {
 func (s *survey) run(ctx context.Context) {
 	saved, _ := s.d.Saved() // a sidecar, too, goes on without a file that it cannot read
 	s.topology = saved
-	if s.d.Config.Catalog.DSN != "" && !s.openCatalog(ctx) {
+	if cfg := s.d.Config; cfg.Catalog.DSN == "" {
+		s.topology = topologycopy.Latest(ctx, cfg, deployment.Scope(cfg), s.d.Cache, saved)
+	} else if !s.openCatalog(ctx) {
 		return
 	}
 	if s.copy == nil {

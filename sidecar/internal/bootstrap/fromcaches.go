@@ -1,0 +1,51 @@
+package bootstrap
+
+import (
+	"errors"
+	"fmt"
+
+	"ringside/internal/topologycopy"
+	"ringside/sidecar/internal/reconcile"
+	"ringside/sidecar/topology"
+)
+
+// This file finds the first topology on the cache servers, for a sidecar without a catalog.
+
+// takeCopy returns the topology that a search for copies has found, or nil, and keeps the rest for RingError.
+func (s *Starter) takeCopy(found topologycopy.Found) *topology.Topology {
+	s.found.Store(&found)
+	if found.Topology != nil {
+		s.Log.Info("starting with the topology of the cache servers", "epoch", found.Topology.Epoch)
+	}
+	return found.Topology
+}
+
+// noteMarker gives RingError a marker that the search for copies may have missed.
+func (s *Starter) noteMarker(m topology.Marker) {
+	if found := s.found.Load(); found != nil && m.Epoch > found.Marker.Epoch {
+		s.found.Store(&topologycopy.Found{Marker: m, AllEvict: found.AllEvict})
+	}
+}
+
+var (
+	errAwaitsRing = errors.New("the cache servers are used by another ring than that of the file, and have no copy of " +
+		"it that counts: gossip.join must lead to the cluster's other sidecars")
+	errRingLost = errors.New(reconcile.RingLost)
+)
+
+// RingError says why a starting sidecar without a catalog does not have the ring that the cache servers are used by.
+// A lost ring is no error if all servers evict: it costs only keys that may go at any time. Any goroutine may call it.
+func (s *Starter) RingError() error {
+	t, found := s.Topology.Current(), s.found.Load()
+	switch {
+	case t == nil || found == nil:
+		return nil
+	case t.Undecided() && found.Marker.Epoch > 0:
+		return errAwaitsRing
+	case t.ID() == found.Marker.Cluster && t.Epoch < found.Marker.Epoch:
+		return fmt.Errorf("the cache servers are at epoch %d, and this sidecar still at %d", found.Marker.Epoch, t.Epoch)
+	case t.RingLost() && !found.AllEvict:
+		return errRingLost
+	}
+	return nil
+}
