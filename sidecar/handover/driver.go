@@ -253,7 +253,7 @@ func (d *driver) keep(ctx context.Context, cancel context.CancelCauseFunc, from 
 			cancel(errLeaseLost)
 			return
 		}
-		if at, err := d.mark(ctx, from, d.get().Step); err != nil {
+		if at, err := d.mark(ctx, from, d.restorable()); err != nil {
 			d.c.log.Debug("a marker cannot be looked after", "server", d.h.From, "error", err)
 		} else if at == topology.Held && d.copying.Load() {
 			cancel(errLateHold)
@@ -263,6 +263,19 @@ func (d *driver) keep(ctx context.Context, cancel context.CancelCauseFunc, from 
 			d.c.log.Debug("a marker cannot be looked after", "error", err)
 		}
 	}
+}
+
+// restorable returns the step that the source's marker gets back if it has lost it. In format 2 a hold is not restored,
+// so that the switch fails:
+//
+//  1. All callers have confirmed the hold. The source evicts its marker, and a sidecar puts it back as open.
+//  2. A new caller reads that, and writes to the source after the last changes were copied.
+func (d *driver) restorable() topology.Step {
+	step := d.get().Step
+	if step == topology.Held && d.c.deps.Current().Format() > topology.Format1 {
+		return topology.Open
+	}
+	return step
 }
 
 func (d *driver) resign(ctx context.Context, from *redis.Client) {

@@ -3,6 +3,7 @@ package handover
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -72,6 +73,37 @@ func readMarker(ctx context.Context, client redis.Cmdable) (m topology.Marker, t
 	return m, text, err
 }
 
+// rebuiltMarker returns what stands in for the marker of a server that has evicted it. It keeps out all earlier
+// topologies, since any of them may have been kept out before. A hand-over has the step at which this sidecar saw it
+// end, or else is Handed if a new owner has a seal. A hold is not restored: see driver.restorable.
+func (c *Carrier) rebuiltMarker(ctx context.Context, t *topology.Topology, server string) topology.Marker {
+	m := topology.Marker{Epoch: t.Epoch, Steps: map[uint64]topology.Step{}}
+	for _, h := range t.Handovers {
+		if h.From == server {
+			m.Steps[h.Since] = c.knownStep(ctx, t, h)
+		}
+	}
+	return m
+}
+
+// sealTimeout bounds the search for a seal. The driver repeats it, so a silent new owner need not keep the marker away.
+const sealTimeout = 500 * time.Millisecond
+
+func (c *Carrier) knownStep(ctx context.Context, t *topology.Topology, h topology.Handover) topology.Step {
+	for _, p := range c.Progress() {
+		if p.From == h.From && p.Since == h.Since && p.Step >= topology.Handed {
+			return p.Step
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
+	defer cancel()
+	all, _ := c.destinations(t, h) // none after an error
+	if sealed, _ := anySealed(ctx, all); sealed {
+		return topology.Handed
+	}
+	return topology.Open
+}
+
 // markerTries bounds how often a marker is changed again because somebody else has changed it meanwhile.
 const markerTries = 50
 
@@ -92,6 +124,9 @@ func (c *Carrier) changeMarker(ctx context.Context, client redis.Cmdable, server
 		}
 		if m.Server != "" && m.Server != server {
 			return m, serverError(server, reject("it has the marker of cache server %s", m.Server))
+		}
+		if text == "" && t.Format() > topology.Format1 {
+			m = c.rebuiltMarker(ctx, t, server)
 		}
 		next := c.stamped(f(m), t, server)
 		if next.String() == text {

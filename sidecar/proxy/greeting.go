@@ -179,6 +179,10 @@ func (u *upstream) shake(step int32, frame []byte) error {
 			u.worker.server.newerEpoch(m.Epoch)
 			return nil
 		}
+		if m.Epoch == 0 && !u.ready && u.worker.change.gate.mayHaveSwitched(u.name) {
+			u.awaitMarker()
+			return nil
+		}
 		if u.worker.change.heard(u.name, m); u.conn != nil && !u.ready {
 			u.selectOrBegin()
 		}
