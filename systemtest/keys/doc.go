@@ -11,6 +11,8 @@
 //	memory_test.go    destinations and sources that are full
 //	cancel_test.go    cache cancel at each step of a change
 //	crash_test.go     sidecars, sources and destinations that are killed during a hand-over
+//	newpods_test.go   all sidecars are replaced by ones without saved state
+//	evicted_test.go   servers evict the marker and the copy of the topology
 //	hold_test.go      a hold that begins by a late command
 //	keyspace_test.go  SCAN, KEYS, DBSIZE and FLUSHDB during a hand-over
 //	database_test.go  whole databases move under load, crashes and cancels

@@ -41,6 +41,8 @@ type load struct {
 	registers []*register
 	// outage is set while commands may fail. Wrong values are never allowed.
 	outage atomic.Bool
+	// evicting is set when the servers are full, so that any key may be absent.
+	evicting atomic.Bool
 	// streaks counts for each writer the batches in a row that were acknowledged.
 	streaks [writers]atomic.Int64
 	// stop ends the writers, and reports their faults.
@@ -123,6 +125,9 @@ func (l *load) writeBatch(client *redis.Client, batch []*register, version int) 
 }
 
 func (l *load) check(r *register, value string) {
+	if value == absent && l.evicting.Load() {
+		return
+	}
 	if !slices.Contains(r.possible, value) && (value != absent || !r.losable.Swap(false)) {
 		l.fault("%s was %q, want one of %q", r.key, value, r.possible)
 	}
