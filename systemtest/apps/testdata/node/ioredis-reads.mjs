@@ -1,9 +1,11 @@
 // Reads each of KEYS keys with a default ioredis client, 100 a second, without waiting for replies. The value of key:N
 // must be N. It prints the outcomes as JSON when all have come.
+import { once } from 'node:events';
 import { setTimeout } from 'node:timers/promises';
 import Redis from 'ioredis';
 
 const redis = new Redis(process.env.REDIS_URL);
+await once(redis, 'ready');
 const report = { right: 0, wrong: 0, errors: {}, slowestMs: 0 };
 
 async function read(n) {
