@@ -34,6 +34,22 @@ keyspaces:
 		{"merge key", "redis: &r { max_clients: 1 }\nadmin: { <<: *r }\n", []string{"2:10: merge keys are not supported, write the values out"}},
 		{"broken UTF-8", "name: \xff\n", []string{"1: this is not YAML: the line is not UTF-8: save the file in that encoding"}},
 
+		// The pool of twemproxy.
+		{"twemproxy without servers", "twemproxy: { hash: jenkins, hash_tag: x }\n", []string{
+			"1:12: twemproxy.servers is missing: `ringside init --from-twemproxy` writes it",
+			`1:20: twemproxy.hash must be one of fnv1a_64, murmur, md5, crc32a, crc16, fnv1a_64_unsigned, not "jenkins"`,
+			`1:39: twemproxy.hash_tag must be two ASCII characters, such as "{}"`,
+		}},
+		{"twemproxy beside other caches", `caches: [{ name: c1, addr: "a:1", weight: 0 }]
+databases: [{ number: 0, server: c1 }]
+twemproxy: { servers: [{ cache: c1, name: a }, { cache: c2, name: b }] }
+`, []string{
+			"2:23: databases[0].number makes database 0 whole, and twemproxy spreads it: remove one of the two",
+			`3:33: twemproxy.servers[0].cache is "c1", which has the weight 0 and could hold no keys: give it a weight`,
+			`3:57: twemproxy.servers[1].cache is "c2": it must be the name of one of the caches. ` +
+				"After `ringside cache adopt`, remove the key twemproxy",
+		}},
+
 		// Keys.
 		{"unknown keys", "nmae: a\nredis: { port: 1, lissten: x }\nzzz: 1\n", []string{
 			`1:1: unknown key "nmae" (did you mean "name"?)`,

@@ -301,3 +301,51 @@ func TestDeletingAKeyBeforeItsAdoption(t *testing.T) {
 	wantSameKeys(t, "the servers", slices.Collect(maps.Keys(c.placement())), left.keys())
 	c.wantReadable(left)
 }
+
+// P9: an adoption that is cancelled half-way, or whose sidecar is killed, loses no key and can be completed.
+func TestAnInterruptedAdoptionOfAPool(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	for _, at := range []step{copying, beforeHold, held, sealed, switched} {
+		t.Run("killed "+at.name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, layout{servers: 3, sidecars: 2, config: threePooled})
+			data, load, trap := fill(t, c.asked.Client, manyKeys, 0), c.startLoad(), c.trapAt(at)
+			c.asked.Begin("cache", "adopt")
+			trap.await()
+			load.outage.Store(true)
+			rig.Must(t, c.asked.Kill())
+			c.asked = c.Sidecars[1]
+			trap.release()
+			c.First().MustStart()
+			c.awaitRest()
+			load.finish()
+			c.wantReadable(data)
+			c.wantTidy()
+			c.asked.Run("cache", "weight", "c1", "2", "--wait").Succeeds()
+		})
+	}
+	t.Run("cancelled", func(t *testing.T) {
+		t.Parallel()
+		c := startCluster(t, layout{servers: 3, sidecars: 2, config: threePooled})
+		data, load := fill(t, c.asked.Client, manyKeys, 0), c.startLoad()
+		trap := c.trapAt(beforeHold, c.server("c1"))
+		adopt := c.asked.Begin("cache", "adopt")
+		trap.await()
+		rig.Await(t, "c2 has switched", func() bool { return c.changesAt(c.asked).hasSwitched("c2") })
+		epoch := c.changesAt(c.asked).Epoch
+		cancel := c.asked.Begin("cache", "cancel", "--wait")
+		rig.Await(t, "the cancel is committed", func() bool { return c.changesAt(c.asked).Epoch > epoch })
+		trap.release()
+		cancel().Succeeds()
+		adopt().Fails("were cancelled")
+		c.asked.Run("status").Succeeds("an adoption was cancelled")
+		load.awaitRound()
+		c.wantReadable(data)
+
+		c.asked.Run("cache", "adopt").Succeeds()
+		load.finish()
+		c.wantReadable(data)
+		c.wantTidy()
+	})
+}

@@ -2,6 +2,7 @@ package propose
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -406,6 +407,24 @@ func TestPools(t *testing.T) {
 		t.Errorf("beta: %v\n%s", err, d.render())
 	}
 	wantAll(t, d.warnings, "must select database 5")
+}
+
+// Guards that the file has each server as twemproxy hashes it, and that only then both proxies are said to share keys.
+func TestPoolPlacement(t *testing.T) {
+	const servers = "a:\n  redis: true\n  servers: ['localhost:7001:2 Redis 1', 'localhost:7002:1', 'localhost:11211:3']\n"
+	d, cfg := loaded(t, Options{}, Sources{Twemproxy: poolFile(t, servers+"  hash: crc16\n  hash_tag: '{}'")}, nil)
+	want := "&{crc16 ketama {} [{c1 Redis 1 2} {c2 localhost:7002 1} {c3 localhost 3}]}"
+	if got := fmt.Sprint(cfg.Redis.Twemproxy); got != want || strings.Contains(fmt.Sprint(d.steps()), "Stop the application") {
+		t.Errorf("the key twemproxy is %s, and the steps are %v", got, d.steps())
+	}
+	for setting, warning := range map[string]string{"hash: jenkins": `hash "jenkins"`, "distribution: random": `"random"`} {
+		d, cfg := loaded(t, Options{}, Sources{Twemproxy: poolFile(t, servers+"  "+setting)}, nil)
+		if err := d.warnOfPool(); err != nil || cfg.Redis.Twemproxy != nil {
+			t.Errorf("%s: %v\n%s", setting, err, d.render())
+		}
+		wantAll(t, d.warnings, warning, "no timeout")
+		wantAll(t, []string{fmt.Sprint(d.steps())}, "Stop the application's traffic")
+	}
 }
 
 func TestBadPools(t *testing.T) {
