@@ -64,7 +64,7 @@ func floors() map[string]place {
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "sidecar/internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
 		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema", "internal/keyplace",
-		"sidecar/internal/cacheload", "sidecar/internal/shares",
+		"sidecar/internal/cacheload", "sidecar/internal/shares", "internal/topologycopy",
 	}
 	return map[string]place{
 		".":                                {0, nil, "the root is a map, not a package to use"},
@@ -188,7 +188,7 @@ func floors() map[string]place {
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
-			"internal/deployment",
+			"internal/deployment", "internal/topologycopy",
 		}, "it publishes topologies and does not know which components use them"},
 		"sidecar/internal/rows": {5, []string{
 			"internal/panics", "internal/tabletoken", "internal/unique",
@@ -218,6 +218,8 @@ func floors() map[string]place {
 			"ring", "shard", "shard/catalog", "shard/mover", "sidecar/admin", "sidecar/topology", "internal/display",
 			"sidecar/internal/shardload",
 		}, "it decides on moves, and leaves them to the mover"},
+		"internal/topologycopy": {3, []string{"cache", "sidecar/config", "sidecar/topology"},
+			"it stores and finds topologies, and publishes none"},
 		"internal/deployment": {3, []string{"internal/twempool", "cache", "internal/sentinel", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it opens connections as a sidecar would, and writes nothing"},
 		"cmd/ringside/internal/propose": {4, []string{
@@ -230,7 +232,7 @@ func floors() map[string]place {
 			"internal/deployment", "internal/durability", "internal/pgpool",
 		}, offline},
 		"cmd/ringside/internal/uninstall": {4, []string{
-			"internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
+			"internal/topologycopy", "internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
 			"internal/display", "internal/pgpool",
 		}, offline},
 		"internal/rehearsal": {5, append([]string{
@@ -238,7 +240,7 @@ func floors() map[string]place {
 			"internal/sql/sqlerr", "internal/sql/wire", "sidecar/admin", "sidecar/topology",
 		}, bound...), "it is pure, and routes by the SQL port's own planners"},
 		"cmd/ringside/internal/doctor": {6, []string{
-			"internal/keyplace", "internal/rehearsal", "sidecar/admin", "internal/durability",
+			"internal/topologycopy", "internal/keyplace", "internal/rehearsal", "sidecar/admin", "internal/durability",
 			"internal/check", "internal/pgcatalog/fetch",
 			"ring", "cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/handover",
 			"sidecar/topology", "cmd/ringside/internal/adminclient", "internal/deployment", "internal/display", "internal/pgpool",
@@ -334,7 +336,7 @@ func outsides() []outside {
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/topologycopy", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -8,8 +9,11 @@ import (
 	"ringside/internal/wait"
 )
 
-// setUpPoll is how often a sidecar that waits for the set-up of its home shard looks at the outcome.
+// setUpPoll is how often a sidecar that is not ready yet looks at the cause.
 const setUpPoll = 100 * time.Millisecond
+
+// startError says why a sidecar whose ports are open is not ready yet, or returns nil.
+func (s *Sidecar) startError() error { return cmp.Or(s.homeSetUpError(), s.starter.RingError()) }
 
 // homeSetUpError returns the fault of the home shard's database or role for which the SQL port can run no statement,
 // or nil. A shard that is down is no such fault: a sidecar must start during an outage.
@@ -31,13 +35,16 @@ func (s *Sidecar) homeSetUpError() error {
 	return nil
 }
 
-// awaitHomeSetUp returns nil once homeSetUpError does, or else the error of ctx. The ports are open meanwhile, so that
-// clients get the cause, and reconcile.ShardReconciler repeats the set-up.
-func (s *Sidecar) awaitHomeSetUp(ctx context.Context) error {
+// awaitStart returns nil once startError does, or else the error of ctx. The ports are open meanwhile, so that clients
+// get the cause. The reconcilers repeat the set-up of the home shard, and look for the ring.
+func (s *Sidecar) awaitStart(ctx context.Context) error {
 	if err := s.homeSetUpError(); err != nil {
 		s.log.Error("not ready: `ringside doctor` says what the shard lacks", "error", err)
 	}
-	for s.homeSetUpError() != nil {
+	if err := s.starter.RingError(); err != nil {
+		s.log.Warn("not ready until this sidecar has the cluster's ring", "error", err)
+	}
+	for s.startError() != nil {
 		if err := wait.Sleep(ctx, setUpPoll); err != nil {
 			return err
 		}

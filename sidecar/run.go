@@ -94,7 +94,7 @@ func (s *Sidecar) announceReady(ctx context.Context) error {
 		}
 		log = log.With("postgres", s.postgres.Addr())
 	}
-	if s.awaitHomeSetUp(ctx) != nil {
+	if s.awaitStart(ctx) != nil {
 		return nil // asked to stop
 	}
 	close(s.ready)

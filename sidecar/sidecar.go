@@ -91,7 +91,7 @@ func (s *Sidecar) isReady() error {
 	case <-s.ready:
 		return nil
 	default:
-		return cmp.Or(s.homeSetUpError(), errors.New("still starting"))
+		return cmp.Or(s.startError(), errors.New("still starting"))
 	}
 }
 

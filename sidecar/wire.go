@@ -151,9 +151,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	history := feed.NewHistory(inbox, s.fleet)
 	file := deployment.TopologyFile(cfg)
+	finder, copies := s.wireCopies(inbox, health)
 	s.feed = feed.New(feed.Deps{
 		Inbox: inbox, History: history, Catalog: s.catalog, Peers: s.peers, CheckFork: agreement.CheckFork,
-		BeforePublish: s.beforePublish, AfterPublish: s.afterPublish, File: file, Log: log,
+		BeforePublish: s.beforePublish, AfterPublish: s.afterPublish, Copies: copies, File: file, Log: log,
 	})
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: held.Current, Changed: inbox.Changed, Decided: agreement.Final, Newer: inbox.OnEpoch,
@@ -166,7 +167,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: loaded.dsn, Log: log}
 	s.starter = &bootstrap.Starter{
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
-		Health: health, Tables: registry, Servers: s.servers, ServerConfig: loaded.serverConfig, Log: log,
+		Health: health, Tables: registry, Servers: s.servers, ServerConfig: loaded.serverConfig, Copies: finder, Log: log,
 	}
 
 	// The reconcilers.
