@@ -101,14 +101,14 @@ databases:                        # default: none
     server: c1                    # example: the name of one of the caches
 
 # The pool of twemproxy that places database 0, in the first topology only and until `ringside cache adopt`.
-# twemproxy:                      # default: none. `ringside init --from-twemproxy` writes it
-#   hash: fnv1a_64                # or murmur, md5, crc32a, crc16; fnv1a_64_unsigned is fnv1a_64 on Linux for Arm
-#   distribution: ketama          # or modula
-#   hash_tag: "{}"                # default: none
-#   servers:
-#     - cache: c1                 # the name of one of the caches
-#       name: "10.0.0.1:6379"     # its name in the pool, or else its host:port as the pool spells it
-#       weight: 1
+twemproxy:                        # default: none. `ringside init --from-twemproxy` writes it
+  hash: fnv1a_64                  # or murmur, md5, crc32a, crc16; fnv1a_64_unsigned is fnv1a_64 on Linux for Arm
+  distribution: ketama            # or modula
+  hash_tag: "{}"                  # default: none
+  servers:
+    - cache: c1                   # example: the name of one of the caches
+      name: "10.0.0.1:6379"       # example: its name in the pool, or else its host:port as the pool spells it
+      weight: 1
 
 shards:
   - name: s1                      # example

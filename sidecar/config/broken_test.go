@@ -40,7 +40,7 @@ keyspaces:
 			`1:20: twemproxy.hash must be one of fnv1a_64, murmur, md5, crc32a, crc16, fnv1a_64_unsigned, not "jenkins"`,
 			`1:39: twemproxy.hash_tag must be two ASCII characters, such as "{}"`,
 		}},
-		{"twemproxy beside other caches", `caches: [{ name: c1, addr: "a:1", weight: 0 }]
+		{"twemproxy beside other caches", `caches: [{ name: c1, addr: "a:1", weight: 0 }, { name: c3, addr: "a:2" }]
 databases: [{ number: 0, server: c1 }]
 twemproxy: { servers: [{ cache: c1, name: a }, { cache: c2, name: b }] }
 `, []string{
