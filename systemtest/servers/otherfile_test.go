@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"strings"
 	"testing"
 
 	"ringside/internal/rig"
@@ -48,6 +49,37 @@ func TestASidecarWithAnotherFileTakesTheClustersRing(t *testing.T) {
 	})
 }
 
+// deleteCopies leaves the servers as a build does that writes no copy of the topology.
+func deleteCopies(servers []*server) {
+	for _, s := range servers {
+		s.do("DEL", "rs:copy:topology")
+	}
+}
+
+// launchUnready starts the sidecar, and returns when it says why it is not ready.
+func (s *sidecar) launchUnready(reason string) *sidecar {
+	s.r.Helper()
+	rig.Must(s.r, s.Launch())
+	rig.Await(s.r, s.Name+" is not ready", func() bool {
+		page, err := s.TryPage("/readyz")
+		return err != nil && strings.Contains(page, reason)
+	})
+	return s
+}
+
+func TestASidecarWithAnotherFileAndNoGossipTakesTheCopy(t *testing.T) {
+	rig.Soak(t)
+	r := newFixture(t)
+	servers := r.newServers(3)
+	c := r.start(keepPlan(servers[:2]...), 1)
+	keys := sessions("v1").write(c.first().endpoint)
+	servers[0].awaitReply("1", "EXISTS", "rs:copy:topology")
+
+	keys.want(r.newCluster("b", keepPlan(servers...)).add().start().endpoint)
+	rig.Must(r, equal(servers[2].marker(), "(nil)"))
+}
+
+// The stray sidecar's gossip key does not confirm the copy.
 func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
 	rig.Soak(t)
 	eachCase(t, otherFiles, func(r *fixture, indexes []int) {
@@ -56,7 +88,9 @@ func TestASidecarWithAnotherFileAndNoGossipUsesNoServer(t *testing.T) {
 		keys := sessions("v1").write(c.first().endpoint)
 		marker := servers[0].marker()
 
-		stray := r.newCluster("b", withErrorReplies(keepPlan(pick(servers, indexes)...))).add().start()
+		plan := withErrorReplies(keepPlan(pick(servers, indexes)...))
+		plan.Label = `ringside, keys: ["MDEyMzQ1Njc4OWFiY2RlZg=="]`
+		stray := r.newCluster("b", plan).add().launchUnready("another ring")
 		stray.awaitProblem("another ring", "gossip.join")
 		if reply := stray.try(command{"GET", keys.names[0]})[0]; !isError(reply) {
 			r.Errorf("a sidecar that does not know the ring reads %q", reply)
@@ -77,9 +111,10 @@ func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
 	keys := sessions("v1").write(c.first().endpoint)
 	c.first().change("add", "c3", servers[2].addr)
 	c.stop()
+	deleteCopies(servers)
 
 	anew := r.newCluster("b", keepPlan(servers[:2]...))
-	s := anew.add().start()
+	s := anew.add().launchUnready("ring was lost")
 	s.awaitProblem("ring was lost", "--adopt")
 	anew.awaitNoChange()
 	s.MustRun("cache", "adopt")
@@ -89,8 +124,8 @@ func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
 	keys.want(s.endpoint)
 	s.MustRun("status")
 
-	// The sidecar that had the lost ring must not serve beside its successor.
-	c.first().start().awaitProblem("this sidecar still at", "gossip.join")
+	// The sidecar that had the lost ring takes its successor from the servers.
+	rig.Must(r, equal(c.first().start().MustRun("ring"), s.MustRun("ring")))
 }
 
 func TestAServerThatWasGivenUpComesBackWithItsKeys(t *testing.T) {
