@@ -15,13 +15,13 @@ import (
 
 // These tests guard that servers may evict ringside's marker and the copy of the topology (P2, P9).
 
-// newEvictingPods has servers that may evict any key, and have room until the test takes it.
-func newEvictingPods(t *testing.T, policy string) *pods {
-	return newPods(t, "--maxmemory", "256mb", "--maxmemory-policy", policy)
+// newEvictingRollout has servers that may evict any key, and have room until the test takes it.
+func newEvictingRollout(t *testing.T, policy string) *rollout {
+	return newRollout(t, "--maxmemory", "256mb", "--maxmemory-policy", policy)
 }
 
 // wantNoStranger checks that no sidecar has rejected or emptied a server.
-func (p *pods) wantNoStranger() {
+func (p *rollout) wantNoStranger() {
 	p.t.Helper()
 	for _, s := range p.Sidecars {
 		for line := range strings.Lines(s.Printed()) {
@@ -35,7 +35,7 @@ func (p *pods) wantNoStranger() {
 // The sources of a hand-over lose their markers after the switch, while they still have the old values.
 func TestAMarkerIsEvictedAfterTheSwitch(t *testing.T) {
 	t.Parallel()
-	p := newEvictingPods(t, "allkeys-random").beginFailing()
+	p := newEvictingRollout(t, "allkeys-random").beginFailing()
 	p.holdAt(failpoint.KeysSwitched, "cache drain c1")
 	p.deleteSome()
 	source := p.server("c1")
@@ -73,7 +73,7 @@ func TestRecordsAreEvictedWhileNoSidecarRuns(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := newEvictingPods(t, "allkeys-lru").begin(1)
+			p := newEvictingRollout(t, "allkeys-lru").begin(1)
 			p.change(tc.change)
 			p.deleteSome()
 			p.killAll()
@@ -103,7 +103,7 @@ func flood(t *testing.T, client *redis.Client) (stop func()) {
 }
 
 // awaitEvictions returns when each server has evicted so many more keys.
-func (p *pods) awaitEvictions(keys int, servers ...*server) {
+func (p *rollout) awaitEvictions(keys int, servers ...*server) {
 	p.t.Helper()
 	evicted := func(s *server) int { return rig.Decode[int](p.t, s.info("evicted_keys")) }
 	want := map[*server]int{}
@@ -124,7 +124,7 @@ func TestRecordsOnFullServersUnderHeavyWrites(t *testing.T) {
 	for _, policy := range []string{"allkeys-lru", "allkeys-lfu", "allkeys-random"} {
 		t.Run(policy, func(t *testing.T) {
 			t.Parallel()
-			p := newEvictingPods(t, policy).begin(2)
+			p := newEvictingRollout(t, policy).begin(2)
 			for _, s := range p.servers {
 				s.leaveFree(5 << 20)
 			}

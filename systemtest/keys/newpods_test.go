@@ -32,14 +32,14 @@ var moves = []move{
 	{"database spread", []string{"database move 0 --to c3"}, "database spread 0"},
 }
 
-func podsWithTwoDatabases(t *testing.T) *pods {
-	p := newPods(t)
+func rolloutWithTwoDatabases(t *testing.T) *rollout {
+	p := newRollout(t)
 	p.Plan.Config, p.databases = "databases: [{ number: 1, server: c1 }]", []int{0, 1}
 	return p
 }
 
 // layoutText is what must not differ between the old sidecars and the new ones.
-func (p *pods) layoutText() string {
+func (p *rollout) layoutText() string {
 	p.t.Helper()
 	type server struct {
 		Name, Addr, State string
@@ -50,7 +50,7 @@ func (p *pods) layoutText() string {
 }
 
 // wantSettled checks that the new sidecars have nothing to complain of, and can change the ring in their turn.
-func (p *pods) wantSettled() {
+func (p *rollout) wantSettled() {
 	p.t.Helper()
 	p.AwaitMembers()
 	p.awaitRest()
@@ -63,27 +63,27 @@ func (p *pods) wantSettled() {
 
 func TestAllSidecarsAreReplacedAfterAChange(t *testing.T) {
 	t.Parallel()
-	changes := map[string]func(p *pods){
-		"add and remove": func(p *pods) { p.change("cache add c4 SPARE", "cache drain c1", "cache remove c1") },
-		"remove":         func(p *pods) { p.change("cache drain c1", "cache remove c1") },
-		"set mode":       func(p *pods) { p.change("cache set c1 --plain-keys keep") },
-		"set addr": func(p *pods) {
+	changes := map[string]func(p *rollout){
+		"add and remove": func(p *rollout) { p.change("cache add c4 SPARE", "cache drain c1", "cache remove c1") },
+		"remove":         func(p *rollout) { p.change("cache drain c1", "cache remove c1") },
+		"set mode":       func(p *rollout) { p.change("cache set c1 --plain-keys keep") },
+		"set addr": func(p *rollout) {
 			moved := rig.NewRelay(p.t, p.server("c1").process.Addr(), nil)
 			p.change("cache set c1 --addr " + moved.Addr())
 			p.server("c1").relay.Refuse()
 		},
-		"failover":              (*pods).failOver,
-		"given up":              func(p *pods) { p.giveUp(p.server("c1")) },
-		"given up and returned": func(p *pods) { p.giveUp(p.server("c1")); p.bringBack(p.server("c1")) },
+		"failover":              (*rollout).failOver,
+		"given up":              func(p *rollout) { p.giveUp(p.server("c1")) },
+		"given up and returned": func(p *rollout) { p.giveUp(p.server("c1")); p.bringBack(p.server("c1")) },
 	}
 	for _, m := range moves {
-		changes[m.name] = func(p *pods) { p.change(append(m.before, m.command)...) }
+		changes[m.name] = func(p *rollout) { p.change(append(m.before, m.command)...) }
 	}
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			rig.SoakIf(t, name != "add")
 			t.Parallel()
-			p := podsWithTwoDatabases(t)
+			p := rolloutWithTwoDatabases(t)
 			if strings.HasPrefix(name, "given up") { // a server with a whole database is never given up
 				p.Plan.Config, p.databases = "", []int{0}
 			}
@@ -105,7 +105,7 @@ func TestAllSidecarsAreReplacedAfterAChange(t *testing.T) {
 }
 
 // failOver gives c1 the address of its promoted replica. The spare takes its place among the servers.
-func (p *pods) failOver() {
+func (p *rollout) failOver() {
 	p.t.Helper()
 	old, next := p.server("c1"), p.server("c4")
 	old.configure("repl-diskless-sync-delay", "0")
@@ -118,14 +118,14 @@ func (p *pods) failOver() {
 
 // giveUp cuts a disposable server off until others serve its share, and writes the data again. The server still has
 // keys that are deleted afterwards.
-func (p *pods) giveUp(s *server) {
+func (p *rollout) giveUp(s *server) {
 	p.t.Helper()
 	s.relay.Refuse()
 	p.awaitDown(s.name)
 	p.write()
 }
 
-func (p *pods) bringBack(s *server) {
+func (p *rollout) bringBack(s *server) {
 	p.t.Helper()
 	s.relay.Heal()
 	rig.Await(p.t, s.name+" is back", func() bool { return p.changesAt(p.asked).server(s.name).State == "active" })
@@ -144,7 +144,7 @@ func TestAllSidecarsAreReplacedDuringAChange(t *testing.T) {
 			t.Run(m.name+"/"+string(step), func(t *testing.T) {
 				rig.SoakIf(t, m.name != "drain" || step != failpoint.KeysSwitched)
 				t.Parallel()
-				p := podsWithTwoDatabases(t).beginFailing()
+				p := rolloutWithTwoDatabases(t).beginFailing()
 				p.change(m.before...)
 				p.deleteSome()
 				if step == committed {
@@ -167,7 +167,7 @@ func TestAllSidecarsAreReplacedDuringAChange(t *testing.T) {
 func TestAllSidecarsAreReplacedAroundAnAdoption(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	p := newPods(t)
+	p := newRollout(t)
 	p.data = fill(t, p.server("c1").direct, 1500, 0)
 	p.kept = p.data
 	p.launch(2)
@@ -188,7 +188,7 @@ func TestAllSidecarsAreReplacedAroundAnAdoption(t *testing.T) {
 // its keys fail. One sidecar has a saved topology from the first day.
 func TestOldCopiesAndAnAbsentServerChangeNothing(t *testing.T) {
 	t.Parallel()
-	p := newPods(t)
+	p := newRollout(t)
 	p.Plan.Config = "plain_keys: keep"
 	p.begin(2).awaitRecords(p.servers[:3]...)
 	c1, c2, c3 := p.server("c1"), p.server("c2"), p.server("c3")
@@ -223,7 +223,7 @@ func TestOldCopiesAndAnAbsentServerChangeNothing(t *testing.T) {
 func TestRemovedServersLeadToThePresentOnes(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	p := newPods(t)
+	p := newRollout(t)
 	p.Plan.Caches = p.Plan.Caches[:1]
 	p.begin(1)
 	p.change("cache add c4 SPARE", "cache drain c1", "cache remove c1")
@@ -237,7 +237,7 @@ func TestRemovedServersLeadToThePresentOnes(t *testing.T) {
 func TestALaterCopyIsTakenWhenItsServerReturns(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	p := newPods(t)
+	p := newRollout(t)
 	p.Plan.Config = "plain_keys: keep"
 	p.begin(1).awaitRecords(p.servers[:3]...)
 	c1, first := p.server("c1"), p.server("c2").dump(copyKey)
@@ -257,7 +257,7 @@ func TestALaterCopyIsTakenWhenItsServerReturns(t *testing.T) {
 // Clients neither see nor destroy the copy, and uninstall finds it on servers that the file does not list.
 func TestTheCopyIsRingsidesOwn(t *testing.T) {
 	t.Parallel()
-	p := newPods(t)
+	p := newRollout(t)
 	p.Plan.Config = "databases: [{ number: 0, server: c1 }]"
 	p.launch(1)
 	p.change("cache add c4 SPARE")
@@ -299,7 +299,7 @@ func TestTheCopyIsRingsidesOwn(t *testing.T) {
 func TestASidecarIsNotReadyOnALostRing(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	p := newPods(t).begin(1)
+	p := newRollout(t).begin(1)
 	p.awaitRecords(p.servers[:3]...)
 	first := p.server("c1").dump(copyKey)
 	p.change("cache weight c2 3")

@@ -18,9 +18,9 @@ import (
 // copyKey holds the copy of the topology on a cache server.
 const copyKey = "rs:copy:topology"
 
-// pods is a cluster without a catalog, whose sidecars are replaced by others with the first day's file and an empty
+// A rollout is a cluster without a catalog, whose sidecars are replaced by others with the first day's file and an empty
 // data_dir. The file lists c1 to c3, and c4 is a spare.
-type pods struct {
+type rollout struct {
 	*cluster
 	orders string // the sidecars' file of failpoints
 	// data is what was written to each of databases, and kept is what of it was not deleted since.
@@ -28,11 +28,11 @@ type pods struct {
 	databases  []int
 }
 
-// newPods starts only the cache servers.
-func newPods(t *testing.T, redisArgs ...string) *pods {
+// newRollout starts only the cache servers.
+func newRollout(t *testing.T, redisArgs ...string) *rollout {
 	t.Helper()
 	c := newCluster(t, layout{servers: 3, spares: 1, redisArgs: redisArgs})
-	p := &pods{cluster: c, orders: filepath.Join(t.TempDir(), "orders"), databases: []int{0}}
+	p := &rollout{cluster: c, orders: filepath.Join(t.TempDir(), "orders"), databases: []int{0}}
 	plan := rig.Plan{Limits: rig.Patient(), Env: []string{failpoint.Environment + "=" + p.orders}}
 	for _, s := range c.servers[:3] {
 		plan.Caches = append(plan.Caches, rig.Cache{Addr: s.relay.Addr()})
@@ -42,7 +42,7 @@ func newPods(t *testing.T, redisArgs ...string) *pods {
 }
 
 // launch starts n sidecars at once, and returns when they are ready.
-func (p *pods) launch(n int) {
+func (p *rollout) launch(n int) {
 	p.t.Helper()
 	var added []*rig.Sidecar
 	for range n {
@@ -58,7 +58,7 @@ func (p *pods) launch(n int) {
 }
 
 // begin starts the first sidecars, and writes the data.
-func (p *pods) begin(sidecars int) *pods {
+func (p *rollout) begin(sidecars int) *rollout {
 	p.t.Helper()
 	p.launch(sidecars)
 	p.AwaitMembers()
@@ -66,7 +66,7 @@ func (p *pods) begin(sidecars int) *pods {
 }
 
 // beginFailing is begin with one sidecar that has failpoints.
-func (p *pods) beginFailing() *pods {
+func (p *rollout) beginFailing() *rollout {
 	p.t.Helper()
 	p.order(failpoint.Orders{})
 	p.asked = p.Add()
@@ -75,7 +75,7 @@ func (p *pods) beginFailing() *pods {
 	return p.write()
 }
 
-func (p *pods) write() *pods {
+func (p *rollout) write() *rollout {
 	p.t.Helper()
 	p.awaitRest()
 	for _, db := range p.databases {
@@ -85,14 +85,14 @@ func (p *pods) write() *pods {
 	return p
 }
 
-func (p *pods) order(orders failpoint.Orders) {
+func (p *rollout) order(orders failpoint.Orders) {
 	p.t.Helper()
 	text, err := json.Marshal(orders)
 	rig.Must(p.t, errors.Join(err, os.WriteFile(p.orders+".next", text, 0o600), os.Rename(p.orders+".next", p.orders)))
 }
 
 // holdAt begins a change, and returns when one of its drivers waits at the point.
-func (p *pods) holdAt(point failpoint.Point, command string) {
+func (p *rollout) holdAt(point failpoint.Point, command string) {
 	p.t.Helper()
 	p.order(failpoint.Orders{Number: 1, At: map[failpoint.Point]failpoint.Order{point: {Hold: true}}})
 	p.awaitFile(failpoint.Seen, "1")
@@ -100,7 +100,7 @@ func (p *pods) holdAt(point failpoint.Point, command string) {
 	p.awaitFile(failpoint.Held, string(point))
 }
 
-func (p *pods) awaitFile(suffix, content string) {
+func (p *rollout) awaitFile(suffix, content string) {
 	p.t.Helper()
 	rig.Await(p.t, "the sidecar reports "+content, func() bool {
 		text, _ := os.ReadFile(p.orders + suffix) // it may not be there yet
@@ -109,13 +109,13 @@ func (p *pods) awaitFile(suffix, content string) {
 }
 
 // run runs a command, in which SPARE stands for the address of c4.
-func (p *pods) run(command string) {
+func (p *rollout) run(command string) {
 	p.t.Helper()
 	p.asked.Run(strings.Fields(strings.ReplaceAll(command, "SPARE", p.server("c4").relay.Addr()))...).Succeeds()
 }
 
 // change runs commands, and waits for the end of each.
-func (p *pods) change(commands ...string) {
+func (p *rollout) change(commands ...string) {
 	p.t.Helper()
 	for _, command := range commands {
 		p.run(command)
@@ -124,7 +124,7 @@ func (p *pods) change(commands ...string) {
 }
 
 // deleteSome deletes every tenth of the keys that are left.
-func (p *pods) deleteSome() {
+func (p *rollout) deleteSome() {
 	p.t.Helper()
 	doomed := dataset{}
 	for keys := range slices.Chunk(p.kept.keys(), 10) {
@@ -136,7 +136,7 @@ func (p *pods) deleteSome() {
 	p.kept = p.kept.without(doomed.keys())
 }
 
-func (p *pods) killAll() {
+func (p *rollout) killAll() {
 	p.t.Helper()
 	for _, s := range p.Running() {
 		rig.Must(p.t, s.Kill())
@@ -144,7 +144,7 @@ func (p *pods) killAll() {
 }
 
 // replace kills all sidecars and starts n others, which must have all keys as soon as they are ready.
-func (p *pods) replace(n int) {
+func (p *rollout) replace(n int) {
 	p.t.Helper()
 	p.killAll()
 	p.launch(n)
@@ -152,7 +152,7 @@ func (p *pods) replace(n int) {
 }
 
 // wantData checks through each sidecar that every key is found, and none that was deleted.
-func (p *pods) wantData() {
+func (p *rollout) wantData() {
 	p.t.Helper()
 	for _, s := range p.Running() {
 		for _, db := range p.databases {
@@ -182,7 +182,7 @@ func (s *server) evict(keys ...string) {
 }
 
 // awaitRecords returns when the servers have a marker and a copy.
-func (p *pods) awaitRecords(servers ...*server) {
+func (p *rollout) awaitRecords(servers ...*server) {
 	p.t.Helper()
 	for _, s := range servers {
 		rig.Await(p.t, s.name+" has its marker and its copy", func() bool {
