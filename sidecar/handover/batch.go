@@ -217,7 +217,7 @@ func (r *run) overwhelms(ctx context.Context, bytes int) bool {
 		return false
 	}
 	allowed, _ := r.c.allowanceOf(ctx, r.c.deps.Current(), r.route.to) // the next step meets that error too
-	return allowed.atOnce(int64(bytes)) < int64(bytes)
+	return allowed.payloadBytes(int64(bytes)) < int64(bytes)
 }
 
 func (r *run) restore(ctx context.Context, to *redis.Client, items []*item) error {

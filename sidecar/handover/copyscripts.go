@@ -5,8 +5,9 @@ import "github.com/redis/go-redis/v9"
 // copyScripts are the steps of a transfer and of a ledger. They answer with strings only. They refuse to act with the
 // errors REVOKED (the guard holds another token) and STALE (the marker is of a later epoch); see scriptError.
 type copyScripts struct {
-	// KEYS: keys. ARGV: max value, bytes, strings by value, with digests. For as many keys as fit: type, how, life in
-	// ms, end of life, bytes, value, heat, digest. Then the server's time before it read them
+	// KEYS: keys. ARGV: max value, bytes, strings by value, with digests, max value of a type that can go in pieces.
+	// For as many keys as fit: type, how, life in ms, end of life, bytes, value, heat, digest.
+	// Then the server's time before it read them
 	read *redis.Script
 	// KEYS: marker, guard, ledger, keys. ARGV: epoch, token, use the ledger, database, the most keys that the ledger
 	// may list (empty: all, and no other key is replaced); for each key: how, end of life, value, heat.
@@ -76,6 +77,7 @@ return picked`)
 func newCopyScripts() copyScripts {
 	return copyScripts{
 		read: redis.NewScript(payload + digest + readHeat + `
+local divisible = {string = true, list = true, set = true, zset = true, hash = true, stream = true}
 local answer, bytes, time = {}, 0, redis.call('TIME')
 for _, key in ipairs(KEYS) do
   local life, heat = redis.call('PTTL', key), heatOf(key)
@@ -84,7 +86,7 @@ for _, key in ipairs(KEYS) do
   if kind == 'string' and ARGV[3] == '1' and redis.call('STRLEN', key) <= tonumber(ARGV[2]) then
     how, value = 'string', redis.call('GET', key)
   elseif kind ~= 'none' then
-    value, size = payload(key, ARGV[1])
+    value, size = payload(key, divisible[kind] and ARGV[5] or ARGV[1])
     how = value and 'dump' or 'pieces'
   end
   value = value or ''

@@ -69,13 +69,27 @@ func (a allowance) tooLarge(bytes int64) bool {
 	return a.granted() && bytes > a.limit-a.limit/reserveShare
 }
 
-// atOnce bounds the bytes of one request. They count against the destination's limit before the script runs, and must
-// not make it evict its marker and the claim each time.
-func (a allowance) atOnce(bytes int64) int64 {
+// Requests count against the destination's limit several times over before their script runs, and must not make it
+// evict its marker and the claim each time. So one payload, and the batches of all sources, get only a share of it.
+const (
+	payloadShare = 8
+	batchShare   = 32
+)
+
+// payloadBytes lowers a bound on one payload to what the destination bears.
+func (a allowance) payloadBytes(bytes int64) int64 {
 	if !a.granted() {
 		return bytes
 	}
-	return min(bytes, a.limit/reserveShare)
+	return min(bytes, a.limit/payloadShare)
+}
+
+// batchBytes lowers a bound on one batch to what the destination bears.
+func (a allowance) batchBytes(bytes int) int {
+	if !a.granted() {
+		return bytes
+	}
+	return int(min(int64(bytes), a.limit/batchShare/int64(a.sources)+1))
 }
 
 // ledgerKeys is how many names of that length one ledger may list. A ledger keeps the names of evicted copies, so all

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -181,25 +182,24 @@ func TestAnAdoptionEvictsNoKeysThatMustStay(t *testing.T) {
 	}
 }
 
-// P2: a destination takes what it can, also if the names of the keys alone, or one of them, would fill it.
+// P2: a destination takes what it can, also if its ledger alone, or one key, would fill it.
 func TestAServerThatIsFarTooSmall(t *testing.T) {
 	t.Parallel()
 	for _, format := range []string{"format 1", "format 2"} {
 		f, cfg := newFleet(t, 2, 2, evictingArgs...), testConfig()
 		f.do(f.db["c1"], "CONFIG SET rdbcompression no")
 		if format != "format 1" {
-			f.found()
+			f.found().fill(f.db["c1"], f.keysOf("c1", strings.Repeat("k", 2000), 2500), 1)
 		}
 		f.do(f.db["c2"], "CONFIG SET maxmemory 4mb")
-		f.fill(f.db["c1"], f.keysOf("c1", strings.Repeat("k", 2000), 2500), 1)
 		f.fill(f.db["c1"], f.keysOf("c1", "large", 1), 8<<20)
 		f.fill(f.db["c1"], f.keysOf("c1", "nearly fits", 1), 3<<20)
 
 		f.publish(topology.DrainCache(f.current(), "c1"))
 		f.ended(f.concluder(cfg))
 
-		if left := f.plain("c1"); len(left) > 0 || f.evicted("c2") == 0 {
-			t.Errorf("%s: c1 has %d keys, and c2 has evicted %d", format, len(left), f.evicted("c2"))
+		if left := f.plain("c1"); len(left) > 0 {
+			t.Errorf("%s: c1 has %d keys", format, len(left))
 		}
 	}
 }
@@ -225,6 +225,22 @@ func TestTheLedgerOfADatabaseIsEvicted(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Where the source offers it, a copy leaves the originals as cold as they were, for its evictions and the next attempt.
+func TestACopyIsNoUseOfTheOriginal(t *testing.T) {
+	t.Parallel()
+	f := newWholeFleet(t, []int{1}, evictingArgs...)
+	source := f.in("c1", 1)
+	f.do(source, "SET k v")
+	rig.Must(t, source.Do(ctxb, "RESTORE", "k", 0, source.Dump(ctxb, "k").Val(), "REPLACE", "IDLETIME", 5000).Err())
+	offered := source.Do(ctxb, "CLIENT", "NO-TOUCH", "OFF").Err() == nil
+	c, goOn := f.pausedMove(1, testConfig())
+	if idle := source.ObjectIdleTime(ctxb, "k").Val(); (idle > time.Hour) != offered {
+		t.Errorf("the original is idle for %v; the server has NO-TOUCH: %v", idle, offered)
+	}
+	goOn()
+	f.ended(c)
 }
 
 // H2: an evicted claim comes back only while the hand-over is open, and never in place of another.

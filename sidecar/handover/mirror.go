@@ -145,6 +145,7 @@ func (m *mirror) add(ctx context.Context, dest *destination, room *room) error {
 		guard: dest.claim, token: m.token, ledger: dest.ledger, epoch: m.d.c.epoch, room: room, allowed: room.allowed,
 	}
 	if one.mayEvict() {
+		one.transfer.noTouch.Store(true)
 		one.transfer.reclaim = (&reclaimer{d: m.d, from: m.from, to: dest, token: m.token}).reclaim
 	}
 	m.targets[at] = one

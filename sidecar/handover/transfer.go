@@ -56,6 +56,7 @@ type transfer struct {
 	heat    string // of a single key that the caller has touched; empty: it is read
 
 	foreignPayload atomic.Bool // the destination has refused a payload: strings go by value at once
+	noTouch        atomic.Bool // the source keeps the keys for now, and has not refused CLIENT NO-TOUCH
 }
 
 // What became of a key on the destination, in the words of the script store.
@@ -124,8 +125,9 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	for i := range parcels {
 		keys[i] = parcels[i].key
 	}
-	args := []any{x.allowed.atOnce(x.c.cfg.MaxValue), x.batchBytes(), x.foreignPayload.Load(), x.digests}
-	reply, err := x.c.scripts.read.Run(ctx, x.from, keys, args...).StringSlice()
+	most := x.c.cfg.MaxValue
+	args := []any{most, x.batchBytes(), x.foreignPayload.Load(), x.digests, x.allowed.payloadBytes(most)}
+	reply, err := x.runRead(ctx, keys, args).StringSlice()
 	const fields = 8
 	if n = len(reply) / fields; err == nil && (n == 0 || n > len(parcels)) {
 		err = errors.New("strange answer of the script that reads keys")
@@ -150,7 +152,21 @@ func (x *transfer) read(ctx context.Context, parcels []parcel) (n int, err error
 	return n, nil
 }
 
-func (x *transfer) batchBytes() int { return int(x.allowed.atOnce(int64(x.c.cfg.BatchBytes))) }
+// runRead runs the script read. Where asked for and possible, that does not count as a use of the keys.
+func (x *transfer) runRead(ctx context.Context, keys []string, args []any) *redis.Cmd {
+	if !x.noTouch.Load() {
+		return x.c.scripts.read.Run(ctx, x.from, keys, args...)
+	}
+	pipe := x.from.Pipeline()
+	on := pipe.Do(ctx, "CLIENT", "NO-TOUCH", "ON")
+	read := x.c.scripts.read.Eval(ctx, pipe, keys, args...)
+	pipe.Do(ctx, "CLIENT", "NO-TOUCH", "OFF")
+	_, _ = pipe.Exec(ctx) // each command has its own error
+	x.noTouch.CompareAndSwap(true, on.Err() == nil)
+	return read
+}
+
+func (x *transfer) batchBytes() int { return x.allowed.batchBytes(x.c.cfg.BatchBytes) }
 
 // deliver stores what was read, and copies by value what has no payload or one that the destination refuses.
 func (x *transfer) deliver(ctx context.Context, parcels []parcel) error {
@@ -187,11 +203,12 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s",
 			quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)
 	}
-	if errors.Is(err, keycopy.ErrLost) && x.allowed.granted() {
-		p.evict()
-		return x.store(ctx, []*parcel{p})
-	}
 	if failed, ok := errors.AsType[*keycopy.Error](err); ok {
+		lost := errors.Is(err, keycopy.ErrLost) && x.allowed.granted()
+		if lost || failed.Destination && x.countsAsEviction(failed.Err.Error()) {
+			p.evict()
+			return x.store(ctx, []*parcel{p})
+		}
 		server := x.fromName
 		if failed.Destination {
 			server = x.toName
@@ -213,7 +230,7 @@ func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	default:
 		p.how = copyGone
 	}
-	if err = x.store(ctx, []*parcel{p}); err != nil || p.outcome == copyThere {
+	if err = x.store(ctx, []*parcel{p}); err != nil || p.outcome == copyThere || p.evicted {
 		_ = x.to.Unlink(context.WithoutCancel(ctx), staged).Err() // else it expires
 	}
 	return err
@@ -246,6 +263,7 @@ func (x *transfer) store(ctx context.Context, parcels []*parcel) error {
 	if err != nil {
 		return serverError(x.toName, err)
 	}
+	var evicted []*parcel // their earlier copies must go
 	for i, p := range parcels {
 		answer, refused := strings.CutPrefix(reply[i], "-")
 		switch {
@@ -256,15 +274,22 @@ func (x *transfer) store(ctx context.Context, parcels []*parcel) error {
 			}
 		case p.how == asDump && !strings.Contains(answer, "OOM"):
 			x.foreignPayload.Store(true)
-		case p.how == asStaged && strings.Contains(answer, "no such key") && x.allowed.granted():
+		case p.how != copyGone && x.countsAsEviction(answer):
 			p.evict()
-			return x.store(ctx, parcels) // a staged key is stored alone
+			evicted = append(evicted, p)
 		default:
 			return x.refusal(x.toName, p.key, answer)
 		}
 		p.value = ""
 	}
-	return nil
+	return x.store(ctx, evicted)
+}
+
+// countsAsEviction reports whether the allowance covers a refusal by the destination: it has evicted the staged key, or
+// has evicted all it can and the requests under way still fill it.
+func (x *transfer) countsAsEviction(refusal string) bool {
+	lost := strings.Contains(refusal, "no such key")
+	return x.allowed.granted() && lost || x.allowed.anyKey && strings.Contains(refusal, "OOM")
 }
 
 // runStore runs the script store, and fills in its first argument.
