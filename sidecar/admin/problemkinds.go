@@ -63,7 +63,7 @@ const (
 	CacheBusy ProblemKind = "cache_busy"
 	// A server answers but cannot be used.
 	CacheRefused ProblemKind = "cache_unused"
-	// A server evicts keys; only a warning unless it is set to keep, has AOF or holds a database from 1 to 15.
+	// Warning: a server is full, and evicts keys.
 	CacheEvicts ProblemKind = "cache_evicts"
 	// Keys are on the wrong server until `ringside cache adopt` runs.
 	CacheStrays ProblemKind = "cache_strays"
