@@ -162,6 +162,7 @@ func (d *driver) run(ctx context.Context) {
 		delay := pause
 		if errors.Is(err, errElsewhere) {
 			pause, delay = retryMin, d.c.cfg.Asserting
+			d.relieve(ctx)
 		} else {
 			d.c.metrics.failures.Inc()
 			d.set(func(p *Progress) { p.Err, p.Stopped = err, false })
