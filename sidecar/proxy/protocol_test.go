@@ -119,7 +119,7 @@ func TestPatternStays(t *testing.T) {
 	for pattern, want := range map[string]bool{
 		"nosort": true, "#": true, "{t}w_*": true, "a{t}b*c": true, "{t}w_*->f": true, "w_*": false, "{u}w_*": false, "*{t}": false, "{t*}": false, "{*}t": false, "{}*": false, "t*": false,
 	} {
-		if got := w.patternStays([]byte(pattern), vnode); got != want {
+		if got := w.patternStays([]byte(pattern), unit{vnode: vnode}); got != want {
 			t.Errorf("%q: %v", pattern, got)
 		}
 	}

@@ -32,6 +32,8 @@ type dividedCommand struct {
 	parts []*execPart
 	join  joinKind // counts only with several parts
 	ofKey []int    // by key: the index of its part in parts
+	// strays are the parts that then delete its keys on other servers than their owners. Their replies do not count.
+	strays []*execPart
 }
 
 // replied implements task.
@@ -87,13 +89,15 @@ func (x *splitExec) partEnded(w *worker) {
 // appendReply takes the next reply of each of the command's parts, and appends what they come to. That is an error if
 // one of them is.
 func (d dividedCommand) appendReply(dst []byte) []byte {
-	replies := make([][]byte, len(d.parts))
-	for i, p := range d.parts {
-		replies[i], p.replies = p.replies[0], p.replies[1:]
+	var replies [][]byte
+	for _, p := range slices.Concat(d.parts, d.strays) {
+		replies = append(replies, p.replies[0])
+		p.replies = p.replies[1:]
 	}
 	if i := slices.IndexFunc(replies, resp.IsError); i >= 0 {
 		return append(dst, replies[i]...)
 	}
+	replies = replies[:len(d.parts)]
 	if len(replies) == 1 {
 		return append(dst, replies[0]...)
 	}

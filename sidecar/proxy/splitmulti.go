@@ -13,18 +13,34 @@ import (
 // allOfZero is the unit that has all keys of database 0.
 var allOfZero = unit{whole: true}
 
-// maySplit reports whether the client's transaction, as far as it is queued, may span servers. One that publishes may
-// not: its message could arrive before another server has made the change that it announces.
-func (m *transactor) maySplit(cl *client) bool {
-	s := cl.session
+// isDivisible reports whether the session's transaction, as far as it is queued, can be divided. One that publishes
+// cannot: its message could arrive before another server has made the change that it announces.
+func (s *session) isDivisible() bool {
 	onlyZero := s.tx.across&^databaseSet(0).with(0) == 0
-	return m.worker.server.cfg.SplitTransactions && s.watch == nil && onlyZero && !s.tx.ordered && !s.tx.indivisible
+	return s.watch == nil && onlyZero && !s.tx.ordered && !s.tx.indivisible
 }
 
-// splits reports whether an EXEC of the client has to divide its transaction now.
+// maySplit reports whether the keys of the client's transaction may span servers.
+func (m *transactor) maySplit(cl *client) bool {
+	return m.worker.server.cfg.SplitTransactions && cl.session.isDivisible()
+}
+
+// splits reports whether an EXEC of the client has to divide its transaction now. One with the keys of a single server
+// is divided too if its deletions must reach the others: see straydelete.go.
 func (m *transactor) splits(cl *client) bool {
-	_, whole := m.worker.wholes.route(0)
-	return cl.session.tx.unit == allOfZero && !whole && m.maySplit(cl)
+	w, s := m.worker, cl.session
+	switch _, whole := w.wholes.route(0); {
+	case whole:
+		return false
+	case s.tx.unit == allOfZero:
+		return m.maySplit(cl)
+	}
+	return s.tx.deletes && w.routes.mayHaveStrays() && s.isDivisible()
+}
+
+// deletesKeys reports whether the command is DEL or UNLINK.
+func (c *command) deletesKeys() bool {
+	return c.split != nil && c.split.join == joinSum && c.mayWrite()
 }
 
 // queuedUnit is unitOf, except that a command which can be divided may have any keys if its transaction may be split.
@@ -136,20 +152,56 @@ func (x *splitExec) addDivided(cl *client, c *command, args [][]byte, run keyRun
 	for n, p := range d.parts {
 		p.tx.add(resp.Command{Args: slices.Insert(run.partArgs(names[n], args), 0, args[0])})
 	}
+	if c.deletesKeys() && cl.worker.routes.mayHaveStrays() {
+		if err := x.addStrays(cl, &d, args); err != nil {
+			return err
+		}
+	}
 	x.commands = append(x.commands, d)
 	return nil
 }
 
-// partOf returns the part of a key's server, a new one if it has none yet.
+// addStrays has each server delete those keys of a DEL or UNLINK that it does not own.
+func (x *splitExec) addStrays(cl *client, d *dividedCommand, args [][]byte) error {
+	t := cl.worker.routes.topology
+	for i := range t.Caches {
+		if !t.InUse(&t.Caches[i]) {
+			continue
+		}
+		u, err := cl.worker.owner(route{server: uint16(i)}, cl.proto)
+		if err != nil {
+			return err
+		}
+		call := [][]byte{args[0]}
+		for k, key := range args[1:] {
+			if d.parts[d.ofKey[k]].via != u {
+				call = append(call, key)
+			}
+		}
+		if len(call) > 1 {
+			p := x.partVia(u)
+			p.tx.add(resp.Command{Args: call})
+			d.strays = append(d.strays, p)
+		}
+	}
+	return nil
+}
+
+// partOf returns the part of a key's server.
 func (x *splitExec) partOf(cl *client, key []byte) (*execPart, error) {
 	u, err := cl.worker.ownerFor(cl, cl.worker.route(key))
 	if err != nil {
 		return nil, err
 	}
+	return x.partVia(u), nil
+}
+
+// partVia returns the part that goes by a connection, a new one if there is none yet.
+func (x *splitExec) partVia(u *upstream) *execPart {
 	if i := slices.IndexFunc(x.parts, func(p *execPart) bool { return p.via == u }); i >= 0 {
-		return x.parts[i], nil
+		return x.parts[i]
 	}
 	p := &execPart{via: u}
 	x.parts = append(x.parts, p)
-	return p, nil
+	return p
 }

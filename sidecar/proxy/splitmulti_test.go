@@ -174,3 +174,27 @@ func TestASplitTransactionWaitsForTheLeaseOfANearKey(t *testing.T) {
 		t.Errorf("%q after %v", got, took)
 	}
 }
+
+// Guards that an adoption cannot bring back a key that a transaction has deleted, whether or not it spans servers.
+func TestATransactionDeletesStraysToo(t *testing.T) {
+	t.Parallel()
+	for commands, c := range map[string]struct {
+		change func(*Config)
+		want   string
+	}{
+		"MULTI; UNLINK A; DEL B A; GET B; EXEC":  {splitting, "*3\r\n:1\r\n:1\r\n$-1\r\n"},
+		"MULTI; DEL A; EXEC; MULTI; DEL B; EXEC": {nil, "*1\r\n:1\r\n"},
+	} {
+		m := inMotion(t, 2, c.change).place(nil)
+		m.follow(topology.BeginAdoption(m.holder.Current()))
+		for _, server := range m.direct {
+			server.want(m.onTwo("MSET A 1 B 1"), replyOK)
+		}
+		if got := lastReply(m.dial(), m.onTwo(commands)); got != c.want {
+			t.Errorf("%s: %q, want %q", commands, got, c.want)
+		}
+		for _, server := range m.direct {
+			server.want(m.onTwo("EXISTS A B"), ":0\r\n")
+		}
+	}
+}

@@ -40,6 +40,8 @@ type transaction struct {
 	pubsub  []queuedPubSub
 	// indivisible: one of the commands needs a whole database.
 	indivisible bool
+	// deletes: one of the commands is DEL or UNLINK.
+	deletes bool
 	// aborted: a command was refused, so EXEC will be.
 	aborted bool
 	near    queuedWait
@@ -223,6 +225,7 @@ func (m *transactor) queue(cl *client, c *command, cmd resp.Command) bool {
 	if c.teach != nil {
 		s.tx.scripts = true
 	}
+	s.tx.deletes = s.tx.deletes || c.deletesKeys()
 	s.tx.notePubSub(c, cmd.Args)
 	w.finish(w.newRequest(cl, c.index, kindAway), queuedReply)
 	return true
