@@ -63,6 +63,15 @@ func (m *motion) drain(server string) {
 
 func (m *motion) serverOf(name string) *wire { return m.direct[m.holder.Current().CacheIndex(name)] }
 
+// mark gives each server a marker, without which no connection to the source of a hand-over opens in format 2.
+func (m *motion) mark() {
+	m.t.Helper()
+	marker := topology.Marker{Epoch: m.holder.Current().Epoch}
+	for _, server := range m.direct {
+		server.want("SET "+topology.MarkerName+" '"+marker.String()+"'", replyOK)
+	}
+}
+
 // step writes the marker of the server that hands over, as its driver does.
 func (m *motion) step(s topology.Step) {
 	m.t.Helper()
