@@ -75,7 +75,7 @@ func readMarker(ctx context.Context, client redis.Cmdable) (m topology.Marker, t
 
 // rebuiltMarker returns what stands in for the marker of a server that has evicted it. It keeps out all earlier
 // topologies, since any of them may have been kept out before. A hand-over has the step at which this sidecar saw it
-// end, or else is Handed if a new owner has a seal. A hold is not restored: see driver.restorable.
+// end, or else is Handed if the copies are sealed. A hold is not restored: see driver.restorable.
 func (c *Carrier) rebuiltMarker(ctx context.Context, t *topology.Topology, server string) topology.Marker {
 	m := topology.Marker{Epoch: t.Epoch, Steps: map[uint64]topology.Step{}}
 	for _, h := range t.Handovers {
@@ -98,7 +98,7 @@ func (c *Carrier) knownStep(ctx context.Context, t *topology.Topology, h topolog
 	ctx, cancel := context.WithTimeout(ctx, sealTimeout)
 	defer cancel()
 	all, _ := c.destinations(t, h) // none after an error
-	if sealed, _ := anySealed(ctx, all); sealed {
+	if sealed, _ := anySealed(ctx, all); sealed && databasesSealed(ctx, all) {
 		return topology.Handed
 	}
 	return topology.Open
