@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/local/realredis"
 	"ringside/internal/rig"
+	"ringside/internal/topologycopy"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -96,8 +97,9 @@ func TestASidecarWithOtherDatabasesTakesTheClustersOwn(t *testing.T) {
 	<-c.sidecars[0].peers.Ready()
 	first := c.sidecars[0].topology.Current()
 	s := loneSidecar(t, c.redis[0], "databases: [{ number: 1, server: c1 }]\n")
+	rig.DialRedis(t, c.redis[0].Addr(), 0).AwaitReply("1", "EXISTS", topologycopy.Key)
 	own, err := s.starter.NewTopology(t.Context())
-	if err != nil || !own.Undecided() || own.Supersedes(first) {
+	if err != nil || own.Digest() != first.Digest() {
 		t.Errorf("it has made a rival of the cluster's topology: %v", err)
 	}
 	runUntilEnd(t, s)
