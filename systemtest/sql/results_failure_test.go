@@ -270,6 +270,7 @@ func TestResultsAreStoredOnAFullServer(t *testing.T) {
 	c.onCaches("EVAL", fill, 0)
 	r := newResultReader(t, c.Add().MustStart(), "app")
 	r.hit("0", labelCount)
+	r.exec("insert into notes (id) values (1)")
 	r.exec("insert into labels values (1, 'red')")
 	r.hit("1", labelCount)
 }
