@@ -208,7 +208,7 @@ func TestOnlyAutoWaitsAndOnlyForAKeepServer(t *testing.T) {
 	}
 }
 
-// keeping returns a proxy before two servers, of which c1 keeps its plain keys.
+// keeping returns a proxy before two servers, of which c1 keeps its plain keys. Requests to c2 never time out.
 func keeping(t *testing.T) *motion {
 	t.Helper()
 	m := inMotion(t, 2, automatic).place(nil)
@@ -216,6 +216,10 @@ func keeping(t *testing.T) *motion {
 	content.Epoch++
 	content.Caches[0].PlainKeys = topology.Keep
 	m.follow(topology.New(content))
+	onLoops(m.server, func(w *worker) bool {
+		w.routes.upstreams[1][0].grace = time.Hour
+		return true
+	})
 	return m
 }
 
@@ -311,6 +315,7 @@ func TestTheRestOfAnAbandonedReplyIsDropped(t *testing.T) {
 			spread.want("SET "+healthy+" h", replyOK)
 			spread.send(fmt.Sprintf(c.command, silent, healthy))
 			<-begun
+			rig.Await(t, "only c1 owes a reply", func() bool { return m.owedByServers() == 1 })
 			waiting.send("INCR " + silent)
 			rig.Await(t, "both are sent", func() bool { return m.owedByServers() == 2 })
 			m.shortenTimeouts()
