@@ -77,8 +77,8 @@ func (c *Carrier) Adopt(ctx context.Context, flush bool, report func(Adoption)) 
 			others = append(others, s)
 		}
 	}
-	// Servers that evict freely give their keys at the same time, so that each makes room as it gets some. Keys that must
-	// not be evicted come last, so that no others displace them.
+	// Servers that evict freely give their keys at the same time, so that each makes room as it gets some. Keys that
+	// must not be evicted come last, so that no others displace them.
 	var together errgroup.Group
 	for _, s := range evicting {
 		together.Go(func() error { return a.server(ctx, s, flush) })

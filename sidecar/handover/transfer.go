@@ -198,7 +198,8 @@ func (x *transfer) deliver(ctx context.Context, parcels []parcel) error {
 
 func (x *transfer) byValue(ctx context.Context, p *parcel) error {
 	staged := cache.Prefix + "stage:" + rand.Text()
-	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, keycopy.Options{PieceBytes: x.batchBytes(), OnPiece: x.onPiece})
+	options := keycopy.Options{PieceBytes: x.batchBytes(), OnPiece: x.onPiece}
+	result, err := keycopy.Stage(ctx, x.from, x.to, p.key, staged, options)
 	if unfit, ok := errors.AsType[*keycopy.UnfitError](err); ok {
 		return stop("key %s (%s) cannot be carried from %s to %s, by DUMP or by value: %s",
 			quotedIn(x.db, p.key), unfit.Type, x.fromName, x.toName, unfit.Reason)

@@ -68,7 +68,9 @@ type receipt struct {
 	evictable bool
 }
 
-func (d *driver) receiptOf(ctx context.Context, t *topology.Topology, from *redis.Client, to *destination) (receipt, error) {
+func (d *driver) receiptOf(
+	ctx context.Context, t *topology.Topology, from *redis.Client, to *destination,
+) (receipt, error) {
 	destination, err := d.c.evictionOf(ctx, t, to.name, to.client)
 	if err != nil || !destination.evicts() {
 		return receipt{to: to}, err
