@@ -223,7 +223,7 @@ func floors() map[string]place {
 		"internal/deployment": {3, []string{"internal/twempool", "cache", "internal/sentinel", "internal/pgpool", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it opens connections as a sidecar would, and writes nothing"},
 		"cmd/ringside/internal/propose": {4, []string{
-			"internal/twempool", "internal/check", "internal/pgcatalog/fetch",
+			"internal/topologycopy", "internal/twempool", "internal/check", "internal/pgcatalog/fetch",
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
 			"internal/deployment", "internal/display", "internal/sentinel",
 		}, offline},

@@ -68,7 +68,13 @@ func TestServeWithoutAFileServesTheServersGiven(t *testing.T) {
 	wantServed(s, "new")
 	wantSaid(t, s.log.String(), "the cluster's servers were changed since its first start")
 	stop()
-	wantRefused(fresh, "by another ring", a)
+	stop = fresh.launch(t, fresh.serveArgs(a)) // with an empty data_dir
+	wantServed(fresh, "new")
+	wantSaid(t, fresh.log.String(), "is served with its own ring")
+	stop()
+	commandIn(t, a, 0, "DEL", "rs:copy:topology")
+	commandIn(t, b, 0, "DEL", "rs:copy:topology")
+	wantRefused(&served{admin: freeAddr(t), redis: freeAddr(t)}, "by another ring", a)
 
 	if err := second.Kill(); err != nil {
 		t.Fatal(err)

@@ -57,6 +57,8 @@ type draft struct {
 	stateDir  string // data_dir as it stands in the text, unless Options.DataDir is given; empty: the default
 	variables []variable
 	warnings  []string
+
+	ringFound bool // see findRing
 }
 
 func (d *draft) warnf(format string, args ...any) {

@@ -73,6 +73,9 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	if err := d.findCopy(ctx); err != nil {
 		return nil, err
 	}
+	if err := d.findRing(ctx); err != nil {
+		return nil, err
+	}
 	d.warnOfCluster()
 	d.warnOfDatabases()
 	d.warnOfServers()

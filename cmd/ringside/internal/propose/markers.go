@@ -2,14 +2,17 @@ package propose
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"strings"
 
 	"ringside/internal/deployment"
+	"ringside/internal/topologycopy"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
 
-// This file reads the markers that an earlier cluster has left on the servers. It is pure.
+// This file reads the markers that an earlier cluster has left on the servers.
 
 // otherRing says what hadOtherRing has found.
 const otherRing = "a ringside cluster has placed the keys of these servers by another ring, so clients would miss some"
@@ -54,8 +57,25 @@ func (d *draft) isForeign(s server) bool {
 	return s.marker.Cluster != "" && s.marker.Cluster != d.joinedCluster()
 }
 
+// findRing looks for the servers' copy of a ring that differs from the draft's. The sidecar would start from it.
+func (d *draft) findRing(ctx context.Context) error {
+	if !d.hadOtherRing() {
+		return nil
+	}
+	dep, err := d.deployment()
+	if err != nil {
+		return err
+	}
+	if t := topologycopy.Latest(ctx, dep.Config, deployment.Scope(dep.Config), dep.Cache, nil); t != nil {
+		d.ringFound = true
+		d.warnf("these servers belong to a ringside cluster, which is served with its own ring: %s",
+			strings.Join(addressesIn(t), ", "))
+	}
+	return nil
+}
+
 // hadOtherRing reports whether the cluster that a sidecar without a catalog would join places keys otherwise than the
-// draft does.
+// draft does, and findRing has not found how.
 func (d *draft) hadOtherRing() bool {
 	var caches []topology.Cache
 	var markers []topology.Marker
@@ -71,5 +91,5 @@ func (d *draft) hadOtherRing() bool {
 		whole = []topology.Database{{Number: 0, Server: d.servers[0].Name, Listed: true}}
 	}
 	t, err := topology.FoundWith("", caches, nil, whole, false)
-	return err == nil && d.database == nil && t.OtherRing(topology.Latest(markers, d.joinedCluster()))
+	return err == nil && d.database == nil && !d.ringFound && t.OtherRing(topology.Latest(markers, d.joinedCluster()))
 }

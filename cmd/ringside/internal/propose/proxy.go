@@ -44,7 +44,7 @@ func Proxy(ctx context.Context, o Options, getenv func(string) string) (*config.
 	if stored != nil {
 		err = d.resume(stored, errs)
 	} else {
-		err = d.begin(errs)
+		err = d.begin(ctx, errs)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -115,7 +115,7 @@ func addressesIn(t *topology.Topology) []string {
 }
 
 // begin completes the draft for a first start. errs are those of the survey.
-func (d *draft) begin(errs []error) error {
+func (d *draft) begin(ctx context.Context, errs []error) error {
 	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
@@ -126,6 +126,9 @@ func (d *draft) begin(errs []error) error {
 	if i := slices.IndexFunc(d.servers, d.isForeign); i >= 0 {
 		return fmt.Errorf("the Redis server at %s belongs to another ringside cluster: leave it out, serve it with that "+
 			"cluster's file, or release it with `ringside uninstall -c FILE`", d.servers[i].Addr)
+	}
+	if err := d.findRing(ctx); err != nil {
+		return err
 	}
 	if d.hadOtherRing() && len(d.Join) == 0 { // a sidecar that it joins would tell it that ring
 		return errors.New(otherRing + ". Start as before, or --join a sidecar of that cluster. If that cluster is gone, " +
