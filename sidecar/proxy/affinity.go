@@ -15,14 +15,14 @@ type affinity struct {
 	last    route // of a key that it has used; the server is that of an earlier topology, perhaps
 }
 
+// covers reports whether note would change nothing. Every command on plain keys asks this, and it is inlined.
+func (a *affinity) covers(to route) bool { return a.several || a.used && a.last.server == to.server }
+
 // note takes the route of a command.
 func (a *affinity) note(w *worker, to route) {
-	if !a.several && (!a.used || a.last.server != to.server) {
-		a.change(w, to)
+	if a.covers(to) {
+		return
 	}
-}
-
-func (a *affinity) change(w *worker, to route) {
 	a.several = a.used && a.server(w) != to.server
 	a.used, a.last = true, to
 }

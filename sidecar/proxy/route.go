@@ -121,7 +121,9 @@ func (w *worker) ownerFor(cl *client, to route) (*upstream, error) {
 	if to.server == ring.None {
 		return nil, w.noOwner()
 	}
-	cl.affinity.note(w, to)
+	if !cl.affinity.covers(to) {
+		cl.affinity.note(w, to)
+	}
 	u := w.shared(to, cl.proto)
 	if u.stall != nil && u.turnsAway(cl) {
 		return u, u.silence()

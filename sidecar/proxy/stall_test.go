@@ -218,6 +218,7 @@ func keeping(t *testing.T) *motion {
 	m.follow(topology.New(content))
 	onLoops(m.server, func(w *worker) bool {
 		w.routes.upstreams[1][0].grace = time.Hour
+		w.waits.probe = time.Hour
 		return true
 	})
 	return m

@@ -197,7 +197,8 @@ func (d *draft) renderServers(p *page) {
 		p.section("ringside never empties these servers. While one is unreachable, its keys give an error rather than a miss.")
 		p.linef("plain_keys: keep")
 	case topology.Disposable:
-		p.section("auto_eject_hosts of twemproxy: the others take over the keys of a dead server. It is emptied when it returns.")
+		p.section("auto_eject_hosts of twemproxy: the others take over the keys of a dead server. It is emptied " +
+			"when it returns.")
 		p.linef("plain_keys: disposable")
 	}
 	if d.whole {
@@ -212,8 +213,8 @@ func (d *draft) renderServers(p *page) {
 			"the same {tag}, or get CROSSSLOT. The databases 1 to 15 are whole (docs/guides/redis.md).")
 	}
 	if d.split {
-		p.section("These servers evict keys, so they are taken for a cache. A MULTI without WATCH may span them, as the " +
-			"batches of cache libraries do. Only each server's part of it is atomic.")
+		p.section("These servers evict keys, so they are taken for a cache. A MULTI without WATCH may span them, " +
+			"as the batches of cache libraries do. Only each server's part of it is atomic.")
 		p.linef("split_transactions: true")
 	}
 }
