@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
-	"ringside/internal/each"
 	"ringside/cache"
+	"ringside/internal/each"
 	"ringside/internal/keyplace"
 	"ringside/sidecar/topology"
 )
