@@ -9,7 +9,6 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/cache"
 	"ringside/internal/rig"
 	"ringside/sidecar/topology"
 )
@@ -42,10 +41,6 @@ func (f *fleet) fill(client *redis.Client, keys []string, size int) {
 	}
 	_, err := pipe.Exec(ctxb)
 	rig.Must(f.t, err)
-}
-
-func (f *fleet) evicted(server string) int64 {
-	return cache.InfoNumber(f.db[server].Info(ctxb, "stats").Val(), "evicted_keys")
 }
 
 // evictAll lets a server evict every key.
