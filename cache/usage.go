@@ -44,6 +44,10 @@ const (
 	examineMisses   = 3 // its trials look up noKey three times
 )
 
+// copyCheckReads is what a check of the server's copy of the topology adds: a GETRANGE and an HMGET. Sidecars without a
+// catalog make one each second, which is less often than they probe.
+const copyCheckReads = 2
+
 // activityOf takes the probes of all sidecars, of whichever build, out of a server's statistics. Without that, an idle
 // server would seem to have a hit ratio of 100%, and each sidecar would raise that of a busy one.
 //
@@ -59,6 +63,7 @@ func activityOf(info string) redisinfo.Activity {
 	if kills, counted := calls["client|kill"]; counted {
 		examinations = min(examinations, kills)
 	}
+	copyReads := copyCheckReads * min(calls["getrange"], calls["hmget"], looks)
 	var commands int64
 	for name, n := range calls {
 		if !isAdministrative(name) {
@@ -66,10 +71,10 @@ func activityOf(info string) redisinfo.Activity {
 		}
 	}
 	return redisinfo.Activity{
-		Commands:    commands - lookCommands*looks - examineCommands*examinations,
+		Commands:    commands - lookCommands*looks - examineCommands*examinations - copyReads,
 		Hits:        InfoNumber(info, "keyspace_hits"),
 		Misses:      InfoNumber(info, "keyspace_misses") - examineMisses*examinations,
-		MarkerReads: looks + examinations,
+		MarkerReads: looks + examinations + copyReads,
 	}
 }
 

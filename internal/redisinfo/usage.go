@@ -31,8 +31,8 @@ type Activity struct {
 	Commands int64
 	// Hits and Misses count lookups of keys. Those of probes are left out, except for MarkerReads.
 	Hits, Misses int64
-	// MarkerReads counts the probes' reads of ringside's marker. They are among Hits while the server has a marker, and
-	// among Misses while it has none.
+	// MarkerReads counts the probes' reads of ringside's marker, and of its copy of the topology. They are among Hits
+	// while the server has a marker, and among Misses while it has none.
 	MarkerReads int64
 }
 

@@ -52,10 +52,11 @@ type glance struct {
 
 func (w *writer) look(ctx context.Context, client *redis.Client) (glance, error) {
 	pipe := client.Pipeline()
-	marker := pipe.Get(ctx, topology.MarkerName)
+	// Unlike GET, GETRANGE is rare enough for package cache to tell these reads from the applications' hits.
+	marker := pipe.GetRange(ctx, topology.MarkerName, 0, -1)
 	fields := pipe.HMGet(ctx, Key, append([]string{labelField}, w.signatures...)...)
 	_, _ = pipe.Exec(ctx) // each command has its own error
-	if err := marker.Err(); err != nil && !errors.Is(err, redis.Nil) {
+	if err := marker.Err(); err != nil {
 		return glance{}, err
 	}
 	g := glance{marker: marker.Val()}

@@ -65,9 +65,7 @@ func TestEachServersLoadLeavesOutTheProbes(t *testing.T) {
 	r := newFixture(t)
 	c := r.startObserved(rig.Patient())
 	s := c.first()
-	s.awaitFigures(func(c []cacheFigures) bool {
-		return !slices.ContainsFunc(c, func(f cacheFigures) bool { return f.Requests != 0 || f.HitRatio != -1 })
-	})
+	s.awaitFigures(func(c []cacheFigures) bool { return c[0].Requests >= 0 && c[1].Requests >= 0 && c[2].Requests >= 0 })
 
 	counts := func() (n [3]float64) {
 		for i, name := range []string{"requests", "hits", "misses"} {
@@ -87,6 +85,11 @@ func TestEachServersLoadLeavesOutTheProbes(t *testing.T) {
 			}
 		}
 		return nil
+	})
+
+	// The traffic leaves the figures only when all that they cover is idle time.
+	s.awaitFigures(func(c []cacheFigures) bool {
+		return !slices.ContainsFunc(c, func(f cacheFigures) bool { return f.Requests != 0 || f.HitRatio != -1 })
 	})
 
 	s.try(command{"LPUSH", sessions("").on(c.servers[0]).names[0], "wrong type"})

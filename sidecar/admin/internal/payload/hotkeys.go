@@ -2,11 +2,13 @@ package payload
 
 import "slices"
 
-// HotKeys is what a sidecar knows, from samples, of what is used most lately: by its own clients, and by itself of the shards. Rates are per second.
+// HotKeys is what a sidecar knows, from samples, of what was used most lately: by its own clients, and by itself on the
+// shards. Rates are per second.
 type HotKeys struct {
 	Sidecar  string  `json:"sidecar"`
 	HalfLife float64 `json:"half_life_seconds"` // a use that long ago counts half
-	// Keys are those that clients name, ShardKeys and Vnodes those whose rows are read from shards or written: not what the cache answers.
+	// Keys are those that clients name, ShardKeys and Vnodes those whose rows are read from shards or written, which
+	// leaves out what the cache answers.
 	Keys      []HotKey      `json:"keys"`
 	ShardKeys []HotShardKey `json:"shard_keys"`
 	Vnodes    []HotVnode    `json:"vnodes"` // without shard keys that have overrides
