@@ -77,8 +77,6 @@ type Found struct {
 	Topology *topology.Topology
 	// Marker is the cluster's latest.
 	Marker topology.Marker
-	// AllEvict says that each server that has answered may evict any key.
-	AllEvict bool
 }
 
 // Find asks the listed servers, and then those that the newest copy names, until it names no others. Each server has
@@ -114,7 +112,6 @@ func (f *Finder) find(ctx context.Context, listed []topology.Cache, own *topolog
 	found := Found{
 		Topology: newest(s.sights, cluster, func(r *record) bool { return r.confirmedBy(markers) }),
 		Marker:   topology.Latest(markers, cluster),
-		AllEvict: len(markers) > 0 && !slices.ContainsFunc(s.sights, func(one sight) bool { return !one.evicts }),
 	}
 	if own != nil && !follows(found.Topology, own) {
 		found.Topology = nil

@@ -1,7 +1,6 @@
 package compat
 
 import (
-	"strings"
 	"testing"
 
 	"ringside/internal/rig"
@@ -30,15 +29,7 @@ func TestTheCopyOfTheTopologyBesideARelease(t *testing.T) {
 		c.change(t, release, old, "cache", "weight", "c1", "3")
 		stop(t, old)
 
-		current = c.Add()
-		current.Binary = present.binary
-		rig.Must(t, current.Launch())
-		rig.Await(t, "the loss of the ring is reported", func() bool {
-			page, err := current.TryPage("/readyz")
-			if err == nil {
-				t.Fatal("the sidecar is ready on an old ring")
-			}
-			return strings.Contains(page, "ring was lost")
-		})
+		current = c.add(t, present)
+		c.ask(t, present, current, "status").Fails("ring was lost")
 	})
 }

@@ -114,7 +114,7 @@ func TestALostRingIsReportedAndItsKeysComeBack(t *testing.T) {
 	deleteCopies(servers)
 
 	anew := r.newCluster("b", keepPlan(servers[:2]...))
-	s := anew.add().launchUnready("ring was lost")
+	s := anew.add().start()
 	s.awaitProblem("ring was lost", "--adopt")
 	anew.awaitNoChange()
 	s.MustRun("cache", "adopt")

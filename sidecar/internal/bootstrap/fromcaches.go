@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"ringside/internal/topologycopy"
-	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
@@ -23,18 +22,15 @@ func (s *Starter) takeCopy(found topologycopy.Found) *topology.Topology {
 // noteMarker gives RingError a marker that the search for copies may have missed.
 func (s *Starter) noteMarker(m topology.Marker) {
 	if found := s.found.Load(); found != nil && m.Epoch > found.Marker.Epoch {
-		s.found.Store(&topologycopy.Found{Marker: m, AllEvict: found.AllEvict})
+		s.found.Store(&topologycopy.Found{Marker: m})
 	}
 }
 
-var (
-	errAwaitsRing = errors.New("the cache servers are used by another ring than that of the file, and have no copy of " +
-		"it that counts: gossip.join must lead to the cluster's other sidecars")
-	errRingLost = errors.New(reconcile.RingLost)
-)
+var errAwaitsRing = errors.New("the cache servers are used by another ring than that of the file, and have no copy of " +
+	"it that counts: gossip.join must lead to the cluster's other sidecars")
 
 // RingError says why a starting sidecar without a catalog does not have the ring that the cache servers are used by.
-// A lost ring is no error if all servers evict: it costs only keys that may go at any time. Any goroutine may call it.
+// A ring that is lost is no error, since no waiting brings it back: status reports it. Any goroutine may call it.
 func (s *Starter) RingError() error {
 	t, found := s.Topology.Current(), s.found.Load()
 	switch {
@@ -44,8 +40,6 @@ func (s *Starter) RingError() error {
 		return errAwaitsRing
 	case t.ID() == found.Marker.Cluster && t.Epoch < found.Marker.Epoch:
 		return fmt.Errorf("the cache servers are at epoch %d, and this sidecar still at %d", found.Marker.Epoch, t.Epoch)
-	case t.RingLost() && !found.AllEvict:
-		return errRingLost
 	}
 	return nil
 }
