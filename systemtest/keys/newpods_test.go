@@ -184,6 +184,40 @@ func TestAllSidecarsAreReplacedAroundAnAdoption(t *testing.T) {
 	p.wantSettled()
 }
 
+// The first day's file has the key twemproxy, which must not count once a key has left the pool.
+func TestAllSidecarsAreReplacedWhileTheyLeaveTwemproxy(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	const before, after failpoint.Point = "before", "after" // no failpoints
+	for _, step := range []failpoint.Point{
+		before, failpoint.KeysOpen, failpoint.KeysCopied, failpoint.KeysHeld, failpoint.KeysExact,
+		failpoint.KeysSealed, failpoint.KeysSwitched, failpoint.KeysDeleting, failpoint.KeysDeleted, after,
+	} {
+		t.Run(string(step), func(t *testing.T) {
+			t.Parallel()
+			p := newRollout(t)
+			p.Plan.Config = threePooled
+			p.beginFailing().deleteSome()
+			switch step {
+			case before:
+			case after:
+				p.change("cache adopt")
+			default:
+				p.orderHold(step)
+				p.asked.Begin("cache", "adopt")
+				p.awaitFile(failpoint.Held, string(step))
+			}
+
+			p.replace(2)
+			if step == before {
+				p.AwaitMembers()
+				p.change("cache adopt")
+			}
+			p.wantSettled()
+		})
+	}
+}
+
 // The file's first server has left, and has only the copy from before the last changes. The second is down, so that
 // its keys fail. One sidecar has a saved topology from the first day.
 func TestOldCopiesAndAnAbsentServerChangeNothing(t *testing.T) {
@@ -296,7 +330,7 @@ func TestTheCopyIsRingsidesOwn(t *testing.T) {
 }
 
 // A build that writes no copies has made the last change. Its markers show that the copies are old.
-func TestASidecarIsNotReadyOnALostRing(t *testing.T) {
+func TestAnOldCopyIsNotBelieved(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
 	p := newRollout(t).begin(1)
@@ -308,17 +342,9 @@ func TestASidecarIsNotReadyOnALostRing(t *testing.T) {
 		s.restore(copyKey, first)
 	}
 
-	p.asked = p.Add()
-	rig.Must(t, p.asked.Launch())
-	rig.Await(t, "the loss is reported", func() bool {
-		page, err := p.asked.TryPage("/readyz")
-		if err == nil {
-			t.Fatal("the sidecar is ready")
-		}
-		return strings.Contains(page, "ring was lost")
-	})
+	p.launch(1)
+	p.asked.Run("status").Fails("ring was lost")
 	p.awaitRest()
 	p.change("cache adopt")
-	rig.Must(t, p.asked.AwaitReady(t.Context()))
 	p.wantData()
 }

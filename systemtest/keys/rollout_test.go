@@ -94,10 +94,16 @@ func (p *rollout) order(orders failpoint.Orders) {
 // holdAt begins a change, and returns when one of its drivers waits at the point.
 func (p *rollout) holdAt(point failpoint.Point, command string) {
 	p.t.Helper()
-	p.order(failpoint.Orders{Number: 1, At: map[failpoint.Point]failpoint.Order{point: {Hold: true}}})
-	p.awaitFile(failpoint.Seen, "1")
+	p.orderHold(point)
 	p.run(command)
 	p.awaitFile(failpoint.Held, string(point))
+}
+
+// orderHold returns when the sidecar knows that it is to wait at the point.
+func (p *rollout) orderHold(point failpoint.Point) {
+	p.t.Helper()
+	p.order(failpoint.Orders{Number: 1, At: map[failpoint.Point]failpoint.Order{point: {Hold: true}}})
+	p.awaitFile(failpoint.Seen, "1")
 }
 
 func (p *rollout) awaitFile(suffix, content string) {

@@ -349,3 +349,18 @@ func TestAnInterruptedAdoptionOfAPool(t *testing.T) {
 		c.wantTidy()
 	})
 }
+
+// P2: a pool of full servers is adopted like an empty one, and what they evict for that is cold.
+func TestAdoptingAFullPool(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := startCluster(t, layout{servers: 3, config: threePooled, redisArgs: evicting("allkeys-lru", fullMemory)})
+	hot := restore(t, c.asked.Client, "hot:", hotKeys, "IDLETIME", 0)
+	c.fillUp([]any{"IDLETIME", 3600}, "c1", "c2", "c3")
+	c.asked.Run("cache", "adopt").Succeeds()
+	if found := len(hot.found(t, c.asked.Client)); found < hotKeys*99/100 {
+		t.Errorf("%d of %d hot keys are left", found, hotKeys)
+	}
+	c.wantTidy()
+	c.asked.Run("status").Succeeds()
+}
