@@ -312,7 +312,7 @@ func (s *Servers) check(ctx context.Context, cn *redis.Conn, c ServerConfig) err
 	info := pipe.Info(ctx, "server")
 	pipe.Do(ctx, "CLIENT", "SETNAME", connectionName)
 	_, _ = pipe.Exec(ctx) // info has its own error, and a connection works without a name
-	got, err := runIDOf(info)
+	got, err := parseRunID(info)
 	if err != nil {
 		return err
 	}
@@ -347,11 +347,11 @@ func (s *Servers) options(c ServerConfig) *redis.Options {
 func askRunID(ctx context.Context, c interface {
 	Info(ctx context.Context, sections ...string) *redis.StringCmd
 }) (string, error) {
-	return runIDOf(c.Info(ctx, "server"))
+	return parseRunID(c.Info(ctx, "server"))
 }
 
-// runIDOf reads the reply to INFO server.
-func runIDOf(reply *redis.StringCmd) (string, error) {
+// parseRunID reads the reply to INFO server.
+func parseRunID(reply *redis.StringCmd) (string, error) {
 	info, err := reply.Result()
 	if err != nil {
 		return "", fmt.Errorf("INFO server: %w", err)
