@@ -74,14 +74,14 @@ func (m *Map) OriginOf(key []byte) Origin {
 // Holder returns the index in Caches of the member that has the keys of an origin, and the index in Handovers of the
 // hand-over that takes them away, or -1. server is ring.None if the ring places those keys.
 func (m *Map) Holder(origin Origin) (server uint16, handover int) {
-	if origin == NoOrigin || m.pool == nil || m.members[origin-1].moved {
+	if origin == NoOrigin || int(origin) > len(m.members) || m.members[origin-1].moved {
 		return ring.None, -1
 	}
 	return m.members[origin-1].server, m.members[origin-1].handover
 }
 
-// Place returns the index in Caches of the server that has the keys of a vnode and an origin once any hand-over is done,
-// or ring.None, and the index in Handovers of the hand-over that moves them, or -1.
+// Place returns the index in Caches of the server that has the keys of a vnode and an origin once any hand-over is
+// done, or ring.None, and the index in Handovers of the hand-over that moves them, or -1.
 func (m *Map) Place(vnode uint16, origin Origin) (owner uint16, handover int) {
 	owner = m.t.PlainOf(vnode)
 	holder, handover := m.Holder(origin)

@@ -52,7 +52,8 @@ type Deps struct {
 	// Status asks all sidecars for their problems. It takes at most about a second, and callers share its answer for a
 	// moment. It may be nil.
 	Status func(ctx context.Context) Status
-	// CacheUsage returns the cache servers that are probed, in the order of the topology. It does no I/O. It may be nil.
+	// CacheUsage returns the cache servers that are probed, in the order of the topology. It does no I/O. It may be
+	// nil.
 	CacheUsage func() []CacheUsage
 	// Invalidation tells how changes on the shards are followed. Verify looks at so many entries and compares them with the shards, within ctx.
 	Invalidation func() Invalidation

@@ -87,6 +87,11 @@
 // Tracking does not say what has changed in a key either. So a large key that changes all the time is copied once more
 // in the hold, which lasts that long.
 //
+// # From twemproxy
+//
+// Where a pool of twemproxy places the keys, each of its servers is the source of one hand-over, and a new owner in all
+// others. Which keys move is then not a matter of vnodes alone, so everything here asks a placer (placer.go).
+//
 // # The hand-over in format 1
 //
 // Sidecars of commit 46e1ff9 take part, so the keys switch first and are carried afterwards:
@@ -156,8 +161,9 @@
 //
 // explore_test.go goes through all orders of these steps in a small world, and finds a wrong read as soon as one of the rules is left out.
 //
-// What it rests on: markers are not evicted. They are without expiry, so only servers with an allkeys policy could, and sidecars ask for them all the time
-// while it matters. A driver puts a lost marker back within a second; until then keys are not carried (errors, not losses).
+// What it rests on: the marker. Only a server with an allkeys policy can evict it, and sidecars read it all the time.
+// A driver puts a lost one back within a second; until then keys are not carried (errors, not losses). In format 2 any
+// sidecar does so at its next probe (rebuiltMarker), and new connections to a source wait for that.
 //
 // # Making a server ready
 //
@@ -169,6 +175,6 @@
 // # Imports
 //
 // It imports ring, sidecar/topology, cache (connections, names, errors), sidecar/internal/keycopy, internal/redisinfo,
-// internal/durability, internal/each, internal/failpoint, internal/wait and go-redis.
+// internal/durability, internal/each, internal/failpoint, internal/keyplace, internal/wait and go-redis.
 // It knows no client, no row and no shard.
 package handover

@@ -47,7 +47,8 @@ func (w *worker) routeFrom(vnode uint16, origin keyplace.Origin) route {
 	return to
 }
 
-// poolHolder returns the index of the server that still serves the keys of an origin; ring.None if the ring places them.
+// poolHolder returns the index of the server that still serves the keys of an origin; ring.None if the ring places
+// them.
 func (w *worker) poolHolder(origin keyplace.Origin) uint16 {
 	holder, n := w.routes.keys.Holder(origin)
 	if n >= 0 && w.change.gate.handovers[n].step == topology.Handed {

@@ -178,7 +178,8 @@ func BeginAdoption(t *Topology) (*Topology, error) {
 }
 
 // EndAdoption lets the ring change again. left is what stayed on each server, by its name. Where a pool of
-// twemproxy places the keys, it begins the hand-overs that take them onto the ring, and the ring may change after those.
+// twemproxy places the keys, it begins the hand-overs that take them onto the ring, and the ring may change after
+// those.
 func EndAdoption(t *Topology, left map[string]Strays) (*Topology, error) {
 	if t.content.pool() != nil {
 		if err := cmp.Or(t.allPresent(), t.settledFirst()); err != nil {

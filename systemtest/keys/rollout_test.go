@@ -18,8 +18,8 @@ import (
 // copyKey holds the copy of the topology on a cache server.
 const copyKey = "rs:copy:topology"
 
-// A rollout is a cluster without a catalog, whose sidecars are replaced by others with the first day's file and an empty
-// data_dir. The file lists c1 to c3, and c4 is a spare.
+// A rollout is a cluster without a catalog, whose sidecars are replaced by others with the first day's file and an
+// empty data_dir. The file lists c1 to c3, and c4 is a spare.
 type rollout struct {
 	*cluster
 	orders string // the sidecars' file of failpoints

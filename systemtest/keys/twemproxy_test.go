@@ -256,7 +256,8 @@ func TestAdoptingAPoolUnderTraffic(t *testing.T) {
 	c.asked.Run("status").Succeeds("all is well")
 }
 
-// Until adoption ringside gives no server up and empties none, and it takes what twemproxy has written to a new process.
+// Until adoption ringside gives no server up and empties none, and it takes what twemproxy has written to a new
+// process.
 func TestAPooledServerThatRestarts(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, layout{servers: 3, plainKeys: "disposable", config: threePooled})

@@ -10,7 +10,8 @@ import (
 
 // This file has the key twemproxy, with which the sidecars look for each key where the pool has it.
 
-// placement returns the pool's settings with twemproxy's defaults. twemproxy is taken to run on a machine like this one.
+// placement returns the pool's settings with twemproxy's defaults. twemproxy is taken to run on a machine like this
+// one.
 func (p *pool) placement() twempool.Settings {
 	settings := twempool.Settings{
 		Hash: cmp.Or(p.hash, twempool.FNV), Distribution: cmp.Or(p.distribution, twempool.Ketama), HashTag: p.hashTag,

@@ -27,9 +27,11 @@ type Config struct {
 	Limits resp.Limits
 	// InFlight is how many requests of one client may be unanswered before its input is left unread.
 	InFlight int
-	// OutputSoft is how many bytes of unread replies stop the reading of a client's requests; OutputHard, how many end the connection.
+	// OutputSoft is how many bytes of unread replies stop the reading of a client's requests; OutputHard, how many end
+	// the connection.
 	OutputSoft, OutputHard int
-	// OutputMessages is how many bytes of unread messages end the connection of a subscriber, if OutputHard is not less.
+	// OutputMessages is how many bytes of unread messages end the connection of a subscriber, if OutputHard is not
+	// less.
 	OutputMessages int
 	// Subscriptions is how many channels and patterns one client may listen to.
 	Subscriptions int
@@ -41,12 +43,13 @@ type Config struct {
 	QueuedCommands, QueuedBytes int
 	// ClientIdle is how long a client may send nothing, unless it is waiting for something; 0: as long as it likes.
 	ClientIdle time.Duration
-	// UpstreamIdle is how long a connection to a cache server is kept without use: many sidecars that use it now and then must not
-	// take all the clients that a server allows. 0: for ever.
+	// UpstreamIdle is how long a connection to a cache server is kept without use: many sidecars that use it now and
+	// then must not take all the clients that a server allows. 0: for ever.
 	UpstreamIdle time.Duration
 	// UpstreamCalls is how many requests may wait for one upstream connection; above it -OVERLOADED.
 	UpstreamCalls int
-	// ConnectTimeout and ReplyTimeout bound the wait for a cache server: to connect, and while it owes a reply and sends nothing.
+	// ConnectTimeout and ReplyTimeout bound the wait for a cache server: to connect, and while it owes a reply and
+	// sends nothing.
 	ConnectTimeout, ReplyTimeout time.Duration
 	// RowTimeout bounds a miss or a write of a row, waiting included.
 	RowTimeout time.Duration
