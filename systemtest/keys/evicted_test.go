@@ -57,24 +57,53 @@ func TestAMarkerIsEvictedAfterTheSwitch(t *testing.T) {
 	p.wantNoStranger()
 }
 
+// A hold whose marker was lost must not end in a switch: a new connection may have written to the source meanwhile.
+func TestAMarkerIsEvictedInTheHold(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	p := newEvictingRollout(t, "allkeys-random").beginFailing()
+	p.holdAt(failpoint.KeysExact, "cache drain c1")
+	source := p.server("c1")
+	source.evict("rs:ring")
+	p.awaitRecords(source)
+	renewals := func() string { return source.info("cmdstat_evalsha") }
+	for range 2 { // the driver has renewed its lease, and looked after the marker
+		before := renewals()
+		rig.Await(t, "the driver is heard", func() bool { return renewals() != before })
+	}
+	if marker := source.direct.Get(t.Context(), "rs:ring").Val(); !strings.HasPrefix(marker, "2 2:open ") {
+		t.Errorf("the marker has come back as %q", marker)
+	}
+
+	p.order(failpoint.Orders{})
+	p.awaitRest()
+	p.wantRing("c1 draining 1, c2 active 1, c3 active 1")
+	p.wantData()
+	p.wantTidy()
+	if !strings.Contains(p.asked.Printed(), "a hand-over is cancelled") {
+		t.Error("the hold has ended in a switch")
+	}
+}
+
 // While no sidecar runs, the servers evict some or all of ringside's keys.
 func TestRecordsAreEvictedWhileNoSidecarRuns(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	const marker = "rs:ring"
+	marker, copied, both := []string{"rs:ring"}, []string{copyKey}, []string{"rs:ring", copyKey}
+	added, restored := []string{"cache add c4 SPARE"}, []string{"cache weight c2 3", "cache weight c2 1"}
 	for name, tc := range map[string]struct {
-		change  string
+		changes []string
 		evicted [3][]string
 	}{
-		"all markers":             {"cache add c4 SPARE", [3][]string{{marker}, {marker}, {marker}}},
-		"all but one copy":        {"cache add c4 SPARE", [3][]string{{marker, copyKey}, {marker}, {marker, copyKey}}},
-		"all copies, file's ring": {"cache set c1 --plain-keys disposable", [3][]string{{marker, copyKey}, {copyKey}, {copyKey}}},
-		"everything, file's ring": {"cache set c1 --plain-keys disposable", [3][]string{{marker, copyKey}, {marker, copyKey}, {marker, copyKey}}},
+		"all markers":                {added, [3][]string{marker, marker, marker}},
+		"all but one copy":           {added, [3][]string{both, marker, both}},
+		"all copies, the first ring": {restored, [3][]string{both, copied, copied}},
+		"everything, the first ring": {restored, [3][]string{both, both, both}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newEvictingRollout(t, "allkeys-lru").begin(1)
-			p.change(tc.change)
+			p.change(tc.changes...)
 			p.deleteSome()
 			p.killAll()
 			for i, keys := range tc.evicted {

@@ -104,7 +104,7 @@ func TestAllSidecarsAreReplacedAfterAChange(t *testing.T) {
 	}
 }
 
-// failOver gives c1 the address of its promoted replica. The spare takes its place among the servers.
+// failOver gives c1 the address of the spare, which becomes its replica and is promoted.
 func (p *rollout) failOver() {
 	p.t.Helper()
 	old, next := p.server("c1"), p.server("c4")
@@ -114,6 +114,7 @@ func (p *rollout) failOver() {
 	old.kill()
 	rig.Must(p.t, next.direct.Do(p.t.Context(), "REPLICAOF", "NO", "ONE").Err())
 	p.change("cache set c1 --addr SPARE")
+	rig.Must(p.t, next.direct.Set(p.t.Context(), "rs:copy:replicas", 0, 0).Err()) // else hand-overs wait for a replica
 }
 
 // giveUp cuts a disposable server off until others serve its share, and writes the data again. The server still has
