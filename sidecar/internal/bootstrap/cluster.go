@@ -19,6 +19,13 @@ type cluster struct {
 	topology.Identity
 	// running says that other sidecars already serve the cluster, with a topology that is about to replace this one.
 	running bool
+	// watched says that sidecars are connected now. Without it, running rests on the markers alone.
+	watched bool
+}
+
+func anyWatched(surveys map[string]handover.Sight) bool {
+	watched := func(s handover.Sight) bool { return len(s.Onlookers) > 0 }
+	return slices.ContainsFunc(slices.Collect(maps.Values(surveys)), watched)
 }
 
 // clusterOfMarkers identifies the cluster of a sidecar without a catalog, from the markers and connections on the cache
@@ -46,10 +53,10 @@ func clusterOfMarkers(surveys map[string]handover.Sight, scope string) cluster {
 			switch {
 			case s.Marker.Epoch > 0 || watched.Format != 0:
 			case o.Cluster == cache.NoID:
-				watched = cluster{topology.Identity{Format: topology.Format1}, true}
+				watched = cluster{Identity: topology.Identity{Format: topology.Format1}, running: true}
 			case o.Cluster != "":
 				// A watcher does not name its format. If that is later, its topology supersedes this one.
-				watched = cluster{topology.Identity{Format: topology.Format2, ID: o.Cluster}, true}
+				watched = cluster{Identity: topology.Identity{Format: topology.Format2, ID: o.Cluster}, running: true}
 			}
 		}
 	}
@@ -60,7 +67,7 @@ func clusterOfMarkers(surveys map[string]handover.Sight, scope string) cluster {
 		return watched
 	case hasCallers:
 		// A sidecar sends plain keys but has not probed yet. One of format 2 would have marked the server first.
-		return cluster{topology.Identity{Format: topology.Format1}, true}
+		return cluster{Identity: topology.Identity{Format: topology.Format1}, running: true}
 	}
 	return cluster{Identity: topology.Identity{Format: topology.NewestFormat}}
 }

@@ -30,7 +30,11 @@ const surveyTimeout = 20 * time.Second
 
 // NewTopology finds or makes a first topology, for a sidecar whose present one is undecided.
 func (s *Starter) NewTopology(ctx context.Context) (*topology.Topology, error) {
-	return s.create(ctx, nil)
+	t, err := s.create(ctx, nil)
+	if err == nil {
+		s.reportMarker(t)
+	}
+	return t, err
 }
 
 // create makes a first topology from the configuration, unless the cache servers have a copy of the cluster's. Those
@@ -69,6 +73,7 @@ func (s *Starter) create(ctx context.Context, saved *topology.Topology) (*topolo
 			return nil, err
 		}
 	}
+	cl.watched = anyWatched(surveys)
 	keys := s.surveyDatabases(ctx, cl, caches, surveys)
 	// This comes before the markers get the digest, which covers the databases.
 	listed := followKeys(s.listedDatabases(cl, caches, surveys), keys, caches)
@@ -206,10 +211,11 @@ func (s *Starter) surveyAll(ctx context.Context, caches []topology.Cache) map[st
 
 // mayUse reports whether the cluster may use a server as it was seen.
 func (cl cluster) mayUse(name string, seen handover.Sight) bool {
+	evictedMarker := seen.Evicts != "" && !cl.watched
 	switch {
 	case seen.Unfit != "", seen.Replica, seen.Marker.Server != "" && seen.Marker.Server != name:
 		return false
-	case cl.running && seen.Marker.Epoch == 0 && seen.Keys > 0 && cl.Format > topology.Format1:
+	case cl.running && seen.Marker.Epoch == 0 && seen.Keys > 0 && cl.Format > topology.Format1 && !evictedMarker:
 		return false // it may be an unrelated server, at an address that the cluster once used
 	}
 	return handover.Foreign(cl.Identity, name, seen.Marker, seen.Onlookers) == nil

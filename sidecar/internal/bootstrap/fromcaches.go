@@ -19,6 +19,14 @@ func (s *Starter) takeCopy(found topologycopy.Found) *topology.Topology {
 	return found.Topology
 }
 
+// reportMarker tells the feed if the markers are ahead of t, so that the reconciler overtakes them if no peer has their
+// topology. Otherwise only a client's command would tell it, and a sidecar that is not ready gets none.
+func (s *Starter) reportMarker(t *topology.Topology) {
+	if found := s.found.Load(); found != nil && found.Marker.Cluster == t.ID() {
+		s.Feed.OnEpoch(found.Marker.Epoch)
+	}
+}
+
 // noteMarker gives RingError a marker that the search for copies may have missed.
 func (s *Starter) noteMarker(m topology.Marker) {
 	if found := s.found.Load(); found != nil && m.Epoch > found.Marker.Epoch {

@@ -68,6 +68,7 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	s.warnOfKeys(t)
 	s.noteUncached(t)
 	s.Feed.Publish(t)
+	s.reportMarker(t)
 	s.markServers(ctx, t)
 	return t, nil
 }
