@@ -42,9 +42,9 @@ func rolloutWithTwoDatabases(t *testing.T) *rollout {
 func (p *rollout) layoutText() string {
 	p.t.Helper()
 	type server struct {
-		Name, Addr, State string
-		Weight            int
-		PlainKeys         string `json:"plain_keys"`
+		Name, State string
+		Weight      int
+		PlainKeys   string `json:"plain_keys"`
 	}
 	return fmt.Sprint(rig.Decode[struct{ Servers []server }](p.t, p.asked.Page("/changes")))
 }
