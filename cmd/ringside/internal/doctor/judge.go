@@ -156,7 +156,7 @@ func (f *facts) judgeTopology(all *findings) {
 			"the cluster's topology cannot be read; a newer ringside may have written it",
 			display.OneLine(f.topologyErr.Error())).shell("", "ringside version")
 	}
-	const ignored = "the file lists servers that the cluster does not have, and the cluster counts"
+	const ignored = "the file lists servers that the cluster does not have, and the cluster counts; that is harmless for a removed one"
 	for _, c := range f.cfg.Caches {
 		switch i := f.topology.CacheIndex(c.Name); {
 		case i < 0 && c.Sentinel != nil:

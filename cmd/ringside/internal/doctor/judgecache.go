@@ -14,6 +14,7 @@ import (
 	"ringside/internal/display"
 	"ringside/internal/durability"
 	"ringside/internal/each"
+	"ringside/internal/keyplace"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/topology"
 )
@@ -194,6 +195,8 @@ func (f *facts) judgeKeys(all *findings, c *cacheServer) {
 	const strays = "keys lie on servers that do not own them, so clients cannot read them and the ring cannot change"
 	// A count means nothing while the cluster moves keys, or by another ring than its own; then its record counts.
 	switch {
+	case keyplace.PoolOf(f.topology) != nil:
+		f.judgePool(all, c)
 	case f.exists && c.Strays.Count > 0:
 		all.add(Fault, "strays", "", strays, fmt.Sprintf("%s on %s", display.Count(int(c.Strays.Count), "key"),
 			c.Name)).
@@ -215,6 +218,16 @@ func (f *facts) judgeKeys(all *findings, c *cacheServer) {
 	}
 }
 
+// judgePool reports the keys that lie elsewhere than a pool of twemproxy places them, while none has moved.
+func (f *facts) judgePool(all *findings, c *cacheServer) {
+	if c.keys.strays.count > 0 && keyplace.PoolOf(f.topology).Intact() {
+		const what = "keys lie elsewhere than the key twemproxy says. If twemproxy finds them, that key is wrong. " +
+			"If not, they are old values, which `ringside cache adopt --flush` deletes at the end"
+		all.add(Warning, "strays", "", what, c.describe(c.keys.strays)).
+			shell("", "ringside init --from-twemproxy nutcracker.yml").remark("to compare")
+	}
+}
+
 // modeOf returns what the failure of the server would mean for its plain keys.
 func (f *facts) modeOf(c *cacheServer) topology.Mode {
 	record := c.Cache
@@ -224,6 +237,9 @@ func (f *facts) modeOf(c *cacheServer) topology.Mode {
 	}
 	if !f.exists && c.keys.all > 0 {
 		record.Kept = topology.CameWithKeys
+	}
+	if keyplace.PoolOf(f.topology) != nil && record.PlainKeys == topology.Disposable {
+		return topology.Disposable // from the adoption on
 	}
 	mode, _ := f.topology.ModeOf(&record)
 	return mode
@@ -236,7 +252,7 @@ func (f *facts) judgeDisposable(all *findings, c *cacheServer) {
 	inFormat1 := f.exists && f.topology.Format() == topology.Format1 // which records no mode
 	chosen := c.PlainKeys != "" || (inFormat1 && f.cfg.PlainKeysOf(c.Name) != string(topology.Auto))
 	switch {
-	case c.facts.AOF, !f.exists && c.keys.all > 0:
+	case c.facts.AOF, !f.exists && c.keys.all > 0 && c.facts.Evicts == "":
 		level = Warning
 	case !chosen && c.snapshots != durability.NoSnapshots:
 		level = Warning
@@ -254,12 +270,16 @@ func (f *facts) judgeDisposable(all *findings, c *cacheServer) {
 // judgeRetention says what persistence and eviction mean for the application's keys.
 func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 	kept := f.modeOf(c) == topology.Keep
+	// The policy says that keys may go, and nothing else says that they are data.
+	isCache := c.facts.Evicts != "" && c.PlainKeys != topology.Keep && !c.facts.AOF && len(c.others) == 0
 	switch {
 	case !kept:
 		f.judgeDisposable(all, c)
 	case c.facts.AOF:
 		all.add(Note, "persistence", c.Name,
 			"plain keys are kept: ringside never empties the server, and its AOF restores them")
+	case isCache:
+		all.add(Note, "persistence", c.Name, "plain keys are kept: ringside never empties the server")
 	default:
 		all.add(Note, "persistence", c.Name,
 			"plain keys are kept: ringside never empties the server. AOF is off, so a crash loses what was written "+
@@ -270,7 +290,7 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 	rows := len(f.cfg.Keyspaces) > 0
 	volatile := []string{"config", "set", "maxmemory-policy", "volatile-lru"}
 	switch {
-	case c.facts.Evicts != "" && (kept || len(c.others) > 0):
+	case c.facts.Evicts != "" && !isCache && (kept || len(c.others) > 0):
 		all.add(Warning, "eviction", c.Name, "with "+c.facts.Evicts+", a full Redis evicts also the keys that "+
 			"ringside keeps"+price).shell(redisAdmin, c.cli(volatile...)).remark(inRedisConf)
 	case rows && c.maxMemory > 0 && c.policy == "noeviction" && c.refusal == "":

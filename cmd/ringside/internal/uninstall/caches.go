@@ -15,6 +15,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/keyplace"
 	"ringside/internal/redisinfo"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -220,7 +221,7 @@ func (s *survey) locateKeys() {
 			spread = append(spread, c.name)
 		}
 	}
-	if len(spread) > 1 {
+	if pooled := s.topology != nil && keyplace.PoolOf(s.topology).Intact(); len(spread) > 1 && !pooled {
 		s.plan.warn("the plain keys are spread over %d servers, and only ringside knows which has which. To gather "+
 			"them on %s before uninstalling, start a sidecar and run `ringside cache drain NAME --wait` for %s",
 			len(spread), spread[0], some(spread[1:]))
