@@ -63,7 +63,7 @@ func floors() map[string]place {
 		"sidecar/internal/tables", "sidecar/internal/databases", "sidecar/internal/shardload", "sidecar/internal/balancer",
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "sidecar/internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
-		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema", "internal/keyplace",
+		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema", "internal/keyplace", "internal/twempool",
 		"sidecar/internal/cacheload", "sidecar/internal/shares", "internal/topologycopy",
 	}
 	return map[string]place{
@@ -91,7 +91,7 @@ func floors() map[string]place {
 		"internal/sentinel":                {1, nil, "it asks Sentinels, and decides nothing"},
 		"sidecar/internal/keycopy":         {2, nil, single + "; it copies one key between two servers and knows no ring"},
 		"shard/mover":                      {3, []string{"internal/movepause", "internal/check", "internal/pgcatalog/fetch", "internal/tabletoken", "internal/failpoint", "shard/internal/ownership", "shard/internal/standby", "internal/pgpool", "ring", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "shard/cdc"}, "a move concerns shards only"},
-		"sidecar/proxy":                    {4, []string{"sidecar/proxy/internal/settings", "internal/keyplace", "sidecar/internal/shares", "internal/resultcache", "internal/tabletoken", "internal/panics", "sidecar/internal/rowroute", "sidecar/internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "sidecar/internal/heat", "internal/nearcache", "sidecar/internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
+		"sidecar/proxy":                    {4, []string{"sidecar/proxy/internal/settings", "internal/keyplace", "internal/twempool", "sidecar/internal/shares", "internal/resultcache", "internal/tabletoken", "internal/panics", "sidecar/internal/rowroute", "sidecar/internal/vnodetable", "ring", "resp", "shard", "shard/keyspace", "internal/evloop", "internal/failpoint", "sidecar/internal/heat", "internal/nearcache", "sidecar/internal/fleetinfo", "sidecar/internal/sqlstats", "sidecar/topology", "cache"}, narrow},
 		"sidecar/handover":                 {4, []string{"internal/keyplace", "ring", "sidecar/topology", "cache", "sidecar/internal/keycopy", "internal/durability", "internal/failpoint"}, "it carries plain keys between cache servers and knows no client, no row and no shard"},
 		"sidecar/admin":                    {4, []string{"internal/keyplace", "sidecar/internal/shares", "sidecar/admin/internal/payload", "ring", "shard", "shard/keyspace", "internal/nearcache", "sidecar/topology", "sidecar/config"}, narrow + "; the rules for names and weights are the configuration's"},
 		"shard/internal/ownership":         {1, []string{"ring", "shard"}, "it compares owners with the map and changes nothing"},
@@ -199,7 +199,7 @@ func floors() map[string]place {
 		"sidecar/internal/reconcile": {5, []string{
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "sidecar/internal/rowroute", "sidecar/internal/feed",
-			"internal/sentinel", "internal/durability", "sidecar/internal/cacheload",
+			"internal/sentinel", "internal/durability", "sidecar/internal/cacheload", "internal/keyplace", "internal/twempool",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
 			"it reads the shards and judges them, and changes nothing"},
@@ -227,12 +227,12 @@ func floors() map[string]place {
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
 			"internal/deployment", "internal/display", "internal/sentinel",
 		}, offline},
-		"cmd/ringside/internal/fork": {4, []string{
+		"cmd/ringside/internal/fork": {5, []string{
 			"ring", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",
 			"internal/deployment", "internal/durability", "internal/pgpool",
 		}, offline},
 		"cmd/ringside/internal/uninstall": {4, []string{
-			"internal/topologycopy", "internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
+			"internal/keyplace", "internal/topologycopy", "internal/resultcache", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "internal/deployment",
 			"internal/display", "internal/pgpool",
 		}, offline},
 		"internal/rehearsal": {5, append([]string{
@@ -255,8 +255,8 @@ func floors() map[string]place {
 			"ring", "cache", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/feed",
 			"internal/rig", "internal/local/realredis",
 		}, "the tests of rows and reconcile import it, so it imports neither"},
-		"cmd/ringside/internal/adminclient": {4, []string{"internal/display", "sidecar/admin", "sidecar/topology"}, "it knows the admin API by its types only"},
-		"cmd/ringside/internal/top":         {5, []string{"cmd/ringside/internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
+		"cmd/ringside/internal/adminclient": {5, []string{"internal/display", "sidecar/admin", "sidecar/topology"}, "it knows the admin API by its types only"},
+		"cmd/ringside/internal/top":         {6, []string{"cmd/ringside/internal/adminclient", "internal/display", "sidecar/admin"}, "it shows what the admin API answers"},
 		"internal/rig/refpage":              {beside, nil, "it writes pages from what tests hand it"},
 		"internal/dial":                     {0, nil, "every package that reaches a server connects through it"},
 		"internal/redisinfo":                {0, nil, pure},

@@ -298,7 +298,7 @@ func TestInitFromTwemproxy(t *testing.T) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*.yml"))
 
 	s, path, got := proposed(t, map[string]string{"RINGSIDE_TOKEN": "token"}, "--from-twemproxy", files[0])
-	wantSaid(t, got.stdout, "twemproxy:\n  hash: fnv1a_64", "plain_keys: keep", `token: "${RINGSIDE_TOKEN}"`)
+	wantSaid(t, got.stdout, "twemproxy:", "hash: fnv1a_64", "plain_keys: keep", `token: "${RINGSIDE_TOKEN}"`)
 	wantSaid(t, got.stderr, "3 Redis servers with 300 keys", "no counterpart: backlog, preconnect",
 		"ringside cache adopt -c ringside.yaml")
 	s.start(t, path)

@@ -85,7 +85,7 @@ func ReadCatalog(ctx context.Context, conn *pgx.Conn) (*topology.Topology, error
 	return topology.Decode(encoded)
 }
 
-// ListedDatabases returns the whole databases of a configuration.
+// ListedDatabases returns the databases of a configuration that the ring does not place.
 func ListedDatabases(cfg *config.Config) []topology.Database {
 	listed := each.Map(cfg.Databases, func(d config.Database) topology.Database {
 		return topology.Database{Number: d.Number, Server: d.Server, Listed: true}
@@ -95,6 +95,14 @@ func ListedDatabases(cfg *config.Config) []topology.Database {
 
 // PooledDatabase returns the entry of database 0 for a configuration with the key twemproxy, and else none.
 func PooledDatabase(cfg *config.Config) []topology.Database {
+	if pool := ListedPool(cfg); pool != nil {
+		return []topology.Database{{Number: 0, Pool: pool}}
+	}
+	return nil
+}
+
+// ListedPool returns the pool that the key twemproxy of a configuration describes, or nil.
+func ListedPool(cfg *config.Config) *twempool.Pool {
 	listed := cfg.Redis.Twemproxy
 	if listed == nil {
 		return nil
@@ -107,5 +115,5 @@ func PooledDatabase(cfg *config.Config) []topology.Database {
 		pool.Members = append(pool.Members, twempool.Member{Cache: s.Cache, Server: server})
 	}
 	slices.SortFunc(pool.Members, func(a, b twempool.Member) int { return strings.Compare(a.Cache, b.Cache) })
-	return []topology.Database{{Number: 0, Pool: pool}}
+	return pool
 }

@@ -39,7 +39,7 @@ type Map struct {
 type member struct {
 	server   uint16
 	handover int // -1: none
-	moved    bool
+	moved    int // parts; the hand-over is of the next one
 }
 
 // Of returns the map of a topology.
@@ -71,20 +71,27 @@ func (m *Map) OriginOf(key []byte) Origin {
 	return Origin(m.pool.Placement().ServerOf(key) + 1)
 }
 
-// Holder returns the index in Caches of the member that has the keys of an origin, and the index in Handovers of the
-// hand-over that takes them away, or -1. server is ring.None if the ring places those keys.
-func (m *Map) Holder(origin Origin) (server uint16, handover int) {
-	if origin == NoOrigin || int(origin) > len(m.members) || m.members[origin-1].moved {
+// Holder returns the index in Caches of the member that has the keys of a vnode and an origin, and the index in
+// Handovers of the hand-over that takes them away, or -1. server is ring.None if the ring places those keys.
+func (m *Map) Holder(vnode uint16, origin Origin) (server uint16, handover int) {
+	if origin == NoOrigin || int(origin) > len(m.members) {
 		return ring.None, -1
 	}
-	return m.members[origin-1].server, m.members[origin-1].handover
+	switch holder, part := m.members[origin-1], twempool.PartOf(vnode); {
+	case part < holder.moved:
+		return ring.None, -1
+	case part == holder.moved:
+		return holder.server, holder.handover
+	default:
+		return holder.server, -1
+	}
 }
 
 // Place returns the index in Caches of the server that has the keys of a vnode and an origin once any hand-over is
 // done, or ring.None, and the index in Handovers of the hand-over that moves them, or -1.
 func (m *Map) Place(vnode uint16, origin Origin) (owner uint16, handover int) {
 	owner = m.t.PlainOf(vnode)
-	holder, handover := m.Holder(origin)
+	holder, handover := m.Holder(vnode, origin)
 	switch {
 	case holder == ring.None:
 		return owner, m.t.HandoverOf(vnode)
@@ -100,7 +107,7 @@ func (m *Map) PlaceKey(hasher *ring.Hasher, key []byte) (owner uint16, handover 
 }
 
 // Vnodes returns, by the index in Caches, how many vnodes of plain keys each server has once any hand-over is done. The
-// keys that a member of a pool is holding count as the vnodes that would have as many.
+// keys that a member of a pool holds count as the vnodes that would have as many.
 func Vnodes(t *topology.Topology) []int {
 	counts := ring.Counts(t.PlainTable(), len(t.Caches))
 	pool := PoolOf(t)
@@ -109,11 +116,9 @@ func Vnodes(t *topology.Topology) []int {
 	}
 	held, onRing := make([]float64, len(counts)), 0.0
 	for i, share := range pool.Placement().Shares() {
-		if m := pool.Members[i]; m.Holding() {
-			held[t.CacheIndex(m.Cache)] = share
-		} else {
-			onRing += share
-		}
+		leaving := share * float64(pool.Members[i].FirstHeld()) / twempool.Parts
+		held[t.CacheIndex(pool.Members[i].Cache)] = share - leaving
+		onRing += leaving
 	}
 	for i, vnodes := range counts {
 		counts[i] = int(math.Round(held[i]*ring.Vnodes + onRing*float64(vnodes)))

@@ -3,12 +3,14 @@
 // into a server. No server is ever ejected. All functions are pure.
 //
 // A Pool is the part of a topology that places database 0 so, until `ringside cache adopt` has moved it onto the ring.
-// A key's place in the pool has nothing to do with its vnode, so the keys leave the pool by their member: each member
-// is the source of one hand-over, which takes its keys to the owners of their vnodes.
+// A key's place in the pool has nothing to do with its vnode, so the keys leave the pool by their member: the member is
+// the source of a hand-over, which takes its keys to the owners of their vnodes. All members give and get keys at the
+// same time, and hold copies beside their own keys until the switch. So the vnodes are divided into Parts, and one
+// hand-over moves only one part. A part of a member is in one of three states:
 //
-//	holding   the member serves the keys that the pool gives it
-//	moving    its hand-over decides who serves them; if that is cancelled, the member is holding again
-//	moved     the ring places them
+//	held     the member serves its keys
+//	moving   the hand-over decides who serves them; if that is cancelled, the part is held again
+//	moved    the ring places them
 //
-// The topology drops the pool when all members have moved. Package keyplace applies these rules to keys.
+// The topology drops the pool when all parts of all members have moved. Package keyplace applies these rules to keys.
 package twempool

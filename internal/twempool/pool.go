@@ -5,6 +5,13 @@ import (
 	"slices"
 )
 
+// Parts is the number of hand-overs by which a member's keys move. With one, full servers would evict half of their
+// keys.
+const Parts = 8
+
+// PartOf returns the part that the keys of a vnode are in.
+func PartOf(vnode uint16) int { return int(vnode) % Parts }
+
 // Pool is a pool of twemproxy, and how far its keys have moved. It is immutable once it is in a topology.
 type Pool struct {
 	Settings
@@ -17,14 +24,19 @@ type Pool struct {
 type Member struct {
 	Cache string `json:"cache"` // its name in the topology
 	Server
-	// Since is the epoch in which the hand-over of its keys began; 0: none is under way.
+	// Since is the epoch in which the hand-over of the part Moved began; 0: none is under way.
 	Since uint64 `json:"since,omitempty"`
-	// Moved says that its keys are on the ring.
-	Moved bool `json:"moved,omitempty"`
+	// Moved is the number of its parts that are on the ring. They move in their order.
+	Moved int `json:"moved,omitempty"`
 }
 
-// Holding reports whether the member serves its keys, and is not handing them over.
-func (m Member) Holding() bool { return m.Since == 0 && !m.Moved }
+// FirstHeld returns the first part that the member holds, which is Parts if there is none. It holds all later ones too.
+func (m Member) FirstHeld() int {
+	if m.Since > 0 {
+		return m.Moved + 1
+	}
+	return m.Moved
+}
 
 // Compiled returns a pool like p that can place keys. The error says what is wrong with p.
 func (p *Pool) Compiled() (*Pool, error) {
@@ -56,17 +68,23 @@ func (p *Pool) Changed(change func(m *Member)) *Pool {
 	return &next
 }
 
-// Intact reports whether twemproxy itself still finds all keys. It is false for a nil pool.
-func (p *Pool) Intact() bool {
-	return p != nil && !slices.ContainsFunc(p.Members, func(m Member) bool { return !m.Holding() })
+// PlacesLike reports whether two pools have the same settings and members, however far those have moved.
+func (p *Pool) PlacesLike(other *Pool) bool {
+	same := func(a, b Member) bool { return a.Cache == b.Cache && a.Server == b.Server }
+	return p.Settings == other.Settings && slices.EqualFunc(p.Members, other.Members, same)
 }
 
-// Moving reports whether a member is handing its keys over. It is false for a nil pool.
+// Intact reports whether twemproxy itself still finds all keys. It is false for a nil pool.
+func (p *Pool) Intact() bool {
+	return p != nil && !slices.ContainsFunc(p.Members, func(m Member) bool { return m.FirstHeld() > 0 })
+}
+
+// Moving reports whether a member is handing a part over. It is false for a nil pool.
 func (p *Pool) Moving() bool {
 	return p != nil && slices.ContainsFunc(p.Members, func(m Member) bool { return m.Since > 0 })
 }
 
 // Moved reports whether all keys are on the ring.
 func (p *Pool) Moved() bool {
-	return !slices.ContainsFunc(p.Members, func(m Member) bool { return !m.Moved })
+	return !slices.ContainsFunc(p.Members, func(m Member) bool { return m.Moved < Parts })
 }

@@ -74,7 +74,7 @@ func changeable(path string) bool {
 	return strings.HasPrefix(path, "limits.") || strings.HasPrefix(path, "gossip.keys") ||
 		strings.HasPrefix(path, "postgres.users") || strings.HasPrefix(path, "near_prefixes") ||
 		strings.HasPrefix(path, "redis.users") || strings.HasPrefix(path, "default_cache.") ||
-		strings.HasPrefix(path, "twemproxy") || // only for a new cluster, like the next two
+		path == "twemproxy" || // it is removed after the adoption. Like the next two, it is only for a new cluster
 		strings.HasPrefix(path, "postgres.cached_tables") || path == "postgres.cache_new_tables"
 }
 

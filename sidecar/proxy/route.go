@@ -41,16 +41,16 @@ func (w *worker) route(key []byte) route {
 func (w *worker) routeFrom(vnode uint16, origin keyplace.Origin) route {
 	to := w.routeOf(vnode)
 	to.origin = origin
-	if holder := w.poolHolder(origin); holder != ring.None {
+	if holder := w.poolHolder(vnode, origin); holder != ring.None {
 		to.server = holder
 	}
 	return to
 }
 
-// poolHolder returns the index of the server that still serves the keys of an origin; ring.None if the ring places
-// them.
-func (w *worker) poolHolder(origin keyplace.Origin) uint16 {
-	holder, n := w.routes.keys.Holder(origin)
+// poolHolder returns the index of the member of the pool that still serves the keys of a vnode and an origin, or
+// ring.None if the ring places them.
+func (w *worker) poolHolder(vnode uint16, origin keyplace.Origin) uint16 {
+	holder, n := w.routes.keys.Holder(vnode, origin)
 	if n >= 0 && w.change.gate.handovers[n].step == topology.Handed {
 		return ring.None
 	}

@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/evloop"
 	"ringside/internal/keyplace"
+	"ringside/internal/twempool"
 	"ringside/ring"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/internal/vnodetable"
@@ -203,7 +204,7 @@ type placement struct {
 	topology  *topology.Topology
 	vnodes    vnodetable.Table[uint16]
 	databases [topology.Databases]uint16
-	pooled    []uint16 // the servers that still serve their keys of twemproxy's pool
+	pooled    []uint16 // for each member of twemproxy's pool and each part, the result of worker.poolHolder
 }
 
 func (k *tracker) placementNow() placement {
@@ -215,7 +216,9 @@ func (k *tracker) placementNow() placement {
 	}
 	if pool := w.routes.keys.Pool(); pool != nil {
 		for i := range pool.Members {
-			p.pooled = append(p.pooled, w.poolHolder(keyplace.Origin(i+1)))
+			for vnode := range uint16(twempool.Parts) { // one of each part
+				p.pooled = append(p.pooled, w.poolHolder(vnode, keyplace.Origin(i+1)))
+			}
 		}
 	}
 	return p
@@ -238,8 +241,8 @@ func (p *placement) losers(next *placement) map[string]bool {
 	for db := 1; db < topology.Databases; db++ { // the vnodes stand for database 0
 		compare(p.databases[db], next.databases[db])
 	}
-	for _, was := range p.pooled {
-		if !slices.Contains(next.pooled, was) {
+	for i, was := range p.pooled {
+		if i >= len(next.pooled) || next.pooled[i] != was {
 			compare(was, ring.None)
 		}
 	}

@@ -203,6 +203,9 @@ func RemoveCacheAmong(t *Topology, name string, offers map[string]Offer) (*Topol
 		return nil, unknownCache(name)
 	}
 	if c := &t.Caches[i]; c.State == Active && c.Weight > 0 {
+		if t.content.pool() != nil {
+			return nil, errPooled()
+		}
 		settled := t.settledFirst()
 		if settled == nil {
 			return nil, refuse("cache server %s is active: drain it first or, if it is gone for good, give its plain keys "+

@@ -46,7 +46,7 @@ func (t *Topology) Locate(keyspaces *keyspace.Set, key []byte) (Location, error)
 	}
 	l := Location{Key: string(key), Keyspace: Plain, CacheVnode: h.Vnode(ring.CacheKey(key)), Epoch: t.Epoch}
 	if !isRow {
-		l.Cache = cmp.Or(t.poolHolder(key), t.plainOwnerName(l.CacheVnode))
+		l.Cache = cmp.Or(t.poolHolder(key, l.CacheVnode), t.plainOwnerName(l.CacheVnode))
 		l.Whole = t.databaseOf[0] != ring.None
 		return l, nil
 	}

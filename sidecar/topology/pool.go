@@ -41,6 +41,9 @@ func (c *Content) compilePool() error {
 			return fmt.Errorf("twemproxy's pool has the unknown cache server %q", m.Cache)
 		}
 		moves := func(h Handover) bool { return movesMember(h, m) }
+		if m.Moved < 0 || m.FirstHeld() > twempool.Parts {
+			return fmt.Errorf("twemproxy's pool has no part %d of %q", m.Moved, m.Cache)
+		}
 		if m.Since > 0 && !slices.ContainsFunc(c.Handovers, moves) {
 			return fmt.Errorf("twemproxy's pool names no hand-over: from %q since %d", m.Cache, m.Since)
 		}
@@ -52,24 +55,22 @@ func (c *Content) compilePool() error {
 
 func movesMember(h Handover, m twempool.Member) bool { return h.From == m.Cache && h.Since == m.Since }
 
-// leavePool begins a hand-over from each member that is holding.
-func (c *Content) leavePool() {
-	c.entry(0).Pool = c.pool().Changed(func(m *twempool.Member) {
-		if m.Holding() {
-			c.handOverMember(m)
-		}
-	})
-}
+// leavePool begins a hand-over from each member that has keys left.
+func (c *Content) leavePool() { c.entry(0).Pool = c.pool().Changed(c.handOverPart) }
 
-func (c *Content) handOverMember(m *twempool.Member) {
+// handOverPart begins the hand-over of a member's next part, if it has one.
+func (c *Content) handOverPart(m *twempool.Member) {
+	if m.Moved == twempool.Parts {
+		return
+	}
 	m.Since = c.Epoch
 	source := c.Caches[indexOf(c.Caches, m.Cache)]
 	c.Handovers = append(c.Handovers, Handover{From: source.Name, RunID: source.RunID, Since: c.Epoch})
 }
 
-// concludePool records the hand-overs of members that have ended. One that was cancelled begins anew if retry is set.
-// With the last member's keys the pool goes, and the ring may change.
-func (c *Content) concludePool(ended map[Handover]Outcome, retry bool) {
+// concludePool records the hand-overs of members that have ended, and begins their next ones if goOn is set. With the
+// last part the pool goes, and the ring may change.
+func (c *Content) concludePool(ended map[Handover]Outcome, goOn bool) {
 	if c.pool() == nil {
 		return
 	}
@@ -79,9 +80,11 @@ func (c *Content) concludePool(ended map[Handover]Outcome, retry bool) {
 				continue
 			}
 			m.Since = 0
-			m.Moved = !outcome.Cancelled
-			if outcome.Cancelled && retry {
-				c.handOverMember(m)
+			if !outcome.Cancelled {
+				m.Moved++
+			}
+			if goOn {
+				c.handOverPart(m)
 			}
 		}
 	})
@@ -108,13 +111,13 @@ func (t *Topology) poolTargets(h Handover) []string {
 	return names
 }
 
-// poolHolder returns the name of the member that is holding a plain key; "" if the ring says where the key belongs.
-func (t *Topology) poolHolder(key []byte) string {
+// poolHolder returns the name of the member that holds a plain key; "" if the ring says where the key belongs.
+func (t *Topology) poolHolder(key []byte, vnode uint16) string {
 	pool := t.content.pool()
 	if pool == nil {
 		return ""
 	}
-	if m := pool.Members[pool.Placement().ServerOf(key)]; m.Holding() {
+	if m := pool.Members[pool.Placement().ServerOf(key)]; twempool.PartOf(vnode) >= m.FirstHeld() {
 		return m.Cache
 	}
 	return ""
@@ -127,7 +130,7 @@ func poolLines(pool *twempool.Pool) []string {
 	}
 	lines := []string{fmt.Sprintln("twemproxy", pool.Hash, pool.Distribution, pool.HashTag)}
 	for _, m := range pool.Members {
-		lines = append(lines, fmt.Sprintln("member", m.Cache, m.Name, m.Weight, m.Holding()))
+		lines = append(lines, fmt.Sprintln("member", m.Cache, m.Name, m.Weight, m.FirstHeld()))
 	}
 	return lines
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -61,7 +62,8 @@ func TestAPoolHoldsTheRingStill(t *testing.T) {
 	}
 }
 
-// Guards the states of a pool's members, through a hand-over that fails, a cancel and a second adoption.
+// Guards the states of a pool's members, through a hand-over that fails, a cancel and a second adoption. A
+// state is the range of the parts that are moving.
 func TestThePoolGoesWithItsLastMember(t *testing.T) {
 	top := pooledTopology(t)
 	digests := []string{top.RingDigest()}
@@ -74,14 +76,7 @@ func TestThePoolGoesWithItsLastMember(t *testing.T) {
 		var states []string
 		if pool := top.content.pool(); pool != nil {
 			for _, m := range pool.Members {
-				switch {
-				case m.Moved:
-					states = append(states, "moved")
-				case m.Holding():
-					states = append(states, "holding")
-				default:
-					states = append(states, "moving")
-				}
+				states = append(states, fmt.Sprint(m.Moved, "-", m.FirstHeld()))
 			}
 		}
 		if got := strings.Join(states, " "); got != want || top.Unadopted() != (want != "") {
@@ -97,23 +92,27 @@ func TestThePoolGoesWithItsLastMember(t *testing.T) {
 	}
 
 	next, err := EndAdoption(top, nil)
-	step("moving moving moving", next, err)
+	step("0-1 0-1 0-1", next, err)
 	digests = append(digests, top.RingDigest())
 	if _, targets := top.Ledger(top.Handovers[0]); !slices.Equal(targets, []string{"c2", "c3"}) {
 		t.Errorf("c1 hands over to %q", targets)
 	}
 	next, err = conclude("c2", "c3")
-	step("moved moving moving", next, err)
+	step("1-2 0-1 0-1", next, err)
 	next, err = Cancel(top)
-	step("moved moving moving", next, err)
+	step("1-2 0-1 0-1", next, err)
 	next, err = conclude("c3")
-	step("moved moved holding", next, err)
+	step("2-2 1-1 0-0", next, err)
 	if top.Changing() {
 		t.Errorf("after the cancel there are the hand-overs %v", top.Handovers)
 	}
 	next, err = EndAdoption(top, nil)
-	step("moved moved moving", next, err)
-	next, err = conclude()
+	for _, want := range []string{
+		"2-3 1-2 0-1", "3-4 2-3 1-2", "4-5 3-4 2-3", "5-6 4-5 3-4", "6-7 5-6 4-5", "7-8 6-7 5-6", "8-8 7-8 6-7", "8-8 8-8 7-8",
+	} {
+		step(want, next, err)
+		next, err = conclude()
+	}
 	step("", next, err)
 	if digests = append(digests, top.RingDigest()); len(slices.Compact(slices.Sorted(slices.Values(digests)))) != 3 {
 		t.Errorf("the markers cannot tell the pool, its adoption and the ring apart: %q", digests)

@@ -276,6 +276,30 @@ func TestAPooledServerThatRestarts(t *testing.T) {
 	c.wantReadable(data.without(lost))
 }
 
+// A cluster that has begun with a wrong pool says so, and the cure that it names loses no key.
+func TestAWrongPoolIsNamedAndCorrected(t *testing.T) {
+	rig.Soak(t)
+	t.Parallel()
+	c := startCluster(t, layout{servers: 3, config: threePooled})
+	data := fill(t, c.asked.Client, 1000, 0)
+	restart := func(config string, anew bool) {
+		c.asked.MustStop()
+		if anew {
+			rig.Command{}.Run(t, c.asked.Binary, "uninstall", "-c", c.asked.ConfigFile, "--yes").Succeeds()
+		}
+		c.Plan.Config = config
+		c.asked.MustStart()
+		c.awaitRest()
+	}
+	restart(strings.Replace(threePooled, "two", "tow", 1), true)
+	c.asked.Run("status").Fails("that the key twemproxy places elsewhere", "ringside uninstall")
+	restart(threePooled, false)
+	c.asked.Run("status").Fails("is not the one that the cluster began with")
+	restart(threePooled, true)
+	c.asked.Run("status").Succeeds()
+	c.wantReadable(data)
+}
+
 // Without the key twemproxy, a key that a client has deleted does not come back with the adoption.
 func TestDeletingAKeyBeforeItsAdoption(t *testing.T) {
 	t.Parallel()
@@ -351,14 +375,21 @@ func TestAnInterruptedAdoptionOfAPool(t *testing.T) {
 	})
 }
 
-// P2: a pool of full servers is adopted like an empty one, and what they evict for that is cold.
+// P2: a pool of full servers is adopted like an empty one, and what they evict for that is little and cold. On
+// smaller servers, Redis's own memory for the commands of a hand-over would outweigh the copies.
 func TestAdoptingAFullPool(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	c := startCluster(t, layout{servers: 3, config: threePooled, redisArgs: evicting("allkeys-lru", fullMemory)})
+	c := startCluster(t, layout{servers: 3, config: threePooled, redisArgs: evicting("allkeys-lru", "16mb")})
 	hot := restore(t, c.asked.Client, "hot:", hotKeys, "IDLETIME", 0)
 	c.fillUp([]any{"IDLETIME", 3600}, "c1", "c2", "c3")
+	before := len(c.placement())
 	c.asked.Run("cache", "adopt").Succeeds()
+	if after := len(c.placement()); after < before*3/4 {
+		t.Errorf("%d of %d keys are left", after, before)
+	} else {
+		t.Logf("%d of %d keys are left", after, before)
+	}
 	if found := len(hot.found(t, c.asked.Client)); found < hotKeys*99/100 {
 		t.Errorf("%d of %d hot keys are left", found, hotKeys)
 	}

@@ -29,7 +29,7 @@ const (
 // cacheFindings reports one cache server. It has at most one problem of its health.
 func cacheFindings(t *topology.Topology, c *topology.Cache, s admin.ServerProgress, now reconcile.Condition) findings {
 	var f findings
-	if c.Strays.Count > 0 && keyplace.PoolOf(t) == nil { // else see poolWarnings
+	if c.Strays.Count > 0 && keyplace.PoolOf(t) == nil { // else see poolFindings
 		f.add(admin.Problem{
 			Kind: admin.CacheStrays, Subject: c.Name,
 			What:   fmt.Sprintf("cache server %s holds %d keys that it does not own", c.Name, c.Strays.Count),

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"ringside/internal/wait"
-	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
 	"ringside/sidecar/internal/reconcile"
@@ -102,10 +101,8 @@ func scannedDatabases(t *topology.Topology, id handoverID) []int {
 		return nil
 	}
 	databases := t.MovingDatabases(t.Handovers[i])
-	for vnode := range ring.Vnodes {
-		if t.HandoverOf(uint16(vnode)) == i {
-			return append(databases, 0)
-		}
+	if _, newOwners := t.Ledger(t.Handovers[i]); len(newOwners) > 0 {
+		return append(databases, 0)
 	}
 	return databases
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/deployment"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
@@ -67,7 +68,7 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	f.add(r.sidecarProblems()...)
 	f.add(r.connectionProblems(t)...)
 	f.include(reloadFindings(r.Config.Name, r.ReloadError()))
-	f.warn(poolWarnings(t)...)
+	f.include(poolFindings(t, deployment.ListedPool(r.Config), conditions))
 	f.warn(emptiedWarnings(r.Handover.Emptyings(), now)...)
 	for _, p := range crossSlotWarnings(t, r.Proxy.LastCrossSlot(), now) {
 		if !r.Config.Redis.SplitTransactions {

@@ -62,6 +62,9 @@ func (r *Reporter) progress(t *topology.Topology) admin.Progress {
 	}
 	p.Lost, p.Databases = r.Losses.list(), admin.WholeDatabases(t)
 	p.Summary = summary(p, t.FormerEpoch())
+	if part := poolSummary(t); part != "" {
+		p.Summary = part + ": " + p.Summary
+	}
 	return p
 }
 

@@ -11,17 +11,30 @@ import (
 
 	"ringside/internal/each"
 	"ringside/internal/keyplace"
+	"ringside/internal/twempool"
 	"ringside/internal/wait"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
+	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
 // This file has the adoption of keys that a pool of twemproxy places. Unlike strays, those are in use, so they move by
 // hand-overs.
 
-// poolPollInterval is how often an Adopter looks at the hand-overs that it has begun.
-const poolPollInterval = 50 * time.Millisecond
+const (
+	// poolPollInterval is how often an Adopter looks at the hand-overs that it has begun.
+	poolPollInterval = 50 * time.Millisecond
+	// Misplaced keys suggest a wrong pool, rather than twemproxy's leftovers, from one in leftoverShare of a server's
+	// keys on. They also do from mostLeftovers on, since only a part of a large server is counted.
+	leftoverShare, mostLeftovers = 20, 25_000
+)
+
+// The cures for a cluster that has begun with a wrong pool.
+const (
+	beginAnew   = "stop all sidecars, run `ringside uninstall -c FILE`, which keeps the keys, and start them again"
+	correctPool = "that key is wrong: correct it, " + beginAnew
+)
 
 var errPoolRemains = errors.New("the hand-overs were cancelled, and ringside serves each key where it is: " +
 	"run the command again to go on")
@@ -57,14 +70,15 @@ func (a *Adopter) leavePool(ctx context.Context, found handover.Adoption) (hando
 	if err := a.end(ctx, nil); err != nil {
 		return found, err
 	}
-	carried := map[string]int64{} // by source; a hand-over's progress goes when the topology drops it
+	carried := map[handoverID]int64{} // a hand-over's progress goes when the topology drops it
 	for {
 		for _, p := range a.handovers() {
 			if p.Stopped {
 				return found, fmt.Errorf("the hand-over from %s is stopped, and goes on when this is fixed: %w", p.From, p.Err)
 			}
-			found.Carried += p.Carried - carried[p.From]
-			carried[p.From] = p.Carried
+			id := handoverID{p.From, p.Since}
+			found.Carried += p.Carried - carried[id]
+			carried[id] = p.Carried
 		}
 		a.setProgress(found, false, nil)
 		t := a.topology.Current()
@@ -84,34 +98,57 @@ func leftoversError(left map[string]topology.Strays) error {
 	places := each.Map(slices.Sorted(maps.Keys(left)), func(server string) string {
 		return fmt.Sprintf("%d on %s (%s)", left[server].Count, server, left[server].Names)
 	})
-	return fmt.Errorf("some keys lie where twemproxy does not look for them, and their old values could be read after "+
-		"the move: %s. `ringside cache adopt --flush` deletes those, and moves the others", strings.Join(places, "; "))
+	return fmt.Errorf("some keys lie elsewhere than the key twemproxy says: %s. If twemproxy finds them, %s. If it does "+
+		"not, they are old values, which could be read after the move: `ringside cache adopt --flush` deletes them, and "+
+		"moves the others", strings.Join(places, "; "), correctPool)
 }
 
-// poolWarnings reports a topology in which a pool of twemproxy places the keys.
-func poolWarnings(t *topology.Topology) []admin.Problem {
+// poolSummary says how far the keys of a pool have moved; "" if they are not moving.
+func poolSummary(t *topology.Topology) string {
 	pool := keyplace.PoolOf(t)
-	if pool == nil || pool.Moving() {
-		return nil
+	if !pool.Moving() {
+		return ""
 	}
-	state := admin.Problem{
-		Kind: admin.RingUnadopted, What: "the keys are placed as twemproxy places them, so the ring cannot change",
-		Detail: "both proxies find every key", Cure: "when no twemproxy is left, run `ringside cache adopt`",
+	moved := slices.Min(each.Map(pool.Members, func(m twempool.Member) int { return m.Moved }))
+	return fmt.Sprintf("part %d of %d", moved+1, twempool.Parts)
+}
+
+// poolFindings reports a topology in which a pool of twemproxy places the keys. listed is the file's pool, or nil.
+func poolFindings(t *topology.Topology, listed *twempool.Pool, conditions map[string]reconcile.Condition) findings {
+	var f findings
+	pool := keyplace.PoolOf(t)
+	switch {
+	case pool == nil || pool.Moving():
+		return f
+	case !pool.Intact():
+		f.warn(admin.Problem{
+			Kind: admin.RingUnadopted, What: "an adoption was cancelled, so the ring cannot change",
+			Detail: "twemproxy no longer finds all keys", Cure: "run `ringside cache adopt`",
+		})
+		return f
+	case listed != nil && !pool.PlacesLike(listed):
+		f.add(admin.Problem{
+			Kind: admin.RingUnadopted, What: "the key twemproxy of the file is not the one that the cluster began with",
+			Detail: "the cluster's counts", Cure: "if the file is right, " + beginAnew,
+		})
+	default:
+		f.warn(admin.Problem{
+			Kind: admin.RingUnadopted, What: "the keys are placed as twemproxy places them, so the ring cannot change",
+			Cure: "when no twemproxy is left, run `ringside cache adopt`",
+		})
 	}
-	if !pool.Intact() {
-		state.What = "an adoption was cancelled, so the ring cannot change"
-		state.Detail = "ringside finds every key, and twemproxy does not"
-		state.Cure = "run `ringside cache adopt`"
-	}
-	all := []admin.Problem{state}
 	for _, c := range t.Caches {
-		if c.Strays.Count > 0 {
-			all = append(all, cacheProblem(admin.CacheStrays, c.Name,
-				fmt.Sprintf("holds %d keys that the pool places elsewhere", c.Strays.Count),
-				"clients cannot read "+c.Strays.Names,
-				"if twemproxy finds them, the key twemproxy of the file is not its pool: send no traffic to ringside. "+
-					"If not, they are old values, which `ringside cache adopt --flush` deletes"))
+		misplaced := cacheProblem(admin.CacheStrays, c.Name,
+			fmt.Sprintf("holds %d keys that the key twemproxy places elsewhere", c.Strays.Count),
+			"clients of ringside cannot read "+c.Strays.Names,
+			"if twemproxy finds them, "+correctPool+". If not, `ringside cache adopt --flush` deletes them at the end")
+		switch {
+		case c.Strays.Count == 0:
+		case c.Strays.Count >= min(conditions[c.Name].Usage.KeysIn[0]/leftoverShare, mostLeftovers):
+			f.add(misplaced)
+		default:
+			f.warn(misplaced)
 		}
 	}
-	return all
+	return f
 }

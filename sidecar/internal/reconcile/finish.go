@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/keyplace"
+	"ringside/internal/twempool"
 	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/handover"
@@ -26,7 +28,11 @@ func (r *CacheReconciler) finish(ctx context.Context, t *topology.Topology, tall
 	}
 	age := p.now.Sub(r.Feed.Published())
 	outcomes := outcomesOf(t, r.Handover.Progress())
-	rows := rowsDone(t, ShardStatuses(r.Fleet, t), age, r.AllHave(t.Epoch), r.Timing.MinChange)
+	minChange := r.Timing.MinChange
+	if keyplace.PoolOf(t).Moving() { // its parts are one change
+		minChange /= twempool.Parts
+	}
+	rows := rowsDone(t, ShardStatuses(r.Fleet, t), age, r.AllHave(t.Epoch), minChange)
 	cancelled := slices.ContainsFunc(outcomes, func(o topology.Outcome) bool { return o.Cancelled })
 	due := cancelled || finishDue(len(t.Handovers), len(outcomes), rows, age)
 	if t.Ending() {
