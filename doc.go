@@ -15,12 +15,14 @@
 //	8  sidecar/pgwire                     the PostgreSQL front end: messages, portals, prepared statements
 //	7  sidecar/pgwire/internal/txn        transactions of SQL clients: sessions, settings, routing, checks
 //	6  cmd/ringside/internal/doctor       what would go wrong with a configuration's servers, and the cures
+//	   cmd/ringside/internal/top          the terminal view
 //	   sidecar/pgwire/internal/commit     commits that invalidate, on one shard or on several
 //	   sidecar/pgwire/internal/ddl        DDL on all shards: review, fences, audit
 //	   sidecar/pgwire/internal/listen     LISTEN: sessions that many clients share
 //	   sidecar/pgwire/internal/results    SELECTs answered from cached results
 //	   sidecar/pgwire/internal/sequences  ids for new rows; currval and lastval
-//	5  cmd/ringside/internal/top          the terminal view
+//	5  cmd/ringside/internal/adminclient  the client of the admin API
+//	   cmd/ringside/internal/fork         a copy of the databases made a cluster of its own
 //	   internal/rehearsal                 recorded statements, routed on a proposed layout
 //	   sidecar/internal/balancer          moves that even out the load of the shards
 //	   sidecar/internal/databases         the servers of whole databases
@@ -29,12 +31,12 @@
 //	   sidecar/internal/rows              the row service: Read, Write, Invalidate
 //	   sidecar/internal/tables            the records of tables; sharding and detaching them
 //	   sidecar/pgwire/internal/backend    one session on a shard, and the replies that it owes
-//	4  cmd/ringside/internal/adminclient  the client of the admin API
-//	   cmd/ringside/internal/fork         a copy of the databases made a cluster of its own
-//	   cmd/ringside/internal/propose      a configuration for the servers that a user has
+//	4  cmd/ringside/internal/propose      a configuration for the servers that a user has
 //	   cmd/ringside/internal/schemacopy   the home shard's definitions, given to a new shard
 //	   cmd/ringside/internal/uninstall    ringside taken out of databases and cache servers
 //	   internal/sql/exec                  a statement, run on several shards
+//	   sidecar/admin                      HTTP: the ring page, JSON, metrics, changes
+//	   sidecar/handover                   plain keys moved from a former owner to the new one
 //	   sidecar/internal/feed              where topologies come from, and the one way to update them
 //	   sidecar/internal/fitness           the rules of check, applied to the cluster and to its changes
 //	   sidecar/internal/shardload         requests by vnode, counted on each sidecar and summed
@@ -42,10 +44,10 @@
 //	3  cmd/ringside/internal/forecast     what cached results would save a database, by its statistics
 //	   internal/deployment                a configuration's servers, reached as a sidecar reaches them
 //	   internal/ids                       ids that are unique in the cluster, and in order
+//	   internal/keyplace                  where a plain key is, on the ring or in a pool of twemproxy
+//	   internal/topologycopy              the topology's copy on the cache servers
 //	   internal/unique                    unique and exclusion constraints across shards
 //	   shard/mover                        online moves of rows between shards
-//	   sidecar/admin                      HTTP: the ring page, JSON, metrics, changes
-//	   sidecar/handover                   plain keys moved from a former owner to the new one
 //	   sidecar/internal/failover          raises sequences and records timelines after a shard's recovery
 //	   sidecar/internal/peers             the other sidecars
 //	   sidecar/internal/rowroute          where a row's copy is, and whether it may be served
@@ -89,11 +91,14 @@
 //	   shard/internal/pollsql             the part of a poll that tells of the WAL reader
 //	   sidecar/admin/internal/payload     JSON types of the admin API
 //	   sidecar/config/internal/section    types of the configuration file
+//	   sidecar/internal/cacheload         each cache server's requests, errors, latency and hits
 //	   sidecar/internal/fleetinfo         INFO and CONFIG GET of many cache servers, combined
+//	   sidecar/internal/shares            each cache server's part of the keys
 //	   sidecar/internal/sqlstats          snapshots, statement shapes and metrics of the SQL endpoint
 //	   sidecar/internal/vnodetable        packed tables by vnode
 //	   sidecar/pgwire/internal/login      start-up, TLS and SCRAM
 //	   sidecar/proxy/internal/settings    the configuration and the users of the Redis port
+//	   sidecar/topology/internal/record   types of the topology
 //	0  internal/dial                      connections to servers: names, lost packets, vanished peers
 //	   internal/display                   tables and quoting for terminals
 //	   internal/each                      loops over slices: map, filter, in parallel
@@ -104,6 +109,7 @@
 //	   internal/pgcatalog                 a database, as its system catalogs describe it
 //	   internal/redisinfo                 the replies of INFO and CLIENT LIST
 //	   internal/sql/syntax                SQL scanned, parsed, walked and printed
+//	   internal/twempool                  the placement of twemproxy
 //	   internal/wait                      pauses, backoff, turns by rank, and a peer's silence
 //	   resp                               the Redis protocol and its command table, without sockets
 //	   ring                               hash, vnodes, placement of cache servers, plan for shards

@@ -14,7 +14,9 @@ func TestHotKeys(t *testing.T) {
 		asked = n
 		return HotKeys{
 			Sidecar: "app-1", HalfLife: 60, Keys: []HotKey{{Key: "user:42", Cache: "c1", Rate: 12.5, AtLeast: 12}},
-			Vnodes: []HotVnode{{7, "s1", 1}, {9, "s2", 3}, {8, "s1", 2}},
+			Vnodes: []HotVnode{
+				{Vnode: 7, Shard: "s1", Rate: 1}, {Vnode: 9, Shard: "s2", Rate: 3}, {Vnode: 8, Shard: "s1", Rate: 2},
+			},
 		}
 	}
 	server := s.server(t)
