@@ -275,6 +275,7 @@ func TestFailoversWithoutACatalogOutliveTheSentinels(t *testing.T) {
 			founder.stop()
 			marker, _, _ := strings.Cut(set.primary.marker(), " ring=")
 			set.primary.do("SET", "rs:ring", strings.ReplaceAll(marker, "-format4", ""))
+			deleteCopies([]*server{set.primary})
 		}
 		c := r.start(set.plan(), 2)
 		if page := c.first().Page("/changes"); strings.Contains(page, `"format":2`) != older {
