@@ -270,8 +270,10 @@ func (f *facts) judgeDisposable(all *findings, c *cacheServer) {
 // judgeRetention says what persistence and eviction mean for the application's keys.
 func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 	kept := f.modeOf(c) == topology.Keep
-	// The policy says that keys may go, and nothing else says that they are data.
-	isCache := c.facts.Evicts != "" && c.PlainKeys != topology.Keep && !c.facts.AOF && len(c.others) == 0
+	rows := len(f.cfg.Keyspaces) > 0
+	holdsData := c.PlainKeys == topology.Keep || c.facts.AOF || len(c.others) > 0
+	// The policy says that keys may go, and no cached rows come to displace them.
+	isCache := c.facts.Evicts != "" && !holdsData && !rows
 	switch {
 	case !kept:
 		f.judgeDisposable(all, c)
@@ -287,7 +289,6 @@ func (f *facts) judgeRetention(all *findings, c *cacheServer) {
 			shell(redisAdmin, c.cli("config", "set", "appendonly", "yes")).remark(inRedisConf)
 	}
 	const price = "; volatile-lru evicts cached rows, but also your own keys that have a TTL, such as sessions and locks"
-	rows := len(f.cfg.Keyspaces) > 0
 	volatile := []string{"config", "set", "maxmemory-policy", "volatile-lru"}
 	switch {
 	case c.facts.Evicts != "" && !isCache && (kept || len(c.others) > 0):
