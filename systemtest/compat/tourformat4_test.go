@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"strings"
 	"testing"
 
 	"ringside/internal/rig"
@@ -17,6 +18,15 @@ func (r *tour) useFormat4(t *testing.T) {
 		return r.fields["GET /statements .statements[].narrowed_by"]
 	})
 	load.stop()
+	conn := rig.Connect(t, r.sidecar.DSN())
+	rig.Await(t, "a statement shows why it is not cached", func() bool {
+		_, err := conn.PgConn().Exec(t.Context(), "select n, clock_timestamp() from scores where id = 1").ReadAll()
+		rig.Must(t, err)
+		r.read(t, "/statements")
+		return strings.Contains(r.sidecar.Page("/statements"), "clock_timestamp") &&
+			r.fields["GET /statements .statements[].not_cached"]
+	})
+	rig.Must(t, conn.Close(t.Context()))
 
 	r.post(t, "/tables/cache", `{"all":true,"follow":true,"dry_run":false}`)
 	r.await(t, "table")
