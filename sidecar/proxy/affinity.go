@@ -62,7 +62,8 @@ func (cl *client) noteUnread(buf []byte) {
 		if err != nil || n == 0 {
 			return
 		}
-		if in = in[n:]; len(cmd.Args) == 0 {
+		in = in[n:]
+		if len(cmd.Args) == 0 {
 			continue
 		}
 		switch c := w.server.commands.ofCall(cmd.Args); {
