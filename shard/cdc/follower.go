@@ -15,6 +15,7 @@ import (
 	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/shard"
+	"ringside/shard/internal/pollsql"
 	"ringside/shard/keyspace"
 )
 
@@ -187,23 +188,27 @@ func (f *follower) claim() claim {
 	return claim{token: f.token, sidecar: f.cfg.Sidecar, follows: !f.passive(), lease: f.cfg.leaseLength()}
 }
 
-// probe implements Followers.Probe.
+// probe implements Followers.Probe. The holder of the lease asks too, since its polls may be relayed to the others.
 func (f *follower) probe() *shard.Probe {
-	f.mu.Lock()
-	stage := f.stage
-	f.mu.Unlock()
-	if stage == holding {
-		return nil
-	}
 	q, asked := f.asker.question(f.claim()), time.Now()
-	return &shard.Probe{SQL: q.sql, Args: q.args, Answer: func(value string, err error) {
+	return &shard.Probe{SQL: q.sql, Args: q.args, Answer: func(text string, err error) {
+		value, delay, relayed := pollsql.CutRelayed(text)
 		seen, err := q.read(value, err)
-		if err != nil {
+		seen.won = seen.won && !relayed // it was the other sidecar's claim
+		switch {
+		case err != nil:
 			f.unheard(err)
-		} else if f.standBy(seen, asked) {
+		case f.holds(): // its term has a session of its own
+		case f.standBy(seen, asked.Add(-delay)):
 			f.won.Wake()
 		}
 	}}
+}
+
+func (f *follower) holds() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.stage == holding
 }
 
 // unheard notes that a poll has failed. The poller logs that.

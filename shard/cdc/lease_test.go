@@ -3,12 +3,16 @@ package cdc
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
+	"ringside/internal/rig/bubble"
+	"ringside/shard/internal/pollsql"
 	"ringside/shard/keyspace"
 )
 
@@ -86,6 +90,32 @@ func TestOnlyTheHolderOfTheLeaseConnects(t *testing.T) {
 	}
 	if got := s.flushes(); len(got) > 0 {
 		t.Errorf("flushed %q, but nothing was missed", got)
+	}
+}
+
+// Guards P3: a relayed answer is as old as its question, and gives no lease.
+func TestARelayedAnswer(t *testing.T) {
+	const won = `{"shard": "s1", "age": 0.5, "won": true}`
+	for name, c := range map[string]struct {
+		answer string
+		lag    time.Duration
+		holds  bool
+	}{
+		"its own": {won, 500 * time.Millisecond, true},
+		"relayed": {pollsql.Relayed(won, 3*time.Second), 3500 * time.Millisecond, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				f := newFollower(Shard{Name: "s1"}, Config{}.WithDefaults(), Deps{}, nil, slog.New(slog.DiscardHandler))
+				f.probe().Answer(c.answer, nil)
+				if lag := f.snapshot(time.Now()).Lag; lag != c.lag || f.holds() != c.holds {
+					t.Errorf("the lag is %v, and it holds the lease: %v", lag, f.holds())
+				}
+				if f.probe() == nil {
+					t.Error("its polls have nothing to relay")
+				}
+			})
+		})
 	}
 }
 
