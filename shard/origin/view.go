@@ -123,18 +123,6 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether a SQL client does, whether
-// a two-phase commit is overdue, for the incarnation, the value of probe and the stamp of the home shard's catalogs,
-// and whether LockGlobal is contended. That comes last, since the poll holds the lock from then on.
-func (q *poller) askSQL(probe string) string {
-	w := q.pool.word
-	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
-o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + q.monitor.NoDemandSQL() + `, ` + q.overdue.sql() + `,
-` + incarnationSQL(q.hasIncarnation) + `,
-coalesce(` + probe + `, ''), ` + w.failover.sql() + `, ` + w.homeCatalog.sql() + `,
-` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
-}
-
 // watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
 // while the shard is down the only one that asks.
 func (p *pool) watch(ctx context.Context) {
@@ -347,57 +335,16 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		q.crowded, err = p.standby.question(ctx, conn)
 		return err
 	}
-	var name string
-	var v viewRow
-	var box outboxRow
-	var failover []byte
-	var stamp *string
-	var readOnly, calm, unclaimed, overdue, uncontended bool
-	var form overdueForm
-	var incarnation incarnationRow
 	installed := p.installed.Load()
-	err := q.withProbe(conn, func(probe string, args []any) (value string, err error) {
-		err = conn.QueryRow(ctx, q.askSQL(probe), args...).
-			Scan(&name, &v.epoch, &v.phase, &v.previous, &readOnly, &box.rows, &box.oldest, &box.vnodes, &calm,
-				&unclaimed, &form, &overdue, &incarnation.recorded, &incarnation.flushed, &value, &failover, &stamp,
-				&uncontended)
-		return value, err
-	})
-	q.overdue = form
-	p.hasStored.Store(form == storedOverdue)
-	if name != p.name {
-		failover = nil // another shard's WAL says nothing of this one's
-	}
-	if conn.IsClosed() {
-		p.word.failover.noteLost()
-		q.monitor.Lost(conn, err)
-	} else {
-		p.word.failover.note(failover, asked)
-	}
-	if inClass(code(err), "42") { // an object or a right is missing
-		q.hasIncarnation = false
-		p.word.homeCatalog.note(nil)
-	}
-	switch {
-	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
-		return &shard.DownError{Shard: p.name, Err: errNotSetUp}
-	case err != nil:
+	a, signals, err := q.read(ctx, conn, asked)
+	if err != nil {
 		return err
-	case name != p.name:
-		return &WrongShardError{Shard: p.name, Holds: name}
-	case readOnly:
-		return &shard.DownError{Shard: p.name, Err: errReadOnly}
 	}
-	q.noteIncarnation(incarnation, installed, v.view(), asked)
-	p.word.said(p, v.view(), asked, box)
-	p.word.homeCatalog.note(stamp)
-	if p.overdue != nil {
-		p.overdue(p.name, overdue)
-	}
-	q.crowded = !calm
-	q.noteContention(ctx, conn, !uncontended)
+	q.apply(a, installed, asked)
+	q.crowded = signals.Starving
+	q.noteContention(ctx, conn, a.Contended)
 	loads, _ := p.queuedLoads(time.Now())
-	q.arbitrate(ctx, conn, pgpool.Signals{Starving: !calm, Demand: !unclaimed})
+	q.arbitrate(ctx, conn, signals)
 	q.monitor.SampleActivity(ctx, conn, loads)
 	return nil
 }

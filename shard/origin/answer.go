@@ -1,0 +1,103 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"ringside/internal/pgpool"
+	"ringside/shard"
+)
+
+// pollAnswer is what one poll has found on a shard's primary. It is relayed to the sidecars that do not poll, as JSON.
+// So each field must mean the same in all of them, whichever session has asked.
+type pollAnswer struct {
+	View shard.View
+
+	OutboxRows   int64
+	OutboxOldest float64
+	OutboxVnodes []int32
+
+	HasIncarnation bool  // see incarnationRow
+	Flushed        *bool // likewise
+
+	Probe     string  // the value of the shard's probe; empty if the poll has carried none
+	Failover  []byte  // for failoverTracker.note
+	HomeStamp *string // for publishedStamp.note
+
+	Overdue   bool // a two-phase commit is
+	Contended bool // a change has LockGlobal, or queues for it
+}
+
+// askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether a SQL client does, whether
+// a two-phase commit is overdue, for the incarnation, the value of probe and the stamp of the home shard's catalogs,
+// and whether LockGlobal is contended. That comes last, since the poll holds the lock from then on.
+func (q *poller) askSQL(probe string) string {
+	w := q.pool.word
+	return `select v.shard, v.epoch, v.phase, v.previous, current_setting('transaction_read_only') = 'on',
+o.n, o.oldest, o.vnodes, ` + pgpool.NoneStarvingSQL + `, ` + q.monitor.NoDemandSQL() + `, ` + q.overdue.sql() + `,
+` + incarnationSQL(q.hasIncarnation) + `,
+coalesce(` + probe + `, ''), ` + w.failover.sql() + `, ` + w.homeCatalog.sql() + `,
+` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
+}
+
+// read runs the poll in a session. The signals are for the session's own sidecar.
+func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pollAnswer, pgpool.Signals, error) {
+	p := q.pool
+	var a pollAnswer
+	var name string
+	var v viewRow
+	var readOnly, calm, unclaimed, uncontended bool
+	var form overdueForm
+	err := q.withProbe(conn, func(probe string, args []any) (string, error) {
+		err := conn.QueryRow(ctx, q.askSQL(probe), args...).Scan(
+			&name, &v.epoch, &v.phase, &v.previous, &readOnly,
+			&a.OutboxRows, &a.OutboxOldest, &a.OutboxVnodes,
+			&calm, &unclaimed,
+			&form, &a.Overdue,
+			&a.HasIncarnation, &a.Flushed,
+			&a.Probe, &a.Failover, &a.HomeStamp,
+			&uncontended)
+		return a.Probe, err
+	})
+	a.View, a.Contended = v.view(), !uncontended
+	q.overdue = form
+	p.hasStored.Store(form == storedOverdue)
+	if name != p.name {
+		a.Failover = nil // another shard's WAL says nothing of this one's
+	}
+	if conn.IsClosed() {
+		p.word.failover.noteLost()
+		q.monitor.Lost(conn, err)
+	} else {
+		p.word.failover.note(a.Failover, asked)
+	}
+	if inClass(code(err), "42") { // an object or a right is missing
+		q.hasIncarnation = false
+		p.word.homeCatalog.note(nil)
+	}
+	switch {
+	case errors.Is(err, pgx.ErrNoRows), code(err) == codeUndefinedSchema, code(err) == codeUndefinedTable:
+		err = &shard.DownError{Shard: p.name, Err: errNotSetUp}
+	case err != nil:
+	case name != p.name:
+		err = &WrongShardError{Shard: p.name, Holds: name}
+	case readOnly:
+		err = &shard.DownError{Shard: p.name, Err: errReadOnly}
+	}
+	return a, pgpool.Signals{Starving: !calm, Demand: !unclaimed}, err
+}
+
+// apply acts on an answer, this sidecar's own or a relayed one. The shard was asked at that time or later. installed is
+// Fleet.Installed as of then.
+func (q *poller) apply(a pollAnswer, installed bool, asked time.Time) {
+	p := q.pool
+	q.noteIncarnation(incarnationRow{recorded: a.HasIncarnation, flushed: a.Flushed}, installed, a.View, asked)
+	p.word.said(p, a.View, asked, outboxRow{rows: a.OutboxRows, oldest: a.OutboxOldest, vnodes: a.OutboxVnodes})
+	p.word.homeCatalog.note(a.HomeStamp)
+	if p.overdue != nil {
+		p.overdue(p.name, a.Overdue)
+	}
+}
