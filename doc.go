@@ -99,7 +99,8 @@
 //	   sidecar/pgwire/internal/login      start-up, TLS and SCRAM
 //	   sidecar/proxy/internal/settings    the configuration and the users of the Redis port
 //	   sidecar/topology/internal/record   types of the topology
-//	0  internal/dial                      connections to servers: names, lost packets, vanished peers
+//	0  internal/cacheprobe                keys that the probes of cache servers read for others
+//	   internal/dial                      connections to servers: names, lost packets, vanished peers
 //	   internal/display                   tables and quoting for terminals
 //	   internal/each                      loops over slices: map, filter, in parallel
 //	   internal/enrolment                 what a topology records of cached tables

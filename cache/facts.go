@@ -79,13 +79,14 @@ func Examine(ctx context.Context, c Conn) (Facts, error) {
 	if f.NoRows = tooOld(info); f.Unfit != "" {
 		return f, nil
 	}
-	return f, f.refresh(ctx, c, true)
+	return f, f.refresh(ctx, c, getMarker(ctx), true)
 }
 
 // refresh asks for the facts that change while a process lives. The commands in last go with the questions.
-func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...redis.Cmder) error {
+func (f *Facts) refresh(ctx context.Context, c Conn, marker markerRead, persistence bool, last ...redis.Cmder) error {
 	pipe := c.Pipeline()
-	replication, marker := pipe.Info(ctx, "replication"), pipe.Get(ctx, markerName)
+	replication := pipe.Info(ctx, "replication")
+	_ = pipe.Process(ctx, marker.command()) // it only queues it
 	var all *redis.StringCmd
 	if persistence {
 		all = pipe.Info(ctx, usageSections(f.Version)...)
@@ -102,18 +103,28 @@ func (f *Facts) refresh(ctx context.Context, c Conn, persistence bool, last ...r
 	if err != nil {
 		return fmt.Errorf("INFO replication: %w", err)
 	}
-	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
-	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
+	f.readReplication(info)
 	if all != nil && all.Err() == nil { // a process that has just replaced a newer one may refuse the sections
-		f.AOF = InfoNumber(all.Val(), "aof_enabled") > 0
-		if f.Evicts, f.Usage = "", usageOf(all.Val()); f.Usage.EvictsAny() {
-			f.Evicts = f.Usage.Policy
-		}
+		f.readUsage(all.Val())
 	}
-	if f.Marker, err = marker.Result(); err != nil && !errors.Is(err, redis.Nil) && !f.Replica {
-		return fmt.Errorf("GET %s: %w", markerName, err)
+	if f.Marker, _, err = marker.result(); !f.Replica {
+		return err
 	}
 	return nil
+}
+
+// readReplication reads INFO replication, which is among the usageSections.
+func (f *Facts) readReplication(info string) {
+	f.ReplID, f.Replica = InfoField(info, "master_replid"), InfoField(info, "role") != "master"
+	f.Replicated = f.Replica || InfoNumber(info, "connected_slaves") > 0 || InfoNumber(info, "repl_backlog_active") > 0
+}
+
+// readUsage reads the usageSections of INFO.
+func (f *Facts) readUsage(info string) {
+	f.AOF = InfoNumber(info, "aof_enabled") > 0
+	if f.Evicts, f.Usage = "", usageOf(info); f.Usage.EvictsAny() {
+		f.Evicts = f.Usage.Policy
+	}
 }
 
 // modeOf reads INFO server. Valkey calls the field server_mode.

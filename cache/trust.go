@@ -14,6 +14,7 @@ type Trust struct {
 	from  atomic.Uint64             // the lowest generation that counts
 	until atomic.Int64              // the end of the lease, as time since trustEpoch; 0: it has none
 	guard atomic.Pointer[roleGuard] // nil: the server has none
+	used  atomic.Bool               // a reader has asked since the last call of wasUsed
 }
 
 // trustEpoch makes times comparable as numbers on the monotonic clock.
@@ -26,9 +27,20 @@ func (t *Trust) Allows(generation uint64, now time.Time) bool {
 	if t == nil {
 		return true
 	}
-	until := t.until.Load()
-	return generation >= t.from.Load() && (until == 0 || int64(now.Sub(trustEpoch)) < until) && t.roleHolds(now)
+	if !t.used.Load() { // readers on several cores would contend for a store
+		t.used.Store(true)
+	}
+	return generation >= t.from.Load() && t.holds(now)
 }
+
+// holds reports whether the entries of the server's present generation may be read at the time now.
+func (t *Trust) holds(now time.Time) bool {
+	until := t.until.Load()
+	return (until == 0 || int64(now.Sub(trustEpoch)) < until) && t.roleHolds(now)
+}
+
+// wasUsed reports whether Allows was called since the last call.
+func (t *Trust) wasUsed() bool { return t.used.Swap(false) }
 
 // roleHolds reports whether the server's guard has shown no change of role.
 func (t *Trust) roleHolds(now time.Time) bool {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/cacheprobe"
 )
 
 // Health is what a cache server said when it was asked how it is.
@@ -32,8 +34,12 @@ type Watcher struct {
 	asked   time.Time // when its persistence was
 	tried   time.Time // when its commands were
 
-	writable bool          // at the last look
+	writable bool          // at the last full look
 	took     time.Duration // the last look
+	values   []string      // of the keys that the last look was to read
+	noMGET   bool          // the server has refused MGET on this connection
+	briefTo  time.Time     // until when the last full look lets brief ones follow
+	usedAt   time.Time     // when a look last found that entries had been read from the server
 }
 
 const (
@@ -42,6 +48,7 @@ const (
 	// A watcher tries the commands of its server anew after so long: rights are given and taken while a server runs.
 	retryLacking = 5 * time.Second
 	retryFit     = time.Minute
+	retryBrief   = 2 * time.Minute
 	// connectRoundTrips is about how many round trips a look takes on a new connection. A later one takes one.
 	connectRoundTrips = 8
 )
@@ -80,29 +87,38 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 		w.Close()
 		return Health{}, fmt.Errorf("%w: %s", ErrUnknownServer, w.name)
 	}
-	cfg := srv.cfg
+	cfg, trust := srv.cfg, srv.trust
 	w.servers.release(srv)
-	w.fresh = false
+	w.fresh, w.values = false, nil
+	o := cacheprobe.OptionsOf(ctx)
+	brief := o.Brief && w.isIdle(trust)
 	// A connection stays with the process that it has met, wherever the address leads by now. So the watcher dials anew
 	// when the topology names another process, and after it has met a replica: a failover may have moved the address.
-	if w.client == nil || cfg != w.cfg || w.facts.Replica || w.trialDue() && w.trialFits(ctx) {
+	if w.client == nil || cfg != w.cfg || w.facts.Replica || w.trialDue(brief) && w.trialFits(ctx) {
 		w.connect(cfg)
 	}
 	began := time.Now()
-	h, err := w.ask(ctx)
+	h, err := w.ask(ctx, brief, o.Keys)
 	w.took = time.Since(began)
 	if err != nil {
 		w.Close() // its pool would go on giving the same error for a while
 		return Health{}, &ServerError{Server: w.name, Err: err}
 	}
+	if len(w.values) > 0 {
+		o.OnValues(w.values, h.RunID == cfg.RunID && !w.facts.Replica && trust.holds(time.Now()))
+	}
 	return h, nil
 }
 
-// Facts returns what the last Look has learned; false: nothing. It may have learned them although it failed.
+// Facts returns what the last Look has learned; false: nothing. It may have learned them although it failed. A brief
+// look that succeeds mostly learns nothing.
 func (w *Watcher) Facts() (Facts, bool) { return w.facts, w.fresh }
 
-func (w *Watcher) trialDue() bool {
+func (w *Watcher) trialDue(brief bool) bool {
 	since := time.Since(w.tried)
+	if brief {
+		return since >= retryBrief
+	}
 	return since >= retryFit || since >= retryLacking && w.facts.Lacks() != ""
 }
 
@@ -116,7 +132,7 @@ func (w *Watcher) trialFits(ctx context.Context) bool {
 // connect prepares a client of one connection; it is made with the first question.
 func (w *Watcher) connect(cfg ServerConfig) {
 	w.Close()
-	w.cfg, w.writable = cfg, false
+	w.cfg, w.writable, w.noMGET = cfg, false, false
 	o := w.servers.options(w.servers.withLogin(cfg))
 	// One connection. A pool that has failed to dial as often as it has places leaves a goroutine behind that goes on trying.
 	o.PoolSize, o.MaxActiveConns = 2, 1
@@ -137,7 +153,27 @@ func (w *Watcher) connect(cfg ServerConfig) {
 	w.client = newClient(o)
 }
 
-func (w *Watcher) ask(ctx context.Context) (Health, error) {
+// ask begins with a brief look if it may, and goes on to a full one unless that finds all as it was.
+func (w *Watcher) ask(ctx context.Context, brief bool, keys []string) (Health, error) {
+	if brief && w.briefSuffices() {
+		if same, err := w.askBriefly(ctx, keys); same || err != nil {
+			return Health{RunID: w.facts.RunID}, err
+		}
+	}
+	if len(keys) == 0 || w.noMGET {
+		return w.askFully(ctx, getMarker(ctx))
+	}
+	marker := mgetMarker(ctx, keys)
+	h, err := w.askFully(ctx, marker)
+	if w.noMGET = IsMissing(marker.command().Err()); w.noMGET {
+		return w.askFully(ctx, getMarker(ctx))
+	}
+	_, w.values, _ = marker.result() // err has the error, if it matters
+	return h, err
+}
+
+// askFully asks for the server's role and marker, and tries a write.
+func (w *Watcher) askFully(ctx context.Context, marker markerRead) (Health, error) {
 	persistence := time.Since(w.asked) >= persistenceEvery
 	// A server that has just taken the write gets the next one in the same round trip.
 	write, together := redis.NewIntCmd(ctx, "rpushx", noKey, ""), w.writable
@@ -145,7 +181,7 @@ func (w *Watcher) ask(ctx context.Context) (Health, error) {
 	if w.writable = false; together {
 		last = append(last, write)
 	}
-	err := w.facts.refresh(ctx, w.client, persistence, last...)
+	err := w.facts.refresh(ctx, w.client, marker, persistence, last...)
 	if w.facts.Unfit != "" && (err == nil || isReply(err)) {
 		w.fresh = true
 		return Health{RunID: w.facts.RunID}, nil
@@ -164,6 +200,7 @@ func (w *Watcher) ask(ctx context.Context) (Health, error) {
 	}
 	refuses, err := refusalOf(write.Err())
 	w.writable = refuses == "" && err == nil
+	w.briefTo = time.Now().Add(fullEvery)
 	return Health{RunID: w.facts.RunID, Refuses: refuses}, afterAnswer(err)
 }
 

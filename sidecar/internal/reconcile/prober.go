@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ringside/cache"
+	"ringside/internal/cacheprobe"
 	"ringside/internal/each"
 	"ringside/internal/wait"
 	"ringside/sidecar/internal/cacheload"
@@ -42,7 +43,9 @@ type ProberDeps struct {
 	Keeps func(server string) bool
 	// Load is told of every probe, for operators.
 	Load *cacheload.Monitor
-	Log  *slog.Logger
+	// Reader has its keys read by the probes. It may be nil.
+	Reader cacheprobe.Reader
+	Log    *slog.Logger
 }
 
 // NewProber returns a Prober that records its results in health.
@@ -163,7 +166,7 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		}
 		probeCtx, cancel := context.WithTimeout(ctx, timeout)
 		stalls := wait.StartStallMeter(result.began)
-		result.health, result.err = w.Look(probeCtx)
+		reading := p.look(probeCtx, w, server, &result)
 		result.stalled = stalls.Stop()
 		cancel()
 		if ctx.Err() != nil {
@@ -176,6 +179,9 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		}
 		p.Load.RecordProbe(server, measurementOf(result, timeout))
 		pause := p.handleProbe(t, server, r, result) - jitter
+		if reading.Values != nil && p.continues(r, result) {
+			p.Reader.OnReading(reading)
+		}
 		if due = result.began.Add(pause); result.err == nil { // the spacing of failures decides votes
 			due = wait.Aligned(result.began, pause)
 		}
@@ -184,6 +190,29 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		}
 		timer.Reset(due.Sub(result.ended))
 	}
+}
+
+// look sends one probe, and puts the answer into result. The reading has no values unless the Reader may have them.
+func (p *Prober) look(ctx context.Context, w Watcher, server string, result *probe) cacheprobe.Reading {
+	reading := cacheprobe.Reading{Server: server, Gen: result.server.Gen}
+	if p.Reader != nil {
+		reading.Keys = p.Reader.Keys(server)
+	}
+	options := cacheprobe.Options{Keys: reading.Keys, OnValues: func(values []string, trusted bool) {
+		if trusted {
+			reading.Values = values
+		}
+	}}
+	reading.Sent = time.Now()
+	result.health, result.err = w.Look(cacheprobe.WithOptions(ctx, options))
+	return reading
+}
+
+// continues reports whether a probe, which has been recorded, read the data of the generation that it began with.
+func (p *Prober) continues(r *record, result probe) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return result.health.RunID == result.server.RunID && r.replacedGen == 0 && r.roleChanges == result.roleChanges
 }
 
 // measurementOf returns what a probe says of its server's load.
