@@ -60,7 +60,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.enroller.Run)
 	start(s.ids.Run)
 	start(s.failover.Run)
-	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate) })
+	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate, s.peers.Polls) })
 	s.starter.AwaitCluster(ctx, t)
 	start(s.proxy.Run)
 	if s.postgres != nil {

@@ -14,17 +14,18 @@ import (
 	"ringside/sidecar/internal/feed"
 )
 
-// sampler verifies a few cached rows a second in the background. It scans the cache servers in turn.
+// sampler verifies a few cached rows a second in the background. It scans the cache servers in turn. All sidecars share
+// those rows, so only the few that poll the shards anyway do that.
 type sampler struct {
 	verifier *Verifier
-	rate     int // entries per second; 0 turns it off
+	rate     int         // entries per second; 0 turns it off
+	polls    func() bool // whether this sidecar is one of those
 
 	server string // the server being scanned
 	cursor uint64
 }
 
-// minSamples is the least number of entries in a round. A round costs each shard a statement, and an idle sidecar has
-// few to spare beside its polls.
+// minSamples is the least number of entries in a round. A round costs each shard a statement.
 const minSamples = 5
 
 // round returns how many entries a round verifies, and the time between two.
@@ -33,9 +34,9 @@ func (s *sampler) round() (entries int, interval time.Duration) {
 	return entries, time.Duration(entries) * time.Second / time.Duration(s.rate)
 }
 
-// Run verifies up to rate entries a second until ctx ends. With rate 0 it returns at once.
-func (v *Verifier) Run(ctx context.Context, rate int) error {
-	return (&sampler{verifier: v, rate: rate}).run(ctx)
+// Run verifies up to rate entries a second while polls reports true, until ctx ends. With rate 0 it returns at once.
+func (v *Verifier) Run(ctx context.Context, rate int, polls func() bool) error {
+	return (&sampler{verifier: v, rate: rate, polls: polls}).run(ctx)
 }
 
 func (s *sampler) run(ctx context.Context) error {
@@ -46,8 +47,8 @@ func (s *sampler) run(ctx context.Context) error {
 	tick := wait.NewTicker(interval)
 	defer tick.Stop()
 	for wait.Tick(ctx, tick.C) {
-		if len(s.verifier.keyspaces.Keyspaces()) == 0 {
-			continue // a reload may add some
+		if len(s.verifier.keyspaces.Keyspaces()) == 0 || !s.polls() {
+			continue // a reload may add keyspaces, and a poller may leave
 		}
 		samples := s.next(ctx, entries)
 		for len(samples) > 0 {
