@@ -5,14 +5,16 @@ import (
 	"errors"
 	"math/rand/v2"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 const (
 	// holderProbe is the longest time between the probes of a sidecar that keeps client sessions, however seldom the
 	// Monitor would probe. They show the other sidecars that this one runs, and this one that others wait.
 	holderProbe = 500 * time.Millisecond
-	// clientLinger is how long a client session stays idle while sidecars take turns: a few times what opening costs.
-	clientLinger = 50 * time.Millisecond
+	// turnLinger is how long a client session stays idle while sidecars take turns: a few times what opening costs.
+	turnLinger = 50 * time.Millisecond
 )
 
 // Grant says what a Claimant may do with its sessions. The zero value allows none.
@@ -62,13 +64,23 @@ func (k *Claimant) Report(u Usage) (Grant, error) {
 		p.cfg.WakeMonitor()
 	}
 	a := k.grant(now)
-	if takesTurns {
-		a.Linger = clientLinger
-	}
+	a.Linger = clientLinger(p.fleet(), p.clientSlots(), takesTurns)
 	if c.obstacle != nil && u.Held == 0 && !c.identified(now) {
 		return a, c.obstacle
 	}
 	return a, c.checkBudget()
+}
+
+// clientLinger decides Grant.Linger. A sidecar with a client session also has a session of its pool, and probes. That
+// costs nothing more while all sidecars with the SQL port poll anyway. In a larger fleet both sessions go at rest.
+func clientLinger(f Fleet, clientSlots int, takesTurns bool) time.Duration {
+	switch {
+	case takesTurns && f.SQL > clientSlots:
+		return turnLinger
+	case f.SQL > wait.Pollers:
+		return restAfter
+	}
+	return 0
 }
 
 // needsProbe decides whether the Monitor should probe ahead of its schedule. The caller holds clients.mu.
