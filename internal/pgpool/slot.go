@@ -91,6 +91,8 @@ type slots struct {
 	contested    atomic.Bool   // a session has tried to take one
 	behindPooler atomic.Bool   // the last new session was a shared one: the pooler is the budget
 
+	deniedAt atomic.Pointer[time.Time] // of the last of the denials
+
 	vacateAbove atomic.Int32 // if not 0, one slot above it is wanted for a client session
 
 	mu    sync.Mutex
@@ -111,6 +113,17 @@ func (s *slots) inTheWay(conn *pgx.Conn) bool {
 // unwanted reports whether the caller must close the idle conn. Of those that are inTheWay, it picks one.
 func (s *slots) unwanted(conn *pgx.Conn) bool {
 	return s.abolished(conn) || s.inTheWay(conn) && s.vacateAbove.Swap(0) > 0
+}
+
+func (s *slots) noteDenial(now time.Time) {
+	s.denials.Add(1)
+	s.deniedAt.Store(&now)
+}
+
+// scarce reports whether a new session of the pool has found no slot free within contentionMemory.
+func (s *slots) scarce() bool {
+	at := s.deniedAt.Load()
+	return at != nil && time.Since(*at) < contentionMemory
 }
 
 func (s *slots) gotFirst() {
@@ -160,7 +173,7 @@ func (p *Pool) takeSlot(ctx context.Context, conn *pgx.Conn) error {
 		}
 		// While the semaphore admits everyone, only the session that signals may wait: all others would do so at once.
 		if !waits || !signal.raised && admittedWithoutPermit(conn) {
-			p.slots.denials.Add(1)
+			p.slots.noteDenial(time.Now())
 			p.backoff.refused(time.Now(), rand.Float64())
 			return errNoSlot
 		}

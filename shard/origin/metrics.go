@@ -54,7 +54,7 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 	m.replicaUp = desc("replica_up", "1 while a replica can be reached and kept up with the last load.", "replica")
 	m.replicaLoads = desc("replica_loads_total", "Loads meant for a replica: served, or sent to the primary as behind, failed or changed.", "replica", "outcome")
 	m.pooled = desc("pooled", "1 if the dsn leads to a transaction pooler, whose pool size is the budget.")
-	m.shortfall = desc("slots_short", "By how many the sidecars outnumber the shard's connection slots.")
+	m.shortfall = desc("slots_short", "By how many the sidecars outnumber the slots, if this one lately got none.")
 	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must fix.")
 	reg.MustRegister(m, m.seconds, m.batch)
 	return m

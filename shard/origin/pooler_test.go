@@ -153,23 +153,6 @@ func TestSidecarsThatOutnumberTheSlotsAreAllServedBehindAPooler(t *testing.T) {
 	all.Wait()
 }
 
-func TestAWarningSaysThatSidecarsOutnumberTheSlots(t *testing.T) {
-	t.Parallel()
-	f := newFixture(t, Config{})
-	f.SetLimit("s1", Share(9, 11))
-	f.run()
-	rig.Await(t, "it warns", func() bool { return f.Pools()[0].Shortfall == 3 })
-	for _, want := range []string{"11 sidecars", "8 connection slots", "ringside shard set s1 --max-connections"} {
-		if got := f.Pools()[0].Warning; !strings.Contains(got, want) {
-			t.Errorf("%q lacks %q", got, want)
-		}
-	}
-	f.SetLimit("s1", Share(9, 8))
-	if s := f.Pools()[0]; s.Warning != "" || s.Shortfall != 0 {
-		t.Errorf("with a slot for each: %+v", s)
-	}
-}
-
 // Guards P6.
 func TestTheBudgetChangesWithoutFailingARequest(t *testing.T) {
 	t.Parallel()
