@@ -258,7 +258,7 @@ func RaiseFlush(t *Topology, shardName string) (*Topology, error) {
 		return nil, &Refusal{Unknown: true, Reason: fmt.Sprintf("there is no shard %s", shardName)}
 	}
 	return t.next(func(next *Content) {
-		flush := slices.Clone(t.flush)
+		flush := t.flush.expand()
 		for _, v := range t.Holding(shardName) {
 			flush[v] = next.Epoch
 		}

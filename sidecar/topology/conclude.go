@@ -159,8 +159,8 @@ func (t *Topology) dropHandovers(next *Content, ended map[Handover]Outcome) {
 		}
 	}
 	handing := make([]uint64, ring.Vnodes)
-	for v, n := range t.handing {
-		handing[v] = number[n]
+	for v := range handing {
+		handing[v] = number[t.handing.at(uint16(v))]
 	}
 	next.Handing = Each(handing)
 }

@@ -116,30 +116,8 @@ func (p PerVnode) check(what string) error {
 	return nil
 }
 
-// expand must only be called on what check has passed.
-func (p PerVnode) expand() []uint64 {
-	out := make([]uint64, ring.Vnodes)
-	if p.Index == "" {
-		if len(p.Values) == 1 {
-			for v := range out {
-				out[v] = p.Values[0]
-			}
-		}
-		return out
-	}
-	raw, _ := base64.StdEncoding.DecodeString(p.Index)
-	for v := range out {
-		out[v] = p.Values[binary.LittleEndian.Uint16(raw[2*v:])]
-	}
-	return out
-}
-
-func (p PerVnode) expand16() []uint16 {
-	out := make([]uint16, ring.Vnodes)
-	for v, n := range p.expand() {
-		out[v] = uint16(n)
-	}
-	return out
+func (p PerVnode) equal(other PerVnode) bool {
+	return p.Index == other.Index && slices.Equal(p.Values, other.Values)
 }
 
 func (c Content) clone() Content {

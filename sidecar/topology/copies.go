@@ -81,15 +81,15 @@ func (t *Topology) stageOf(view shard.View, vnode uint16, flush uint64) stage {
 // may have been skipped: they moved nothing if the former copy is no younger.
 func (t *Topology) handsOver(from uint64, vnode uint16) bool {
 	f := t.former
-	return f != nil && f.epoch >= from && f.generation[vnode] != 0 && f.generation[vnode] <= from
+	return f != nil && f.epoch >= from && f.generation(vnode) != 0 && f.generation(vnode) <= from
 }
 
 // since is the epoch from which on a vnode's present copy counts.
 func (t *Topology) since(vnode uint16) uint64 {
 	if i := t.cacheOf[vnode]; i != ring.None {
-		return max(t.appointed[vnode], t.Caches[i].Gen)
+		return max(t.appointed.at(vnode), t.Caches[i].Gen)
 	}
-	return t.appointed[vnode]
+	return t.appointed.at(vnode)
 }
 
 func (t *Topology) present(vnode uint16) Copy {
@@ -113,7 +113,7 @@ func (t *Topology) KeepsRow(was *Topology, c Copy, r Row) bool {
 }
 
 func (t *Topology) formerCopy(vnode uint16) Copy {
-	return Copy{Server: t.former.owner[vnode], Generation: t.former.generation[vnode]}
+	return Copy{Server: t.former.owner[vnode], Generation: t.former.generation(vnode)}
 }
 
 // ReadCopy is Copies(view, vnode, shardVnode).Read, for event loops: a few comparisons.
@@ -175,7 +175,7 @@ func (t *Topology) HandsOver(from uint64) bool {
 
 // ChangesRows reports whether any rows change hands for a shard that comes from the given epoch.
 func (t *Topology) ChangesRows(from uint64) bool {
-	return t.flushesTables(from) || t.anyVnode(func(v uint16) bool { return t.since(v) > from || t.flush[v] > from })
+	return t.flushesTables(from) || t.anyVnode(func(v uint16) bool { return t.since(v) > from || t.flush.at(v) > from })
 }
 
 func (t *Topology) anyVnode(is func(v uint16) bool) bool {

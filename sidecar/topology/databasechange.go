@@ -261,7 +261,7 @@ func (t *Topology) databaseHolders(cancelled func(handover int) bool) (holders [
 		holders[d.Number] = d.Server
 		if i := slices.IndexFunc(t.Handovers, handoverOf(d)); i >= 0 && cancelled(i) {
 			holders[d.Number] = d.From
-		} else if d.Number == 0 && slices.ContainsFunc(t.handing, stayed) {
+		} else if d.Number == 0 && t.handing.anyIs(stayed) {
 			holders[0] = "" // it is not gathered yet
 		}
 	}

@@ -46,7 +46,7 @@ func (t *Topology) DatabaseHandover(n int) int {
 // off it. from is the server that had it whole; "" if it was spread.
 func (t *Topology) DatabaseMove(n int) (from string, moving bool) {
 	d := t.content.database(n)
-	gathering := n == 0 && d.Server != "" && slices.ContainsFunc(t.handing, func(number uint64) bool { return number > 0 })
+	gathering := n == 0 && d.Server != "" && t.handing.anyIs(func(number uint64) bool { return number > 0 })
 	return d.From, d.From != "" || gathering
 }
 

@@ -185,7 +185,7 @@ func TestACancelledHandoverIsBegunAnew(t *testing.T) {
 	must := changer(t)
 	draining := must(DrainCache(founded(t), "c2"))
 	again := must(Conclude(draining, outcomes(draining, "c2"), true))
-	if want := (Handover{From: "c2", RunID: "r2", Since: again.Epoch}); !slices.Equal(again.Handovers, []Handover{want}) || !slices.Equal(again.handing, draining.handing) {
+	if want := (Handover{From: "c2", RunID: "r2", Since: again.Epoch}); !slices.Equal(again.Handovers, []Handover{want}) || !slices.Equal(again.handing.expand(), draining.handing.expand()) {
 		t.Errorf("%v", again.Handovers)
 	}
 }

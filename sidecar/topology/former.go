@@ -28,10 +28,20 @@ type former struct {
 	epoch uint64
 	// owner by vnode, as index into the present Caches; None if it had none or the server is not there any more.
 	owner []uint16
-	// generation by vnode; 0 when there is nothing to take over: no owner, or one that is down or was started anew.
-	generation []uint64
 	// plainOwner is owner for plain keys.
 	plainOwner []uint16
+	appointed  vnodeNumbers
+	// usable has the former record of each server whose entries can be taken over, by its index into the present Caches.
+	usable []*Cache
+}
+
+// generation is 0 when there is nothing to take over: no owner, or one that is down or was started anew.
+func (f *former) generation(vnode uint16) uint64 {
+	i := f.owner[vnode]
+	if i == ring.None || f.usable[i] == nil {
+		return 0
+	}
+	return max(f.appointed.at(vnode), f.usable[i].Gen)
 }
 
 func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*former, error) {
@@ -40,26 +50,19 @@ func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*forme
 		return nil, fmt.Errorf("former placement: %w", err)
 	}
 	index := make([]uint16, len(f.Caches)) // in the present list
-	usable := make([]bool, len(f.Caches))
+	usable := make([]*Cache, len(now))
 	for i := range f.Caches {
 		was := &f.Caches[i]
 		index[i] = ring.None
 		if at := indexOf(now, was.Name); at >= 0 {
 			index[i] = uint16(at)
-			usable[i] = now[at].State != Down && was.RunID != "" && now[at].RunID == was.RunID
+			if now[at].State != Down && was.RunID != "" && now[at].RunID == was.RunID {
+				usable[at] = was
+			}
 		}
 	}
-	appointed := f.Appointed.expand()
-	out := &former{epoch: f.Epoch, owner: make([]uint16, ring.Vnodes), generation: make([]uint64, ring.Vnodes)}
-	for v, i := range placement.Table() {
-		out.owner[v] = ring.None
-		if i == ring.None {
-			continue
-		}
-		out.owner[v] = index[i]
-		if usable[i] {
-			out.generation[v] = max(appointed[v], f.Caches[i].Gen)
-		}
+	out := &former{
+		epoch: f.Epoch, owner: reindexed(placement, index), appointed: decodeNumbers(f.Appointed, known), usable: usable,
 	}
 	out.plainOwner = out.owner
 	if at := indexOf(f.Caches, f.Database0); at >= 0 {
@@ -68,14 +71,20 @@ func newFormer(f *Former, now []Cache, p ring.Params, known []*Topology) (*forme
 		if placement, err = placeCaches(asPlainOwners(f.Caches), p, known); err != nil {
 			return nil, fmt.Errorf("former placement: %w", err)
 		}
-		out.plainOwner = slices.Clone(placement.Table())
-		for v, i := range out.plainOwner {
-			if i != ring.None {
-				out.plainOwner[v] = index[i]
-			}
-		}
+		out.plainOwner = reindexed(placement, index)
 	}
 	return out, nil
+}
+
+// reindexed returns the owners of a placement by vnode, each replaced by its entry in index.
+func reindexed(placement *ring.Placement, index []uint16) []uint16 {
+	owners := slices.Clone(placement.Table())
+	for v, i := range owners {
+		if i != ring.None {
+			owners[v] = index[i]
+		}
+	}
+	return owners
 }
 
 // placeCaches places cache servers, as one of the known topologies has if there is one with the same.
@@ -125,10 +134,7 @@ func (t *Topology) FormerEpoch() uint64 {
 
 // HandoverOf returns the index in Handovers of the server from which the plain keys of a vnode are being carried over, or -1.
 func (t *Topology) HandoverOf(vnode uint16) int {
-	if t.handing == nil {
-		return -1
-	}
-	return int(t.handing[vnode]) - 1
+	return int(t.handing.at(vnode)) - 1
 }
 
 // Lost reports whether the plain keys of a vnode went down with its former owner in the change that is being carried out. Its new owner
@@ -139,7 +145,7 @@ func (t *Topology) Lost(vnode uint16) bool {
 		return false
 	}
 	if t.Format() == Format1 {
-		return f.generation[vnode] == 0
+		return f.generation(vnode) == 0
 	}
 	return f.plainOwner[vnode] == ring.None || t.Caches[f.plainOwner[vnode]].GivenUp != ""
 }

@@ -36,7 +36,7 @@ func (t *Topology) nextFrom(cancelled func(handover int) bool, change func(next 
 		return nil, err
 	}
 	moved := false
-	appointed := slices.Clone(t.appointed)
+	appointed := t.appointed.expand()
 	handing := newHanding(next)
 	holders := map[string]bool{}
 	for v := range ring.Vnodes {
@@ -99,10 +99,8 @@ func newHanding(next *Topology) *handingOver {
 			kept[i+1] = uint64(len(h.list))
 		}
 	}
-	if next.handing != nil {
-		for v, n := range next.handing {
-			h.of[v] = kept[n]
-		}
+	for v := range h.of {
+		h.of[v] = kept[next.handing.at(uint16(v))]
 	}
 	return h
 }

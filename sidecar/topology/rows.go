@@ -60,7 +60,9 @@ func (t *Topology) RowShard(k *keyspace.Key) uint16 {
 
 // RowFlush is the f of a row's entry names: the last epoch in which its vnode, its table or its keyspace was flushed.
 // The vnode does not count in a home table, because its owner has nothing to do with the row.
-func (t *Topology) RowFlush(r Row) uint64 { return t.RowFlushFrom(r.Keyspace, t.flush[r.ShardVnode]) }
+func (t *Topology) RowFlush(r Row) uint64 {
+	return t.RowFlushFrom(r.Keyspace, t.flush.at(r.ShardVnode))
+}
 
 // RowFlushFrom is RowFlush for a caller that has looked up the flush generation of the row's shard vnode.
 func (t *Topology) RowFlushFrom(ks *keyspace.Keyspace, ofVnode uint64) uint64 {

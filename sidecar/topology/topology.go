@@ -86,10 +86,10 @@ type Topology struct {
 	plainOf     []uint16 // likewise, for plain keys
 	shardOf     []uint16 // vnode -> index into Shards
 	databaseOf  [Databases]uint16
-	appointed   []uint64
-	flush       []uint64
-	former      *former  // nil: nothing is being handed over
-	handing     []uint64 // by vnode: number of its hand-over, from 1; nil: none
+	appointed   vnodeNumbers
+	flush       vnodeNumbers
+	former      *former      // nil: nothing is being handed over
+	handing     vnodeNumbers // number of the vnode's hand-over, from 1; 0: none
 	overrides   map[string]uint16
 	home        uint16 // index into Shards, or ring.None
 	homeOwnsAll bool
@@ -103,8 +103,8 @@ type Topology struct {
 // New works out everything that follows from content and checks it. The error names the fault.
 func New(content Content) (*Topology, error) { return newBeside(content) }
 
-// newBeside is New beside topologies, some of which may be nil, whose placements need not be computed anew: a placement takes much of the time that
-// New takes, and most changes leave it as it was, or only have what was there before as the former one.
+// newBeside is New beside topologies, some of which may be nil, whose placements and tables by vnode it shares. Those
+// take most of New's time and memory, and most changes leave them as they were, or have them as the former ones.
 func newBeside(content Content, known ...*Topology) (*Topology, error) {
 	c := content.clone()
 	sort.Slice(c.Caches, func(i, j int) bool { return c.Caches[i].Name < c.Caches[j].Name })
@@ -122,8 +122,10 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 	t := &Topology{
 		Epoch: c.Epoch, Params: c.Params, Caches: c.Caches, Shards: c.Shards, Overrides: c.Overrides, Handovers: c.Handovers,
 		content: c, cacheOf: placement.Table(), placement: placement,
-		shardOf: c.ShardMap.expand16(), appointed: c.Appointed.expand(), flush: c.Flush.expand(),
+		appointed: decodeNumbers(c.Appointed, known), flush: decodeNumbers(c.Flush, known),
 	}
+	t.shardOf, t.content.ShardMap = shardTable(c.ShardMap, known)
+	t.content.Appointed, t.content.Flush = t.appointed.stored, t.flush.stored // the shared ones
 	t.KeyspaceEvents = c.KeyspaceEvents
 	t.indexDatabases()
 	if t.plain = placement; anyHolds(c.Caches) {
@@ -140,7 +142,8 @@ func newBeside(content Content, known ...*Topology) (*Topology, error) {
 		}
 	}
 	if len(c.Handovers) > 0 {
-		t.handing = c.Handing.expand()
+		t.handing = decodeNumbers(c.Handing, known)
+		t.content.Handing = t.handing.stored
 	}
 	if len(c.Overrides) > 0 {
 		t.overrides = make(map[string]uint16, len(c.Overrides))
@@ -186,11 +189,11 @@ func (t *Topology) Generation(vnode uint16) uint64 {
 	if i == ring.None || t.Caches[i].RunID == "" {
 		return 0
 	}
-	return max(t.appointed[vnode], t.Caches[i].Gen)
+	return max(t.appointed.at(vnode), t.Caches[i].Gen)
 }
 
 // Flush is the f of the entry names of a shard vnode.
-func (t *Topology) Flush(vnode uint16) uint64 { return t.flush[vnode] }
+func (t *Topology) Flush(vnode uint16) uint64 { return t.flush.at(vnode) }
 
 // CacheTable and ShardTable map vnodes to indexes into Caches and Shards. They are shared: read only.
 func (t *Topology) CacheTable() []uint16 { return t.cacheOf }

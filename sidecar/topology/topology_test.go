@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -227,8 +228,11 @@ func TestKnownTopologiesChangeNothing(t *testing.T) {
 			if beside.Digest() != alone.Digest() || !slices.Equal(beside.CacheTable(), alone.CacheTable()) || (beside.former == nil) != (alone.former == nil) {
 				t.Fatalf("epoch %d is another one beside topology %d", top.Epoch, i)
 			}
-			if f := alone.former; f != nil && (!slices.Equal(beside.former.owner, f.owner) || !slices.Equal(beside.former.generation, f.generation)) {
+			if !reflect.DeepEqual(beside.former, alone.former) {
 				t.Fatalf("epoch %d has another former placement beside topology %d", top.Epoch, i)
+			}
+			if !reflect.DeepEqual(beside.allNumbers(), alone.allNumbers()) || !slices.Equal(beside.shardOf, alone.shardOf) {
+				t.Fatalf("epoch %d has other numbers by vnode beside topology %d", top.Epoch, i)
 			}
 			if !bytes.Equal(beside.Encode(), top.Encode()) {
 				t.Errorf("epoch %d was compressed anew", top.Epoch)
