@@ -80,6 +80,7 @@
 //	   internal/movepause                 holds new transactions back for a cut-over
 //	   internal/pgcatalog/fetch           the statements of pgcatalog, run on a connection
 //	   internal/pgpool                    PostgreSQL sessions: set-up, admission, budget
+//	   internal/pollrelay                 the answers of a few sidecars' polls, passed to the others
 //	   internal/resultcache               lookups, entries and the budget of cached results
 //	   internal/schema                    the one watcher of the shards' system catalogs
 //	   internal/sentinel                  what Redis Sentinels say

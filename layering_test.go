@@ -64,7 +64,7 @@ func floors() map[string]place {
 		"internal/deployment", "sidecar/internal/sqlstats", "internal/ids", "sidecar/internal/failover", "sidecar/internal/restorepoint",
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
 		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema", "internal/keyplace", "internal/twempool",
-		"sidecar/internal/cacheload", "sidecar/internal/shares", "internal/topologycopy",
+		"sidecar/internal/cacheload", "sidecar/internal/shares", "internal/topologycopy", "internal/pollrelay",
 	}
 	return map[string]place{
 		".":                                {0, nil, "the root is a map, not a package to use"},
@@ -85,8 +85,9 @@ func floors() map[string]place {
 		"cache":                            {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":                       {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":                    {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
-		"shard/origin":                     {2, []string{"internal/schema", "internal/sql/cacheable", "shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
+		"shard/origin":                     {2, []string{"internal/pollrelay", "internal/schema", "internal/sql/cacheable", "shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},
 		"shard/cdc":                        {2, []string{"shard/internal/pollsql", "internal/tabletoken", "internal/pgcatalog/fetch", "internal/pgpool", "shard", "shard/keyspace", "internal/failpoint"}, single + "; it tells of changes and knows no cache"},
+		"internal/pollrelay":               {1, nil, "it passes bytes, and knows neither shards nor topologies"},
 		"internal/durability":              {1, nil, "it asks a Redis server what it keeps, and decides nothing"},
 		"internal/sentinel":                {1, nil, "it asks Sentinels, and decides nothing"},
 		"sidecar/internal/keycopy":         {2, nil, single + "; it copies one key between two servers and knows no ring"},
@@ -184,7 +185,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/backend", "sidecar/pgwire/internal/console", "sidecar/pgwire/internal/login", "sidecar/pgwire/internal/schemas",
 			"sidecar/pgwire/internal/sqlpool", "sidecar/pgwire/internal/task", "sidecar/pgwire/internal/txn", "sidecar/pgwire/internal/deadlock",
 		}, bound...), narrow},
-		"sidecar/internal/peers": {3, []string{"shard", "internal/pgpool", "membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
+		"sidecar/internal/peers": {3, []string{"shard", "internal/pgpool", "internal/pollrelay", "membership", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology"},
 			"it counts sidecars and acts on no topology"},
 		"sidecar/internal/feed": {4, []string{
 			"cache", "membership", "shard", "shard/catalog", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/internal/peers",
@@ -337,7 +338,7 @@ func outsides() []outside {
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/topologycopy", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/topologycopy", "internal/pollrelay", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},
