@@ -120,6 +120,7 @@ func (s *Sidecar) drain(ctx context.Context) {
 
 // closeClients closes the connections to all servers, after every component that uses them has ended.
 func (s *Sidecar) closeClients() {
+	s.relay.Close()
 	s.cache.Close()
 	s.handover.Close()
 	if err := s.servers.Close(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"ringside/cache"
+	"ringside/internal/pollrelay"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
@@ -41,6 +42,7 @@ type Sidecar struct {
 	catalog  *feed.Catalog // nil: none is configured
 	servers  *cache.Servers
 	cache    *cache.Cache
+	relay    *pollrelay.Relay
 	fleet    *origin.Fleet
 	peers    *peers.Peers
 	feed     *feed.Feed

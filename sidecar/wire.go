@@ -17,6 +17,7 @@ import (
 	"ringside/internal/evloop"
 	"ringside/internal/ids"
 	"ringside/internal/nearcache"
+	"ringside/internal/pollrelay"
 	"ringside/internal/schema"
 	"ringside/internal/sentinel"
 	"ringside/internal/tabletoken"
@@ -119,10 +120,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
 	catalogs := schema.Shared{Watcher: &schema.Watcher{}}
+	s.relay = s.wireRelay()
 	originCfg.Layout = struct {
 		rows.Layout
 		schema.Shared
-	}{rows.Layout{Topologies: held}, catalogs}
+		pollrelay.Lent
+	}{rows.Layout{Topologies: held}, catalogs, pollrelay.Lent{Relay: s.relay}}
 	s.fleet = origin.New(originCfg, reg, log)
 	catalogs.Watcher.Shards = s.fleet
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
@@ -175,7 +178,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		Topology: held, Servers: s.servers, Vote: s.peers.SetVotes, Changed: inbox.Changed, OnNews: trigger.Wake, Log: log,
 		Watch: func(server string) reconcile.Watcher { return with.watch(s.servers, server) },
 		Keeps: func(server string) bool { return loaded.current().PlainKeysOf(server) == string(topology.Keep) },
-		Load:  cacheLoad,
+		Load:  cacheLoad, Reader: s.relay,
 	}, reg)
 	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
 		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,

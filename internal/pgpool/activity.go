@@ -66,13 +66,8 @@ from (
 // failure keeps the previous sample.
 func (m *Monitor) SampleActivity(ctx context.Context, conn *pgx.Conn, waitingUpstream int) {
 	p, now := m.pool, time.Now()
-	previous, lockTimeout := p.activity.get()
-	if now.Sub(previous.At) < sampleInterval {
-		return
-	}
-	queue := p.admission.stats(now)
-	if !congested(queue.Waiting+waitingUpstream, queue.LastShed, now) && now.Sub(lockTimeout) >= recent &&
-		now.Sub(p.clients.lastStall()) >= recent {
+	previous, _ := p.activity.get()
+	if now.Sub(previous.At) < sampleInterval || !p.inTrouble(waitingUpstream, now) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
@@ -87,6 +82,14 @@ func (m *Monitor) SampleActivity(ctx context.Context, conn *pgx.Conn, waitingUps
 	}
 	a.Oldest, b.Age = time.Duration(oldest*float64(time.Second)), time.Duration(age*float64(time.Second))
 	p.activity.set(a.after(previous))
+}
+
+// inTrouble reports whether callers wait for the server, or have done so lately.
+func (p *Pool) inTrouble(waitingUpstream int, now time.Time) bool {
+	_, lockTimeout := p.activity.get()
+	queue := p.admission.stats(now)
+	return congested(queue.Waiting+waitingUpstream, queue.LastShed, now) || now.Sub(lockTimeout) < recent ||
+		now.Sub(p.clients.lastStall()) < recent
 }
 
 // after completes a sample by the previous one, where the server has hidden the age of the blocker's transaction.

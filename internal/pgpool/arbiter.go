@@ -89,13 +89,11 @@ func (m *Monitor) Arbitrate(ctx context.Context, conn *pgx.Conn, s Signals) (err
 // giveWay moves the pool out of the way of a waiting client session, a step at each probe. The pools end up with equal
 // parts of the reserved slots, and grow again once no client session has had to wait for contentionMemory.
 func (p *Pool) giveWay(ctx context.Context, conn *pgx.Conn, found demand) error {
-	p.slots.vacateAbove.Store(0)
 	if !found.unmet {
-		if !p.contention.recent() {
-			p.leaveToClients(0)
-		}
+		p.stopGivingWay()
 		return nil
 	}
+	p.slots.vacateAbove.Store(0)
 	if p.contention.note(time.Now()); Shared(conn) {
 		return nil
 	}
@@ -110,6 +108,14 @@ func (p *Pool) giveWay(ctx context.Context, conn *pgx.Conn, found demand) error 
 		p.closeIdle(p.slots.unwanted)
 	}
 	return nil
+}
+
+// stopGivingWay follows a probe that has found no client session waiting.
+func (p *Pool) stopGivingWay() {
+	p.slots.vacateAbove.Store(0)
+	if !p.contention.recent() {
+		p.leaveToClients(0)
+	}
 }
 
 // leaveReservedSlots retires the client sessions whose slots have become reserved since they were opened. Their clients

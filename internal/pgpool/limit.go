@@ -110,7 +110,9 @@ func (p *Pool) applyLimit() {
 	}
 	p.resizeAdmission()
 	p.closeSessions(p.overLimit())
-	p.cfg.WakeMonitor() // it may have gained or lost the right to a session of its own
+	if !p.rest.relayed.Load() {
+		p.cfg.WakeMonitor() // it may have gained or lost the right to a session of its own
+	}
 }
 
 // Limit is how many sessions the pool may hold: at least 1.

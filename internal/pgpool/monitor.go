@@ -20,6 +20,9 @@ import (
 //  4. Yield, if a sidecar is starving.
 //  5. Maintain.
 //
+// A sidecar that learns the outcome of another one's probe calls Rest in place of a round. It then holds no session
+// while it has no callers.
+//
 // Behind a transaction pooler a probe is one statement for the server too: it runs without the pool's settings. So it
 // must name tables with their schema, depend on no format, and end with its context.
 //
@@ -41,6 +44,7 @@ func NewMonitor(p *Pool) *Monitor { return &Monitor{pool: p} }
 // keep it from the callers, so MustShare releases the reserved session.
 func (m *Monitor) MustShare() bool {
 	p := m.pool
+	p.rest.relayed.Store(false)
 	share := p.Limit() < 2 || p.limiter.deniedRecently() && p.Held() < 2 || p.atRest() || p.TakesTurns()
 	if share {
 		m.Release()
@@ -123,8 +127,7 @@ func (m *Monitor) Maintain() {
 	p.raiseCeiling()
 	p.trim()
 	if m.conn == nil && p.Held() > 1 && p.atRest() {
-		kept := 0
-		p.closeIdle(func(*pgx.Conn) bool { kept++; return kept > 1 })
+		p.closeIdleButOne()
 	}
 	m.warnOfShortfall()
 }

@@ -170,6 +170,7 @@ func (s *Session) Release() {
 // broken connection counts until pgx has cleaned it up.
 func (p *Pool) putBack(conn *pgxpool.Conn, hasPermit bool) {
 	omitPrelude(conn.Conn(), false)
+	p.rest.released(time.Now())
 	if p.TakesTurns() {
 		p.rest.linger.Reset(poolLinger)
 	}

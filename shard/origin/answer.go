@@ -9,6 +9,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/shard"
+	"ringside/shard/internal/pollsql"
 )
 
 // pollAnswer is what one poll has found on a shard's primary. It is relayed to the sidecars that do not poll, as JSON.
@@ -29,6 +30,7 @@ type pollAnswer struct {
 
 	Overdue   bool // a two-phase commit is
 	Contended bool // a change has LockGlobal, or queues for it
+	Signals   pgpool.Signals
 }
 
 // askSQL is the poll. It asks also whether a sidecar waits for a connection slot, whether a SQL client does, whether
@@ -43,8 +45,8 @@ coalesce(` + probe + `, ''), ` + w.failover.sql() + `, ` + w.homeCatalog.sql() +
 ` + uncontendedSQL + ` from ringside.view v, ` + outboxSQL
 }
 
-// read runs the poll in a session. The signals are for the session's own sidecar.
-func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pollAnswer, pgpool.Signals, error) {
+// read runs the poll in a session.
+func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pollAnswer, error) {
 	p := q.pool
 	var a pollAnswer
 	var name string
@@ -63,6 +65,7 @@ func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pol
 		return a.Probe, err
 	})
 	a.View, a.Contended = v.view(), !uncontended
+	a.Signals = pgpool.Signals{Starving: !calm, Demand: !unclaimed}
 	q.overdue = form
 	p.hasStored.Store(form == storedOverdue)
 	if name != p.name {
@@ -87,7 +90,7 @@ func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pol
 	case readOnly:
 		err = &shard.DownError{Shard: p.name, Err: errReadOnly}
 	}
-	return a, pgpool.Signals{Starving: !calm, Demand: !unclaimed}, err
+	return a, err
 }
 
 // apply acts on an answer, this sidecar's own or a relayed one. The shard was asked at that time or later. installed is
@@ -99,5 +102,18 @@ func (q *poller) apply(a pollAnswer, installed bool, asked time.Time) {
 	p.word.homeCatalog.note(a.HomeStamp)
 	if p.overdue != nil {
 		p.overdue(p.name, a.Overdue)
+	}
+}
+
+// applyRelayed is apply for another sidecar's answer, together with what read does for one's own.
+func (q *poller) applyRelayed(a pollAnswer, asked time.Time) {
+	p := q.pool
+	if probe := q.nextProbe(); probe != nil {
+		probe.Answer(pollsql.Relayed(a.Probe, time.Since(asked)), nil)
+	}
+	p.word.failover.note(a.Failover, asked)
+	q.apply(a, p.installed.Load(), asked)
+	if a.Contended {
+		p.contendedAt.Store(new(time.Now()))
 	}
 }

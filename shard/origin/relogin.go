@@ -15,20 +15,20 @@ func (s ShardConfig) sameServers(other ShardConfig) bool {
 }
 
 // sameButLogin reports whether two DSNs differ at most in their passwords and certificates.
-func sameButLogin(a, b string) bool {
-	route := func(dsn string) string {
-		conf, err := pgpool.Configure(dsn, pgpool.Options{})
-		if err != nil {
-			return dsn
-		}
-		c := conf.ConnConfig
-		text := fmt.Sprintln(c.User, c.Database, c.RuntimeParams, c.ConnectTimeout, c.Host, c.Port, c.TLSConfig != nil)
-		for _, next := range c.Fallbacks {
-			text += fmt.Sprintln(next.Host, next.Port, next.TLSConfig != nil)
-		}
-		return text
+func sameButLogin(a, b string) bool { return a == b || routeOf(a) == routeOf(b) }
+
+// routeOf returns where a DSN leads, and as whom. It leaves out the password and the certificates of a valid one.
+func routeOf(dsn string) string {
+	conf, err := pgpool.Configure(dsn, pgpool.Options{})
+	if err != nil {
+		return dsn
 	}
-	return a == b || route(a) == route(b)
+	c := conf.ConnConfig
+	text := fmt.Sprintln(c.User, c.Database, c.RuntimeParams, c.ConnectTimeout, c.Host, c.Port, c.TLSConfig != nil)
+	for _, next := range c.Fallbacks {
+		text += fmt.Sprintln(next.Host, next.Port, next.TLSConfig != nil)
+	}
+	return text
 }
 
 // configure reads a DSN, and the certificates that it names, for the pool's sessions.

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/pollrelay"
 	"ringside/internal/wait"
 	"ringside/shard"
 )
@@ -123,19 +124,21 @@ func (w *word) repeated(by *pool, v shard.View, asked time.Time) {
 	}
 }
 
-// watch asks the shard for its view until the context or the pool ends. It is the only one that declares the shard down or up, and
-// while the shard is down the only one that asks.
+// watch keeps the shard's view confirmed until the context or the pool ends, by polls or by the answers that other
+// sidecars relay. It is the only one that declares the shard down or up, and while the shard is down the only one that
+// asks.
 func (p *pool) watch(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	poller := newPoller(p)
 	defer poller.monitor.Release()
+	defer poller.relay.close()
 
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	failures := 0
-	var answered time.Time
-	for poked := false; ; poked = false {
+	var answered, due time.Time
+	for poked := false; ctx.Err() == nil; poked = false {
 		select {
 		case <-ctx.Done():
 			return
@@ -147,35 +150,55 @@ func (p *pool) watch(ctx context.Context) {
 				return
 			}
 			poked = true
+		case <-poller.relay.news():
 		case <-timer.C:
 		}
-		if poller.followTurns(); !poked && failures == 0 && poller.monitor.MaySkip(answered) {
-			timer.Reset(wait.Period(nextQuestion(poller.span(), 0, rand.Float64())))
-			continue
-		}
-		asked := time.Now()
-		err := poller.ask(ctx, asked)
-		if poller.monitor.Silent(ctx, err) {
-			err = errSilent
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		if err == nil {
-			failures = 0
-		} else {
-			failures++
-		}
-		p.judge(err)
 		poller.followTurns()
-		poller.failProbe(err)
-		if poller.crowded {
-			poller.monitor.Yield()
+		routine := !poked && failures == 0
+		if routine {
+			if until, rests := poller.rest(); rests {
+				answered = time.Now()
+				timer.Reset(time.Until(until))
+				continue
+			}
 		}
-		poller.monitor.Maintain()
-		answered = time.Now()
-		timer.Reset(max(time.Until(wait.Aligned(asked, nextQuestion(poller.span(), failures, rand.Float64()))), minPause))
+		switch early := time.Until(due); {
+		case !poked && early > 0: // a relayed answer has woken it
+			timer.Reset(early)
+			continue
+		case routine && poller.monitor.MaySkip(answered):
+			due = wait.Aligned(time.Now(), nextQuestion(poller.span(), 0, rand.Float64()))
+		default:
+			asked := time.Now()
+			if poller.poll(ctx) == nil {
+				failures = 0
+			} else {
+				failures++
+			}
+			answered = time.Now()
+			due = wait.Aligned(asked, nextQuestion(poller.span(), failures, rand.Float64()))
+		}
+		timer.Reset(max(time.Until(due), minPause))
 	}
+}
+
+// poll is one round of the pool's Monitor.
+func (q *poller) poll(ctx context.Context) error {
+	err := q.ask(ctx, time.Now())
+	if q.monitor.Silent(ctx, err) {
+		err = errSilent
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	q.pool.judge(err)
+	q.followTurns()
+	q.failProbe(err)
+	if q.crowded {
+		q.monitor.Yield()
+	}
+	q.monitor.Maintain()
+	return err
 }
 
 // nextQuestion is how long after one question the next is due. Questions answered come somewhat more often than every half ttl, with a
@@ -222,6 +245,7 @@ func (p *pool) judge(err error) {
 type poller struct {
 	pool    *pool
 	monitor *pgpool.Monitor
+	relay   *relay
 
 	crowded   bool // by the last answer: a sidecar without any session waits for one
 	contended bool // by the last answer: a change has LockGlobal, or queues for it
@@ -235,7 +259,25 @@ type poller struct {
 	probeAfter time.Time // a probe has failed: polls carry none until then
 }
 
-func newPoller(p *pool) *poller { return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions)} }
+func newPoller(p *pool) *poller {
+	return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions), relay: newRelay(p)}
+}
+
+// rest takes a relayed answer in place of a poll. It reports whether that will do, and until when.
+func (q *poller) rest() (until time.Time, ok bool) {
+	p := q.pool
+	role := q.relay.role(q.span())
+	q.monitor.SetRelays(role == pollrelay.Poller)
+	if role != pollrelay.Follower {
+		return time.Time{}, false
+	}
+	if a, asked, isNew := q.relay.next(); isNew {
+		q.applyRelayed(a, asked)
+	}
+	until = q.relay.freshUntil(q.span())
+	loads, _ := p.queuedLoads(time.Now())
+	return until, time.Now().Before(until) && q.monitor.Rest(q.relay.signals, loads)
+}
 
 // followTurns keeps an expired confirmation from counting while sidecars take turns at the connections. The shard is
 // reachable then, so when_shard_unreachable does not apply: the next read goes to the shard, and renews it.
@@ -321,6 +363,7 @@ func (q *poller) askShared(ctx context.Context) error {
 
 func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) error {
 	p := q.pool
+	round := q.relay.announce(q.span())
 	limit := max(p.cfg.ViewTTL, minAnswer) // a later answer confirms nothing any more
 	if pgpool.Shared(conn) {
 		limit = max(limit, pooledAnswer)
@@ -336,16 +379,18 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		return err
 	}
 	installed := p.installed.Load()
-	a, signals, err := q.read(ctx, conn, asked)
+	a, err := q.read(ctx, conn, asked)
 	if err != nil {
 		return err
 	}
 	q.apply(a, installed, asked)
-	q.crowded = signals.Starving
+	q.relay.publish(round, a, asked)
+	q.crowded = a.Signals.Starving
 	q.noteContention(ctx, conn, a.Contended)
 	loads, _ := p.queuedLoads(time.Now())
-	q.arbitrate(ctx, conn, signals)
+	q.arbitrate(ctx, conn, a.Signals)
 	q.monitor.SampleActivity(ctx, conn, loads)
+	q.relay.renewSecret(ctx, conn, q.span())
 	return nil
 }
 

@@ -1,9 +1,11 @@
 package peers
 
 import (
+	"fmt"
 	"slices"
 
 	"ringside/internal/each"
+	"ringside/internal/pollrelay"
 	"ringside/internal/wait"
 	"ringside/membership"
 )
@@ -23,6 +25,28 @@ func polls(all []membership.Member) bool {
 		return m.State == membership.Alive && m.Name < own.Name && sameKind(m.Meta, own.Meta)
 	})
 	return earlier < wait.Pollers
+}
+
+// RelayRole returns this sidecar's part in the relay of polls, and a name for its kind.
+func (p *Peers) RelayRole() (role pollrelay.Role, kind string) { return relayRole(p.Members()) }
+
+func relayRole(all []membership.Member) (role pollrelay.Role, kind string) {
+	self := slices.IndexFunc(all, func(m membership.Member) bool { return m.Self })
+	if self < 0 {
+		return pollrelay.Solo, ""
+	}
+	own := all[self].Meta
+	alike := each.Count(all, func(m membership.Member) bool {
+		return m.State == membership.Alive && sameKind(m.Meta, own)
+	})
+	kind = fmt.Sprintf("%d %t %x", own.Revision, own.SQL, own.Keyspaces)
+	switch {
+	case alike <= wait.Pollers:
+		return pollrelay.Solo, kind
+	case polls(all):
+		return pollrelay.Poller, kind
+	}
+	return pollrelay.Follower, kind
 }
 
 // sameKind reports whether two sidecars do the same upkeep on the shards.
