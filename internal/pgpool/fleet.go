@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // The first slots of a server are reserved for the pools of the sidecars, which serve rows and probes. The others are
@@ -24,15 +26,19 @@ type Fleet struct {
 	Reaper bool
 }
 
-// reservedSlots is how many slots client sessions cannot take: one for each sidecar up to half of all, two where that
-// is no more than a third, and at least a quarter.
+// probing is how many sidecars may need a session for their probes: the pollers, and each one whose SQL clients have
+// sessions. The others need one only for a request.
+func (f Fleet) probing() int { return min(f.Sidecars, f.SQL+wait.Pollers) }
+
+// reservedSlots is how many slots client sessions cannot take: one for each of the sidecars that probe, up to half of
+// all; two where that is no more than a third; and at least a quarter.
 func reservedSlots(slots, sidecars int) int {
 	sidecars = max(sidecars, 1)
 	return max(min(sidecars, slots-slots/2), min(2*sidecars, slots/3), slots/4)
 }
 
-// ClientSlots is how many sessions the SQL clients of all sidecars together can have. Behind a transaction pooler no
-// pool takes a slot.
+// ClientSlots is how many sessions the SQL clients can have, if so many sidecars all have the SQL port. Behind a
+// transaction pooler no pool takes a slot.
 func ClientSlots(budget, sidecars int, pooled bool) int {
 	slots := Slots(budget)
 	if pooled {
@@ -63,7 +69,7 @@ func (p *Pool) reservedSlots() int {
 	if p.slots.behindPooler.Load() {
 		return 0
 	}
-	return reservedSlots(p.slots.count(), p.fleet().Sidecars)
+	return reservedSlots(p.slots.count(), p.fleet().probing())
 }
 
 func (p *Pool) clientSlots() int { return p.slots.count() - p.reservedSlots() }
@@ -97,13 +103,18 @@ func keptSlots(slots, sidecars int) int { return slots * slots / max(sidecars, s
 
 // clientsTakeTurns is TakesTurns for the sessions of SQL clients.
 func (p *Pool) clientsTakeTurns() bool {
-	return p.TakesTurns() || p.fleet().SQL > p.clientSlots() && p.contention.recent()
+	return p.TakesTurns() || p.clientsAreShort()
 }
 
-// Shortfall is how many sidecars have no session at any time, because they outnumber the slots. It is 0 behind a
-// transaction pooler, and until a connection attempt has shown whether there is one.
+// clientsAreShort reports whether the sidecars with the SQL port outnumber the client slots, and one has lacked a slot.
+func (p *Pool) clientsAreShort() bool {
+	return p.fleet().SQL > p.clientSlots() && p.contention.recent()
+}
+
+// Shortfall is by how many the sidecars outnumber the slots. An idle sidecar needs none, so it is 0 unless this pool has
+// lately found no slot free. It is 0 behind a transaction pooler.
 func (p *Pool) Shortfall() int {
-	if p.slots.behindPooler.Load() || !p.slots.contested.Load() {
+	if p.slots.behindPooler.Load() || !p.slots.scarce() {
 		return 0
 	}
 	return max(-int(p.limiter.share.Load()), p.fleet().Sidecars-p.poolSlots(), 0)
@@ -120,7 +131,7 @@ func (p *Pool) ShortfallWarning() string {
 			"%s, or put a transaction pooler in front of the server", slots+short, slots, raise)
 	case p.fleet().SQL > 0 && p.slots.contested.Load() && p.clientSlots() == 0:
 		return "the budget has no connection slot for SQL clients: " + raise
-	case p.clientsTakeTurns():
+	case p.clientsAreShort():
 		return fmt.Sprintf("%d sidecars take turns at %d connection slots for SQL, so statements wait or fail with "+
 			"53300: %s, or give the SQL port to fewer processes", p.fleet().SQL, p.clientSlots(), raise)
 	}
