@@ -2,11 +2,13 @@ package doctor
 
 import (
 	"fmt"
+	"sort"
 	"strconv"
 	"time"
 
 	"ringside/internal/display"
 	"ringside/internal/pgpool"
+	"ringside/internal/wait"
 )
 
 const (
@@ -17,15 +19,15 @@ const (
 	// cacheConnections is about what a sidecar with one event loop opens to a cache server, and defaultMaxClients what
 	// Redis allows.
 	cacheConnections, defaultMaxClients = 8, 10_000
-	// pollsPerSpan is how often a sidecar polls a shard in each view_ttl.
+	// pollsPerSpan is how often a poller polls a shard in each view_ttl.
 	pollsPerSpan = 2.5
 
 	sqlAsService = "remove postgres: from the sidecars, and serve SQL from a few ringside processes behind a Service"
 	fleetGuide   = "see docs/operate/deploy.md#fleets"
 )
 
-// fleetBudget returns the least budget with which no sidecar has to take turns: each has a slot for its rows and polls,
-// unless a pooler serves those, and one for each user of the SQL port.
+// fleetBudget returns the least budget with which so many sidecars can be busy at once: each has a slot for its rows and
+// polls, unless a pooler serves those, and one for each user of the SQL port.
 func fleetBudget(sidecars, users int, pooled bool) int {
 	fits := func(budget int) bool {
 		slots, forSQL := pgpool.Slots(budget), pgpool.ClientSlots(budget, sidecars, pooled)
@@ -39,6 +41,11 @@ func fleetBudget(sidecars, users int, pooled bool) int {
 		budget++
 	}
 	return budget
+}
+
+// mostBusy returns how many of the sidecars can be busy at once within a budget.
+func mostBusy(budget, sidecars, users int, pooled bool) int {
+	return sort.Search(sidecars, func(n int) bool { return fleetBudget(n+1, users, pooled) > budget })
 }
 
 // judgeFleet says what so many sidecars with this configuration need.
@@ -70,9 +77,9 @@ func (f *facts) judgeFleetOnShard(all *findings, db *database) {
 	if f.follows(db) {
 		span = min(span, time.Second)
 	}
-	fleet := display.Count(n, "sidecar")
+	fleet, pollers := display.Count(n, "sidecar"), min(n, wait.Pollers)
 	all.add(Note, "fleet_upkeep", db.name, fmt.Sprintf("at rest, a shard gets about %.0f small statements a second "+
-		"from %s", float64(n)*pollsPerSpan/span.Seconds(), fleet))
+		"from %s", float64(pollers)*pollsPerSpan/span.Seconds(), fleet))
 	clients := n * pooledClients
 	if db.catalog {
 		clients *= 2
@@ -87,24 +94,29 @@ func (f *facts) judgeFleetOnShard(all *findings, db *database) {
 	if db.catalog && !db.pooled {
 		beside += fleetCatalogSessions
 	}
-	what := fmt.Sprintf("the budget is %d connections; below %d, %s would take turns", db.budget, needed, fleet)
+	level, busy := Note, mostBusy(db.budget, n, users, db.pooled)
+	if busy < pollers {
+		level = Warning
+	}
+	what := fmt.Sprintf("an idle sidecar needs no connection, and the budget of %d suffices for %d that are busy at "+
+		"once. If all of %s are, they take turns unless it is %d", db.budget, busy, fleet, needed)
 	free := db.Connections - db.Reserved - db.Others - beside
-	noRoom := what + fmt.Sprintf(". Raise PostgreSQL's max_connections from %d to %d and run this again, or ",
+	noRoom := what + fmt.Sprintf(". For that, raise PostgreSQL's max_connections from %d to %d and run this again, or ",
 		db.Connections, db.Connections+needed-free)
 	switch {
 	case needed <= db.budget:
 		all.add(Note, "fleet", db.name, "the budget suffices for "+fleet)
 	case needed <= free:
-		all.add(Warning, "fleet", db.name, what).
+		all.add(level, "fleet", db.name, what).
 			cure(f.ask("shard", "set", db.name, "--max-connections", strconv.Itoa(needed)))
 	case db.pooled:
-		all.add(Warning, "fleet", db.name, noRoom+sqlAsService+"; "+fleetGuide)
+		all.add(level, "fleet", db.name, noRoom+sqlAsService+"; "+fleetGuide)
 	default:
 		what = noRoom + "put PgBouncer in transaction mode before the shards and in catalog.dsn"
 		if users > 0 {
 			what += ", " + sqlAsService
 		}
-		all.add(Warning, "fleet", db.name, what+"; "+fleetGuide).
+		all.add(level, "fleet", db.name, what+"; "+fleetGuide).
 			file(db.entry, db.at.line("dsn", "PGBOUNCER:6432"), db.at.line("direct_dsn", db.at.addr())).
 			remark(poolerNeeds)
 	}

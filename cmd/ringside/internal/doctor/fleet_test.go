@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,14 +24,29 @@ func TestFleetBudget(t *testing.T) {
 	}
 }
 
+// Guards P12: only a budget that the pollers alone can exhaust earns a warning.
+func TestIdleSidecarsEarnNoWarning(t *testing.T) {
+	for budget, want := range map[int]Level{4: Warning, 20: Note} {
+		f := wellFacts(t)
+		f.sidecars, f.cfg.Postgres = 200, &config.Postgres{Users: make([]config.PostgresUser, 1)}
+		onBoth(func(db *database) { db.budget = budget })(f)
+		all := f.judge().Findings
+		at := slices.IndexFunc(all, func(found Finding) bool { return found.Kind == "fleet" })
+		if at < 0 || all[at].Level != want {
+			t.Errorf("with a budget of %d: %+v", budget, all)
+		}
+	}
+}
+
 func TestWhatAFleetNeeds(t *testing.T) {
 	for _, c := range []struct {
 		sidecars    int
 		sql, pooled bool
 		want        []string
 	}{
-		{9, true, false, []string{"the budget suffices for 9 sidecars", "about 22 small statements", "about 72 connections"}},
-		{12, true, false, []string{"below 25, 12 sidecars would take turns", "ringside shard set s2 --max-connections 25"}},
+		{9, true, false, []string{"the budget suffices for 9 sidecars", "about 8 small statements", "about 72 connections"}},
+		{12, true, false, []string{"suffices for 9 that are busy at once", "take turns unless it is 25",
+			"ringside shard set s2 --max-connections 25"}},
 		{100, true, false, []string{"max_connections from 40 to 229", "put PgBouncer", "behind a Service",
 			"direct_dsn: ", "max_client_conn must be at least 400"}},
 		{100, true, true, []string{"remove postgres: from the sidecars"}},
