@@ -13,15 +13,17 @@ const (
 	// verifyOneIn and verifyQuick bound what verifying costs: the client of a verified hit waits for the shard.
 	verifyOneIn = 200
 	verifyQuick = 50 * time.Millisecond
+	// verifyPause is the time without hits after which the sidecar may have no session. The next hit is no sample, since
+	// its client would wait for a login too.
+	verifyPause = time.Second
 	// verifyGrace is how long the token of a changed table may remain: the lag after which a shard counts as degraded.
 	verifyGrace = 2 * time.Second
 )
 
 // verifier has a few hits run on the shards instead, and compares the answers, as an independent check of the protocol.
 type verifier struct {
-	cache *Cache
-	hits  int // since the last sample
-	next  time.Time
+	cache   *Cache
+	sampler sampler
 
 	suspect []byte // the stamps of a result that has differed; nil: none is being looked into
 	shape   []byte
@@ -31,11 +33,25 @@ type verifier struct {
 
 // wants reports whether a hit is to be a sample. took is how long its statement takes.
 func (v *verifier) wants(took time.Duration) bool {
-	rate, now := v.cache.cfg.VerifyRate, v.cache.deps.Runner.Now()
-	if v.hits++; rate == 0 || v.hits < verifyOneIn || took > verifyQuick || now.Before(v.next) {
+	return v.sampler.picks(v.cache.cfg.VerifyRate, took, v.cache.deps.Runner.Now())
+}
+
+// sampler chooses the hits that are verified. It is pure.
+type sampler struct {
+	hits    int // since the last sample
+	lastHit time.Time
+	next    time.Time // no sample before
+}
+
+// picks takes a hit, and chooses at most rate of them a second.
+func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
+	paused := now.Sub(s.lastHit) >= verifyPause
+	s.lastHit = now
+	s.hits++
+	if rate == 0 || s.hits < verifyOneIn || took > verifyQuick || paused || now.Before(s.next) {
 		return false
 	}
-	v.hits, v.next = 0, now.Add(time.Second/time.Duration(rate))
+	s.hits, s.next = 0, now.Add(time.Second/time.Duration(rate))
 	return true
 }
 
