@@ -121,7 +121,7 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/scattercost $(SCATTER) && \
 	test -z "$$missed" # a benchmark over its bound fails the target, and keeps no other from running
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results or cutovers chooses
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, with more sidecars than pollers, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results, relay or cutovers chooses
 	@scripts/setup race
 	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$/$(RUNS)' $(TESTFLAGS) ./systemtest
 

@@ -77,7 +77,8 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 //
 // The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others. So
 // have cached results (proofresults_test.go), which would never be hits among so many writes, and cut-overs
-// (proofcutover_test.go), of which few finish among so many failures.
+// (proofcutover_test.go), of which few finish among so many failures. The relay of polls needs more sidecars
+// (proofrelay_test.go).
 func TestProof(t *testing.T) {
 	asked := os.Getenv("RINGSIDE_PROOF") != ""
 	if !asked { // the long run sets variables of the process, for its clocks
@@ -111,6 +112,7 @@ func TestProof(t *testing.T) {
 		}
 		proveResults(t, true, 10*time.Second)
 	})
+	t.Run("relay", func(t *testing.T) { proveRelay(t, rig.Size(8*time.Second, 30*time.Second)) })
 	t.Run("cutovers", func(t *testing.T) {
 		if !asked {
 			rig.Soak(t)

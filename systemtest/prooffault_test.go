@@ -202,7 +202,11 @@ func onShard(sh *localcluster.Shard, text string) error {
 }
 
 func (s *schedule) hurtSidecar(rnd *rand.Rand) (string, error) {
-	a := s.p.c.Sidecars[rnd.IntN(len(s.p.c.Sidecars))]
+	return s.hurtOneOf(s.p.c.Sidecars, rnd)
+}
+
+func (s *schedule) hurtOneOf(sidecars []*rig.Sidecar, rnd *rand.Rand) (string, error) {
+	a := sidecars[rnd.IntN(len(sidecars))]
 	d := between(rnd, 100*time.Millisecond, 5*time.Second)
 	busy := s.p.network.alone(a.Name)
 	defer busy.Unlock()

@@ -77,6 +77,7 @@ type proof struct {
 	c        *cluster
 	network  *network
 	addrs    []string // of the sidecars
+	readOnly int      // the first so many of them get no writes
 	rows     []*row
 	plain    []*plainRegister // none, unless runPlain was called
 	near     *nearRun         // nil: the near cache is off
@@ -399,7 +400,7 @@ func (p *proof) writer(stays context.Context) {
 		return err
 	}
 	for stays.Err() == nil && p.pause(writeThink) {
-		at := rand.IntN(len(p.addrs))
+		at := p.readOnly + rand.IntN(len(p.addrs)-p.readOnly)
 		var done []*row
 		_ = on(at, func(w *wire) (err error) { // what it did not do is noted
 			done, err = p.writeSome(w, z, int16(at+1))

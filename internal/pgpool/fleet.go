@@ -111,8 +111,8 @@ func (p *Pool) clientsAreShort() bool {
 	return p.fleet().SQL > p.clientSlots() && p.contention.recent()
 }
 
-// Shortfall is by how many the sidecars outnumber the slots. An idle sidecar needs none, so it is 0 unless this pool has
-// lately found no slot free. It is 0 behind a transaction pooler.
+// Shortfall is by how many the sidecars outnumber the slots. An idle sidecar needs none, so it is 0 unless this pool
+// has lately found no slot free. It is 0 behind a transaction pooler.
 func (p *Pool) Shortfall() int {
 	if p.slots.behindPooler.Load() || !p.slots.scarce() {
 		return 0

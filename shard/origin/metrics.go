@@ -11,6 +11,7 @@ type metrics struct {
 	pools   func() []PoolStats
 	seconds *prometheus.HistogramVec
 	batch   *prometheus.HistogramVec
+	relayed *prometheus.CounterVec
 
 	limit, inUse, idle, waiting, oldest, up, served, shed, spare, refused, locked, outbox, outboxOldest *prometheus.Desc
 
@@ -37,6 +38,10 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 			Buckets:                     prometheus.ExponentialBuckets(1, 2, 11),
 			NativeHistogramBucketFactor: 1.1, NativeHistogramMaxBucketNumber: 100, NativeHistogramMinResetDuration: time.Hour,
 		}, []string{"shard"}),
+		relayed: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "ringside_shard_relayed_polls_total",
+			Help: "Answers that this sidecar has taken from the polls of other sidecars.",
+		}, []string{"shard"}),
 		limit:   desc("sessions_limit", "Sessions that this sidecar may hold."),
 		inUse:   desc("sessions_in_use", "Sessions in use by requests."),
 		idle:    desc("sessions_idle", "Sessions open and idle."),
@@ -56,7 +61,7 @@ func newMetrics(reg prometheus.Registerer, pools func() []PoolStats) *metrics {
 	m.pooled = desc("pooled", "1 if the dsn leads to a transaction pooler, whose pool size is the budget.")
 	m.shortfall = desc("slots_short", "By how many the sidecars outnumber the slots, if this one lately got none.")
 	m.setupError = desc("setup_error", "1 while the shard's database, role or dsn has a fault that an operator must fix.")
-	reg.MustRegister(m, m.seconds, m.batch)
+	reg.MustRegister(m, m.seconds, m.batch, m.relayed)
 	return m
 }
 
@@ -66,6 +71,8 @@ func (m *metrics) timings(shard string) poolTimings {
 		write: m.seconds.WithLabelValues(shard, "write"),
 		poll:  m.seconds.WithLabelValues(shard, "poll"),
 		batch: m.batch.WithLabelValues(shard),
+
+		relayed: m.relayed.WithLabelValues(shard),
 	}
 }
 
@@ -73,6 +80,7 @@ func (m *metrics) timings(shard string) poolTimings {
 func (m *metrics) forget(shard string) {
 	m.seconds.DeletePartialMatch(prometheus.Labels{"shard": shard})
 	m.batch.DeletePartialMatch(prometheus.Labels{"shard": shard})
+	m.relayed.DeletePartialMatch(prometheus.Labels{"shard": shard})
 }
 
 // Describe implements prometheus.Collector.

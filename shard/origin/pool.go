@@ -254,8 +254,11 @@ func (p *pool) stats(now time.Time) PoolStats {
 	return s
 }
 
-// poolTimings are the pool's own children of the histograms.
-type poolTimings struct{ load, write, poll, batch prometheus.Observer }
+// poolTimings are the pool's own children of the metrics that are recorded as they occur.
+type poolTimings struct {
+	load, write, poll, batch prometheus.Observer
+	relayed                  prometheus.Counter
+}
 
 // lostOnce reports whether a call that failed with err, having changed nothing, deserves its one repetition over another session: the connection had died
 // in the pool, led to a server that is a standby by now, or had lost the statements that were prepared on it.

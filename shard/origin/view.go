@@ -273,6 +273,7 @@ func (q *poller) rest() (until time.Time, ok bool) {
 	}
 	if a, asked, isNew := q.relay.next(); isNew {
 		q.applyRelayed(a, asked)
+		p.timings.relayed.Inc()
 	}
 	until = q.relay.freshUntil(q.span())
 	loads, _ := p.queuedLoads(time.Now())

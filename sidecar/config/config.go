@@ -48,8 +48,8 @@ type Config struct {
 
 	// Invalidation: "wal" follows what others change on the shards, "off" leaves it to the ttl. Default wal.
 	Invalidation string `yaml:"invalidation"`
-	// VerifyRate is how many cached rows a second this sidecar compares with their shards, in the background, while it is
-	// one of the few that poll them; 0: none. Default 1.
+	// VerifyRate is how many cached rows a second this sidecar compares with their shards, in the background, while it
+	// is one of the few that poll them; 0: none. Default 1.
 	VerifyRate int `yaml:"verify_rate"`
 
 	// NearPrefixes are the plain keys that are kept in the sidecars' memory; see NearSettings.

@@ -31,7 +31,8 @@ type former struct {
 	// plainOwner is owner for plain keys.
 	plainOwner []uint16
 	appointed  vnodeNumbers
-	// usable has the former record of each server whose entries can be taken over, by its index into the present Caches.
+	// usable has the former record of each server whose entries can be taken over, by its index into the present
+	// Caches.
 	usable []*Cache
 }
 
