@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"ringside/cache"
+	"ringside/internal/schema"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
@@ -11,7 +12,7 @@ import (
 )
 
 // beforePublish gives every component the servers of a topology, so that their connections exist when it is published.
-func (s *Sidecar) beforePublish(t *topology.Topology) {
+func (s *Sidecar) beforePublish(t *topology.Topology, catalogs *schema.Watcher) {
 	was := s.topology.Current()
 	s.reporter.Losses.Note(was, t, s.handover.Progress(), s.log)
 	reconcile.LimitTrust(s.servers.Trust, was, t)
@@ -19,6 +20,17 @@ func (s *Sidecar) beforePublish(t *topology.Topology) {
 	s.peers.ShareBudget(t)
 	s.budgetDescriptors(t)
 	s.proxy.Prepare(t)
+	if was != nil {
+		forgetRemovedShards(catalogs, was, t)
+	}
+}
+
+func forgetRemovedShards(catalogs *schema.Watcher, was, now *topology.Topology) {
+	for _, sh := range was.Shards {
+		if now.ShardIndex(sh.Name) < 0 {
+			catalogs.Forget(sh.Name)
+		}
+	}
 }
 
 // afterPublish has the event loops take the new topology, including the idle ones.

@@ -157,7 +157,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	finder, copies := s.wireCopies(inbox, health)
 	s.feed = feed.New(feed.Deps{
 		Inbox: inbox, History: history, Catalog: s.catalog, Peers: s.peers, CheckFork: agreement.CheckFork,
-		BeforePublish: s.beforePublish, AfterPublish: s.afterPublish, Copies: copies, File: file, Log: log,
+		BeforePublish: func(t *topology.Topology) { s.beforePublish(t, catalogs.Watcher) },
+		AfterPublish:  s.afterPublish, Copies: copies, File: file, Log: log,
 	})
 	s.handover, err = handover.New(handover.Deps{
 		Servers: s.servers, Current: held.Current, Changed: inbox.Changed, Decided: agreement.Final, Newer: inbox.OnEpoch,
