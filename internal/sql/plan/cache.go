@@ -15,8 +15,9 @@ const (
 	protectedPercent = 80
 	largestPercent   = 100 - protectedPercent // of one entry, so that it fits beside all protected ones
 
-	// An estimate of the memory of an entry. A Statement keeps names and operands, but no parse tree.
-	entryOverhead     = 512
+	// An estimate of the memory of an entry. A Statement keeps names and operands, but no parse tree. The overhead
+	// includes what it gains after Put: its routing, and the verdict on its result.
+	entryOverhead     = 3 << 10
 	bytesPerShapeByte = 16
 )
 

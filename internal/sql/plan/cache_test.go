@@ -22,7 +22,7 @@ func TestAStatementKeepsNoSchemaInMemory(t *testing.T) {
 }
 
 func TestCacheKeepsHotStatementsThroughAStreamOfOthers(t *testing.T) {
-	const limit, hot = 100_000, 50
+	const limit, hot = 400_000, 50
 	c, s := NewCache(limit), &Statement{Cacheable: true}
 	shape := func(i int) []byte { return fmt.Appendf(nil, "select c%d", i) }
 	for i := range 10_000 {
