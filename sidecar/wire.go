@@ -228,7 +228,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	usage := &tabletoken.Usage{}
 	s.follower, err = rows.NewFollower(rows.FollowerConfig{
 		Sidecar: cfg.Name, Keyspaces: cfg.Set(), Off: cfg.Invalidation == "off", OwnsShard: identity.OwnsShard,
-		Usage: usage, Rank: s.peers.Rank,
+		Usage: usage,
 	}, backend, s.feed, reg, log)
 	if err != nil {
 		return nil, err

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/tabletoken"
-	"ringside/internal/wait"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/cdc"
@@ -19,10 +17,6 @@ import (
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
-
-// claimTurns is the time between two looks for an unread log. It has no limit, so that a reader that merely lags brings
-// its shard only a few more polls a second, however many sidecars there are.
-var claimTurns = wait.Turns{First: 2 * time.Second, Step: time.Second}
 
 // Follower invalidates the cached copies of the rows that the shards' write-ahead logs report as changed. It catches
 // the writes that bypass the sidecars: psql, migrations, other services.
@@ -32,7 +26,6 @@ type Follower struct {
 	off       bool // invalidation: off
 	followers *cdc.Followers
 	usage     *tabletoken.Usage
-	rank      func() int
 }
 
 // FollowerConfig says what a Follower follows.
@@ -43,14 +36,13 @@ type FollowerConfig struct {
 	// OwnsShard says why a shard that stores the encoded topology belongs to another cluster.
 	OwnsShard func(topology []byte) error
 	Usage     *tabletoken.Usage // may be nil
-	Rank      func() int        // this sidecar's position among the live ones, from 0
 }
 
 // NewFollower returns a Follower without shards; Apply adds them. It commits flushes through topologies.
 func NewFollower(
 	cfg FollowerConfig, b *Backend, topologies *feed.Feed, reg prometheus.Registerer, log *slog.Logger,
 ) (*Follower, error) {
-	f := &Follower{backend: b, keyspaces: cfg.Keyspaces, off: cfg.Off, usage: cfg.Usage, rank: cfg.Rank}
+	f := &Follower{backend: b, keyspaces: cfg.Keyspaces, off: cfg.Off, usage: cfg.Usage}
 	streams := cdc.Config{Sidecar: cfg.Sidecar, Keyspaces: cfg.Keyspaces.Keyspaces(), Polled: true, NoLog: cfg.Off}
 	if err := streams.Validate(); err != nil {
 		return nil, fmt.Errorf("following changes: %w", err)
@@ -93,29 +85,7 @@ func (f *Follower) SetKeyspaces(all []*keyspace.Keyspace) { f.followers.SetKeysp
 
 // Run follows the shards until ctx ends. If invalidation is off, it reads no log, but still flushes after migrations
 // and promotions.
-func (f *Follower) Run(ctx context.Context) error {
-	var claiming sync.WaitGroup
-	defer claiming.Wait()
-	claiming.Go(func() { f.claimUnread(ctx) })
-	return f.followers.Run(ctx)
-}
-
-// claimUnread polls the shards whose logs nobody seems to read, until ctx ends. Only a sidecar's own poll claims a
-// shard's lease, and the sidecars that poll by themselves may all have `invalidation: off`.
-func (f *Follower) claimUnread(ctx context.Context) {
-	for wait.Rest(ctx, claimTurns.Delay(f.rank())) == nil {
-		for _, s := range f.States() {
-			if seemsUnread(s) {
-				f.backend.Fleet.Poke(s.Shard)
-			}
-		}
-	}
-}
-
-// seemsUnread reports whether a stand-by has not heard of a reader's progress for long.
-func seemsUnread(s cdc.State) bool {
-	return s.Role == cdc.StandBy && s.DegradedFor >= claimTurns.First && (!s.Known || s.Lag >= claimTurns.First)
-}
+func (f *Follower) Run(ctx context.Context) error { return f.followers.Run(ctx) }
 
 // Degraded reports whether changes of the shard's rows may be noticed late.
 func (f *Follower) Degraded(shardName string) bool { return !f.off && f.followers.Degraded(shardName) }
