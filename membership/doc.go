@@ -14,6 +14,7 @@
 // push/pull. The whole topology goes only over a stream, only to a peer whose hint shows that it lacks it.
 //
 // What is too large or too short-lived for a record is asked for with Query, over one stream to each peer and one back.
+// What all sidecars may ask at once has a topic that travels in packets.
 //
 // How a record travels, and what comes of it:
 //

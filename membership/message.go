@@ -19,9 +19,9 @@ import (
 //	topology  record of the sender, then the topology,      streams
 //	          deflated, to the end
 //	request   record of the sender                          streams
-//	query     record of the sender, id (8 bytes), topic     streams
+//	query     record of the sender, id (8 bytes), topic     streams; packets for some topics
 //	          (1 byte), then the question, to the end
-//	answer    likewise, with the id of the query            streams
+//	answer    likewise, with the id of the query            likewise
 //
 // A record is a uvarint with the number of bytes that follow, and in them:
 //

@@ -42,6 +42,7 @@ type memorySockets struct {
 
 	cut     atomic.Bool                     // nothing goes out
 	blocked atomic.Pointer[map[string]bool] // nothing goes to these addresses
+	dials   atomic.Int32
 }
 
 func (s *memorySockets) open(bind string, port int, _ *log.Logger) (sockets, error) {
@@ -94,6 +95,7 @@ func (s *memorySockets) WriteToAddress(b []byte, to memberlist.Address) (time.Ti
 }
 
 func (s *memorySockets) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
+	s.dials.Add(1)
 	time.Sleep(latency)
 	if peer := s.route(addr); peer != nil {
 		ours, theirs := net.Pipe()

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 )
@@ -17,6 +18,17 @@ const (
 	maxAnswering    = 64 // questions of peers, being answered at once
 )
 
+const (
+	// firstPacketTopic is the first of the topics whose questions and answers travel as packets, if they fit one.
+	firstPacketTopic = 128
+	// resendEvery is how often a question that travels as a packet is repeated, until it is answered.
+	resendEvery = 150 * time.Millisecond
+)
+
+func travelsAsPacket(topic byte, msg []byte) bool {
+	return topic >= firstPacketTopic && len(msg) <= maxPacket
+}
+
 // queries holds the state of the queries in both directions. Gossip.mu guards it.
 type queries struct {
 	open      map[uint64]*openQuery // by id
@@ -28,6 +40,7 @@ type openQuery struct {
 	awaited map[string]bool
 	answers map[string][]byte
 	done    chan struct{} // closed when no peer is awaited any more
+	packet  []byte        // the question, if it travels as one
 }
 
 // settle stops waiting for a peer, and reports whether it was awaited.
@@ -44,14 +57,27 @@ func (q *openQuery) settle(peer string) bool {
 // Query sends a question to the named peers, whose Callbacks.Answer gets it, and returns their answers by name. It
 // returns when each has answered or could not be sent to, or when ctx ends, which must be bounded: a peer that is
 // frozen, or does not know the topic, never answers. The meaning of topic is the caller's.
+//
+// Topics from 128 on need no connection: their messages travel as packets unless they are too long. Such a question is
+// repeated until it is answered, so a peer may get it several times.
 func (g *Gossip) Query(ctx context.Context, peers []string, topic byte, question []byte) map[string][]byte {
 	id, q := g.openQuery(peers, topic, question)
 	if q == nil {
 		return nil
 	}
-	select {
-	case <-q.done:
-	case <-ctx.Done():
+	for waiting := true; waiting; {
+		var resend <-chan time.Time
+		if q.packet != nil {
+			g.sendPacket(g.ml.Load(), packet{to: g.awaitedTargets(q), msg: q.packet})
+			resend = time.After(resendEvery)
+		}
+		select {
+		case <-resend:
+		case <-q.done:
+			waiting = false
+		case <-ctx.Done():
+			waiting = false
+		}
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -60,7 +86,20 @@ func (g *Gossip) Query(ctx context.Context, peers []string, topic byte, question
 	return q.answers
 }
 
-// openQuery starts the senders of a query. It returns nil if there is no peer to ask, or no room for the query.
+// awaitedTargets returns the peers that have yet to answer, and can still be asked.
+func (g *Gossip) awaitedTargets(q *openQuery) (targets []target) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for name := range q.awaited {
+		if to, ok := g.queryTarget(name); ok && !g.stopped {
+			targets = append(targets, to)
+		}
+	}
+	return targets
+}
+
+// openQuery registers a query, and starts its senders if it needs streams. It returns nil if there is no peer to ask,
+// or no room for the query.
 func (g *Gossip) openQuery(peers []string, topic byte, question []byte) (uint64, *openQuery) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -83,6 +122,10 @@ func (g *Gossip) openQuery(peers []string, topic byte, question []byte) (uint64,
 	id := g.rnd.Uint64() // not a counter: an answer to an earlier process of this name must not match
 	g.queries.open[id] = q
 	msg := encodeQuery(kindQuery, g.tab.own(), id, topic, question)
+	if travelsAsPacket(topic, msg) {
+		q.packet = msg
+		return id, q
+	}
 	for range min(len(q.awaited), maxQuerySenders) {
 		g.sends.Go(func() { g.sendQuery(ml, q, targets, msg) })
 	}
@@ -129,12 +172,20 @@ func (g *Gossip) heardQuery(m message) {
 		case len(answer) > MaxQueryBody:
 			g.met.dropped.WithLabelValues("too_long").Inc()
 		case answer != nil:
-			g.sendReliable(ml, to, kindAnswer, encodeQuery(kindAnswer, own, m.id, m.topic, answer))
+			g.sendAnswer(ml, to, m.topic, encodeQuery(kindAnswer, own, m.id, m.topic, answer))
 		}
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.queries.answering--
 	})
+}
+
+func (g *Gossip) sendAnswer(ml *memberlist.Memberlist, to target, topic byte, msg []byte) {
+	if travelsAsPacket(topic, msg) {
+		g.sendPacket(ml, packet{to: []target{to}, msg: msg})
+		return
+	}
+	g.sendReliable(ml, to, kindAnswer, msg)
 }
 
 // heardAnswer keeps the answer of a peer that was asked. Called with mu held, from a delegate.

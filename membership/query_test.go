@@ -60,6 +60,42 @@ func TestQuery(t *testing.T) {
 	})
 }
 
+// Guards that a packet topic needs no connection, and survives the loss of packets in either direction.
+func TestQueryByPackets(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		a := answering(t, "a")
+		b := prepare(t, "b", seeds(a.Addr()))
+		b.cb.Answer = func(_ byte, question []byte) []byte { return bytes.Repeat(question, 2) }
+		<-b.run().Ready()
+		stopTogether(t, []*node{a, b})
+		whole(t, []*node{a, b}, "at first")
+		for _, c := range []struct {
+			what      string
+			size      int
+			cut       *node // for the first two packets
+			wantDials int32
+		}{
+			{what: "no loss", size: 10},
+			{what: "lost questions", size: 10, cut: a},
+			{what: "lost answers", size: 10, cut: b},
+			{what: "a long answer", size: maxPacket / 2, wantDials: 1},
+			{what: "a long question", size: maxPacket, wantDials: 2},
+		} {
+			if c.cut != nil {
+				c.cut.net.cut.Store(true)
+				time.AfterFunc(resendEvery*3/2, func() { c.cut.net.cut.Store(false) })
+			}
+			before := a.net.dials.Load() + b.net.dials.Load()
+			ctx, cancel := context.WithTimeout(t.Context(), 3*resendEvery)
+			got := a.Query(ctx, []string{"b"}, firstPacketTopic, make([]byte, c.size))
+			cancel()
+			if dials := a.net.dials.Load() + b.net.dials.Load() - before; len(got["b"]) != 2*c.size || dials != c.wantDials {
+				t.Errorf("%s: an answer of %d bytes, over %d connections", c.what, len(got["b"]), dials)
+			}
+		}
+	})
+}
+
 func TestQueryMessages(t *testing.T) {
 	from := record{Name: "a", Boot: "b", Seq: 1}
 	for _, kind := range []byte{kindQuery, kindAnswer} {

@@ -119,10 +119,10 @@ func (g *Gossip) sendPacket(ml *memberlist.Memberlist, p packet) {
 	}
 	for i := range p.to {
 		if err := ml.SendBestEffort(&p.to[i].node, p.msg); err != nil {
-			g.met.sendFailed.Inc() // the queue and the push/pull state repeat it
+			g.met.sendFailed.Inc() // what must arrive is repeated
 			continue
 		}
-		g.met.sent.WithLabelValues(kindName(kindHints)).Inc()
+		g.met.sent.WithLabelValues(kindName(p.msg[0])).Inc() // a message begins with its kind
 	}
 }
 

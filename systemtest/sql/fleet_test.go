@@ -102,11 +102,8 @@ func startLargeFleet(t testing.TB) *fleet {
 	t.Helper()
 	// All pods and their servers share one machine, so they poll less often than by default.
 	const viewTTL = "3s"
-	// With when_shard_unreachable: serve, that machine turns a brief stall into a lasting one:
-	//
-	//  1. Confirmations expire, and each pod asks five peers every second, over new connections.
-	//  2. Those take the processors, so logins to the shards time out, and no confirmation is renewed.
-	const config = "invalidation: off\nwhen_shard_unreachable: refuse"
+	// With serve, each pod asks its peers during a stall, which must not take the processors that would end it.
+	const config = "invalidation: off\nwhen_shard_unreachable: serve"
 	f := startFleet(t, plan{maxConnections: 64, viewTTL: viewTTL, config: config, settings: map[string]string{
 		"max_connections": "100", "wal_level": "replica",
 		"shared_preload_libraries": "pg_stat_statements", "pg_stat_statements.track": "all",

@@ -58,6 +58,20 @@ func (r roster) witnesses(seed maphash.Seed) []string {
 	return names[:min(len(names), maxWitnesses)]
 }
 
+// mostlyLost reports whether most peers are dead or silent. It estimates the silent ones from the witnesses.
+func (r roster) mostlyLost(asked, silent int) bool {
+	dead, sampled := 0, 0
+	for _, m := range r {
+		if m.State == membership.Dead {
+			dead++
+		} else if canWitness(m) {
+			sampled++
+		}
+	}
+	lost := dead + sampled*silent/max(asked, 1)
+	return 2*lost > len(r)
+}
+
 // evidence is what the peers have said since a confirmation expired. The zero value is ready for use.
 type evidence struct {
 	roster        roster
@@ -99,21 +113,8 @@ func (e *evidence) whyCutOff(shard string) string {
 	switch {
 	case e.reachedBy[shard] != "":
 		return "sidecar " + e.reachedBy[shard] + " reaches the shard"
-	case 2*e.lostPeers() > len(e.roster):
+	case e.roster.mostlyLost(e.asked, e.silent):
 		return "most other sidecars do not answer"
 	}
 	return ""
-}
-
-// lostPeers counts the dead peers, and estimates the silent ones from the witnesses.
-func (e *evidence) lostPeers() int {
-	dead, sampled := 0, 0
-	for _, m := range e.roster {
-		if m.State == membership.Dead {
-			dead++
-		} else if canWitness(m) {
-			sampled++
-		}
-	}
-	return dead + sampled*e.silent/max(e.asked, 1)
 }

@@ -64,12 +64,12 @@ func TestWhetherASidecarIsCutOff(t *testing.T) {
 
 func TestAPeerStaysLostWhenGossipForgetsIt(t *testing.T) {
 	known := roster{}.updated([]membership.Member{{Name: "a2", State: membership.Dead}}).updated(nil)
-	if lost := (&evidence{roster: known}).lostPeers(); lost != 1 {
-		t.Errorf("after gossip has forgotten it: %d are lost", lost)
+	if !known.mostlyLost(0, 0) {
+		t.Error("it is not lost after gossip has forgotten it")
 	}
 	known = known.updated([]membership.Member{{Name: "a2", State: membership.Alive}})
-	if lost := (&evidence{roster: known}).lostPeers(); lost != 0 {
-		t.Errorf("after its return: %d are lost", lost)
+	if known.mostlyLost(0, 0) {
+		t.Error("it is lost after its return")
 	}
 }
 

@@ -32,7 +32,7 @@ const (
 // Gossip alone takes 12 s or more to give a peer up, so the detector asks. It sends nothing while all shards answer.
 type partitionDetector struct {
 	peers   *Peers
-	query   *Query[struct{}, shardAges]
+	asker   witnessAsker
 	viewTTL time.Duration
 	needed  bool // otherwise it only answers its peers
 	seed    maphash.Seed
@@ -46,7 +46,7 @@ func newPartitionDetector(p *Peers, cfg *config.Config, log *slog.Logger) *parti
 		peers: p, viewTTL: cfg.ViewTTL, seed: maphash.MakeSeed(), log: log,
 		needed: cfg.WhenShardUnreachable == "serve" && cfg.Catalog.DSN != "",
 	}
-	d.query = NewQuery(p, TopicShards, func(struct{}) shardAges { return d.reachedShards() })
+	d.asker = newWitnessAsker(p, d.reachedShards)
 	return d
 }
 
@@ -87,11 +87,9 @@ func (d *partitionDetector) run(ctx context.Context) {
 // round asks the witnesses, and publishes which of the expired shards this sidecar is cut off from.
 func (d *partitionDetector) round(ctx context.Context, e *evidence, expired shardAges) {
 	last, next := d.verdict.Load(), &verdict{asked: time.Now()}
-	asking, cancel := context.WithTimeout(ctx, witnessTimeout)
-	defer cancel()
 	e.roster = e.roster.updated(d.peers.Members())
 	witnesses := e.witnesses(expired, d.seed)
-	e.note(expired, len(witnesses), d.query.askOnly(asking, witnesses, struct{}{}))
+	e.note(expired, len(witnesses), d.asker.ask(ctx, e.roster, witnesses))
 	if ctx.Err() != nil {
 		return
 	}
