@@ -39,7 +39,7 @@ func usageOf(info string) Usage {
 
 // What probes add to a server's statistics, apart from administrative commands. Each also reads the marker once.
 const (
-	lookCommands    = 2 // Watcher.Look sends GET and RPUSHX
+	lookCommands    = 2 // a full look sends GET or MGET, and RPUSHX
 	examineCommands = 6 // Examine sends EVAL, GET, TYPE, PTTL and SCAN as trials, and another GET
 	examineMisses   = 3 // its trials look up noKey three times
 )
@@ -52,7 +52,8 @@ const copyCheckReads = 2
 // server would seem to have a hit ratio of 100%, and each sidecar would raise that of a busy one.
 //
 // A server does not count by client. But a probe sends a fixed set of commands, so there were at most as many probes as
-// calls of the rarest of them, and exactly as many if applications do not use one of them.
+// calls of the rarest of them, and exactly as many if applications do not use one of them. That does not tell a brief
+// probe from an application's MGET, so those stay in, as do the lookups of the keys that probes read for others.
 func activityOf(info string) redisinfo.Activity {
 	calls := redisinfo.Calls(info)
 	if len(calls) == 0 {
@@ -75,6 +76,8 @@ func activityOf(info string) redisinfo.Activity {
 		Hits:        InfoNumber(info, "keyspace_hits"),
 		Misses:      InfoNumber(info, "keyspace_misses") - examineMisses*examinations,
 		MarkerReads: looks + examinations + copyReads,
+		FullProbes:  looks,
+		MultiGets:   calls["mget"],
 	}
 }
 

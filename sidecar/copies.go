@@ -17,7 +17,7 @@ func (s *Sidecar) wireCopies(inbox *feed.Inbox, health *reconcile.Health) (*topo
 		Scope: feed.Scope(s.cfg), Log: s.log,
 	}
 	return finder, topologycopy.NewKeeper(topologycopy.KeeperDeps{
-		Finder: finder, Topology: s.topology, Changed: inbox.Changed, Rank: s.peers.Rank, OnLater: inbox.OnEpoch,
+		Finder: finder, Topology: s.topology, Changed: inbox.Changed, Polls: s.peers.Polls, OnLater: inbox.OnEpoch,
 		Silent: func(server string) bool {
 			status := health.Statuses()[server]
 			return status.Fault != "" && !status.Usable

@@ -135,10 +135,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		s.catalog = feed.NewCatalog(string(cfg.Catalog.DSN), log)
 		s.fleet.GuardDoors(s.catalog.Admit)
 	}
+	alerts := &reconcile.Alerts{}
 	s.peers, err = peers.New(cfg, version, boot, peers.Deps{
 		Topology: held, Fleet: s.fleet, Admit: identity.AdmitPeer, OnHint: inbox.OnHint, OnTopology: inbox.OnTopology,
 		Registerer: reg, Log: log,
 		OnChange: func() {
+			alerts.OnGossip()
 			trigger.Wake()
 			gossip.Wake()
 		},
@@ -175,11 +177,12 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 
 	// The reconcilers.
+	alerts.Members, alerts.Polls = s.peers.Members, s.peers.Polls
 	s.prober = reconcile.NewProber(health, reconcile.ProberDeps{
 		Topology: held, Servers: s.servers, Vote: s.peers.SetVotes, Changed: inbox.Changed, OnNews: trigger.Wake, Log: log,
 		Watch: func(server string) reconcile.Watcher { return with.watch(s.servers, server) },
 		Keeps: func(server string) bool { return loaded.current().PlainKeysOf(server) == string(topology.Keep) },
-		Load:  cacheLoad, Reader: s.relay,
+		Load:  cacheLoad, Alerts: alerts, Reader: s.relay,
 	}, reg)
 	s.ring = reconcile.NewCacheReconciler(reconcile.CacheDeps{
 		Name: cfg.Name, Scope: scope, Timing: with.timing, Trigger: trigger, Topology: held, Feed: s.feed, Prober: s.prober,

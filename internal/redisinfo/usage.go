@@ -27,13 +27,15 @@ func (u Usage) CanEvict() bool {
 // Activity counts a server's work for all its clients, since the process started or its statistics were reset. It is
 // the zero value if the server gives no statistics of commands.
 type Activity struct {
-	// Commands leaves out the sidecars' probes, and the commands about connections and the server itself.
+	// Commands leaves out the sidecars' full probes, and the commands about connections and the server itself.
 	Commands int64
 	// Hits and Misses count lookups of keys. Those of probes are left out, except for MarkerReads.
 	Hits, Misses int64
 	// MarkerReads counts the probes' reads of ringside's marker, and of its copy of the topology. They are among Hits
 	// while the server has a marker, and among Misses while it has none.
 	MarkerReads int64
+	// FullProbes and MultiGets let the reader estimate the brief probes, each of which is an MGET like any other.
+	FullProbes, MultiGets int64
 }
 
 // Calls returns how often each command was run or rejected, by the section commandstats. A subcommand has a name such

@@ -16,10 +16,10 @@ import (
 const (
 	// storeTimeout bounds the work on one server. A commit waits that long for a server that has just fallen silent.
 	storeTimeout = time.Second
-	// pollInterval is how often the first few sidecars look at the copies. The others do so at each change, and every
-	// rareInterval in case those few are of a build that writes none.
+	// pollInterval is how often the pollers look at the copies. The others do so only at each change, and ask every
+	// restInterval whether they have become pollers.
 	pollInterval = time.Second
-	rareInterval = 10 * time.Second
+	restInterval = 10 * time.Second
 )
 
 // KeeperDeps is what a Keeper works with.
@@ -30,8 +30,8 @@ type KeeperDeps struct {
 	Changed func() <-chan struct{}
 	// Silent reports whether the probes of a server get no answer.
 	Silent func(server string) bool
-	// Rank is this sidecar's place in the order of wait.Turns.
-	Rank func() int
+	// Polls reports whether this sidecar is one of the first few of its build. An older one may write no copies.
+	Polls func() bool
 	// OnLater is told the epoch of a copy that is later than this sidecar's topology. It must not block.
 	OnLater func(epoch uint64)
 }
@@ -80,15 +80,29 @@ func (k *Keeper) Run(ctx context.Context) {
 		changed := k.deps.Changed()
 		polled := k.pass(ctx)
 		pause := pollInterval
-		if k.deps.Rank() >= wait.Pollers {
-			polled, pause = nil, rareInterval
+		if !k.deps.Polls() {
+			polled, pause = nil, restInterval
 		}
 		k.closeExcept(polled)
+		k.awaitTurn(ctx, changed, pause)
+	}
+}
+
+// awaitTurn returns when ctx ends, the topology changes, or a pause ends at which this sidecar is a poller.
+func (k *Keeper) awaitTurn(ctx context.Context, changed <-chan struct{}, pause time.Duration) {
+	for {
 		select {
 		case <-ctx.Done():
+			return
 		case <-changed:
+			return
 		case <-time.After(wait.Period(pause)):
 		}
+		if k.deps.Polls() {
+			return
+		}
+		k.closeExcept(nil)
+		pause = restInterval
 	}
 }
 

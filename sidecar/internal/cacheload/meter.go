@@ -23,6 +23,12 @@ type Probe struct {
 	RunID     string
 	HasMarker bool
 	Activity  redisinfo.Activity // as last read, which not every probe does
+
+	// So many sidecars probe the server, each once in Interval. They are taken to read the same keys as this one.
+	Sidecars int
+	Interval time.Duration
+	// Of the keys that the probe has read besides the marker, so many were there and so many were not.
+	KeysFound, KeysMissing int
 }
 
 // Load is the load of one server in the last few seconds. Rates are per second.
@@ -47,6 +53,7 @@ type meter struct {
 
 	runID    string
 	activity redisinfo.Activity // the last reading
+	readAt   time.Time          // when that was taken
 	totals   totals
 	readings []reading // those of the window, the oldest first
 }
@@ -103,22 +110,37 @@ func (m *meter) read(p Probe) {
 	now, before, after := p.Timing.Ended, m.activity, p.Activity
 	markerReads := after.MarkerReads - before.MarkerReads
 	if continues := p.RunID == m.runID && markerReads >= 0; continues {
-		hits, misses := after.Hits-before.Hits, after.Misses-before.Misses
+		full, multiGets := after.FullProbes-before.FullProbes, after.MultiGets-before.MultiGets
+		brief := min(p.briefProbes(now.Sub(m.readAt), full), multiGets)
+		withKeys := min(full+brief, multiGets)
+		hits := after.Hits - before.Hits - withKeys*int64(p.KeysFound)
+		misses := after.Misses - before.Misses - withKeys*int64(p.KeysMissing)
 		if p.HasMarker {
-			hits -= markerReads
+			hits -= markerReads + brief
 		} else {
-			misses -= markerReads
+			misses -= markerReads + brief
 		}
-		m.totals.requests.add(after.Commands - before.Commands)
+		m.totals.requests.add(after.Commands - before.Commands - brief)
 		m.totals.hits.add(hits)
 		m.totals.misses.add(misses)
 	} else { // another process, or its statistics were reset
 		m.readings = nil
 	}
 	m.runID = p.RunID
-	m.activity = after
+	m.activity, m.readAt = after, now
 	m.readings = slices.DeleteFunc(m.readings, func(old reading) bool { return now.Sub(old.at) > window })
 	m.readings = append(m.readings, reading{now, m.totals})
+}
+
+// briefProbes estimates how many brief probes all sidecars have sent in a period in which they sent so many full ones.
+// The pollers send none.
+func (p Probe) briefProbes(period time.Duration, full int64) int64 {
+	if p.Sidecars <= wait.Pollers {
+		return 0
+	}
+	fromEach := int64(period.Round(p.Interval) / p.Interval)
+	all, ofPollers := fromEach*int64(p.Sidecars), fromEach*wait.Pollers
+	return max(0, all-max(full, ofPollers))
 }
 
 // fewestProbes is how many probes of the window must have been timed before a server can count as slow.

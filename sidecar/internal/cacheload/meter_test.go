@@ -59,6 +59,32 @@ func TestOnlyASlowServerIsCalledSlow(t *testing.T) {
 	}
 }
 
+// Ten sidecars probe for two seconds: 30 full probes and 70 brief ones, each of the marker and three further keys.
+func TestRatesLeaveOutBriefProbes(t *testing.T) {
+	probes := redisinfo.Activity{Commands: 70, Hits: 300, Misses: 100, MarkerReads: 30, FullProbes: 30, MultiGets: 100}
+	for what, c := range map[string]struct{ commands, multiGets, hits, misses int64 }{
+		"no traffic": {}, "GET": {40, 0, 30, 10}, "MGET": {40, 40, 90, 5},
+	} {
+		after := probes
+		after.Commands += 1 + c.commands
+		after.MultiGets += c.multiGets
+		after.Hits += c.hits
+		after.Misses += c.misses
+		m, now := meter{}, time.Now()
+		for _, activity := range []redisinfo.Activity{{Commands: 1}, after} {
+			now = now.Add(2 * time.Second)
+			m.record(Probe{
+				Timing: wait.Probe{Ended: now}, Answered: true, RunID: "r1", HasMarker: true, Activity: activity,
+				Sidecars: 10, Interval: 200 * time.Millisecond, KeysFound: 2, KeysMissing: 1,
+			})
+		}
+		got := [3]int64{m.totals.requests.sum, m.totals.hits.sum, m.totals.misses.sum}
+		if want := [3]int64{c.commands, c.hits, c.misses}; got != want {
+			t.Errorf("%s: requests, hits and misses are %v, want %v", what, got, want)
+		}
+	}
+}
+
 func TestRatesLeaveOutProbesAndSurviveRestarts(t *testing.T) {
 	m, now := &Monitor{}, time.Now()
 	m.AddServer("c1")

@@ -7,6 +7,8 @@
 // catalog has settled on one topology. EventsKeeper gives the servers the recorded notify-keyspace-events.
 // AddressReconciler makes a server's address follow its primary after a failover.
 //
+// Only the pollers always probe in full. An idle sidecar's probes are brief until Alerts calls for more.
+//
 // The decisions are pure functions (status.go, votes.go, flaps.go, tally.go, phases.go, primary.go). Sidecars act in
 // the order of their names, each a little later than the one before; if two act at once, the catalog or the shard
 // refuses the second.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -43,6 +44,8 @@ type ProberDeps struct {
 	Keeps func(server string) bool
 	// Load is told of every probe, for operators.
 	Load *cacheload.Monitor
+	// Alerts says when the other sidecars need full probes.
+	Alerts *Alerts
 	// Reader has its keys read by the probes. It may be nil.
 	Reader cacheprobe.Reader
 	Log    *slog.Logger
@@ -146,6 +149,7 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 	timer := time.NewTimer(0) // probe at once: no copy of a row is read before the first probe
 	defer timer.Stop()
 	due := time.Now()
+	var depth depth
 	// The first interval is shortened at random, so that sidecars that start together do not probe together.
 	for jitter := rand.N(ProbeInterval); ; jitter = 0 {
 		select {
@@ -158,15 +162,21 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 			result.server = t.Caches[i]
 		}
 		p.mu.Lock()
-		timeout, redial := r.probeTimeout(), r.redial
+		timeout, redial, unguarded := r.probeTimeout(), r.redial, r.unguarded
 		result.roleChanges, r.redial = r.roleChanges, false
 		p.mu.Unlock()
 		if redial {
 			w.Close()
 		}
+		gossip := p.Alerts.current()
+		result.byPoller = gossip.poller
+		result.brief = depth.mayBeBrief(t, result, unguarded || gossip.callsForFull(server))
+		if p.Reader != nil {
+			result.keys = p.Reader.Keys(server)
+		}
 		probeCtx, cancel := context.WithTimeout(ctx, timeout)
 		stalls := wait.StartStallMeter(result.began)
-		reading := p.look(probeCtx, w, server, &result)
+		result.look(probeCtx, w)
 		result.stalled = stalls.Stop()
 		cancel()
 		if ctx.Err() != nil {
@@ -177,11 +187,9 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 		if result.hasFacts && result.facts.RunID == result.server.RunID && len(t.Shards) > 0 {
 			guard.follow(ctx, result.facts.RunID)
 		}
-		p.Load.RecordProbe(server, measurementOf(result, timeout))
+		p.Load.RecordProbe(server, measurementOf(result, timeout, gossip.sidecars))
 		pause := p.handleProbe(t, server, r, result) - jitter
-		if reading.Values != nil && p.continues(r, result) {
-			p.Reader.OnReading(reading)
-		}
+		p.passOn(r, result)
 		if due = result.began.Add(pause); result.err == nil { // the spacing of failures decides votes
 			due = wait.Aligned(result.began, pause)
 		}
@@ -192,34 +200,33 @@ func (p *Prober) probeLoop(ctx context.Context, server string, r *record) {
 	}
 }
 
-// look sends one probe, and puts the answer into result. The reading has no values unless the Reader may have them.
-func (p *Prober) look(ctx context.Context, w Watcher, server string, result *probe) cacheprobe.Reading {
-	reading := cacheprobe.Reading{Server: server, Gen: result.server.Gen}
-	if p.Reader != nil {
-		reading.Keys = p.Reader.Keys(server)
-	}
-	options := cacheprobe.Options{Keys: reading.Keys, OnValues: func(values []string, trusted bool) {
-		if trusted {
-			reading.Values = values
-		}
+// look sends the probe, and puts the answer into it.
+func (p *probe) look(ctx context.Context, w Watcher) {
+	options := cacheprobe.Options{Brief: p.brief, Keys: p.keys, OnValues: func(values []string, trusted bool) {
+		p.values, p.trusted = values, trusted
 	}}
-	reading.Sent = time.Now()
-	result.health, result.err = w.Look(cacheprobe.WithOptions(ctx, options))
-	return reading
+	p.health, p.err = w.Look(cacheprobe.WithOptions(ctx, options))
 }
 
-// continues reports whether a probe, which has been recorded, read the data of the generation that it began with.
-func (p *Prober) continues(r *record, result probe) bool {
+// passOn gives the Reader the values of a probe that has been recorded, if they are of the generation that it began with.
+func (p *Prober) passOn(r *record, result probe) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return result.health.RunID == result.server.RunID && r.replacedGen == 0 && r.roleChanges == result.roleChanges
+	continues := r.replacedGen == 0 && r.roleChanges == result.roleChanges
+	p.mu.Unlock()
+	if c := &result.server; result.trusted && continues && result.health.RunID == c.RunID {
+		p.Reader.OnReading(cacheprobe.Reading{
+			Server: c.Name, Gen: c.Gen, Keys: result.keys, Values: result.values, Sent: result.began,
+		})
+	}
 }
 
 // measurementOf returns what a probe says of its server's load.
-func measurementOf(p probe, timeout time.Duration) cacheload.Probe {
+func measurementOf(p probe, timeout time.Duration, sidecars int) cacheload.Probe {
+	missing := each.Count(p.values, func(value string) bool { return value == "" })
 	return cacheload.Probe{
 		Timing:   wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: timeout, Stalled: p.stalled},
 		Answered: p.err == nil, RunID: p.facts.RunID, HasMarker: p.facts.Marker != "", Activity: p.facts.Usage.Activity,
+		Sidecars: sidecars, Interval: ProbeInterval, KeysFound: len(p.values) - missing, KeysMissing: missing,
 	}
 }
 
@@ -343,7 +350,7 @@ func (p *Prober) Retry(server string) {
 func (p *Prober) publishVotes() {
 	statuses := p.Statuses()
 	votes := ownVotes(p.Topology.Current(), statuses)
-	votes = append(votes, ownRemarks(statuses)...)
+	votes = slices.Concat(votes, ownRemarks(statuses), ownAlerts(statuses, votes))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.withdrawn {

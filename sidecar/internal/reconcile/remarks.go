@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -10,6 +11,20 @@ import (
 
 // ownFaultRemark says that the sidecar's vote against a server rests on a fault of its own; see isOwnFault.
 func ownFaultRemark(server string) string { return server + " unasked" }
+
+// alertRemark asks all sidecars to probe a server in full; see Alerts.
+func alertRemark(server string) string { return server + " alert" }
+
+// ownAlerts returns this sidecar's alerts. A vote has the same effect, and the room for both is limited.
+func ownAlerts(statuses map[string]Status, votes []string) []string {
+	var alerts []string
+	for name, s := range statuses {
+		if s.alert && !slices.Contains(votes, name) {
+			alerts = append(alerts, alertRemark(name))
+		}
+	}
+	return alerts
+}
 
 const deposedWord = " deposed "
 

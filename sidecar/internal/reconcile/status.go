@@ -47,6 +47,12 @@ type probe struct {
 	roleChanges int            // record.roleChanges when the probe began
 	facts       cache.Facts
 	hasFacts    bool // facts is valid
+
+	brief    bool     // see cacheprobe.Options
+	byPoller bool     // this sidecar is one of the pollers
+	keys     []string // of the Reader
+	values   []string // of keys; nil if they were not read
+	trusted  bool     // see cacheprobe.Options
 }
 
 // foundRefusingNewcomer reports whether the probe reached a process that the topology does not name, and that is out of
@@ -95,12 +101,15 @@ type record struct {
 	sentinels SentinelReport
 	// deposedGen is the generation whose primary the Sentinels have replaced; 0 if none.
 	deposedGen uint64
+	alarmedAt  time.Time // the end of the last probe that was alarming
+	alert      bool      // this sidecar asks the others for full probes
 
 	// The state of the server's data; see trust.go.
 	baseline    baseline
 	replicated  bool   // the server is known to have had replicas
 	replacedGen uint64 // the generation whose entries may have been replaced; 0 if none
 	roleChanges int    // how often the server's role may have changed
+	unguarded   bool   // the server has refused the role guard
 }
 
 // update applies the result of a probe. rows says whether the cluster has shards.
@@ -117,6 +126,10 @@ func (r *record) update(p probe, rows bool) {
 	}
 	fault := faultOf(p.health, p.err, rows && !p.foundRefusingNewcomer())
 	timing := wait.Probe{Due: p.due, Began: p.began, Ended: p.ended, Timeout: r.probeTimeout(), Stalled: p.stalled}
+	if p.isAlarming(r.facts) {
+		r.alarmedAt = p.ended
+	}
+	r.alert = p.byPoller && p.ended.Sub(r.alarmedAt) < fullHold
 	r.updateLiveness(p, timing)
 	r.unhealthy.Unanswered(timing)
 	switch {
@@ -245,6 +258,7 @@ type Status struct {
 	lasting  bool   // it has failed for bypassGrace; a full server does not count, since it still deletes copies
 	tookDown bool   // see record.tookDown
 	retry    bool   // it is time to try the rejected process again
+	alert    bool   // see record.alert
 	marker   string // as last read from the server
 
 	replica    bool // the last probe reached a replica
@@ -261,6 +275,7 @@ func (r *record) status(now time.Time) Status {
 		busy: r.busy, tookDown: r.tookDown, replica: r.refuses == "READONLY", replicated: r.facts.Replicated,
 		readOnly: r.refuses == "NOREPLICAS" || r.refuses == "MISCONF", ownFault: r.ownFault, deposedGen: r.deposedGen,
 		lasting: r.against && r.unhealthy.Duration() >= bypassGrace && r.refuses != "OOM", Outages: r.outages.count,
+		alert: r.alert,
 	}
 	if !r.healthySince.IsZero() {
 		s.HealthyFor = max(1, now.Sub(r.healthySince))

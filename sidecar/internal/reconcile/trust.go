@@ -22,7 +22,7 @@ import (
 // its generation (cache.Trust); otherwise the CacheReconciler gives it a new generation. A blocked connection, which
 // Redis ends at the beginning of step 3, revokes the trust. Every server has one: Q may have been made from a backup,
 // or have come and gone between two probes. For a server that is known to have had replicas, trust is also a lease
-// that probes renew.
+// that probes renew. A sidecar that reads entries, or has no such connection, asks for the replid in every probe.
 
 // trustLease is how long one probe keeps the trust of a server that has had replicas.
 const trustLease = 2 * time.Second
@@ -109,6 +109,8 @@ func (g *roleGuard) stop() {
 
 // guardRole revokes a server's trust whenever its role may have changed, until ctx ends.
 func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
+	p.setUnguarded(r, false)
+	defer p.setUnguarded(r, true)
 	for p.Servers.AwaitRoleChange(ctx, server) && ctx.Err() == nil {
 		p.mu.Lock()
 		r.roleChanges++ // a probe in flight may predate the change, and must not restore the trust
@@ -116,6 +118,12 @@ func (p *Prober) guardRole(ctx context.Context, server string, r *record) {
 		p.mu.Unlock()
 		_ = wait.Sleep(ctx, ProbeInterval)
 	}
+}
+
+func (p *Prober) setUnguarded(r *record, is bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r.unguarded = is
 }
 
 // LimitTrust brings the trust of all servers in line with next, which is about to replace prev (nil at the start). In a
