@@ -28,11 +28,14 @@ type Channel struct {
 }
 
 // Role returns this sidecar's present role.
-func (c *Channel) Role() Role {
-	c.relay.lock()
-	defer c.relay.mu.Unlock()
-	return c.relay.layout.Role
+func (r *Relay) Role() Role {
+	r.lock()
+	defer r.mu.Unlock()
+	return r.layout.Role
 }
+
+// Role is that of the Relay.
+func (c *Channel) Role() Role { return c.relay.Role() }
 
 // SetSecret sets the secret under which answers are sealed.
 func (c *Channel) SetSecret(secret []byte) error {

@@ -14,6 +14,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
+	"ringside/internal/pollrelay"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -44,7 +45,8 @@ var errUnusual = errors.New("the view or the owner of a row has changed")
 
 // replica is one standby of a shard. Its pool has seats, a door and a poller of its own, and a budget as large as the shard's.
 type replica struct {
-	pool *pool
+	pool  *pool
+	relay *pollrelay.Relay // tells whether this sidecar polls
 
 	mu       sync.Mutex // guards the following
 	replayed int64      // by the last answer to the poller; 0: there was none, or none of use
@@ -52,6 +54,9 @@ type replica struct {
 	rests    time.Time  // until then it is given no load
 	fault    error      // of the last load
 	loads    ReplicaLoads
+
+	wantedAt  time.Time // by a load
+	suspended bool      // it is not polled: see restsReplica
 }
 
 // ReplicaLoads counts the statements that were meant for a replica, by how they ended. All but those that it served went to the primary.
@@ -76,7 +81,7 @@ func (p *pool) addReplicas(limit int) error {
 	cfg.LoadTimeout, cfg.QueueWait = cfg.LoadTimeout/replicaLoadPart, cfg.QueueWait/replicaQueuePart
 	unrecorded := poolTimings{poll: prometheus.ObserverFunc(func(float64) {})}
 	for i := range p.conf.Replicas {
-		r := &replica{}
+		r := &replica{relay: pollrelay.Of(cfg.Layout)}
 		var err error
 		if r.pool, err = newPool(p.conf.replica(i), cfg, limit, &word{}, unrecorded, p.door, p.owns, p.log); err != nil {
 			return err
@@ -99,7 +104,7 @@ func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, e
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.replayed = at.lsn
+	r.replayed, r.suspended = at.lsn, false
 	return !calm, err
 }
 
@@ -107,10 +112,7 @@ func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, e
 func (p *pool) nextReplica() (_ *replica, replayed int64) {
 	for range p.replicas {
 		r := p.replicas[p.turn.Add(1)%uint64(len(p.replicas))]
-		r.mu.Lock()
-		replayed, rests := r.replayed, r.rests
-		r.mu.Unlock()
-		if replayed > 0 && !time.Now().Before(rests) && r.pool.sessions.Refusal() == nil {
+		if replayed := r.want(time.Now()); replayed > 0 && r.pool.sessions.Refusal() == nil {
 			return r, replayed
 		}
 	}
@@ -231,6 +233,8 @@ func (r *replica) stats(now time.Time) ReplicaStats {
 	defer r.mu.Unlock()
 	s := ReplicaStats{Name: of.Name, InUse: of.InUse, Idle: of.Idle, Loads: r.loads, Fault: of.LastError}
 	switch {
+	case r.suspended:
+		s.Fault = "" // what was last found may be long past
 	case s.Fault != "":
 	case r.replayed == 0:
 		s.Fault = "has not answered yet"
