@@ -154,6 +154,10 @@ func (p *pool) watch(ctx context.Context) {
 		case <-timer.C:
 		}
 		poller.followTurns()
+		if !poked && poller.restsReplica() {
+			timer.Reset(wait.Period(poller.span()))
+			continue
+		}
 		routine := !poked && failures == 0
 		if routine {
 			if until, rests := poller.rest(); rests {
