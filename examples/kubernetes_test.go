@@ -102,7 +102,7 @@ func newNamespace(t *testing.T, pooled bool) *namespace {
 		}
 	}
 	n.gossip = []string{freeAddr(t), freeAddr(t), freeAddr(t)}
-	n.addresses[`"ringside-gossip:7946"`] = `"` + strings.Join(n.gossip, `", "`) + `"`
+	n.addresses[`"${GOSSIP_SERVICE:-ringside-gossip}:7946"`] = `"` + strings.Join(n.gossip, `", "`) + `"`
 	return n
 }
 
@@ -184,7 +184,7 @@ func (n *namespace) start(t *testing.T, workload, name string) *pod {
 		pairs = append(pairs, mount.Path, p.root+mount.Path)
 	}
 	// A pod has a host name and a network of its own.
-	pairs = append(pairs, "gossip: {", fmt.Sprintf("name: %s\ngossip: { listen: %q,", name, n.gossip[0]))
+	pairs = append(pairs, "\ngossip:\n", fmt.Sprintf("\nname: %s\ngossip:\n  listen: %q\n", name, n.gossip[0]))
 	n.gossip = n.gossip[1:]
 	local := strings.NewReplacer(pairs...)
 	n.mount(t, spec, p, local)

@@ -3,7 +3,10 @@ admin:
   listen: "0.0.0.0:6381" # beyond the pod, for the probes and Prometheus
   token: "file:/run/secrets/ringside/admin-token"
   metrics_token: "file:/run/secrets/ringside/metrics-token"
-gossip: { join: ["ringside-gossip:7946"], keys: ["file:/run/secrets/ringside/gossip-key"], cluster: prod }
+gossip:
+  join: ["${GOSSIP_SERVICE:-ringside-gossip}:7946"] # the component and the chart set the variable
+  keys: ["file:/run/secrets/ringside/gossip-key"]
+  cluster: prod
 redis: { listen: "127.0.0.1:6380" }
 postgres:
   listen: "127.0.0.1:6432"

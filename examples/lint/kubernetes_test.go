@@ -222,6 +222,7 @@ func TestChart(t *testing.T) {
 	}
 	pod := all.deployments[0].Spec.Template.Spec
 	checkContainer(t, pod, pod.Containers[0])
+	checkPod(t, "the chart", all.deployments[0].Spec.Template)
 	if delay := pod.Containers[0].Lifecycle.PreStop.Sleep.Seconds; *pod.TerminationGracePeriodSeconds <= delay+drainSeconds {
 		t.Error("the kubelet would kill the process while it finishes transactions")
 	}
@@ -255,7 +256,8 @@ func TestChartRefuses(t *testing.T) {
 	for want, args := range map[string][]string{
 		"config has a section postgres": {"--set-file", "config=ringside.yaml"},
 		"config must have admin.listen": {"--set-file", "config=../systemd/ringside.yaml"},
-		"config must have gossip.join":  {"--set", "gossip.service=other"},
+		"config must have gossip.join":  {"--set-file", "config=../lint/testdata/otherjoin.yaml"},
+		"env has GOSSIP_SERVICE":        {"--set", "env[0].name=GOSSIP_SERVICE"},
 		"postgres.users is empty":       {"--set-json", "postgres.users=[]"},
 		"tlsSecret is empty":            {"--set", "tlsSecret="},
 		"image.tag is empty":            {"--set", "image.tag="},

@@ -19,6 +19,27 @@ func names(containers []corev1.Container) string {
 	return strings.Join(all, " ")
 }
 
+// checkPod guards that the level restricted of Pod Security admits a pod, and that the cluster autoscaler may evict it.
+func checkPod(t *testing.T, kind string, pod corev1.PodTemplateSpec) {
+	t.Helper()
+	shared := pod.Spec.SecurityContext
+	if !*shared.RunAsNonRoot || shared.SeccompProfile == nil {
+		t.Errorf("%s: the pod is not restricted: %v", kind, shared)
+	}
+	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+		s := c.SecurityContext
+		if s == nil || *s.AllowPrivilegeEscalation || !slices.Contains(s.Capabilities.Drop, "ALL") {
+			t.Errorf("%s: container %s is not restricted: %v", kind, c.Name, s)
+		}
+	}
+	evictable := strings.Split(pod.Annotations["cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes"], ",")
+	for _, v := range pod.Spec.Volumes {
+		if v.EmptyDir != nil && !slices.Contains(evictable, v.Name) {
+			t.Errorf("%s: volume %s pins the pod to its node", kind, v.Name)
+		}
+	}
+}
+
 // checkSidecar guards that a pod has the same sidecar, volumes and labels as the Deployment of the first example, and
 // its init containers in the given order.
 func checkSidecar(t *testing.T, kind string, pod corev1.PodTemplateSpec, order string) {
@@ -26,6 +47,7 @@ func checkSidecar(t *testing.T, kind string, pod corev1.PodTemplateSpec, order s
 	if got := names(pod.Spec.InitContainers); got != order {
 		t.Fatalf("%s: the init containers are %q, want %q", kind, got, order)
 	}
+	checkPod(t, kind, pod)
 	model := decode(t, mustTool(t, "kustomize", "build", ".")).deployments[0].Spec.Template.Spec
 	at := slices.Index(strings.Fields(order), "ringside")
 	got := corev1.PodSpec{InitContainers: pod.Spec.InitContainers[at : at+1], Volumes: pod.Spec.Volumes}
@@ -73,6 +95,33 @@ func TestComponentFollowsTheLabel(t *testing.T) {
 	}
 }
 
+// Guards that the sidecars of an overlay that renames all objects still find each other.
+func TestGossipFollowsARenamedService(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(filepath.Join(dir, "base"), os.DirFS(kubernetesDir)); err != nil {
+		t.Fatal(err)
+	}
+	renamed := func(base string) objects {
+		overlay := []byte("namePrefix: shop-\nresources: [" + base + "]\n")
+		if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), overlay, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return decode(t, mustTool(t, "kustomize", "build", dir))
+	}
+	app, others := renamed("base"), renamed("base/workloads")
+	for kind, pod := range map[string]corev1.PodTemplateSpec{
+		"Deployment": app.deployments[0].Spec.Template, "Job": others.jobs[0].Spec.Template,
+		"CronJob": others.cronJobs[0].Spec.JobTemplate.Spec.Template,
+	} {
+		variable := pod.Spec.InitContainers[0].Env[2]
+		annotation := strings.Split(variable.ValueFrom.FieldRef.FieldPath, "'")[1]
+		inFile := strings.Contains(app.configMaps[0].Data["ringside.yaml"], `join: ["${`+variable.Name)
+		if got := pod.Annotations[annotation]; got != app.services[0].Name || !inFile {
+			t.Errorf("%s: joins %q, want %q; the file has the variable: %v", kind, got, app.services[0].Name, inFile)
+		}
+	}
+}
+
 func TestPolicyReachesManagedServers(t *testing.T) {
 	var ports []string
 	for _, rule := range decode(t, mustTool(t, "kustomize", "build", ".")).policies[0].Spec.Egress {
@@ -96,7 +145,7 @@ func TestChartTakesTheUsualValuesOfAPod(t *testing.T) {
 		"automountServiceAccountToken": *spec.AutomountServiceAccountToken,
 		"podLabels":                    pod.Labels["team"] == "shop" && pod.Labels["ringside.example/gossip"] == "true",
 		"podAnnotations":               pod.Annotations["owner"] == "shop",
-		"env":                          len(own.Env) == 3 && own.Env[2].Name == "PGSSLROOTCERT",
+		"env":                          len(own.Env) == 4 && own.Env[3].Name == "PGSSLROOTCERT",
 		"envFrom":                      len(own.EnvFrom) == 1,
 		"extraVolumeMounts":            len(own.VolumeMounts) == 5 && own.VolumeMounts[4].Name == "authority",
 		"extraVolumes":                 len(spec.Volumes) == 5 && spec.Volumes[4].Name == "authority",

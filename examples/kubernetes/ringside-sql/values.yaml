@@ -22,7 +22,8 @@ secret: ringside
 tlsSecret: ""
 
 gossip:
-  # The headless Service that gossip.join names. It selects these pods and the sidecars' by one label.
+  # The headless Service that gossip.join names, with any namePrefix of your kustomization. It selects these pods and
+  # the sidecars' by one label.
   service: ringside-gossip
   # The Kustomize component creates it. Set this if no application in the namespace uses the component.
   createService: false
@@ -48,10 +49,10 @@ serviceAccountName: "" # an existing one, as for a cloud's workload identity
 automountServiceAccountToken: false # ringside does not use the API; another container may
 
 podLabels: {}
-podAnnotations: {}
+podAnnotations: {} # if you list volumes as safe to evict for the cluster autoscaler, include state
 
 # These go into the pod as they are written. The first three are for the container ringside.
-env: [] # the chart sets GOMEMLIMIT from goMemLimit, and GOMAXPROCS from resources
+env: [] # the chart sets GOMEMLIMIT from goMemLimit, GOMAXPROCS from resources, and GOSSIP_SERVICE from gossip
 envFrom: []
 extraVolumeMounts: [] # such as the authority of a managed server's certificate
 extraVolumes: []

@@ -11,6 +11,9 @@ spec:
           labels:
             ringside.example/sidecar: "true"
             ringside.example/gossip: "true"
+          annotations:
+            cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: ringside-state
+            ringside.example/gossip-service: ringside-gossip
         spec:
           initContainers:
             - name: ringside
@@ -20,6 +23,9 @@ spec:
               env:
                 - { name: GOMEMLIMIT, value: 400MiB }
                 - { name: GOMAXPROCS, value: "2" }
+                - name: GOSSIP_SERVICE
+                  valueFrom:
+                    fieldRef: { fieldPath: "metadata.annotations['ringside.example/gossip-service']" }
               ports:
                 - { name: ringside-admin, containerPort: 6381 }
               startupProbe:
@@ -37,7 +43,7 @@ spec:
                 timeoutSeconds: 5
                 failureThreshold: 6
               resources:
-                requests: { cpu: 250m, memory: 128Mi }
+                requests: { cpu: 25m, memory: 256Mi }
                 limits: { memory: 512Mi }
               securityContext:
                 runAsNonRoot: true

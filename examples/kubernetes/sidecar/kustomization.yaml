@@ -4,6 +4,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - service.yaml
+configurations:
+  - references.yaml
 patches:
   - path: patch.yaml
     target: { kind: Deployment|StatefulSet|DaemonSet|Job, labelSelector: ringside.example/sidecar=true }

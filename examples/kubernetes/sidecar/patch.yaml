@@ -8,6 +8,10 @@ spec:
       labels:
         ringside.example/sidecar: "true"
         ringside.example/gossip: "true"
+      annotations:
+        # Otherwise the emptyDir would keep the cluster autoscaler from removing the pod's node.
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: ringside-state
+        ringside.example/gossip-service: ringside-gossip # Kustomize renames it with the Service
     spec:
       initContainers:
         - name: ringside
@@ -17,6 +21,9 @@ spec:
           env:
             - { name: GOMEMLIMIT, value: 400MiB } # below the memory limit, so that Go collects before the kernel kills
             - { name: GOMAXPROCS, value: "2" } # without a CPU limit it would run an event loop for each CPU of the node
+            - name: GOSSIP_SERVICE # for gossip.join
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.annotations['ringside.example/gossip-service']" }
           ports:
             - { name: ringside-admin, containerPort: 6381 }
           startupProbe: # holds the pod's other containers back until both ports answer
@@ -34,7 +41,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           resources:
-            requests: { cpu: 250m, memory: 128Mi }
+            requests: { cpu: 25m, memory: 256Mi } # an autoscaler counts these in the pod's total
             limits: { memory: 512Mi } # none on the CPU: throttling would delay every request of the application
           securityContext:
             runAsNonRoot: true

@@ -12,8 +12,14 @@ spec:
         spec:
           restartPolicy: Never
           terminationGracePeriodSeconds: 45
-          securityContext: { runAsNonRoot: true, runAsUser: 1000 }
+          securityContext:
+            runAsNonRoot: true
+            runAsUser: 1000
+            seccompProfile: { type: RuntimeDefault }
           containers:
             - name: report
               image: registry.example.com/app:change-me
               args: [report]
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities: { drop: [ALL] }

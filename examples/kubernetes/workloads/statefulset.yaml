@@ -14,7 +14,10 @@ spec:
       labels: { app.kubernetes.io/name: worker }
     spec:
       terminationGracePeriodSeconds: 45
-      securityContext: { runAsNonRoot: true, runAsUser: 1000 }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: database-proxy # stands for your vendor's, to which the shard's DSN leads; see proxy-first.yaml
           image: registry.example.com/database-proxy:change-me
@@ -23,10 +26,15 @@ spec:
             httpGet: { path: /startup, port: 9090 }
             periodSeconds: 1
             failureThreshold: 60
+          securityContext: &restricted
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
         - name: prepare
           image: registry.example.com/app:change-me
           args: [prepare]
+          securityContext: *restricted
       containers:
         - name: worker
           image: registry.example.com/app:change-me
           args: [work]
+          securityContext: *restricted

@@ -6,7 +6,7 @@
 {{- if not (has (dig "admin" "listen" "" $file) (list "0.0.0.0:6381" "[::]:6381")) -}}
 {{- fail "config must have admin.listen \"0.0.0.0:6381\", or the probes cannot reach it" -}}
 {{- end -}}
-{{- $join := printf "^%s([.:]|$)" .Values.gossip.service -}}
+{{- $join := printf "^(%s|[$][{]GOSSIP_SERVICE(:-[^}]*)?[}])([.:]|$)" .Values.gossip.service -}}
 {{- $joins := false -}}
 {{- range dig "gossip" "join" (list) $file }}{{ $joins = or $joins (regexMatch $join .) }}{{ end -}}
 {{- if not $joins }}{{ fail (printf "config must have gossip.join [\"%s:7946\"]" .Values.gossip.service) }}{{ end -}}

@@ -2,6 +2,9 @@
 {{- if has .name (list "GOMEMLIMIT" "GOMAXPROCS") }}
 {{- fail (printf "env has %s, which the chart sets: change goMemLimit or resources instead" .name) }}
 {{- end }}
+{{- if eq .name "GOSSIP_SERVICE" }}
+{{- fail "env has GOSSIP_SERVICE, which the chart sets: change gossip.service instead" }}
+{{- end }}
 {{- end -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -23,10 +26,10 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- /* No checksum of the ConfigMap: the process reloads it, and a new pod would disconnect the clients. */}}
-      {{- with .Values.podAnnotations }}
       annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- /* Otherwise the emptyDir would keep the cluster autoscaler from removing the pod's node. */}}
+        {{- $evictable := dict "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "state" }}
+        {{- merge (dict) (.Values.podAnnotations | default dict) $evictable | toYaml | nindent 8 }}
     spec:
       # After the delay, open transactions have 10 s, and leaving the cluster takes a moment more.
       terminationGracePeriodSeconds: {{ add .Values.shutdownDelaySeconds 20 }}
@@ -93,6 +96,8 @@ spec:
             - name: GOMAXPROCS
               valueFrom:
                 resourceFieldRef: { resource: requests.cpu, divisor: "1" }
+            - name: GOSSIP_SERVICE
+              value: {{ quote .Values.gossip.service }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
