@@ -226,6 +226,9 @@ func (f *facts) judgeMachine(all *findings) {
 		}
 		switch {
 		case notIP != nil, addr.Addr().IsLoopback(), l.entry == "postgres": // beyond loopback, that requires TLS
+		case l.entry == "admin": // on loopback, a pod would fail its probes
+			all.add(Warning, "exposed", "", "other machines can connect to the admin port, and its token travels "+
+				"unencrypted; let a firewall or a NetworkPolicy admit only probes, monitoring and operators", l.addr)
 		case l.entry != "gossip":
 			all.add(Warning, "exposed", "", "other machines can connect, and passwords and data travel unencrypted",
 				l.addr).

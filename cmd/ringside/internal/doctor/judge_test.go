@@ -235,6 +235,9 @@ func TestJudge(t *testing.T) {
 			f.machine.listeners = []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}}
 		},
 			[]string{`fault listen : listen: "127.0.0.1:6390"`}},
+		{"only the Redis port is sent to loopback", func(f *facts) {
+			f.machine.listeners = []listener{{"redis", "0.0.0.0:6380", nil}, {"admin", "0.0.0.0:6381", nil}}
+		}, []string{`warning exposed : listen: "127.0.0.1:6380"`, "warning exposed : "}},
 		{"the sidecar's own address", func(f *facts) {
 			f.machine = machine{running: true, listeners: []listener{{"redis", "127.0.0.1:6380", syscall.EADDRINUSE}}}
 		}, nil},
