@@ -21,17 +21,23 @@ const (
 	probingStill = 2 * time.Second
 )
 
+// sighting is the sidecars that a cache server has listed, and what follows from comparing them with gossip.
+type sighting struct {
+	onlookers []cache.Onlooker
+	findings
+}
+
 // inspectGossip reports the sidecars that gossip does not reach. Every sidecar probes every cache server, so the first
 // server that answers lists them all.
-func (o *Overseer) inspectGossip() findings {
+func (o *Overseer) inspectGossip() sighting {
 	ctx, cancel := context.WithTimeout(context.Background(), answerWithin)
 	defer cancel()
 	for _, c := range o.reporter.Topology.Current().Caches {
 		if onlookers, err := o.caches.Servers.Onlookers(ctx, c.Name); err == nil {
-			return splitFindings(onlookers, o.reporter.Peers.Members(), time.Now())
+			return sighting{onlookers, splitFindings(onlookers, o.reporter.Peers.Members(), time.Now())}
 		}
 	}
-	return findings{}
+	return sighting{}
 }
 
 // splitFindings reports the sidecars that a cache server sees and gossip does not. That is a problem if gossip has lost

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ringside/cache"
 	"ringside/membership"
 	"ringside/sidecar/admin"
 )
@@ -31,10 +32,36 @@ func TestTheStatusOfASidecarThatHasLostPeers(t *testing.T) {
 		v := clusterView{self: "a1", reports: map[string]sidecarReport{"a1": own}, silent: c.silent}
 		v.noteDead([]membership.Member{
 			{Name: "a1", Self: true}, {Name: "a2", State: c.a2, Since: now}, {Name: "a3", State: c.a3, Since: now},
-		}, now.Add(c.since))
+		}, nil, now.Add(c.since))
 		got := v.status().Problems
 		if len(got) != c.problems || strings.Contains(got[0].Cure, "a1 seems cut off") != c.cutOff {
 			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+// Guards that a killed sidecar is only a warning, and that one which may still have clients stays a problem.
+func TestASilentSidecarIsAProblemUnlessItHasEnded(t *testing.T) {
+	self, peer := cache.Onlooker{Process: "boot1"}, cache.Onlooker{Process: "boot2", Idle: 30 * time.Second}
+	for name, c := range map[string]struct {
+		onlookers []cache.Onlooker
+		ended     bool
+	}{
+		"killed":                {[]cache.Onlooker{self}, true},
+		"frozen, or cut off":    {[]cache.Onlooker{self, peer}, false},
+		"no server gave a list": {nil, false},
+	} {
+		for state, silent := range map[membership.State][]string{membership.Alive: {"a2"}, membership.Dead: nil} {
+			now := time.Now()
+			v := clusterView{self: "a1", reports: map[string]sidecarReport{"a1": {}}, silent: silent}
+			v.noteDead([]membership.Member{
+				{Name: "a1", Self: true, Meta: membership.Meta{Boot: "boot1"}},
+				{Name: "a2", State: state, Since: now, Meta: membership.Meta{Boot: "boot2"}},
+			}, c.onlookers, now)
+			got := v.status()
+			if len(got.Problems)+len(got.Warnings) != 1 || (len(got.Warnings) == 1) != c.ended {
+				t.Errorf("%s, %v: %+v", name, state, got)
+			}
 		}
 	}
 }

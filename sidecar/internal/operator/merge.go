@@ -42,6 +42,7 @@ type clusterView struct {
 	self      string
 	reports   map[string]sidecarReport // by sidecar, self included
 	silent    []string                 // live sidecars that should have answered
+	ended     []string                 // those that would be silent, but whose processes have ended
 	lost      []string                 // the silent and the dead ones, if they are most of the peers of self
 	degraded  map[string][]string      // the shards whose invalidation is degraded, by the sidecar that follows them
 	inspected findings                 // what self has found by asking servers
@@ -59,7 +60,8 @@ func (v clusterView) status() admin.Status {
 	problems = append(problems, v.lagProblems()...)
 	problems = withoutConsequences(v.withSilent(problems))
 	v.blameOwnNetwork(problems)
-	warnings := append(v.merged(func(r sidecarReport) []admin.Problem { return r.Warnings }), v.inspected.Warnings...)
+	reported := v.merged(func(r sidecarReport) []admin.Problem { return r.Warnings })
+	warnings := slices.Concat(reported, v.inspected.Warnings, v.endedWarnings())
 	warnings = slices.DeleteFunc(warnings, func(w admin.Problem) bool { return isExplained(w, problems) })
 	slices.SortStableFunc(warnings, admin.CompareProblems)
 	return admin.NewStatus(problems, warnings)
@@ -172,7 +174,8 @@ func (v clusterView) withSilent(problems []admin.Problem) []admin.Problem {
 		})
 		p := admin.Problem{
 			Kind: admin.SidecarSilent, Subject: name, What: doesNotAnswer(name),
-			Cure: "restart it; if it runs, open its gossip port for TCP, and look for a limit on its processor time",
+			Cure: "if it still runs, open its gossip port for TCP, and look for a limit on its processor time; " +
+				"if its machine is gone, gossip will soon drop it",
 		}
 		if len(shards) > 0 {
 			p.What += ", so invalidation is degraded on " + counted("shard", shards)

@@ -33,12 +33,13 @@ type Overseer struct {
 	ready    func() error
 	query    *peers.Query[struct{}, sidecarReport]
 
-	answers                            shared[peerAnswers]
-	moves, sessions, databases, gossip shared[findings]
-	described                          shared[struct{}]
-	owners, cached, functions, locks   shared[findings]
-	fitness                            fitnessWatch
-	mainPath                           mainPath
+	answers                          shared[peerAnswers]
+	gossip                           shared[sighting]
+	moves, sessions, databases       shared[findings]
+	described                        shared[struct{}]
+	owners, cached, functions, locks shared[findings]
+	fitness                          fitnessWatch
+	mainPath                         mainPath
 }
 
 type peerAnswers struct {
@@ -82,7 +83,8 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	ctx, cancel := context.WithTimeout(ctx, statusWithin)
 	defer cancel()
 	var answers peerAnswers
-	var moves, sessions, databases, gossip, owners, cached, unfit, functions, locks findings
+	var gossip sighting
+	var moves, sessions, databases, owners, cached, unfit, functions, locks findings
 	var asking sync.WaitGroup
 	asking.Go(func() { answers = o.answers.get(ctx, t.Epoch, askEvery, o.askPeers) })
 	asking.Go(func() { moves = o.moves.get(ctx, t.Epoch, askEvery, o.askCatalog) })
@@ -101,7 +103,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	v := clusterView{
 		self: r.Config.Name, reports: map[string]sidecarReport{}, silent: answers.silent, degraded: map[string][]string{},
 	}
-	v.noteDead(r.Peers.Members(), time.Now())
+	v.noteDead(r.Peers.Members(), gossip.onlookers, time.Now())
 	maps.Copy(v.reports, answers.reports)
 	v.reports[v.self] = o.ownReport() // the wait may have taken a second
 	for _, state := range r.Follower.States() {
@@ -109,7 +111,7 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 			v.degraded[state.Follower] = append(v.degraded[state.Follower], state.Shard)
 		}
 	}
-	for _, f := range []findings{moves, sessions, databases, gossip, owners, cached, unfit, functions, locks} {
+	for _, f := range []findings{moves, sessions, databases, gossip.findings, owners, cached, unfit, functions, locks} {
 		v.inspected.include(f)
 	}
 	v.inspected.add(o.readinessProblems()...)
