@@ -166,13 +166,6 @@ func (g *roleGuard) isSilent() bool {
 	return err == nil && empty && !g.answered.Load()
 }
 
-// hasInput reports whether a read of a non-blocking socket would return data, its end or an error. It takes nothing.
-func hasInput(fd uintptr) bool {
-	var first [1]byte
-	_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
-	return !errors.Is(err, syscall.EAGAIN)
-}
-
 // errorReply is a redis.Error that go-redis has not read.
 type errorReply string
 

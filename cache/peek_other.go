@@ -1,0 +1,15 @@
+//go:build !linux
+
+package cache
+
+import (
+	"errors"
+	"syscall"
+)
+
+// hasInput reports whether a read of a non-blocking socket would return data, its end or an error. It takes nothing.
+func hasInput(fd uintptr) bool {
+	var first [1]byte
+	_, _, err := syscall.Recvfrom(int(fd), first[:], syscall.MSG_PEEK)
+	return !errors.Is(err, syscall.EAGAIN)
+}
