@@ -15,6 +15,7 @@
 //
 // The measures named results enrol all tables for cached results (results.go). Their peer is PostgreSQL itself, or a
 // second ringside that has no table enrolled. That of results-hit (hitcost.go) is the program of --baseline.
+// results-quiet (quiet.go) sends few statements, and counts wake-ups too; its peers are PgBouncer and that program.
 //
 // The measures named busy start from `init --sql` (dropin.go), and leave it to ringside to key the tables. Three
 // compare an application's load with PostgreSQL itself (busy.go, mixes.go), and one what commits cost (commits.go).

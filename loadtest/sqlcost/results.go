@@ -39,6 +39,7 @@ func (r results) measures() []gauge.Measure {
 		r.runner.Scoped("results-tpcb", r.pausedTables),
 		r.runner.Scoped("results-pages", r.pages),
 		r.runner.Scoped("results-hit", r.hitCost),
+		r.runner.Scoped("results-quiet", r.quiet),
 		r.runner.Scoped("busy-timeline", r.busy(timeline())),
 		r.runner.Scoped("busy-tenants", r.busy(tenants())),
 		r.runner.Scoped("busy-wiki", r.busy(wiki())),
