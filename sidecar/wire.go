@@ -119,7 +119,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
-	catalogs := schema.Shared{Watcher: &schema.Watcher{}}
+	catalogs := schema.Shared{Watcher: &schema.Watcher{FollowsPolls: cfg.Postgres != nil}}
 	s.relay = s.wireRelay()
 	originCfg.Layout = struct {
 		rows.Layout

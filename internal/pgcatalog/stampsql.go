@@ -73,6 +73,9 @@ const ActivitySQL = `select pg_catalog.concat(extract(epoch from pg_catalog.pg_p
 	- coalesce((select (w.report ->> 'commits')::int8 from ringside.watcher w), 0))
 from pg_catalog.pg_current_snapshot() s`
 
+// ConfiguredActivitySQL is ActivitySQL that also changes when the server reads its configuration files.
+const ConfiguredActivitySQL = `select pg_catalog.concat((` + ActivitySQL + `), ' ', pg_catalog.pg_conf_load_time())`
+
 // CountedReportSQL follows a new value of ringside.watcher.report, in a transaction that changes no catalog and has no
 // other such update.
 const CountedReportSQL = ` || pg_catalog.jsonb_build_object('commits', coalesce((report ->> 'commits')::int8, 0) + 1)`

@@ -2,8 +2,9 @@ package schema
 
 import "time"
 
-// DDL that passes no sidecar ends no token, so what cached results rest on is checked every CheckEvery. That is
-// less often where it would keep a session busy for more than one part in restFactor.
+// DDL that passes no sidecar ends no token, so what cached results rest on is checked every CheckEvery, and when
+// a poll tells of a change. A check that has to ask the shard, for want of polls, is made less often where it would
+// keep a session busy for more than one part in restFactor.
 const (
 	CheckEvery   = 4 * time.Second
 	longestRest  = 10 * time.Second

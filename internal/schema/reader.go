@@ -5,8 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"strings"
-	"sync/atomic"
+	"time"
 
 	"ringside/internal/pgcatalog"
 )
@@ -17,7 +16,7 @@ type Shards interface {
 	SystemCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
 }
 
-// querier is what the released interface of Shards lacks. Without it a reading has only steps 2 and 4.
+// querier is what the released interface of Shards lacks. Without it a reading has only steps 1 and 3.
 type querier interface {
 	ReadCatalogs(ctx context.Context, shard, sql string) ([]byte, error)
 }
@@ -41,6 +40,7 @@ func (r reader) text(ctx context.Context, sql string) (string, error) {
 
 // describe reads the catalogs. It takes the fixed objects from last, if they are still the same.
 func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error) {
+	asked := time.Now()
 	if q, ok := r.Shards.(querier); ok && last.Fixed != "" {
 		sql := pgcatalog.RoutingChangesSQL
 		if r.results {
@@ -51,7 +51,7 @@ func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error)
 			return nil, err
 		}
 		stamp, described, _ := bytes.Cut(answer, []byte(" "))
-		next, err := decode(string(stamp), described, last)
+		next, err := decode(string(stamp), described, last, asked)
 		if err != nil {
 			return nil, err
 		}
@@ -65,7 +65,7 @@ func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error)
 	if err != nil {
 		return nil, err
 	}
-	next, err := decode(stamp, described, last)
+	next, err := decode(stamp, described, last, asked)
 	if err != nil {
 		return nil, err
 	}
@@ -73,8 +73,8 @@ func (r reader) describe(ctx context.Context, last *Snapshot) (*Snapshot, error)
 	return next, nil
 }
 
-func decode(stamp string, described []byte, last *Snapshot) (*Snapshot, error) {
-	next := &Snapshot{Stamp: stamp}
+func decode(stamp string, described []byte, last *Snapshot, asked time.Time) (*Snapshot, error) {
+	next := &Snapshot{Stamp: stamp, asked: asked}
 	if err := json.Unmarshal(described, &next.Snapshot); err != nil {
 		return nil, err
 	}
@@ -83,32 +83,4 @@ func decode(stamp string, described []byte, last *Snapshot) (*Snapshot, error) {
 		next.Stamp += "/incomplete"
 	}
 	return next, nil
-}
-
-// lastStamp spares an idle shard the query of a stamp. It is safe for concurrent use.
-type lastStamp struct{ last atomic.Pointer[takenStamp] }
-
-type takenStamp struct {
-	activity string // read before the value, so that a commit in between shows the next time
-	value    string
-}
-
-// renew returns the present value, and calls take for it unless the shard has been idle.
-func (l *lastStamp) renew(ctx context.Context, r reader, take func() (string, error)) (string, error) {
-	activity, err := r.text(ctx, pgcatalog.ActivitySQL)
-	withheld := strings.HasPrefix(pgcatalog.SQLState(err), "42") // a right or an object is missing
-	if withheld || errors.Is(err, errors.ErrUnsupported) {
-		return take()
-	}
-	if err != nil {
-		return "", err
-	}
-	if last := l.last.Load(); last != nil && last.activity == activity {
-		return last.value, nil
-	}
-	value, err := take()
-	if err == nil {
-		l.last.Store(&takenStamp{activity, value})
-	}
-	return value, err
 }

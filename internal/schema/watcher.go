@@ -19,20 +19,24 @@ type Snapshot struct {
 	Incomplete bool
 
 	homonyms uint64
+	asked    time.Time // before the catalogs were read
 }
 
 // PublishedStamp returns the part of Stamp that all builds compute alike (pgcatalog.StampSQL). It covers all that
 // routing depends on.
 func (s *Snapshot) PublishedStamp() string { return s.Stamp[strings.IndexByte(s.Stamp, '+')+1:] }
 
-// Watcher has the snapshots of all shards. It is safe for concurrent use, once Shards is set.
+// Watcher has the snapshots of all shards. It is safe for concurrent use, once its fields are set.
 type Watcher struct {
 	Shards Shards
+	// FollowsPolls has the polls of the shards look for changes of the catalogs, and call NotePoll.
+	FollowsPolls bool
 
 	mu     sync.Mutex
 	byName map[string]*watched
 
 	shadowedAt atomic.Pointer[time.Time]
+	changes    atomic.Pointer[changes]
 }
 
 // Shared lends the sidecar's Watcher to a component whose released configuration has no field for it. The wiring embeds
@@ -54,13 +58,13 @@ type watched struct {
 	watcher *Watcher
 	// Callers that hold a session have a flight of their own, since the other may be waiting for that very session.
 	pooled, inSession *Flight
-	stamp, setUp      lastStamp
 	results           atomic.Bool // a subscriber has asked for Results
 
 	readings atomic.Uint64 // that have begun, in both flights
 	mu       sync.Mutex
 	latest   *Snapshot
 	number   uint64 // of the reading that has given latest
+	polled   Polled
 }
 
 func (w *Watcher) shard(name string) *watched {
@@ -108,10 +112,12 @@ func (w *Watcher) noteShadowing() {
 	w.shadowedAt.Store(new(time.Now()))
 }
 
-// SetUpStamp returns the present value of pgcatalog.SetUpStampSQL.
+// SetUpStamp returns the value of pgcatalog.SetUpStampSQL as of a recent poll, and otherwise asks the shard.
 func (w *Watcher) SetUpStamp(ctx context.Context, shard string) (string, error) {
-	r := reader{Shards: w.Shards, shard: shard}
-	return w.shard(shard).setUp.renew(ctx, r, func() (string, error) { return r.text(ctx, pgcatalog.SetUpStampSQL) })
+	if polled := w.Polled(shard); !polled.Due(time.Now()) {
+		return polled.SetUp, nil
+	}
+	return reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.SetUpStampSQL)
 }
 
 // ResultSecret returns the secret under which results are sealed. It is in no snapshot, since those are copied.
@@ -150,7 +156,7 @@ func (s *watched) read(ctx context.Context, r reader) (*Snapshot, error) {
 	if r.results && last.Results == nil {
 		return r.describe(ctx, last)
 	}
-	stamp, err := s.stamp.renew(ctx, r, func() (string, error) { return r.CatalogStamp(ctx, r.shard) })
+	stamp, err := r.CatalogStamp(ctx, r.shard)
 	if err != nil || stamp == last.Stamp {
 		return last, err
 	}

@@ -13,9 +13,9 @@ import (
 
 // fakeShard has one built-in function, and notes the steps that it is asked for.
 type fakeShard struct {
-	activity, stamp, fixed int
-	steps                  []string
-	held                   chan struct{} // if set, a description waits for it after it has been made
+	stamp, fixed int
+	steps        []string
+	held         chan struct{} // if set, a description waits for it after it has been made
 }
 
 func (f *fakeShard) CatalogStamp(context.Context, string) (string, error) {
@@ -32,10 +32,7 @@ func (f *fakeShard) SystemCatalog(context.Context, string) (string, []byte, erro
 }
 
 func (f *fakeShard) ReadCatalogs(_ context.Context, _, sql string) ([]byte, error) {
-	switch sql {
-	case pgcatalog.ActivitySQL:
-		return fmt.Append(nil, f.activity), nil
-	case pgcatalog.RoutingChangesSQL:
+	if sql == pgcatalog.RoutingChangesSQL {
 		f.steps = append(f.steps, "routing")
 		return fmt.Appendf(nil, `%d {"fixed": "%d"}`, f.stamp, f.fixed), nil
 	}
@@ -53,12 +50,11 @@ func TestAReadingStopsAtTheFirstStepThatFindsNoChange(t *testing.T) {
 		want    string
 	}{
 		{"the start", fakeShard{}, w.Refresh, "whole"},
-		{"a write", fakeShard{activity: 1}, w.Refresh, "stamp"},
-		{"nothing", fakeShard{activity: 1}, w.Refresh, ""},
-		{"DDL", fakeShard{activity: 2, stamp: 1}, w.Refresh, "stamp routing"},
-		{"the first cached table", fakeShard{activity: 2, stamp: 1}, w.RefreshWithResults, "results"},
-		{"more DDL", fakeShard{activity: 3, stamp: 2}, w.Refresh, "stamp results"},
-		{"an upgrade", fakeShard{activity: 4, stamp: 3, fixed: 1}, w.Refresh, "stamp results whole"},
+		{"nothing", fakeShard{}, w.Refresh, "stamp"},
+		{"DDL", fakeShard{stamp: 1}, w.Refresh, "stamp routing"},
+		{"the first cached table", fakeShard{stamp: 1}, w.RefreshWithResults, "results"},
+		{"more DDL", fakeShard{stamp: 2}, w.Refresh, "stamp results"},
+		{"an upgrade", fakeShard{stamp: 3, fixed: 1}, w.Refresh, "stamp results whole"},
 	} {
 		shard = step.state
 		snapshot, err := step.refresh(t.Context(), "s1")
