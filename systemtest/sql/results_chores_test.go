@@ -146,10 +146,10 @@ func anOldSnapshotHidesNoChange(t *testing.T, c *cluster) {
 
 // The readings of the catalogs, by a part of their text.
 const (
-	activityReading    = "%pg_snapshot_xip%"
-	stampReading       = "with relation as%"
+	gateReading        = "%::regclass[] is null%"
+	stampReading       = "%(with relation as%"
 	descriptionReading = "%with recursive guarded as%"
-	profileReading     = "with recursive used%"
+	profileReading     = "%with recursive used%"
 )
 
 // startCountingReadings returns a cluster of one shard with 200 more tables, and a function that counts its queries.
@@ -194,9 +194,9 @@ func TestAllEventLoopsShareOneReadingOfTheCatalogs(t *testing.T) {
 	rig.Await(t, "ten polls without a stamp", func() bool {
 		hitOnEach()
 		if now := readings(stampReading); now != stamps {
-			stamps, polls = now, readings(activityReading)
+			stamps, polls = now, readings(gateReading)
 		}
-		return readings(activityReading) >= polls+10
+		return readings(gateReading) >= polls+10
 	})
 
 	descriptions, profiles := readings(descriptionReading), readings(profileReading)

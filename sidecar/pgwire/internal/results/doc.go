@@ -12,6 +12,8 @@
 //   - A result is stored only with tokens that were fetched before its statement was sent, none of them poison.
 //   - A snapshot is read after the token of the catalogs, and judges only for readers that find their cache
 //     server's copy of it unchanged.
+//   - It lasts for as long as the polls confirm it, and then no shard is asked. A change that they tell of ends it
+//     within changeGrace, unless such changes come so often that reading the catalogs would burden the shards.
 //   - A key has all else that the answer depends on: text, values, formats, role, settings, the last flush, and the
 //     versions of the definitions that it uses. So only a role's own success can give it a result.
 //   - A result is stored only if each session that has computed it confirms the snapshot's definitions, so that after

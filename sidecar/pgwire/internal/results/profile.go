@@ -1,6 +1,7 @@
 package results
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -26,7 +27,7 @@ import (
 // maxProfiles bounds the profiles of a snapshot.
 const maxProfiles = 1024
 
-var profileStatement = wire.Own(pgcatalog.ProfileSQL)
+var profileStatement = wire.Own(pgcatalog.StampedProfileSQL)
 
 // profileKey names the clients that have the same profile.
 type profileKey struct{ user, settings string }
@@ -85,17 +86,23 @@ type datedProfile struct {
 	*profile
 	schema.Freshness
 	serial uint64 // of the description under which it was read
+	logins uint64 // likewise, schema.Polled.Logins
+	roles  string // schema.Stamps.Roles, as its session has seen it
 }
 
-// freshnessUnder has expired if the catalogs have changed since the profile was read. DDL that changes a grant often
-// changes a membership too, and the old profile must not meet the new grant in one key:
+// freshnessUnder is never due while the polls confirm the profile. It has expired if they have told of other roles or
+// settings, or if the catalogs have changed since the profile was read. DDL that changes a grant often changes a
+// membership too, and the old profile must not meet the new grant in one key:
 //
 //  1. Direct DDL gives a group a view, and a role that group. The sidecar reads the catalogs.
 //  2. The role's result is stored under the view's new version and the profile without the group.
 //  3. The role leaves the group before its profile is due. So the profile never changes, and the result stays a hit.
-func (p *datedProfile) freshnessUnder(d *description) schema.Freshness {
-	if p.serial < d.serial {
+func (p *datedProfile) freshnessUnder(snap *snapshot, now time.Time) schema.Freshness {
+	switch {
+	case p.profile == nil, p.serial < snap.serial, p.logins < snap.home.Logins:
 		return schema.Freshness{}
+	case p.roles == snap.home.Roles && snap.home.Valid(now):
+		return schema.FreshnessOf(now, now, schema.CheckEvery)
 	}
 	return p.Freshness
 }
@@ -129,7 +136,7 @@ const noProfile = "its role's settings are being read"
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry, now := snap.profiles.entry(key), c.deps.Runner.Now()
-	freshness := entry.last.Load().freshnessUnder(snap.description)
+	freshness := entry.last.Load().freshnessUnder(snap, now)
 	leftToOthers := freshness.Valid(now) && entry.readers.Load() > 0
 	fault := entry.fault.Load()
 	paused := fault != nil && now.Before(fault.retryAt)
@@ -142,7 +149,7 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 			return nil, "", err
 		}
 	}
-	if last := entry.last.Load(); last.freshnessUnder(snap.description).Valid(now) {
+	if last := entry.last.Load(); last.freshnessUnder(snap, now).Valid(now) {
 		return last.profile, "", nil
 	}
 	if fault = entry.fault.Load(); fault != nil {
@@ -178,6 +185,7 @@ func (c *Cache) askProfile(
 	if c.cfg.ConsistentReads {
 		versions = append(slices.Clip(versions), "consistent reads")
 	}
+	roles, answer, _ := bytes.Cut(answer, []byte(" "))
 	next, err := newProfile(answer, key, versions)
 	if err != nil {
 		return err
@@ -191,7 +199,7 @@ func (c *Cache) askProfile(
 	}
 	entry.fault.Store(nil)
 	freshness := schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)
-	entry.last.Store(&datedProfile{next, freshness, snap.serial})
+	entry.last.Store(&datedProfile{next, freshness, snap.serial, snap.home.Logins, string(roles)})
 	return nil
 }
 

@@ -23,14 +23,20 @@ type snapshot struct {
 	schema.Freshness
 	profiles *profiles
 	seal     *resultcache.Seal
+
+	checked time.Time     // it heeds all that the polls had told by then
+	home    schema.Polled // what they had told of the home shard
 }
 
 // Catalogs derives the snapshots of all event loops from those of the sidecar's watcher. It is safe for concurrent use.
-type Catalogs struct{ checkers [scopes]checker }
+type Catalogs struct {
+	watcher  *schema.Watcher
+	checkers [scopes]checker
+}
 
 // NewCatalogs reads nothing.
 func NewCatalogs(watcher *schema.Watcher) *Catalogs {
-	return &Catalogs{[scopes]checker{{watcher: watcher, scope: homeShard}, {watcher: watcher, scope: allShards}}}
+	return &Catalogs{watcher, [scopes]checker{{watcher: watcher, scope: homeShard}, {watcher: watcher, scope: allShards}}}
 }
 
 // checker makes the snapshots of one scope.
@@ -43,6 +49,8 @@ type checker struct {
 	early  schema.EarlyChecks
 	secret string
 	seal   *resultcache.Seal // of secret
+	// secretVersion is the schema.Stamps.Secret that was known before secret was read.
+	secretVersion string
 }
 
 var errTooOften = errors.New(beingRead)
@@ -60,17 +68,23 @@ func (c *checker) after(
 	}
 	unchanged := len(each.Filter(fetched, seen.confirm))
 	early := last != nil && !last.Due(began)
-	switch {
-	case early && unchanged == len(fetched) && last.describes(t) && last != refuted:
-		return last, nil
-	case early && !c.early.Allowed(began):
+	// Then only DDL that has passed no sidecar can have outdated last, and the polls tell of that.
+	sameToken := last != nil && unchanged == len(fetched) && last.describes(t) && last != refuted
+	home := c.watcher.Polled(t.Home())
+	if sameToken {
+		if next := c.byPolls(home, began, services); next != nil {
+			c.last = next
+			return next, nil
+		}
+	}
+	if early && !c.early.Allowed(began) {
 		return nil, errTooOften
 	}
 	d, err := c.describe(ctx, t, services)
 	if err != nil {
 		return nil, err
 	}
-	seal, err := c.readSeal(ctx, t)
+	seal, err := c.readSeal(ctx, t, home)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +95,10 @@ func (c *checker) after(
 	if last != nil && last.description == d {
 		rest = schema.RestAfter(now.Sub(began))
 	}
-	next := &snapshot{d, seen.with(fetched, t), schema.FreshnessOf(began, now, rest), &profiles{}, seal}
+	next := &snapshot{
+		description: d, copies: seen.with(fetched, t), Freshness: schema.FreshnessOf(began, now, rest),
+		profiles: &profiles{}, seal: seal, checked: began, home: home,
+	}
 	switch {
 	case unchanged == 0:
 	case !slices.Equal(last.versions, d.versions):
@@ -95,8 +112,33 @@ func (c *checker) after(
 	return next, nil
 }
 
-// readSeal reads the secret at each check, so that all sidecars follow an operator's change of it.
-func (c *checker) readSeal(ctx context.Context, t *topology.Topology) (*resultcache.Seal, error) {
+// byPolls returns the successor of c.last if no shard has to be asked for it, and otherwise nil.
+func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) *snapshot {
+	last := c.last
+	_, changed := c.watcher.ChangedSince(last.checked)
+	if !changed && !last.Due(now) {
+		return last
+	}
+	next := *last
+	next.checked, next.home = now, home
+	freshness, confirmed := c.watcher.Confirm(last.shards, last.sources, now)
+	sameSecret := last.seal == nil || home.Secret != "" && home.Secret == c.secretVersion
+	switch {
+	case confirmed && sameSecret && last.byStamps == services.hasOlderPeer():
+		next.Freshness = freshness
+	case last.Due(now) || c.early.Allowed(now):
+		return nil
+	default:
+		// Direct DDL comes too often to read the catalogs each time. It may be no more than a job's TRUNCATE, so last
+		// goes on serving until it is due.
+	}
+	return &next
+}
+
+func (s Services) hasOlderPeer() bool { return s.HasOlderPeer != nil && s.HasOlderPeer() }
+
+// readSeal reads the secret, so that all sidecars follow an operator's change of it.
+func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schema.Polled) (*resultcache.Seal, error) {
 	if t.Format() < enrolment.KeyedFormat {
 		return nil, nil
 	}
@@ -104,6 +146,9 @@ func (c *checker) readSeal(ctx context.Context, t *topology.Topology) (*resultca
 	if err == nil && (c.seal == nil || secret != c.secret) {
 		c.secret = secret
 		c.seal, err = resultcache.NewSeal([]byte(secret), t.ID())
+	}
+	if err == nil {
+		c.secretVersion = home.Secret
 	}
 	return c.seal, err
 }
@@ -122,7 +167,7 @@ func (c *checker) describe(ctx context.Context, t *topology.Topology, services S
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	d.byStamps = services.HasOlderPeer != nil && services.HasOlderPeer()
+	d.byStamps = services.hasOlderPeer()
 	if last := c.last; last != nil && last.describes(t) && last.byStamps == d.byStamps && slices.Equal(last.sources, d.sources) {
 		return last.description, nil
 	}

@@ -17,6 +17,10 @@ const (
 	refetchAfter = 20 * time.Millisecond
 )
 
+// changeGrace is how long hits go on after a poll has told of a change. Most checks end sooner, so no statement waits
+// for them.
+const changeGrace = 250 * time.Millisecond
+
 // snapshots keeps one event loop's snapshot of one scope up to date while statements ask for it.
 type snapshots struct {
 	deps  *Deps
@@ -65,6 +69,11 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		now, last := s.deps.Runner.Now(), s.current
 		valid := last != nil && !s.stale && last.describes(t) && last.Valid(now)
 		wanted := !valid || last.Due(now) || s.checkEarly
+		if valid {
+			changedAt, changed := s.deps.Catalogs.watcher.ChangedSince(last.checked)
+			wanted = wanted || changed
+			valid = !changed || now.Sub(changedAt) < changeGrace
+		}
 		if wanted && !s.check.running() && !now.Before(s.retryAt) {
 			s.begin(t, now)
 		}
