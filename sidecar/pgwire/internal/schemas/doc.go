@@ -7,6 +7,8 @@
 //     table exactly as the topology says, from the moment that it is published.
 //   - The catalogs may be about two seconds old. A name that they lack is reported as unknown, and the caller reloads.
 //     They are never from before the last Expire or Defer.
+//   - The catalogs are read when the polls tell of a change. Most idle sidecars only withhold their schema then, and
+//     the next statement loads it.
 //   - While the home shard is down, the last schema stays. A sidecar that has none yet takes the copy that another
 //     shard keeps of it, unless that shard has been migrated since (follower.go).
 //   - A table that has the guard but no record is sharded, because moves take its rows along. That is a table that was

@@ -34,6 +34,9 @@ type Source struct {
 	defers   atomic.Uint64 // how often that was called
 	inVain   atomic.Bool   // a deferred load has found no change, and so have all since
 	verified atomic.Uint64 // the last load that succeeded
+	used     atomic.Bool   // Current was called since the Follower last looked
+	// setAside says that only the Follower has withheld the schema, since nobody used it when the catalogs changed.
+	setAside atomic.Bool
 }
 
 // loaded is a schema with what it was built from.
@@ -59,12 +62,19 @@ func New(topologies *topology.Holder, watcher *schema.Watcher, board Board, repo
 // Current returns the schema for a topology, or nil if none is loaded for its tables or since Expire: then call
 // Reload, and ask again with the topology that is current by then. It neither blocks nor allocates.
 func (s *Source) Current(t *topology.Topology) *bind.Schema {
+	if !s.used.Load() { // a store at each call would make the event loops contend
+		s.used.Store(true)
+	}
+	return s.current(t)
+}
+
+func (s *Source) current(t *topology.Topology) *bind.Schema {
 	// The numbers come first, since a load stores its schema before its number.
 	fresh := s.verified.Load() > max(s.outdated.Load(), s.deferred.Load())
 	if l := s.loaded.Load(); fresh && l != nil && (needsCatalog(t) || s.Wanted()) && l.fits(t) {
 		return l.schema
 	}
-	if !needsCatalog(t) {
+	if !needsCatalog(t) && !s.setAside.Load() {
 		return s.unsharded
 	}
 	return nil
@@ -81,7 +91,25 @@ func (s *Source) Want() { s.wanted.Store(true) }
 func (s *Source) Wanted() bool { return s.wanted.Load() }
 
 // Expire withholds the schema until a load that begins after the call has succeeded. It does not block.
-func (s *Source) Expire() { s.noteBegun(&s.outdated) }
+func (s *Source) Expire() {
+	s.setAside.Store(false)
+	s.noteBegun(&s.outdated)
+}
+
+// putAside is Expire for a sidecar without statements, whose next one loads the schema. Like a new sidecar, it may then
+// take another shard's copy.
+func (s *Source) putAside() {
+	if s.verified.Load() > s.outdated.Load() {
+		s.setAside.Store(true)
+		s.noteBegun(&s.outdated)
+	}
+}
+
+// holds reports whether Current has all that a load for t would give it, if the catalogs are unchanged.
+func (s *Source) holds(t *topology.Topology) bool {
+	schema := s.current(t)
+	return schema != nil && (schema != s.unsharded || !s.Wanted())
+}
 
 func (s *Source) noteBegun(in *atomic.Uint64) {
 	for {
@@ -185,6 +213,7 @@ func (s *Source) Reload(ctx context.Context) error {
 		}
 		if err == nil {
 			s.verified.Store(s.loads.Begun())
+			s.setAside.Store(false)
 		}
 		return err
 	})
@@ -199,14 +228,15 @@ func (s *Source) load(ctx context.Context) error {
 	last := s.loaded.Load()
 	snapshot, err := s.watcher.Refresh(ctx, t.Home())
 	// An Expire says that the catalogs have changed, which a copy may not have followed.
-	copied := err != nil && last == nil && s.board != nil && s.outdated.Load() == 0 && ctx.Err() == nil
+	likeNew := last == nil && s.outdated.Load() == 0 || s.setAside.Load()
+	copied := err != nil && likeNew && s.board != nil && ctx.Err() == nil
 	if copied {
 		snapshot = s.readCopy(ctx, t)
 	}
 	if snapshot == nil {
 		return err
 	}
-	if last != nil && last.snapshot.Stamp == snapshot.Stamp && last.fits(t) {
+	if last != nil && !copied && last.snapshot.Stamp == snapshot.Stamp && last.fits(t) {
 		s.inVain.Store(s.inVain.Load() || s.isDeferred())
 		return nil
 	}
