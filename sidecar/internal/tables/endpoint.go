@@ -25,8 +25,6 @@ const (
 	// long, up to longestSupplyPause, so that a large fleet asks the shards hardly more often than a small one.
 	supplyPause        = time.Second
 	longestSupplyPause = 30 * time.Second
-	// rareSupplyPause is that of most sidecars without the endpoint, which may be thousands.
-	rareSupplyPause = 10 * time.Minute
 	// supplyStagger is how much later than the sidecar before it a sidecar looks at a new topology.
 	supplyStagger = 100 * time.Millisecond
 	// awaitedRoundLimit bounds a round that the start or a reload waits for, and roundLimit any other.
@@ -63,7 +61,7 @@ type SupplierDeps struct {
 
 // Supplier keeps on every shard what the SQL endpoint needs there: triggers, and the right of its users to call
 // ringside's checks. Without that endpoint it keeps only the triggers that report the cascades of row writes.
-// Safe for concurrent use.
+// Only the first wait.Pollers sidecars look for what has been lost since. Safe for concurrent use.
 type Supplier struct {
 	SupplierDeps
 	working  chan struct{}        // holds a value during a round
@@ -103,9 +101,6 @@ func (s *Supplier) Run(ctx context.Context) error {
 		pause := wait.Turns{First: supplyPause, Factor: 4, Limit: longestSupplyPause}.Delay(rank)
 		if s.Users == nil && !s.retries.Load() {
 			pause = longestSupplyPause // a cascade that meets no trigger flushes, and the new topology ends the pause
-			if rank >= wait.Pollers {
-				pause = rareSupplyPause
-			}
 		}
 		if feed.Await(ctx, changed, wait.Period(pause)) {
 			wait.Turns{Step: supplyStagger, Limit: longestSupplyPause}.Wait(ctx, rank)
@@ -133,6 +128,7 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 	}
 	s.retries.Store(false)
 	reloaded := s.reloaded.Swap(false)
+	leftToOthers := s.Rank() >= wait.Pollers
 	next := map[string]*supplied{}
 	var shards sync.WaitGroup
 	for _, sh := range t.Shards {
@@ -141,10 +137,20 @@ func (s *Supplier) round(ctx context.Context, limit time.Duration) {
 			known.recheck = time.Time{}
 		}
 		next[sh.Name] = known
+		if leftToOthers && !s.hasOwnWork(t, known) {
+			continue
+		}
 		shards.Go(func() { s.supplyShard(ctx, t, sh.Name, known) })
 	}
 	shards.Wait()
 	s.shards = next
+}
+
+// hasOwnWork reports whether a shard may need what the first sidecars do not know of: grants for this one's users, or
+// triggers for the cascades that its writes have met, each of which has caused an epoch.
+func (s *Supplier) hasOwnWork(t *topology.Topology, known *supplied) bool {
+	followsCascades := s.Users == nil || t.Format() < topology.Format2
+	return known.recheck.IsZero() || followsCascades && t.Epoch != known.epoch
 }
 
 func (s *Supplier) needs(ctx context.Context, t *topology.Topology, name string) ([]origin.EndpointNeed, error) {
