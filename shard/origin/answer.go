@@ -28,6 +28,8 @@ type pollAnswer struct {
 	Failover  []byte  // for failoverTracker.note
 	HomeStamp *string // for publishedStamp.note
 
+	Catalogs *polledStamps // nil: the poller has none
+
 	Overdue   bool // a two-phase commit is
 	Contended bool // a change has LockGlobal, or queues for it
 	Signals   pgpool.Signals
@@ -66,6 +68,7 @@ func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pol
 	})
 	a.View, a.Contended = v.view(), !uncontended
 	a.Signals = pgpool.Signals{Starving: !calm, Demand: !unclaimed}
+	a.Catalogs = q.gate.stamps()
 	q.overdue = form
 	p.hasStored.Store(form == storedOverdue)
 	if name != p.name {
@@ -100,6 +103,9 @@ func (q *poller) apply(a pollAnswer, installed bool, asked time.Time) {
 	q.noteIncarnation(incarnationRow{recorded: a.HasIncarnation, flushed: a.Flushed}, installed, a.View, asked)
 	p.word.said(p, a.View, asked, outboxRow{rows: a.OutboxRows, oldest: a.OutboxOldest, vnodes: a.OutboxVnodes})
 	p.word.homeCatalog.note(a.HomeStamp)
+	if c := a.Catalogs; c != nil {
+		p.watcher.NotePoll(p.name, c.Stamps, asked.Add(-c.Age))
+	}
 	if p.overdue != nil {
 		p.overdue(p.name, a.Overdue)
 	}
@@ -113,6 +119,9 @@ func (q *poller) applyRelayed(a pollAnswer, asked time.Time) {
 	}
 	p.word.failover.note(a.Failover, asked)
 	q.apply(a, p.installed.Load(), asked)
+	if a.Catalogs != nil {
+		q.gate.relayedAt = time.Now()
+	}
 	if a.Contended {
 		p.contendedAt.Store(new(time.Now()))
 	}

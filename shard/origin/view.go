@@ -131,6 +131,7 @@ func (p *pool) watch(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	poller := newPoller(p)
+	defer poller.gate.start(ctx)()
 	defer poller.monitor.Release()
 	defer poller.relay.close()
 
@@ -250,6 +251,7 @@ type poller struct {
 	pool    *pool
 	monitor *pgpool.Monitor
 	relay   *relay
+	gate    *catalogGate
 
 	crowded   bool // by the last answer: a sidecar without any session waits for one
 	contended bool // by the last answer: a change has LockGlobal, or queues for it
@@ -264,7 +266,7 @@ type poller struct {
 }
 
 func newPoller(p *pool) *poller {
-	return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions), relay: newRelay(p)}
+	return &poller{pool: p, monitor: pgpool.NewMonitor(p.sessions), relay: newRelay(p), gate: newCatalogGate(p)}
 }
 
 // rest takes a relayed answer in place of a poll. It reports whether that will do, and until when.
@@ -396,6 +398,7 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 	q.arbitrate(ctx, conn, a.Signals)
 	q.monitor.SampleActivity(ctx, conn, loads)
 	q.relay.renewSecret(ctx, conn, q.span())
+	q.gate.check(ctx, conn)
 	return nil
 }
 
