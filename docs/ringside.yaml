@@ -144,7 +144,7 @@ near_scripts: all                 # named: a script waits only if a key or an ar
 split_transactions: false
 
 # How long a shard's confirmation of its view is valid: 100ms to 1m, the same on every sidecar.
-# A shorter value speeds up ring changes and costs more polls.
+# A shorter value speeds up ring changes and costs more polls. Below 1s every sidecar polls, and not only three.
 view_ttl: 1s
 
 # docs/design/consistency.md explains these three.
