@@ -3,7 +3,6 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,8 +21,6 @@ const (
 	serverSays = "; trying it gave: "
 )
 
-var errStarting = errors.New("the sidecar is still starting: try again when it is ready")
-
 // connectionCheck tries the addresses and logins that a reload changes, before the sidecar uses them. So one wrong file
 // cannot take a server away from all sidecars, or lead them to another database.
 //
@@ -40,10 +37,7 @@ type connectionCheck struct {
 // run returns config.Errors, for all servers that fail.
 func (c connectionCheck) run(ctx context.Context) error {
 	if c.topology == nil {
-		if touches(c.changed, "catalog", "shards") {
-			return errStarting
-		}
-		return nil
+		return nil // no server is in use yet, and the start checks the new ones
 	}
 	var checks []func() error
 	if touches(c.changed, "catalog.dsn") {

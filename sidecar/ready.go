@@ -12,8 +12,8 @@ import (
 // setUpPoll is how often a sidecar that is not ready yet looks at the cause.
 const setUpPoll = 100 * time.Millisecond
 
-// startError says why a sidecar whose ports are open is not ready yet, or returns nil.
-func (s *Sidecar) startError() error { return cmp.Or(s.homeSetUpError(), s.starter.RingError()) }
+// startError says why a sidecar is not ready yet, or returns nil if it knows of no cause.
+func (s *Sidecar) startError() error { return cmp.Or(s.homeSetUpError(), s.starter.Obstacle()) }
 
 // homeSetUpError returns the fault of the home shard's database or role for which the SQL port can run no statement,
 // or nil. A shard that is down is no such fault: a sidecar must start during an outage.
@@ -41,7 +41,7 @@ func (s *Sidecar) awaitStart(ctx context.Context) error {
 	if err := s.homeSetUpError(); err != nil {
 		s.log.Error("not ready: `ringside doctor` says what the shard lacks", "error", err)
 	}
-	if err := s.starter.RingError(); err != nil {
+	if err := s.starter.Obstacle(); err != nil {
 		s.log.Warn("not ready until this sidecar has the cluster's ring", "error", err)
 	}
 	for s.startError() != nil {

@@ -21,23 +21,29 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	group, background := errgroup.WithContext(background)
 	start := func(run func(context.Context) error) { group.Go(func() error { return run(background) }) }
 
-	start(s.admin.Run) // first, so that a readiness probe can see how far the start is
-	s.preloadNames(ctx, nil)
-	t, err := s.starter.Start(ctx)
+	start(s.admin.Run)                          // first, so that a readiness probe can see how far the start is
+	starting, giveUp := context.WithCancel(ctx) // the start may wait without end, but not without the admin port
+	defer giveUp()
+	defer context.AfterFunc(background, giveUp)()
+	s.preloadNames(starting, nil)
+	t, err := s.starter.Start(starting)
 	if err == nil {
-		s.preloadNames(ctx, t)
+		s.preloadNames(starting, t)
+		s.backlog.Begin(t)
 		start(s.fleet.Run)
 		start(s.resolver.Run) // an orphan's locks could hold up the set-up
-		err = s.starter.SetUpShards(ctx, t)
+		err = s.starter.SetUpShards(starting, t)
 	}
 	if err != nil {
+		interrupted := starting.Err() != nil
 		stop()
 		ended := group.Wait()
-		if ctx.Err() != nil {
-			return ended // asked to stop during the start
+		if interrupted {
+			return ended // asked to stop during the start, or a component has failed
 		}
 		return errors.Join(err, ended)
 	}
+	start(s.starter.Confirm)
 	start(s.peers.Run)
 	start(s.feed.Run)
 	start(s.phases.Run)
@@ -53,6 +59,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.reporter.Forecast.Run)
 	start(s.caches.Adopter.Run)
 	start(s.follower.Run)
+	start(s.backlog.Run)
 	start(s.shards.Run)
 	start(s.tuner.Run)
 	start(s.balancer.Run)

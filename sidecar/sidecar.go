@@ -58,6 +58,7 @@ type Sidecar struct {
 	results  *reconcile.ResultsReconciler
 	placer   *databases.Placer
 	follower *rows.Follower
+	backlog  *rows.Backlog
 	outbox   *rows.Outbox
 	resolver *rows.Resolver
 	ids      *failover.Sequences

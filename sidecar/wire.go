@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -121,11 +122,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
 	catalogs := schema.Shared{Watcher: &schema.Watcher{FollowsPolls: cfg.Postgres != nil}}
 	s.relay = s.wireRelay()
+	probation := &deployment.Probation{Config: loaded.current}
 	originCfg.Layout = struct {
 		rows.Layout
 		schema.Shared
 		pollrelay.Lent
-	}{rows.Layout{Topologies: held}, catalogs, pollrelay.Lent{Relay: s.relay}}
+		*deployment.Probation
+	}{rows.Layout{Topologies: held}, catalogs, pollrelay.Lent{Relay: s.relay}, probation}
 	s.fleet = origin.New(originCfg, reg, log)
 	catalogs.Watcher.Shards = s.fleet
 	reg.MustRegister(operator.NewTableErrorCollector(s.fleet))
@@ -137,8 +140,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	alerts := &reconcile.Alerts{}
 	s.peers, err = peers.New(cfg, version, boot, peers.Deps{
-		Topology: held, Fleet: s.fleet, Admit: identity.AdmitPeer, OnHint: inbox.OnHint, OnTopology: inbox.OnTopology,
-		Registerer: reg, Log: log,
+		Topology: held, Fleet: s.fleet, Admit: identity.AdmitPeer, OnHint: inbox.OnHint, Registerer: reg, Log: log,
+		OnTopology: func(from string, encoded []byte) {
+			inbox.OnTopology(from, encoded)
+			s.starter.OnTopology(encoded)
+		},
 		OnChange: func() {
 			alerts.OnGossip()
 			trigger.Wake()
@@ -171,7 +177,10 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	registry := &tables.Registry{Topology: held, Feed: s.feed, Keyspaces: cfg.Set(), DSN: loaded.dsn, Log: log}
+	peers.NewQuery(s.peers, peers.TopicAddresses, func(struct{}) []string { return probation.Vouch() })
+	s.backlog = &rows.Backlog{IsLive: s.peers.IsLive}
 	s.starter = &bootstrap.Starter{
+		Loaded: loaded.current, Process: process, Probation: probation, Unread: s.backlog.Unread,
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Tables: registry, Servers: s.servers, ServerConfig: loaded.serverConfig, Copies: finder, Log: log,
 	}
@@ -225,8 +234,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	backend := &rows.Backend{
 		Rule: &rowroute.Rule{
 			Topologies: held, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.WhenShardUnreachable == "serve", Partition: s.peers,
+			Backlog: s.backlog,
 		},
-		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history, Keyspaces: cfg.Set(),
+		Cache: s.cache, Fleet: s.fleet, Inbox: inbox, History: history, Keyspaces: cfg.Set(), Unplaced: registry.Unplaced,
 	}
 	usage := &tabletoken.Usage{}
 	s.follower, err = rows.NewFollower(rows.FollowerConfig{
@@ -236,6 +246,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	if err != nil {
 		return nil, err
 	}
+	s.backlog.Follower = s.follower
 	s.outbox = rows.NewOutbox(backend, s.peers.Rank, reg, log) // a strict sidecar works off the others' writes too
 	s.verifier = rows.NewVerifier(backend, s.servers, cfg.Set(), reg, log)
 	rowHeat := rows.NewHeat(held, proxy.HotHalfLife)
@@ -266,7 +277,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		*reconcile.Depositions
 		*cacheload.Monitor
 		*heat.Group
-	}{s.peers, deposed, cacheLoad, hotTags}
+		rowroute.Backlog
+	}{s.peers, deposed, cacheLoad, hotTags, s.backlog}
 	s.proxy, err = proxy.New(proxyConfig(cfg, version), proxy.Deps{
 		Topology: held, Keyspaces: cfg.Set(), Rows: service, Shards: s.fleet, Cluster: cluster, Plain: s.handover,
 		Credentials: loaded.credentials, Trust: s.servers.Trust, OnIncarnation: health.OnIncarnation, OnNewerEpoch: inbox.OnEpoch,
@@ -332,8 +344,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		ResultSecret: catalogs.Watcher.ResultSecret,
 	}
 	s.shards, err = operator.NewShards(operator.ShardDeps{
-		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN, OwnsShard: identity.OwnsShard,
-		Tables: registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
+		Caches: s.caches, Fleet: s.fleet, Load: load, Boot: boot, DSN: loaded.directDSN,
+		OwnsShard: func(encoded []byte) error { return cmp.Or(identity.OwnsShard(encoded), probation.VetAll()) },
+		Tables:    registry, Rank: s.peers.Rank, KeyspacesDiffer: s.peers.KeyspacesDiffer,
 		AskSQL: func(ctx context.Context, question []byte) [][]byte {
 			answers, _ := sqlClients.Ask(ctx, question)
 			return slices.Collect(maps.Values(answers))

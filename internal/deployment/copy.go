@@ -162,7 +162,7 @@ func (d *Deployment) Recognizes(ctx context.Context, saved *topology.Topology) b
 	if len(d.Config.Caches) == 0 || d.SharesServer(saved) || topologyAddresses(saved).hasAny(fileAddresses(d.Config)) {
 		return true
 	}
-	if slices.ContainsFunc(d.askCaches(ctx), func(s CacheState) bool { return s.IsProcessOf(saved) }) {
+	if slices.ContainsFunc(d.AskCaches(ctx), func(s CacheState) bool { return s.IsProcessOf(saved) }) {
 		return true
 	}
 	return slices.ContainsFunc(d.Config.Shards, func(sh config.Shard) bool {

@@ -31,6 +31,8 @@ const (
 // use.
 type Deployment struct {
 	Config *config.Config
+	// Process is the id of a calling sidecar that probes the cache servers already, and so is no evidence of others.
+	Process string
 
 	access  *Access
 	servers *cache.Servers

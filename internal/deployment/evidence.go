@@ -13,6 +13,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/each"
+	"ringside/internal/pgpool"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -46,9 +47,9 @@ type shardState struct {
 }
 
 const (
-	readableSQL = `select coalesce(has_table_privilege(to_regclass('ringside.view'), 'select'), false),
+	readableSQL = pgpool.NoSlotYet + ` select coalesce(has_table_privilege(to_regclass('ringside.view'), 'select'), false),
 	coalesce(has_table_privilege(to_regclass('ringside.incarnation'), 'select'), false)`
-	shardStateSQL = `select shard, topology,
+	shardStateSQL = pgpool.NoSlotYet + ` select shard, topology,
 	concat(extract(epoch from pg_postmaster_start_time()), ' ', current_database()), %s from ringside.view`
 	// An incarnation's id is the server's start and a table's file. Its flush needs the cluster's catalog, so the
 	// sidecars of a database that a dump has overwritten never record one.
@@ -112,17 +113,26 @@ func (s CacheState) IsProcessOf(t *topology.Topology) bool {
 	return s.RunID != "" && slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return c.RunID == s.RunID })
 }
 
-func (s CacheState) hasSidecarsOf(t *topology.Topology) bool {
-	return slices.ContainsFunc(s.Onlookers, func(o cache.Onlooker) bool {
-		if t.ID() == "" {
-			return o.Cluster == cache.NoID
+// Clusters returns the cluster id of each sidecar that is connected and knows it; "" stands for format 1.
+func (s CacheState) Clusters() (ids []string) {
+	for _, o := range s.Onlookers {
+		switch o.Cluster {
+		case "":
+		case cache.NoID:
+			ids = append(ids, "")
+		default:
+			ids = append(ids, o.Cluster)
 		}
-		return o.Cluster == t.ID()
-	})
+	}
+	return ids
 }
 
-// askCaches returns the states of the file's cache servers, in its order.
-func (d *Deployment) askCaches(ctx context.Context) []CacheState {
+func (s CacheState) hasSidecarsOf(t *topology.Topology) bool {
+	return slices.Contains(s.Clusters(), t.ID())
+}
+
+// AskCaches returns the states of the file's cache servers, in its order.
+func (d *Deployment) AskCaches(ctx context.Context) []CacheState {
 	ctx, cancel := context.WithTimeout(ctx, max(probeTimeout, d.Config.Limits.ConnectTimeout))
 	defer cancel()
 	states := make([]CacheState, len(d.Config.Caches))
@@ -141,6 +151,7 @@ func (s *CacheState) read(ctx context.Context, d *Deployment, c config.Cache) er
 	if s.Onlookers, err = cache.Onlookers(ctx, client); err != nil && !cache.IsMissing(err) {
 		return err
 	}
+	s.Onlookers = slices.DeleteFunc(s.Onlookers, func(o cache.Onlooker) bool { return o.Process == d.Process })
 	if s.Facts, err = cache.Examine(ctx, client); err != nil {
 		return err
 	}
@@ -176,7 +187,7 @@ func (d *Deployment) compare(ctx context.Context, t *topology.Topology, lend Len
 		c.useShard(d.askShard(ctx, shards[0].DSN, readOnly, t))
 	}
 	if !c.settled() {
-		c.useCaches(d.askCaches(ctx))
+		c.useCaches(d.AskCaches(ctx))
 	}
 	return c, ctx.Err()
 }
@@ -230,20 +241,26 @@ func (c *comparison) useCaches(states []CacheState) {
 		c.sameProcess = c.sameProcess || s.IsProcessOf(c.Topology)
 		c.sidecarsRun = c.sidecarsRun || s.hasSidecarsOf(c.Topology)
 	}
-	for _, server := range c.Topology.Caches {
-		if !slices.ContainsFunc(states, func(s CacheState) bool { return s.Addr == server.Addr }) {
-			c.unlisted = append(c.unlisted, fmt.Sprintf("cache server %s at %s", server.Name, server.Addr))
-		}
-	}
-	for _, sh := range c.Topology.Shards {
-		switch own := c.d.Config.Shard(sh.Name); {
-		case own.DSN == "":
-			c.unlisted = append(c.unlisted, "shard "+sh.Name)
-		case own.DirectDSN == "" && sh.DirectDSN != "":
-			c.unlisted = append(c.unlisted, "the direct_dsn of shard "+sh.Name)
-		}
-	}
+	c.unlisted = onlyInTopology(c.d.Config, states, c.Topology)
 	c.incomplete = len(c.unlisted) > 0
+}
+
+// onlyInTopology names the servers whose addresses only t has. states are those of cfg's cache servers.
+func onlyInTopology(cfg *config.Config, states []CacheState, t *topology.Topology) (names []string) {
+	for _, server := range t.Caches {
+		if !slices.ContainsFunc(states, func(s CacheState) bool { return s.Addr == server.Addr }) {
+			names = append(names, fmt.Sprintf("cache server %s at %s", server.Name, server.Addr))
+		}
+	}
+	for _, sh := range t.Shards {
+		switch own := cfg.Shard(sh.Name); {
+		case own.DSN == "":
+			names = append(names, "shard "+sh.Name)
+		case own.DirectDSN == "" && sh.DirectDSN != "":
+			names = append(names, "the direct_dsn of shard "+sh.Name)
+		}
+	}
+	return names
 }
 
 // followsUnlocated is evidence.sameMaster for one server of the file.

@@ -11,7 +11,13 @@ import (
 
 // Hosts returns the hosts of the servers that cfg and t name, sorted. t may be nil.
 func Hosts(cfg *config.Config, t *topology.Topology) []string {
-	var addrs, hosts []string
+	caches, databases := HostsByKind(cfg, t)
+	return distinct(slices.Concat(caches, databases))
+}
+
+// HostsByKind is Hosts in two lists.
+func HostsByKind(cfg *config.Config, t *topology.Topology) (caches, databases []string) {
+	var addrs []string
 	dsns := []string{string(cfg.Catalog.DSN)}
 	for _, c := range cfg.Caches {
 		addrs = append(addrs, c.Addr)
@@ -36,12 +42,12 @@ func Hosts(cfg *config.Config, t *topology.Topology) []string {
 		}
 	}
 	for _, addr := range addrs {
-		hosts = append(hosts, dial.Host(addr))
+		caches = append(caches, dial.Host(addr))
 	}
 	for _, dsn := range distinct(dsns) {
-		hosts = append(hosts, pgpool.Hosts(dsn)...)
+		databases = append(databases, pgpool.Hosts(dsn)...)
 	}
-	return distinct(hosts)
+	return distinct(caches), distinct(databases)
 }
 
 // distinct sorts list, and removes repeated and empty strings.

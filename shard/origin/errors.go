@@ -89,8 +89,9 @@ func (e *ForeignShardError) Error() string {
 func (e *ForeignShardError) Unwrap() error { return e.Err }
 
 func isForeign(err error) bool {
-	_, ok := errors.AsType[*ForeignShardError](err)
-	return ok
+	_, foreign := errors.AsType[*ForeignShardError](err)
+	_, unvetted := errors.AsType[unvettedError](err)
+	return foreign || unvetted
 }
 
 // TableError says that a table cannot stand behind a keyspace. The shard was reached: it is the table or the configuration that

@@ -80,10 +80,34 @@ func (p *pool) checkOwner(ctx context.Context, conn *pgx.Conn) (installed bool, 
 	if isForeign(err) {
 		return installed, &shard.DownError{Shard: p.name, Err: err}
 	}
+	if err == nil {
+		err = p.vet(ctx, conn)
+	}
 	if installed && err == nil {
 		conn.PgConn().CustomData()[ownedKey] = true
 	}
 	return installed, err
+}
+
+// vetter is a Config.Layout that can refuse a database of this cluster, since it may be a copy.
+type vetter interface {
+	VetShard(ctx context.Context, conn *pgx.Conn, name string) (refusal, err error)
+}
+
+// unvettedError is the refusal of a vetter. It has the effects of a *ForeignShardError.
+type unvettedError struct{ error }
+
+// vet asks the vetter, if there is one. A replica needs none, since it answers only by its primary's position.
+func (p *pool) vet(ctx context.Context, conn *pgx.Conn) error {
+	v, ok := p.cfg.Layout.(vetter)
+	if !ok || p.standby != nil {
+		return nil
+	}
+	refusal, err := v.VetShard(ctx, conn, p.name)
+	if refusal != nil {
+		return &shard.DownError{Shard: p.name, Err: unvettedError{refusal}}
+	}
+	return err
 }
 
 // checkOpened checks a new session, before it takes a seat.

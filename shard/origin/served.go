@@ -10,6 +10,9 @@ import (
 	"ringside/shard/keyspace"
 )
 
+// A sidecar starts whether or not its keyspaces fit their tables, so it uses nothing of this file. Its names stay
+// because they are released.
+
 // Served is what a shard knows of a keyspace's past. A higher value is stronger evidence that it was served.
 type Served int
 

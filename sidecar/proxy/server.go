@@ -119,6 +119,7 @@ func New(cfg Config, deps Deps, runID string) (*Server, error) {
 	}
 	s.rule = rowroute.Rule{Topologies: deps.Topology, ViewTTL: cfg.ViewTTL, ServeUnconfirmed: cfg.ServeUnconfirmed}
 	s.rule.Partition, _ = deps.Cluster.(rowroute.Partition) // a Cluster without gossip cannot tell
+	s.rule.Backlog, _ = deps.Cluster.(rowroute.Backlog)
 	s.panics = panics.NewReporter(deps.Registerer, deps.Log)
 	s.current.Store(&cfg)
 	s.files.Store(&unlimitedDescriptors)

@@ -24,8 +24,9 @@ func (s *Starter) awaitShards(ctx context.Context) {
 	deadline := time.Now().Add(2 * time.Second)
 	t := s.Topology.Current()
 	pending := func(sh topology.Shard) bool {
-		v, _ := s.Fleet.Confirmation(sh.Name).View()
-		return s.Fleet.Down(sh.Name) == nil && (v.Epoch == 0 || s.Fleet.WithholdsAll(sh.Name))
+		confirmation := s.Fleet.Confirmation(sh.Name)
+		v, _ := confirmation.View()
+		return s.Fleet.Down(sh.Name) == nil && (v.Epoch == 0 || s.Fleet.WithholdsAll(sh.Name) || s.Unread(confirmation))
 	}
 	ready := func() bool { return s.Health.Probed(t) && !slices.ContainsFunc(t.Shards, pending) }
 	for len(t.Shards) > 0 && !ready() && ctx.Err() == nil && time.Now().Before(deadline) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -37,14 +38,18 @@ var (
 		"so they may be old backups")
 )
 
-// fromShards returns the latest topology of the configuration's shards.
-func (s *Starter) fromShards(ctx context.Context) (*topology.Topology, error) {
-	var markers []topology.Marker
-	var surveying sync.WaitGroup
-	surveying.Go(func() { markers = s.readMarkers(ctx) })
-	copies := s.readCopies(ctx)
-	surveying.Wait()
-	return chooseCopy(copies, markers)
+// askShards returns the latest topology of the configuration's shards. caches returns the states of its cache servers.
+func askShards(
+	ctx context.Context, cfg *config.Config, caches func() []deployment.CacheState, log *slog.Logger,
+) (deployment.Offer, error) {
+	copies := readCopies(ctx, cfg, log)
+	markers := each.Map(caches(), func(s deployment.CacheState) topology.Marker { return s.Marker })
+	t, err := chooseCopy(copies, markers)
+	if err != nil {
+		return deployment.Offer{}, err
+	}
+	offer := deployment.Offer{Topology: t}
+	return offer, offer.CheckShards(cfg, caches())
 }
 
 // shardCopy is the answer of the shard that the configuration lists under name.
@@ -53,15 +58,15 @@ type shardCopy struct {
 	deployment.Database
 }
 
-func (s *Starter) readCopies(ctx context.Context) []shardCopy {
+func readCopies(ctx context.Context, cfg *config.Config, log *slog.Logger) []shardCopy {
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
-	copies := make([]shardCopy, len(s.Config.Shards))
+	copies := make([]shardCopy, len(cfg.Shards))
 	enough := sync.OnceFunc(func() { time.AfterFunc(otherShardsWait, cancel) })
-	each.Parallel(s.Config.Shards, func(i int, sh config.Shard) {
-		db, err := deployment.IdentifyShard(ctx, string(sh.DSN), max(feed.Timeout, s.Config.Limits.ShardConnectTimeout))
+	each.Parallel(cfg.Shards, func(i int, sh config.Shard) {
+		db, err := deployment.IdentifyShard(ctx, string(sh.DSN), max(feed.Timeout, cfg.Limits.ShardConnectTimeout))
 		if err != nil {
-			s.Log.Warn("cannot read the topology from a shard", "shard", sh.Name, "error", err)
+			log.Debug("cannot read the topology from a shard", "shard", sh.Name, "error", err)
 			return
 		}
 		if copies[i] = (shardCopy{sh.Name, db}); db.Current {
@@ -69,18 +74,6 @@ func (s *Starter) readCopies(ctx context.Context) []shardCopy {
 		}
 	})
 	return copies
-}
-
-// readMarkers returns the markers of the configuration's cache servers; the zero value for one that does not answer.
-func (s *Starter) readMarkers(ctx context.Context) []topology.Marker {
-	markers := make([]topology.Marker, len(s.Config.Caches))
-	each.Parallel(s.Config.Caches, func(i int, listed config.Cache) {
-		if c, err := s.locate(ctx, listed); err == nil {
-			survey, _ := s.Handover.Survey(ctx, s.ServerConfig(c), feed.Timeout, feed.Timeout)
-			markers[i] = survey.Marker
-		}
-	})
-	return markers
 }
 
 // chooseCopy returns the latest of the copies, if all of the configuration's servers agree on the cluster. Pure.

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"ringside/internal/deployment"
-	"ringside/shard/catalog"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
 )
@@ -24,7 +23,7 @@ func (s *Starter) loadChecked(
 		return nil, err
 	}
 	switch err := d.CheckClusterOn(ctx, t, db.OnSession); {
-	case errors.Is(err, catalog.ErrUnavailable):
+	case isTransient(err):
 		return nil, err
 	case err != nil:
 		return nil, s.Config.At("catalog.dsn", err)

@@ -26,28 +26,24 @@ const (
 )
 
 // SetUpShards installs ringside's schema on every shard and checks the tables. A shard that does not answer is left to
-// reconcile.ShardReconciler. A problem with one that answers is an error that points to its cause in the configuration,
-// unless it is that of a keyspace which the cluster has served.
+// reconcile.ShardReconciler. A keyspace that does not fit its table is no error either, since a migration may run
+// only after the start: its keys are refused, and status names it. An error points to its cause in the configuration.
 func (s *Starter) SetUpShards(ctx context.Context, t *topology.Topology) error {
 	defer s.leaveTurn()
 	errs := each.ParallelMap(t.Shards, func(sh topology.Shard) error { return s.setUpShard(ctx, t, sh.Name) })
 	if err := config.Join(errs...); err != nil {
 		return err
 	}
-	if err := s.registerTables(ctx); err != nil {
-		return err
-	}
-	s.recordServed(ctx, t, s.Config.Set().Keyspaces())
-	return nil
+	return s.registerTables(ctx, s.Config)
 }
 
 // registerTables records the tables of the keyspaces, and warns of keyspaces that differ from the records.
-func (s *Starter) registerTables(ctx context.Context) error {
+func (s *Starter) registerTables(ctx context.Context, cfg *config.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	err := s.Tables.Register(ctx, s.Config.Set().Keyspaces())
+	err := s.Tables.Register(ctx, cfg.Set().Keyspaces())
 	if refused, ok := errors.AsType[*tables.KeyspaceError](err); ok {
-		return s.Config.At(keyspacePath(s.Config, refused.Keyspace), refused)
+		return cfg.At(keyspacePath(cfg, refused.Keyspace), refused)
 	}
 	if err != nil {
 		s.Log.Warn("tables cannot be recorded yet", "error", err)
@@ -89,21 +85,34 @@ func (s *Starter) setUpShard(ctx context.Context, t *topology.Topology, name str
 	}
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout)
 	defer cancel()
-	var errs []error
-	for _, ks := range s.Config.Set().Keyspaces() {
+	s.listProblems(ctx, t, name, s.Config.Set().Keyspaces())
+	return nil
+}
+
+// listProblems has the fleet log and keep how keyspaces do not fit their tables on the named shard.
+func (s *Starter) listProblems(ctx context.Context, t *topology.Topology, name string, keyspaces []*keyspace.Keyspace) {
+	for _, ks := range keyspaces {
 		if !serves(t, name, ks) {
 			continue
 		}
 		err := s.Fleet.CheckTable(ctx, name, ks)
-		if table, ok := errors.AsType[*origin.TableError](err); ok {
-			if !s.mayHaveServed(ctx, t, ks) {
-				errs = append(errs, s.Config.At(keyspacePath(s.Config, ks.Name), table))
-			}
-		} else if err != nil {
+		if _, unfit := errors.AsType[*origin.TableError](err); err != nil && !unfit {
 			s.Log.Warn("a table cannot be checked", "shard", name, "table", ks.Table, "error", err)
 		}
 	}
-	return config.Join(errs...)
+}
+
+// RefreshProblems lists the problems of keyspaces that a reload has just added, before any client uses them.
+func (s *Starter) RefreshProblems(ctx context.Context, added []*keyspace.Keyspace) {
+	t := s.Topology.Current()
+	if t == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	for _, sh := range t.Shards {
+		s.listProblems(ctx, t, sh.Name, added)
+	}
 }
 
 // serves reports whether the named shard needs the table of ks. Only the home shard needs a home table.
@@ -121,15 +130,13 @@ func (s *Starter) shardPath(name string) string {
 	return "shards"
 }
 
-// CheckTables checks, as at the start, that keyspaces fit their tables on every shard that answers, and records
-// those tables. cfg is the configuration that defines the keyspaces.
+// CheckTables checks that the keyspaces which a reload adds fit their tables on every shard that answers, and records
+// those tables. cfg is the configuration that defines the keyspaces. Unlike a start, a reload can be refused at no
+// cost, and is repeated until the tables fit.
 func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces []*keyspace.Keyspace) error {
 	t := s.Topology.Current()
-	if len(keyspaces) == 0 {
+	if len(keyspaces) == 0 || t == nil { // the rest of the start checks them
 		return nil
-	}
-	if t == nil {
-		return errors.New("the sidecar is still starting: try again when it is ready")
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -140,10 +147,9 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 			}
 			err := s.Fleet.CheckTable(ctx, sh.Name, ks)
 			if table, ok := errors.AsType[*origin.TableError](err); ok {
-				if table.IsConflict() || s.served(ctx, t, ks) != origin.WasServed {
-					return cfg.At(keyspacePath(cfg, ks.Name), table)
-				}
-			} else if err != nil {
+				return cfg.At(keyspacePath(cfg, ks.Name), table)
+			}
+			if err != nil {
 				s.Log.Warn("a table cannot be checked", "shard", sh.Name, "table", ks.Table, "error", err)
 			}
 		}
@@ -151,9 +157,6 @@ func (s *Starter) CheckTables(ctx context.Context, cfg *config.Config, keyspaces
 	err := s.Tables.Admit(ctx, keyspaces)
 	if refused, ok := errors.AsType[*tables.KeyspaceError](err); ok {
 		return cfg.At(keyspacePath(cfg, refused.Keyspace), refused)
-	}
-	if err == nil {
-		s.recordServed(ctx, t, keyspaces)
 	}
 	return err
 }

@@ -3,19 +3,14 @@ package bootstrap
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"sync/atomic"
-	"time"
 
 	"ringside/cache"
 	"ringside/internal/deployment"
 	"ringside/internal/each"
 	"ringside/internal/topologycopy"
-	"ringside/internal/wait"
-	"ringside/shard/catalog"
+	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/config"
 	"ringside/sidecar/handover"
@@ -25,19 +20,17 @@ import (
 	"ringside/sidecar/topology"
 )
 
-const (
-	// catalogWait is how long a sidecar without a saved topology retries a catalog that is reachable but slow, if no
-	// shard gives it one: many sidecars may be starting at once, or PostgreSQL itself may be.
-	catalogWait = 30 * time.Second
-	// The pause between those attempts lies between these, before jitter.
-	firstCatalogRetry, lastCatalogRetry = 500 * time.Millisecond, 4 * time.Second
-	// busyTries is how often a catalog may refuse a session before the shards are asked.
-	busyTries = 2
-)
-
 // Starter runs the steps of a sidecar's start. Set the fields before use.
 type Starter struct {
-	Config   *config.Config
+	// Config is the configuration of the start. Start replaces it by Loaded while it waits for the catalog.
+	Config *config.Config
+	Loaded func() *config.Config // as last reloaded
+	// Process is the id under which this sidecar probes the cache servers.
+	Process   string
+	Probation *deployment.Probation
+	// Unread reports whether a shard's cached rows are withheld for the WAL from before the start.
+	Unread func(*shard.Confirmation) bool
+
 	Timing   reconcile.Timing
 	File     string // where the feed saves the topology
 	Topology *topology.Holder
@@ -54,9 +47,13 @@ type Starter struct {
 
 	endTurn func()                             // see awaitTurn; nil: the start has none
 	found   atomic.Pointer[topologycopy.Found] // by the last search for copies; nil: there was none
+
+	obstacle    obstacle
+	unconfirmed atomic.Pointer[confirmation] // nil unless the sidecar is on probation
 }
 
-// Start publishes the first topology and returns it.
+// Start publishes the first topology and returns it. It waits for as long as no server gives it one. The error is that
+// of ctx, or one that waiting cannot mend.
 func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	t, err := s.firstTopology(ctx)
 	if err != nil {
@@ -73,9 +70,9 @@ func (s *Starter) Start(ctx context.Context) (*topology.Topology, error) {
 	return t, nil
 }
 
-// firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, the one saved by the
-// last run, or else the shards'; if none exists, a new one from the configuration, unless another sidecar creates
-// one first. Without a catalog, it is the later of the saved one and the cache servers' copy.
+// firstTopology returns the topology to start with: the catalog's; if the catalog cannot be read, a substitute; if none
+// exists, a new one from the configuration, unless another sidecar creates one first.
+// Without a catalog, it is the later of the saved one and the cache servers' copy.
 func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error) {
 	saved, err := topology.LoadFile(s.File)
 	if err != nil {
@@ -84,62 +81,23 @@ func (s *Starter) firstTopology(ctx context.Context) (*topology.Topology, error)
 	if saved != nil && saved.Undecided() {
 		saved = nil
 	}
-	if s.Feed.Catalog() == nil {
-		if saved == nil {
-			return s.create(ctx, nil)
-		}
-		if s.Copies == nil {
-			return saved, nil
-		}
-		return cmp.Or(s.takeCopy(s.Copies.FindLater(ctx, saved)), saved), nil
-	}
-	d, err := deployment.New(s.Config)
-	if err != nil {
-		return nil, err
-	}
-	s.endTurn = s.awaitTurn(ctx)
-	t, err := s.loadChecked(ctx, d, saved)
-	began := time.Now()
-	for tries := 1; saved == nil && errors.Is(err, catalog.ErrUnavailable) && ctx.Err() == nil; tries++ {
-		// A server that answers that it is full, or starting, is probably a shard's too, and gets no further sessions.
-		if answered := catalog.IsBusy(err) && !errors.Is(err, context.DeadlineExceeded); !answered || tries > busyTries {
-			copied, refusal := s.fromShards(ctx)
-			if refusal == nil {
-				s.Log.Warn("the catalog is unavailable: starting with the topology of the shards",
-					"epoch", copied.Epoch, "error", err)
-				return copied, nil
-			}
-			if !catalog.IsBusy(err) || time.Since(began) >= catalogWait {
-				err = fmt.Errorf("%w; and %w", err, refusal)
-				break
-			}
-		}
-		s.Log.Warn("the catalog timed out; retrying", "error", err)
-		pause := wait.BackoffAfter(tries, firstCatalogRetry, lastCatalogRetry)
-		_ = wait.Sleep(ctx, pause/2+rand.N(pause))
-		t, err = s.loadChecked(ctx, d, saved)
-	}
-	if err == nil {
-		return t, nil
-	}
-	if _, invalid := errors.AsType[config.Errors](err); invalid {
-		return nil, err
-	}
-	if foreign, ok := errors.AsType[*foreignShardError](err); ok && (saved == nil || saved.ID() != foreign.cluster.ID) {
-		return nil, s.Config.At(s.shardPath(foreign.shard), foreign)
-	}
-	if saved != nil && !d.Recognizes(ctx, saved) {
-		return nil, s.Config.At("catalog.dsn", fmt.Errorf("the catalog cannot be asked, and the topology in %s has none "+
-			"of this file's servers, as on a copy of another machine: start the catalog, or list the cluster's cache "+
-			"servers: %w", s.Config.DataDir, err))
-	}
-	if saved != nil {
-		s.Log.Warn("the catalog is unavailable: starting with the saved topology",
-			"epoch", saved.Epoch, "error", err)
+	switch {
+	case s.Feed.Catalog() != nil:
+		return s.awaitTopology(ctx, saved)
+	case saved == nil:
+		return s.create(ctx, nil)
+	case s.Copies == nil:
 		return saved, nil
 	}
-	return nil, s.Config.At("catalog.dsn", fmt.Errorf(
-		"the catalog cannot be asked and no topology is kept from an earlier start in %s: %w", s.Config.DataDir, err))
+	return cmp.Or(s.takeCopy(s.Copies.FindLater(ctx, saved)), saved), nil
+}
+
+// Obstacle says why the sidecar has no topology to serve by, or returns nil. Any goroutine may call it.
+func (s *Starter) Obstacle() error {
+	if s.Topology.Current() == nil {
+		return s.obstacle.err()
+	}
+	return s.ringError()
 }
 
 // loadOrCreate returns the catalog's topology, and creates one if the catalog is empty.

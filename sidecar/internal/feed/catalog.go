@@ -28,7 +28,8 @@ type Catalog struct {
 	foreign atomic.Pointer[error]   // set while the catalog holds another cluster's topology
 	failed  atomic.Pointer[failure] // set while the last read of the topology has failed
 
-	wentBack atomic.Bool // see WentBack
+	wentBack  atomic.Bool           // see WentBack
+	suspended atomic.Pointer[error] // see Suspend
 }
 
 // failure is a run of failed reads.
@@ -99,7 +100,21 @@ func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
 	return c.connect(ctx)
 }
 
+// Suspend makes every use of the catalog fail with cause, until Feed.Resume. It is for a database that has not been
+// checked yet, and may be a copy. Meanwhile the feed saves no topology, since a saved one counts as proof of membership.
+func (c *Catalog) Suspend(cause error) {
+	c.suspended.Store(&cause)
+	c.noteFailure(cause)
+}
+
+func (c *Catalog) noteFailure(err error) {
+	c.failed.Store(&failure{last: err, since: time.Now().Add(-c.FailingFor())})
+}
+
 func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
+	if cause := c.suspended.Load(); cause != nil {
+		return nil, *cause
+	}
 	if db := c.opened.Load(); db != nil {
 		return db, nil
 	}
@@ -134,7 +149,7 @@ func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
 // pooler, or belongs to another cluster.
 func (c *Catalog) Admit(ctx context.Context, name string, width int) (release func(), ok bool) {
 	db := c.opened.Load()
-	if db == nil || c.Foreign() != nil {
+	if db == nil || c.Foreign() != nil || c.suspended.Load() != nil {
 		return nil, true
 	}
 	release, err := db.Enter(ctx, name, width)
@@ -190,7 +205,7 @@ func (c *Catalog) read(ctx context.Context, known *topology.Topology) (record ca
 	if err == nil {
 		c.failed.Store(nil)
 	} else if ctx.Err() == nil { // a cancelled read says nothing about the catalog
-		c.failed.Store(&failure{last: err, since: time.Now().Add(-c.FailingFor())})
+		c.noteFailure(err)
 	}
 	return record, found, err
 }

@@ -222,10 +222,24 @@ func (f *Feed) publishLocked(t *topology.Topology) (published bool) {
 	f.Notify()
 	f.deps.Log.Info("topology published",
 		"epoch", t.Epoch, "digest", t.Digest(), "caches", len(t.Caches), "shards", len(t.Shards))
+	if f.deps.Catalog == nil || f.deps.Catalog.suspended.Load() == nil {
+		f.save(t)
+	}
+	return true
+}
+
+func (f *Feed) save(t *topology.Topology) {
 	if err := topology.Save(f.deps.File, t); err != nil {
 		f.deps.Log.Warn("cannot save the topology for the next start", "error", err)
 	}
-	return true
+}
+
+// Resume ends Catalog.Suspend.
+func (f *Feed) Resume() {
+	f.publishing.Lock()
+	defer f.publishing.Unlock()
+	f.deps.Catalog.suspended.Store(nil)
+	f.save(f.topology.Current())
 }
 
 func (f *Feed) identity() *Identity { return f.Inbox.deps.Identity }

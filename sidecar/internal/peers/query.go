@@ -25,6 +25,8 @@ const (
 	TopicForms      Topic = 7 // the forms of each sidecar's queries
 	TopicSQLClients Topic = 8 // the SQL client that has a process id, or the clients that a cut-over waits for
 	TopicShards     Topic = 9 // the shards that each sidecar reaches
+
+	TopicAddresses Topic = 10 // the digests of the addresses with which each sidecar serves the cluster
 )
 
 // longestQuery bounds a query whose context does not.

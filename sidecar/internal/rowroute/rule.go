@@ -17,6 +17,14 @@ type Rule struct {
 	ServeUnconfirmed bool
 	// Partition, if set, takes ServeUnconfirmed back for the shards that other sidecars may still write to.
 	Partition Partition
+	// Backlog, if set, withholds the rows of the shards whose earlier changes may still be in the WAL.
+	Backlog Backlog
+}
+
+// Backlog tells whether the WAL that a shard wrote before this sidecar's start has been read.
+type Backlog interface {
+	// Unread takes the shard's confirmation. Once false, it stays so. It must not block or allocate.
+	Unread(*shard.Confirmation) bool
 }
 
 // Partition tells a shard that is down from one that this sidecar is cut off from.
@@ -72,6 +80,9 @@ func (p *Target) row() topology.Row {
 func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
 	current := x.Topology
 	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
+	if r.Backlog != nil && r.Backlog.Unread(c) {
+		p.Standing = max(p.Standing, shard.Unheard)
+	}
 	p.confirmation, p.phase = c, p.View.Phase
 	p.keyspace, p.cacheVnode, p.shardVnode = k.Keyspace, k.CacheVnode, k.ShardVnode
 	switch p.By = r.governing(current, p.View.Epoch, k.Keyspace); {

@@ -21,11 +21,21 @@ type Backend struct {
 	Inbox     *feed.Inbox
 	History   *feed.History
 	Keyspaces *keyspace.Set
+	// Unplaced, if set, says why a topology does not tell yet which shards have the rows of a keyspace.
+	Unplaced func(*topology.Topology, *keyspace.Keyspace) error
 
 	written rowroute.Entries
 }
 
 func (b *Backend) current() *topology.Topology { return b.Rule.Topologies.Current() }
+
+// refusal says why the rows of ks cannot be looked for by t.
+func (b *Backend) refusal(t *topology.Topology, ks *keyspace.Keyspace) error {
+	if err := t.Misplaces(ks); err != nil || b.Unplaced == nil {
+		return err
+	}
+	return b.Unplaced(t, ks)
+}
 
 // location is where one row and its copies are, by the last view heard from its shard.
 type location struct {
@@ -62,7 +72,7 @@ func (loc *source) lost(was *topology.Cache) bool {
 func (b *Backend) locate(k *keyspace.Key, to string) (location, error) {
 	index := rowroute.Index{Topology: b.current()}
 	t, i := index.Topology, index.Shard(k)
-	if err := t.Misplaces(k.Keyspace); err != nil {
+	if err := b.refusal(t, k.Keyspace); err != nil {
 		return location{}, &shard.BadRowError{Reason: err.Error()}
 	}
 	// While a home table is being distributed, its guard names owners that do not have the rows yet.

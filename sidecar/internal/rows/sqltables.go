@@ -73,7 +73,7 @@ func (s *Service) changesOf(r *origin.Report) sqlChanges {
 	changes := sqlChanges{keys: tokenKeys(r)}
 	tables, hasher := s.sqlTables(), ring.NewHasher()
 	for i, ks := range tables.keyspaces {
-		if tables.topology.Misplaces(ks) != nil {
+		if s.refusal(tables.topology, ks) != nil {
 			continue // its reads are refused
 		}
 		texts, many := r.Keys(ks, tables.reporters[i])

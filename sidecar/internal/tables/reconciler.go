@@ -24,6 +24,8 @@ const (
 	retryPause = time.Second
 	// registerPause is the time between two attempts to record the tables of keyspaces that are served already.
 	registerPause = 5 * time.Second
+	// awaitedPause replaces it while a keyspace is refused for the lack of its record.
+	awaitedPause = 2 * time.Second
 	// viewPoll is how often the home shard is asked whether it has switched.
 	viewPoll = 50 * time.Millisecond
 )
@@ -43,8 +45,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed, t := r.Feed.Inbox.Changed(), r.Topology.Current()
 		if t.ChangingTable() == nil {
-			r.recordUnrecorded(ctx, t)
-			feed.Await(ctx, changed, wait.Period(registerPause))
+			feed.Await(ctx, changed, wait.Period(r.recordUnrecorded(ctx, t)))
 			continue
 		}
 		wait.Turns{Step: retryPause}.Wait(ctx, r.Rank())
@@ -55,14 +56,25 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	return nil
 }
 
-// recordUnrecorded makes up for what the start could not record: a server was down, or the cluster had format 1.
-func (r *Reconciler) recordUnrecorded(ctx context.Context, t *topology.Topology) {
-	unrecorded := slices.DeleteFunc(slices.Clone(r.Keyspaces.Keyspaces()), func(ks *keyspace.Keyspace) bool {
-		return t.Table(ks.Table) != nil
-	})
-	if err := r.register(ctx, unrecorded, true); err != nil {
+// recordUnrecorded makes up for what the start could not record: a server was down, a table did not exist, or the
+// cluster had format 1. It returns the pause until the next attempt.
+func (r *Reconciler) recordUnrecorded(ctx context.Context, t *topology.Topology) time.Duration {
+	var served, refused []*keyspace.Keyspace
+	for _, ks := range r.Keyspaces.Keyspaces() {
+		switch {
+		case r.Unplaced(t, ks) != nil:
+			refused = append(refused, ks)
+		case t.Table(ks.Table) == nil:
+			served = append(served, ks)
+		}
+	}
+	if err := errors.Join(r.register(ctx, refused, false), r.register(ctx, served, true)); err != nil {
 		r.Log.Debug("tables not recorded", "error", err)
 	}
+	if len(refused) > 0 {
+		return awaitedPause
+	}
+	return registerPause
 }
 
 // drive carries a change on until it has ended, and reports whether it has. A failure is noted for operators.

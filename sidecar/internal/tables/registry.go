@@ -1,8 +1,8 @@
 package tables
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -23,7 +23,8 @@ type Registry struct {
 	DSN func(topology.Shard) string
 	Log *slog.Logger
 
-	uncopied atomic.Pointer[string] // see Uncopied
+	uncopied atomic.Pointer[string]   // see Uncopied
+	awaited  atomic.Pointer[[]string] // the names of keyspaces: see Register
 }
 
 // KeyspaceError says that a keyspace cannot be served as it is configured.
@@ -45,41 +46,61 @@ func (r *Registry) Found(ctx context.Context, t *topology.Topology) (*topology.T
 	return topology.WithTables(t, records)
 }
 
-// Register records the tables of keyspaces that are about to be served. A keyspace of a sharded table can be served
-// without its record, so the error is a *KeyspaceError only for one that asks for a home table.
+// Register records the tables of the keyspaces of a start. The error is a *KeyspaceError only if the cluster has no place
+// for a home table. A keyspace whose table does not exist yet, or is a home table without a record, is awaited.
 func (r *Registry) Register(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
 	err := r.register(ctx, keyspaces, false)
 	t := r.Topology.Current()
+	var awaited []string
 	for _, ks := range keyspaces {
-		if !ks.Home || t.Table(ks.Table) != nil {
-			continue
+		switch refusal := t.RecordsTables(); {
+		case t.Table(ks.Table) != nil:
+		case refusal != nil && ks.Home:
+			return homeTableError(ks, refusal)
+		case refusal == nil && (ks.Home || err == nil):
+			awaited = append(awaited, ks.Name)
 		}
-		if refusal := t.RecordsTables(); refusal != nil {
-			err = refusal
-		} else if err == nil {
-			err = fmt.Errorf("shard %s has no such table", t.Home())
-		}
-		return &KeyspaceError{ks.Name, fmt.Errorf("table %s cannot be recorded as a home table: %w", ks.Table, err)}
 	}
+	r.awaited.Store(&awaited)
 	return err
 }
 
-// Admit is Register for the keyspaces that a reload adds or changes. It returns a *KeyspaceError too for one that
-// contradicts the record of its table, or whose rows an open move would leave behind.
+func homeTableError(ks *keyspace.Keyspace, cause error) error {
+	return &KeyspaceError{ks.Name, fmt.Errorf("table %s cannot be recorded as a home table: %w", ks.Table, cause)}
+}
+
+// awaits reports whether the table of ks had no record at the start, and has none in t.
+func (r *Registry) awaits(t *topology.Topology, ks *keyspace.Keyspace) bool {
+	awaited := r.awaited.Load()
+	return awaited != nil && slices.Contains(*awaited, ks.Name) && t.Table(ks.Table) == nil
+}
+
+// Unplaced says why the rows of an awaited keyspace cannot be served by t. Without a record they would be looked for by
+// their shard keys, while a migration may create and fill the table on the home shard alone.
+func (r *Registry) Unplaced(t *topology.Topology, ks *keyspace.Keyspace) error {
+	if !r.awaits(t, ks) || t.HomeOwnsAll() {
+		return nil
+	}
+	return fmt.Errorf("table %s has not been found on shard %s yet: create it, or correct the keyspace's table",
+		ks.Table, t.Home())
+}
+
+// Admit records the tables of the keyspaces that a reload adds or changes. It returns a *KeyspaceError for one whose
+// home table cannot be recorded, that contradicts the record of its table, or whose rows an open move would leave behind.
 func (r *Registry) Admit(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
 	t := r.Topology.Current()
 	if len(keyspaces) == 0 || t == nil || len(t.Shards) == 0 {
 		return nil
 	}
-	if err := r.Register(ctx, keyspaces); err != nil {
-		if _, refused := errors.AsType[*KeyspaceError](err); refused {
-			return err
-		}
-		r.Log.Warn("tables cannot be recorded yet", "error", err)
+	failure := r.register(ctx, keyspaces, false)
+	if failure != nil {
+		r.Log.Warn("tables cannot be recorded yet", "error", failure)
 	}
 	t = r.Topology.Current()
 	for _, ks := range keyspaces {
 		switch table := t.Table(ks.Table); {
+		case table == nil && ks.Home:
+			return homeTableError(ks, cmp.Or(t.RecordsTables(), failure, fmt.Errorf("shard %s has no such table", t.Home())))
 		case table == nil:
 			if err := r.checkUnrecorded(ctx, t, ks); err != nil {
 				return &KeyspaceError{ks.Name, err}
