@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,17 +39,17 @@ func statusOf(p admin.Progress) clusterStatus {
 
 // Run says what is wrong in the cluster, and fails if anything is.
 func (c *statusCmd) Run(ctx context.Context, env *environment, client *adminclient.Client) error {
-	progress, err := client.Progress(ctx)
-	if err != nil {
-		return err
-	}
+	progress, noProgress := client.Progress(ctx)
 	s := statusOf(progress.Value)
-	if s.Format == 0 {
+	if noProgress == nil && s.Format == 0 {
 		return errors.New("the sidecar that was asked is of a build without `status`: ask another one with --admin")
 	}
-	answer, err := client.Status(ctx)
-	if err != nil {
-		return err
+	if _, starting := errors.AsType[adminclient.UnavailableError](noProgress); noProgress != nil && !starting {
+		return noProgress
+	}
+	answer, err := client.Status(ctx) // a sidecar without a topology says why it has none
+	if err != nil || noProgress != nil && len(answer.Value.Problems) == 0 {
+		return cmp.Or(noProgress, err)
 	}
 	s.Headline, s.ProblemDetails, s.WarningDetails = answer.Value.Headline, answer.Value.Problems, answer.Value.Warnings
 	s.Problems, s.Warnings = linesOf(s.ProblemDetails), linesOf(s.WarningDetails)
@@ -83,9 +84,12 @@ func (s *clusterStatus) text() string {
 	if len(s.Problems)+len(s.Warnings) > 0 {
 		b.WriteString("\n")
 	}
-	if s.Cluster == "" {
+	switch {
+	case s.Format == 0:
+		line("", "the sidecar has no topology yet")
+	case s.Cluster == "":
 		line("", fmt.Sprintf("cluster without an id, format %d, epoch %d", s.Format, s.Epoch))
-	} else {
+	default:
 		line("", fmt.Sprintf("cluster %s, format %d, epoch %d", s.Cluster, s.Format, s.Epoch))
 	}
 	switch {

@@ -159,7 +159,12 @@ func TestASnapshotUnderTheSameDSNIsACopy(t *testing.T) {
 	down.Refuse()
 	staging := newSite(t, newCaches(t), dsn)
 	rig.Must(t, os.CopyFS(filepath.Join(staging.Dir, "a1"), os.DirFS(filepath.Join(p.Dir, "a1"))))
-	staging.wantNoStart("a copy of another machine")
+	rig.Must(t, staging.First().Launch())
+	rig.Await(t, "the sidecar says why it waits", func() bool {
+		page, err := staging.First().TryPage("/readyz")
+		return err != nil && strings.Contains(page, "a copy of another machine")
+	})
+	staging.First().MustStop()
 	wantUntouched()
 
 	p.relay.MoveTo(addrOf(snapshot))

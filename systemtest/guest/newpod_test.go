@@ -31,6 +31,10 @@ func TestANewSidecarStartsWithoutTheCatalog(t *testing.T) {
 	for i, fail := range []func(){home.Refuse, func() { home.Heal(); home.Hold(rig.ToServer, rig.ToClient) }} {
 		fail()
 		began, added := time.Now(), c.sidecars[1+i]
+		added.Join = nil // otherwise the running sidecars may be quicker than the shard
+		added.MustStart()
+		added.MustStop()
+		added.Join = []string{a1.Gossip}
 		added.MustStart()
 		t.Logf("%s was ready after %v", added.Name, time.Since(began))
 		if !strings.Contains(added.Printed(), "starting with the topology of the shards") || added.Page("/topology") != cluster {
@@ -54,13 +58,15 @@ func TestANewSidecarStartsWithoutTheCatalog(t *testing.T) {
 	rig.Must(t, c.server.Kill())
 	rig.Must(t, c.server.Restart(t.Context()))
 	last := c.sidecars[3]
+	last.Join = nil
 	rig.Must(t, last.Launch())
-	if err := last.AwaitReady(t.Context()); err == nil || !strings.Contains(last.Printed(), "may be old backups") {
-		t.Fatalf("beside a restarted shard: %v", err)
-	}
+	rig.Await(t, "the sidecar says why it waits", func() bool {
+		page, err := last.TryPage("/readyz")
+		return err != nil && strings.Contains(page, "may be old backups")
+	})
 
 	home.Heal()
-	last.MustStart()
+	rig.Must(t, last.AwaitReady(t.Context()))
 	for _, s := range c.sidecars {
 		s.AwaitReply("old", "GET", lost)
 	}

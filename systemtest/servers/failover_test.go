@@ -357,7 +357,7 @@ func TestAStartFindsItsCacheServerThroughSentinels(t *testing.T) {
 	r.start(other.plan(), 1)
 	r.closeDatabase(catalog)
 	c.Plan.Caches[0] = other.entry()
-	c.add().wantNoStart("the cache servers to another")
+	c.add().launchUnready("the cache servers to another")
 }
 
 func TestAFailoverWaitsForTheCatalog(t *testing.T) {

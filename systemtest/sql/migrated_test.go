@@ -64,10 +64,10 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 		connect(t, c.direct(shard, "postgres")).exec("grant app to ringside; alter role ringside nosuperuser replication")
 	}
 
-	// A new pod, whose file lacks one of the keyspaces until a reload.
+	// A new pod. Only a reload refuses a keyspace that does not fit.
 	s.MustStop()
 	rig.Must(t, os.RemoveAll(filepath.Join(c.Dir, s.Name)))
-	c.Plan.Keyspaces = slices.Concat(keyspaces, p.keyspaces[1:])
+	c.Plan.Keyspaces = slices.Concat(keyspaces, p.keyspaces)
 	s.MustStart()
 	with := func(list []string, keyspace string) []string { return append(slices.Clone(list), keyspace) }
 	awaitReload := func(list []string, successful string) {
@@ -78,7 +78,7 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 			return differ("the reload's success", rest[:1], successful)
 		})
 	}
-	good := with(c.Plan.Keyspaces, p.keyspaces[0])
+	good := c.Plan.Keyspaces
 	awaitReload(with(good, migratedKeyspace("typo", "notes", "bdoy", false)), "0")
 	awaitReload(good, "1")
 
@@ -107,23 +107,18 @@ func TestASidecarStartsAfterAnyMigration(t *testing.T) {
 		return differ("status", rest, "")
 	})
 
-	// Shards whose schema is from before the record of served keyspaces.
-	app.exec("alter table value_dropped drop v")
-	s.MustStop()
-	for shard := range c.shards {
-		connect(t, c.direct(shard, "postgres")).exec(`alter role ringside superuser; drop table ringside.served_keyspace;
-			delete from ringside.fingerprint; update ringside.schema_version set version = 14`)
-	}
-	s.MustStart()
-
+	// A typing mistake looks like a migration that has not run yet.
 	s.MustStop()
 	misspelt := slices.Clone(good)
 	for i := range misspelt {
 		misspelt[i] = strings.Replace(misspelt[i], "value: body", "value: bdoy", 1)
 	}
 	for _, c.Plan.Keyspaces = range [][]string{with(good, migratedKeyspace("typo", "nowhere", "v", true)), misspelt} {
-		if err := s.Start(t.Context()); err == nil || !strings.Contains(s.Output(), ".yaml:") {
-			t.Fatalf("a start with a keyspace that was never served: %v", err)
+		s.MustStart()
+		s.Run("status").Fails()
+		if status := s.Page("/status"); !strings.Contains(status, "cannot use table") {
+			t.Errorf("status does not name a keyspace that was never served: %s", status)
 		}
+		s.MustStop()
 	}
 }

@@ -65,8 +65,15 @@ func (c *Client) statusError(method, path string, status int, body []byte) error
 	case http.StatusBadRequest, http.StatusConflict:
 		return errors.New(reason)
 	}
-	return fmt.Errorf("%s answers %d %s: %s", host, status, http.StatusText(status), reason)
+	err := fmt.Errorf("%s answers %d %s: %s", host, status, http.StatusText(status), reason)
+	if status == http.StatusServiceUnavailable {
+		return UnavailableError{err}
+	}
+	return err
 }
+
+// UnavailableError is the answer of a sidecar that cannot serve a request at present, as before its first topology.
+type UnavailableError struct{ error }
 
 // notFoundError adds to the sidecar's reason the command that lists what exists.
 func notFoundError(reason string) error {
