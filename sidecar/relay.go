@@ -6,9 +6,13 @@ import (
 	"ringside/sidecar/topology"
 )
 
+// relayPrefix begins the relay's keys. Every release takes a name under rs:copy: for its own, and so moves none of
+// them.
+const relayPrefix = cache.Prefix + "copy:poll:"
+
 // wireRelay builds what passes the answers of polls between the sidecars.
 func (s *Sidecar) wireRelay() *pollrelay.Relay {
-	return pollrelay.New(pollrelay.Deps{Layout: s.relayLayout, Prefix: cache.Prefix, Open: s.servers.Checked, Log: s.log})
+	return pollrelay.New(pollrelay.Deps{Layout: s.relayLayout, Prefix: relayPrefix, Open: s.servers.Checked, Log: s.log})
 }
 
 func (s *Sidecar) relayLayout() (l pollrelay.Layout) {

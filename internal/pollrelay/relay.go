@@ -191,7 +191,7 @@ func boardsOf(prefix, subject string, l Layout) []*board {
 	boards := make([]*board, len(l.Servers))
 	for i, s := range l.Servers {
 		digest := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %d", subject, l.Kind, s.Name, s.RunID, s.Gen))
-		name := fmt.Sprintf("%spoll:%x", prefix, digest[:16])
+		name := fmt.Sprintf("%s%x", prefix, digest[:16])
 		boards[i] = &board{server: s, listKey: name + ":tickets", answerKey: name + ":answer", seen: sightings{}}
 	}
 	slices.SortFunc(boards, func(a, b *board) int { return cmp.Compare(a.listKey, b.listKey) })

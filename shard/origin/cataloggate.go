@@ -33,7 +33,8 @@ const (
 // the poll's session, and only if that shows a change does it read the stamps, in another session and goroutine.
 //
 // Stamps that were read from time B on still hold at T if the gate has had one value from before B until T. Behind a
-// transaction pooler a prepared statement has no lasting session, so there pgcatalog.ActivitySQL stands in for the gate.
+// transaction pooler a prepared statement has no lasting session, so there pgcatalog.ActivitySQL stands in for the
+// gate.
 //
 // Only the goroutine of its poller calls it.
 type catalogGate struct {

@@ -208,7 +208,8 @@ func (p *probe) look(ctx context.Context, w Watcher) {
 	p.health, p.err = w.Look(cacheprobe.WithOptions(ctx, options))
 }
 
-// passOn gives the Reader the values of a probe that has been recorded, if they are of the generation that it began with.
+// passOn gives the Reader the values of a probe that has been recorded, if they are of the generation that it began
+// with.
 func (p *Prober) passOn(r *record, result probe) {
 	p.mu.Lock()
 	continues := r.replacedGen == 0 && r.roleChanges == result.roleChanges

@@ -26,8 +26,8 @@ const (
 	fleetGuide   = "see docs/operate/deploy.md#fleets"
 )
 
-// fleetBudget returns the least budget with which so many sidecars can be busy at once: each has a slot for its rows and
-// polls, unless a pooler serves those, and one for each user of the SQL port.
+// fleetBudget returns the least budget with which so many sidecars can be busy at once: each has a slot for its rows
+// and polls, unless a pooler serves those, and one for each user of the SQL port.
 func fleetBudget(sidecars, users int, pooled bool) int {
 	fits := func(budget int) bool {
 		slots, forSQL := pgpool.Slots(budget), pgpool.ClientSlots(budget, sidecars, pooled)

@@ -53,6 +53,7 @@ var (
 		newForm(`closed:.+`, `\d+$`, false),
 		newForm(`cop(y|ied):\d+:.+:(db\d+|[0-9a-f]+)`, ``, false),
 		newForm(`(founding|driver:\d+|carry:.*)`, token, true),
+		newForm(`copy:poll:[0-9a-f]{32}:(tickets|answer)`, ``, true),
 		newForm(`copy:replicas`, `\d+$`, false),
 		newForm(`copy:topology`, `$`, false), // a hash
 		newForm(`carrying:.+`, ``, true),

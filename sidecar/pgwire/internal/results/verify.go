@@ -13,8 +13,8 @@ const (
 	// verifyOneIn and verifyQuick bound what verifying costs: the client of a verified hit waits for the shard.
 	verifyOneIn = 200
 	verifyQuick = 50 * time.Millisecond
-	// verifyPause is the time without hits after which the sidecar may have no session. The next hit is no sample, since
-	// its client would wait for a login too.
+	// verifyPause is the time without hits after which the sidecar may have no session. The next hit is no sample,
+	// since its client would wait for a login too.
 	verifyPause = time.Second
 	// verifyGrace is how long the token of a changed table may remain: the lag after which a shard counts as degraded.
 	verifyGrace = 2 * time.Second

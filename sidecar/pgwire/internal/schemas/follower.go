@@ -30,7 +30,8 @@ const (
 	// confirmEvery is how often the other shards' copies are confirmed. For so long after a change it is every round,
 	// since a migration or ringside itself may be about to change those shards too.
 	confirmEvery = 10 * time.Second
-	// A sidecar that has routed no statement for idleAfter reads no catalogs, unless it is one of the first wait.Pollers.
+	// A sidecar that has routed no statement for idleAfter reads no catalogs, unless it is one of the first
+	// wait.Pollers.
 	idleAfter = 10 * time.Second
 )
 
