@@ -335,16 +335,16 @@ func TestWhoHasLostTheSlotDoesNotSayThatItFollows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rig.Await(t, "the slot is had", func() bool { return s.start(t.Context()) == nil })
+		rig.Await(t, "the slot is had", func() bool { return s.start(t.Context(), 0) == nil })
 		return s, now
 	}
 	first, now := take(true)
 	first.close()
 	second, _ := take(false)
-	if err := site.takeOver(t.Context(), now, "second", []string{"one"}, second.process); err != nil {
+	if err := site.takeOver(t.Context(), now, "second", []string{"one"}, second.process, 0); err != nil {
 		t.Error(err)
 	}
-	if err := site.takeOver(t.Context(), now, "first", []string{"one", "two"}, first.process); !errors.Is(err, errTaken) {
+	if err := site.takeOver(t.Context(), now, "first", []string{"one", "two"}, first.process, 0); !errors.Is(err, errTaken) {
 		t.Errorf("who has lost the slot takes over: %v", err)
 	}
 	if got := b.text("select follower || keyspaces::text from ringside.cdc"); got != "second{one}" {

@@ -24,6 +24,21 @@ func (s *site) storePosition(ctx context.Context, acked LSN) error {
 	return s.exec(ctx, countedSQL+`update ringside.cdc set `+storePositionSQL, acked.String())
 }
 
+// storedPosition returns where to read on, or 0 to leave that to the slot. The server saves a slot's position only now
+// and then, also at a clean stop. From there, the last changes before a restart would invalidate their rows once more.
+// end is where the log ends: a position beyond it is of another log.
+func (s *site) storedPosition(ctx context.Context, end LSN) (LSN, error) {
+	ctx, done := s.bounded(ctx)
+	defer done()
+	var text string
+	err := s.conn.QueryRow(ctx, `select coalesce(min(lsn::text), '0/0') from ringside.cdc
+where slot = $1 and $2 = any(keyspaces) and lsn <= $3::text::pg_lsn`, s.slot, storesFirstMark, end.String()).Scan(&text)
+	if err != nil {
+		return 0, err
+	}
+	return parseLSN(text)
+}
+
 // resetPosition records where a new slot begins. On another server that may be before the stored position.
 func (s *site) resetPosition(ctx context.Context) error {
 	return s.exec(ctx, `update ringside.cdc

@@ -168,13 +168,17 @@ func (s *site) paid(ctx context.Context, d due) error {
 
 // takeOver writes down who follows which slot of which server. It is called with the slot in hand, by the server's process of that id. Whoever
 // was paused, and has lost it since, must not say so any more: the one that follows by now may know other keyspaces. The error is errTaken then.
-func (s *site) takeOver(ctx context.Context, now server, sidecar string, keyspaces []string, process int) error {
+// from is where the stream was asked to start.
+func (s *site) takeOver(
+	ctx context.Context, now server, sidecar string, keyspaces []string, process int, from LSN,
+) error {
 	ctx, done := s.bounded(ctx)
 	defer done()
 	tag, err := s.conn.Exec(ctx, `update ringside.cdc set slot = $1, system_id = $2, timeline = $3, follower = $4, keyspaces = $5,
-	lsn = greatest(lsn, (select confirmed_flush_lsn from pg_catalog.pg_replication_slots where slot_name = $1::text))
+	lsn = greatest($7::text::pg_lsn,
+		(select confirmed_flush_lsn from pg_catalog.pg_replication_slots where slot_name = $1::text))
 where exists (select from pg_catalog.pg_replication_slots where slot_name = $1::text and active_pid = $6)`,
-		s.slot, now.system, now.timeline, sidecar, keyspaces, process)
+		s.slot, now.system, now.timeline, sidecar, keyspaces, process, from.String())
 	if err == nil && tag.RowsAffected() == 0 {
 		err = errTaken
 	}

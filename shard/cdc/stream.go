@@ -143,14 +143,16 @@ where slot_name = '%[2]s' and confirmed_flush_lsn < '%[1]s'`, lsn, s.slot)).Read
 	return err
 }
 
-// start begins to read where the slot was acknowledged last. The server refuses (codeInUse) while another reads: this is the election.
-func (s *stream) start(ctx context.Context) error {
+// start begins to read at from, or where the slot was confirmed last if that is later. The server refuses (codeInUse)
+// while another reads: this is the election.
+func (s *stream) start(ctx context.Context, from LSN) error {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	defer s.interruptible(ctx)()
 	// All origins are asked for: another subscription may write these tables too, and only the mover's transactions may be left out.
-	s.conn.Frontend().SendQuery(&pgproto3.Query{String: "START_REPLICATION SLOT " + s.slot + " LOGICAL 0/0 " +
-		"(proto_version '1', publication_names '" + Publication + "', messages 'true')"})
+	command := fmt.Sprintf("START_REPLICATION SLOT %s LOGICAL %s", s.slot, from) +
+		" (proto_version '1', publication_names '" + Publication + "', messages 'true')"
+	s.conn.Frontend().SendQuery(&pgproto3.Query{String: command})
 	if err := s.conn.Frontend().Flush(); err != nil {
 		return err
 	}

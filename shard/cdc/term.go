@@ -254,7 +254,11 @@ func (t *term) lead(ctx context.Context, stream *stream, seen sight) error {
 	if err := t.prepareSlot(ctx, stream, now); err != nil {
 		return err
 	}
-	if err := stream.start(ctx); err != nil {
+	from, err := t.site.storedPosition(ctx, now.flushed)
+	if err != nil {
+		return err
+	}
+	if err := stream.start(ctx, from); err != nil {
 		return &streamError{err}
 	}
 	// The slot may have been advanced until the stream took it. The next attempt then replaces it.
@@ -262,7 +266,7 @@ func (t *term) lead(ctx context.Context, stream *stream, seen sight) error {
 		return cmp.Or(err, errChanged)
 	}
 	known := slices.Concat(t.known, published.marks(t.cfg.Keyspaces), []string{storesFirstMark})
-	if err := t.site.takeOver(ctx, now, t.cfg.Sidecar, known, stream.process); err != nil {
+	if err := t.site.takeOver(ctx, now, t.cfg.Sidecar, known, stream.process, from); err != nil {
 		return err
 	}
 	if _, err := t.look(ctx); err != nil {
