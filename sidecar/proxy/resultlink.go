@@ -326,6 +326,12 @@ func (l *resultLink) Release() { l.tell([]byte("DEL"), l.leaseName()) }
 
 // Store implements resultcache.Link.
 func (l *resultLink) Store(r resultcache.Result) {
+	// The answer may be of a new incarnation, although the tokens are older. See package cleanrestart.
+	for i := range l.targets {
+		if l.targets[i].Withheld() {
+			return
+		}
+	}
 	l.value = l.codec.Append(l.value[:0], l.lookup, l.resultName(), r)
 	life := max(r.Expires.Sub(l.worker.loop.Now()), time.Millisecond)
 	l.tell([]byte("SET"), l.resultName(), l.value, []byte("PX"), millisecondsOf(life))

@@ -72,15 +72,18 @@ func (s *Service) loadBatch(
 		return
 	}
 	t := s.Rule.Topologies.At(view.Epoch)
+	// The rows may be of a new incarnation, although the leases are older. See package cleanrestart.
+	withheld := s.Fleet.WithholdsAll(sources[idx[0]].shard)
 	for n, i := range idx {
 		row := &found[n]
 		if row.Err == nil && misrouted(sources[i].current, t, view, &wanted[n], row.Found) {
 			out[n].Err = &shard.StaleViewError{Shard: sources[i].shard, View: view}
 			continue
 		}
+		cacheable := !row.Uncacheable && !withheld
 		out[n] = cache.Loaded{
 			Found: row.Found, Body: row.Body, Err: row.Err,
-			MayFill: !row.Uncacheable && rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
+			MayFill: cacheable && rowroute.MayFill(&sources[i].Place, sources[i].ref, &wanted[n], t, view),
 		}
 	}
 	if t == nil {
