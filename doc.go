@@ -48,6 +48,7 @@
 //	   internal/topologycopy              the topology's copy on the cache servers
 //	   internal/unique                    unique and exclusion constraints across shards
 //	   shard/mover                        online moves of rows between shards
+//	   sidecar/internal/cleanrestart      keeps the cache across a clean restart of a shard's database
 //	   sidecar/internal/failover          raises sequences and records timelines after a shard's recovery
 //	   sidecar/internal/peers             the other sidecars
 //	   sidecar/internal/rowroute          where a row's copy is, and whether it may be served

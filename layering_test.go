@@ -65,6 +65,7 @@ func floors() map[string]place {
 		"internal/tabletoken", "internal/unique", "internal/check", "sidecar/internal/fitness", "internal/sentinel",
 		"internal/rehearsal", "internal/durability", "internal/movepause", "internal/schema", "internal/keyplace", "internal/twempool",
 		"sidecar/internal/cacheload", "sidecar/internal/shares", "internal/topologycopy", "internal/pollrelay",
+		"sidecar/internal/cleanrestart",
 	}
 	return map[string]place{
 		".":                                {0, nil, "the root is a map, not a package to use"},
@@ -124,6 +125,8 @@ func floors() map[string]place {
 		"internal/unique": {3, []string{"internal/panics", "ring", "shard/origin", "sidecar/topology"}, "both front ends check their writes by it"},
 		"internal/wait":   {0, nil, pure},
 		"internal/ids":    {3, []string{"ring", "shard/keyspace", "sidecar/topology"}, "both front ends draw ids from it"},
+		"sidecar/internal/cleanrestart": {3, []string{"cache", "shard", "shard/origin", "sidecar/topology"},
+			"it compares a shard with a cache server, and commits no topology"},
 		"sidecar/internal/failover": {3, []string{"shard", "shard/keyspace", "shard/origin", "sidecar/topology"},
 			"it works on the shards, and knows no client"},
 		"cmd/ringside/internal/schemacopy": {4, []string{"shard/origin", "internal/display", "internal/pgpool"},
@@ -201,6 +204,7 @@ func floors() map[string]place {
 			"ring", "cache", "membership", "shard", "shard/keyspace", "shard/catalog", "shard/origin", "sidecar/config",
 			"sidecar/topology", "sidecar/handover", "internal/failpoint", "internal/nearcache", "sidecar/internal/rowroute", "sidecar/internal/feed",
 			"internal/sentinel", "internal/durability", "sidecar/internal/cacheload", "internal/keyplace", "internal/twempool",
+			"sidecar/internal/cleanrestart",
 		}, "it works in the background and knows no client and no operator"},
 		"sidecar/internal/fitness": {4, []string{"internal/check", "internal/pgcatalog/fetch", "internal/pgpool", "shard/keyspace", "sidecar/topology"},
 			"it reads the shards and judges them, and changes nothing"},
@@ -332,13 +336,13 @@ func outsides() []outside {
 		"shard/internal/...", "cmd/...", "loadtest", "loadtest/...", "examples/...",
 	}
 	return []outside{
-		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "sidecar/internal/fitness", "sidecar/internal/failover", "internal/deployment", "cmd/ringside/internal/doctor", "cmd/ringside/internal/forecast", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "shard/internal/ownership", "shard/internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "systemtest/internal/keying", "loadtest/internal/bench", "internal/local/realpg", "internal/local/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "cmd/ringside/internal/timeline", "cmd/ringside/internal/schemacopy", "cmd/ringside/internal/fork", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
+		{[]string{"github.com/jackc/pgx/v5/..."}, []string{"internal/pgcatalog/fetch", "sidecar/internal/fitness", "sidecar/internal/failover", "sidecar/internal/cleanrestart", "internal/deployment", "cmd/ringside/internal/doctor", "cmd/ringside/internal/forecast", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "shard/catalog", "shard/origin", "shard/cdc", "shard/mover", "shard/internal/ownership", "shard/internal/standby", "internal/pgpool", "sidecar/internal/testrig", "internal/rig", "systemtest/internal/keying", "loadtest/internal/bench", "internal/local/realpg", "internal/local/localcluster", "loadtest", "loadtest/sidebyside", "loadtest/rowcost", "loadtest/overload", "loadtest/sqlcost", "loadtest/scattercost", "cmd/ringside/internal/timeline", "cmd/ringside/internal/schemacopy", "cmd/ringside/internal/fork", "sidecar/internal/restorepoint", "sidecar/pgwire", "sidecar/pgwire/...", "internal/sql/exec", "internal/sql/sqlerr", "internal/sql/wire"}, true,
 			"PostgreSQL is spoken where rows, catalog, changes and moves are; others use those packages"},
 		{[]string{"github.com/sqlc-dev/oliphant/...", "google.golang.org/protobuf/..."}, []string{"internal/sql/syntax", "internal/sql/bind", "internal/sql/cacheable", "internal/sql/plan", "internal/sql/plan/scatter", "internal/sql/plan/copying", "internal/check", "systemtest/sql"}, false,
 			"parse trees stay in the pure packages that read or rewrite statements"},
 		{[]string{"github.com/xdg-go/..."}, []string{"sidecar/pgwire/internal/login"}, false, "clients authenticate in one place"},
 		{[]string{"github.com/hashicorp/memberlist/..."}, []string{"membership"}, false, "gossip stays behind membership"},
-		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/topologycopy", "internal/pollrelay", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
+		{[]string{"github.com/redis/go-redis/v9/..."}, []string{"internal/deployment", "internal/topologycopy", "internal/pollrelay", "sidecar/internal/cleanrestart", "cmd/ringside/internal/doctor", "cmd/ringside/internal/propose", "cmd/ringside/internal/uninstall", "cache", "sidecar/internal/keycopy", "internal/sentinel", "internal/durability", "sidecar/handover", "sidecar/internal/databases", "sidecar/internal/testrig", "internal/rig", "loadtest", "loadtest/...", "examples/..."}, true,
 			"the data plane speaks Redis itself; go-redis serves the slow path, and as an application's client"},
 		{[]string{"github.com/spaolacci/murmur3"}, []string{"ring"}, false, "one package decides where a key is; use ring.Hash"},
 		{[]string{"github.com/prometheus/..."}, everybodyButPure, true, "pure packages count nothing"},

@@ -31,6 +31,7 @@ import (
 	"ringside/sidecar/internal/balancer"
 	"ringside/sidecar/internal/bootstrap"
 	"ringside/sidecar/internal/cacheload"
+	"ringside/sidecar/internal/cleanrestart"
 	"ringside/sidecar/internal/databases"
 	"ringside/sidecar/internal/failover"
 	"ringside/sidecar/internal/feed"
@@ -212,7 +213,11 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	}
 	s.restores = &reconcile.RestoreReconciler{
 		Trigger: wait.NewTrigger(), Topology: held, Feed: s.feed, History: history, Fleet: s.fleet, Health: health,
-		MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Log: log,
+		MovedDatabases: databases.Surveyor{Servers: s.servers}.Elsewhere, Polls: s.peers.Polls, Log: log,
+		Restarts: &cleanrestart.Resumer{Topology: held, Fleet: s.fleet, Servers: s.servers, Log: log},
+		Tokens: &cleanrestart.Keeper{
+			Topology: held, Changed: inbox.Changed, Fleet: s.fleet, Servers: s.servers, Polls: s.peers.Polls, Log: log,
+		},
 	}
 	s.fleet.WatchIncarnations(s.restores.Trigger.Wake)
 	s.events = &reconcile.EventsKeeper{

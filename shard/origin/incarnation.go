@@ -17,6 +17,8 @@ import (
 // may lack commits whose rows are cached. So the shard's Confirmation withholds all rows until a poll finds the view at
 // or beyond a flush that was committed during the present incarnation. Each new session asks too, since it may reach
 // the next incarnation before a poll does. SQL clients get sessions only on a server that has answered a poll.
+//
+// After a clean restart, sidecar/internal/cleanrestart claims it first, and records an epoch that flushes nothing.
 
 // flushLease is how long the other sidecars leave the flush to the one that has claimed it.
 const flushLease = 3 * time.Second

@@ -1,5 +1,6 @@
 -- Restores (incarnation.go). Nothing in a database tells a restart from the start of an older copy of its files, so
--- rows that were cached from one incarnation of the database are never served for the next.
+-- rows that were cached from one incarnation of the database are served for the next only if a cache server shows that
+-- there was none in between (sidecar/internal/cleanrestart).
 
 -- The incarnation for which the cache was flushed; at most one row. Unlogged, so that the row is also gone after a
 -- crash that the postmaster survives, and so that writing it waits for no standby.

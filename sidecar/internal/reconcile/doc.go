@@ -5,7 +5,8 @@
 // return and join, and finished hand-overs are dropped. ShardReconciler takes each shard through the phases of a ring
 // change, and warms the new servers with the entries of the former ones. Agreement tells when a cluster without a
 // catalog has settled on one topology. EventsKeeper gives the servers the recorded notify-keyspace-events.
-// AddressReconciler makes a server's address follow its primary after a failover.
+// AddressReconciler makes a server's address follow its primary after a failover. RestoreReconciler flushes a shard
+// whose database has started again, unless package cleanrestart can keep its cache.
 //
 // Only the pollers always probe in full. An idle sidecar's probes are brief until Alerts calls for more.
 //

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"ringside/internal/enrolment"
 	"ringside/internal/wait"
 	"ringside/shard/origin"
+	"ringside/sidecar/internal/cleanrestart"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -20,8 +22,13 @@ import (
 // restoreResync is the time between passes that no poll has asked for.
 const restoreResync = 250 * time.Millisecond
 
+// pollersFirst is how long a sidecar that does not poll leaves a new incarnation to those that do, so that it usually
+// needs no session for it.
+const pollersFirst = 5 * time.Second
+
 // RestoreReconciler commits the topology that follows a possible restore: when a shard's database has a new
-// incarnation, and when the catalog has gone back. All sidecars run one. Set the fields before Run.
+// incarnation, unless that follows a clean restart, and when the catalog has gone back. All sidecars run one. Set the
+// fields before Run.
 type RestoreReconciler struct {
 	Trigger  wait.Trigger
 	Topology *topology.Holder
@@ -29,9 +36,14 @@ type RestoreReconciler struct {
 	History  *feed.History
 	Fleet    *origin.Fleet
 	Health   *Health
+	Restarts *cleanrestart.Resumer
+	Tokens   *cleanrestart.Keeper
+	Polls    func() bool
 	// MovedDatabases is as in CacheDeps.
 	MovedDatabases func(context.Context, *topology.Topology) map[int]string
 	Log            *slog.Logger
+
+	withheld map[string]time.Time // since when a shard that answers has been withholding all rows
 
 	mu       sync.Mutex
 	failures map[string]error // guarded by mu; see Failures
@@ -49,6 +61,9 @@ func (r *RestoreReconciler) Run(ctx context.Context) error {
 	if r.Feed.Catalog() == nil {
 		return nil
 	}
+	var tokens sync.WaitGroup
+	defer tokens.Wait()
+	tokens.Go(func() { r.Tokens.Run(ctx) })
 	tick := wait.NewTicker(restoreResync)
 	defer tick.Stop()
 	for {
@@ -72,17 +87,18 @@ func (r *RestoreReconciler) pass(ctx context.Context) {
 			r.Log.Warn("the cache cannot be flushed yet after a restart or a restore", "shard", name, "error", err)
 		}
 	}
-	for _, sh := range r.Topology.Current().Shards {
-		if !r.Fleet.WithholdsAll(sh.Name) || r.Fleet.Down(sh.Name) != nil {
+	for _, name := range r.dueShards(time.Now()) {
+		if handled, err := r.Restarts.Step(ctx, name, r.commitAfterStop); handled {
+			note(name, err)
 			continue
 		}
-		last := before[sh.Name] // it stands until the next claim
-		err := r.Fleet.FlushIncarnation(ctx, sh.Name, r.Topology.Current().Epoch, func() (uint64, error) {
+		last := before[name] // it stands until the next claim
+		err := r.Fleet.FlushIncarnation(ctx, name, r.Topology.Current().Epoch, func() (uint64, error) {
 			last = nil
-			return r.commit(ctx, sh.Name)
+			return r.commit(ctx, name)
 		})
-		note(sh.Name, last)
-		note(sh.Name, err)
+		note(name, last)
+		note(name, err)
 	}
 	if r.Feed.Catalog().WentBack() {
 		_, err := r.commit(ctx, "")
@@ -93,12 +109,36 @@ func (r *RestoreReconciler) pass(ctx context.Context) {
 	r.failures = failures
 }
 
+// dueShards returns those that withhold all rows, once it is this sidecar's turn to end that.
+func (r *RestoreReconciler) dueShards(now time.Time) (due []string) {
+	withheld := map[string]time.Time{}
+	for _, sh := range r.Topology.Current().Shards {
+		if !r.Fleet.WithholdsAll(sh.Name) || r.Fleet.Down(sh.Name) != nil {
+			continue
+		}
+		withheld[sh.Name] = cmp.Or(r.withheld[sh.Name], now)
+		if r.Polls() || now.Sub(withheld[sh.Name]) >= pollersFirst {
+			due = append(due, sh.Name)
+		}
+	}
+	r.withheld = withheld
+	return due
+}
+
 // commit flushes the named shard, if any, and repairs a catalog that has gone back. It returns the resulting epoch.
 func (r *RestoreReconciler) commit(ctx context.Context, name string) (uint64, error) {
+	epoch, _, err := r.commitAfterStop(ctx, name, func(*topology.Topology) bool { return false })
+	return epoch, err
+}
+
+// commitAfterStop is commit, and a cleanrestart.Commit.
+func (r *RestoreReconciler) commitAfterStop(
+	ctx context.Context, name string, keeps func(*topology.Topology) bool,
+) (epoch uint64, kept bool, err error) {
 	var s survivors
 	replace := func(ctx context.Context, _, next *topology.Topology) error {
 		err := r.Feed.Replace(ctx, s.catalog, next)
-		if err == nil {
+		if err == nil && !s.kept {
 			r.Log.Warn("cached rows are flushed, because a database was restarted, promoted or restored",
 				"shard", name, "catalog_went_back", s.catalogWentBack(), "epoch", next.Epoch)
 		}
@@ -111,12 +151,13 @@ func (r *RestoreReconciler) commit(ctx context.Context, name string) (uint64, er
 		if name == "" && !s.catalogWentBack() { // another sidecar has repaired it
 			return t, nil
 		}
+		s.kept = s.catalogIsLatest() && keeps(s.catalog)
 		return s.successor(time.Now())
 	})
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
-	return next.Epoch, nil
+	return next.Epoch, s.kept, nil
 }
 
 // observe collects the topologies that have survived.
@@ -176,12 +217,18 @@ type survivors struct {
 
 	shard string   // has a new incarnation; empty: none
 	held  []uint16 // its vnodes by its own copy of the topology; a move may have given some away since
+	kept  bool     // it goes on with its cache, after a clean restart
+}
+
+func (s survivors) catalogIsLatest() bool {
+	return !s.catalogWentBack() && max(s.marker.Epoch, s.heard) <= s.catalog.Epoch
 }
 
 func (s survivors) catalogWentBack() bool { return feed.Lacks(s.catalog, s.own) }
 
-// successor returns the topology that flushes the shard, or all shards if the catalog has gone back. Its epoch is at
-// least now in Unix milliseconds, since counting on could repeat an epoch of which no record is left:
+// successor returns the topology that flushes the shard unless its cache is kept, or all shards if the catalog has gone
+// back. Its epoch is at least now in Unix milliseconds, since counting on could repeat an epoch of which no record is
+// left:
 //
 //  1. The databases are backed up in epoch 5.
 //  2. A flush commits epoch 6, and readers fill entries whose names have that number.
@@ -200,6 +247,9 @@ func (s survivors) successor(now time.Time) (*topology.Topology, error) {
 	}
 	c, rows := base.Content(), s.stored.Content()
 	c.Epoch = max(base.Epoch+1, s.heard+1, uint64(max(now.UnixMilli(), 0)))
+	if s.kept {
+		return topology.New(c)
+	}
 	c.Shards, c.ShardMap, c.Overrides, c.Home, c.Tables = rows.Shards, rows.ShardMap, rows.Overrides, rows.Home, rows.Tables
 	if c.Flush = topology.Same(c.Epoch); !s.catalogWentBack() {
 		flush := make([]uint64, len(base.ShardTable()))

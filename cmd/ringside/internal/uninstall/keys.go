@@ -56,6 +56,7 @@ var (
 		newForm(`copy:poll:[0-9a-f]{32}:(tickets|answer)`, ``, true),
 		newForm(`copy:replicas`, `\d+$`, false),
 		newForm(`copy:topology`, `$`, false), // a hash
+		newForm(`copy:incarnation:.+`, `\d+ `, true),
 		newForm(`carrying:.+`, ``, true),
 		newForm(resultName, `R[\x01\x02]`, true),
 		newForm(resultName+`:[0-9a-z]+`, `1$`, true), // its lease
