@@ -36,7 +36,6 @@ type Watcher struct {
 
 	writable bool          // at the last full look
 	took     time.Duration // the last look
-	values   []string      // of the keys that the last look was to read
 	noMGET   bool          // the server has refused MGET on this connection
 	briefTo  time.Time     // until when the last full look lets brief ones follow
 	usedAt   time.Time     // when a look last found that entries had been read from the server
@@ -89,7 +88,7 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 	}
 	cfg, trust := srv.cfg, srv.trust
 	w.servers.release(srv)
-	w.fresh, w.values = false, nil
+	w.fresh = false
 	o := cacheprobe.OptionsOf(ctx)
 	brief := o.Brief && w.isIdle(trust)
 	// A connection stays with the process that it has met, wherever the address leads by now. So the watcher dials anew
@@ -98,14 +97,14 @@ func (w *Watcher) Look(ctx context.Context) (Health, error) {
 		w.connect(cfg)
 	}
 	began := time.Now()
-	h, err := w.ask(ctx, brief, o.Keys)
+	h, values, err := w.ask(ctx, brief, o.Keys)
 	w.took = time.Since(began)
 	if err != nil {
 		w.Close() // its pool would go on giving the same error for a while
 		return Health{}, &ServerError{Server: w.name, Err: err}
 	}
-	if len(w.values) > 0 {
-		o.OnValues(w.values, h.RunID == cfg.RunID && !w.facts.Replica && trust.holds(time.Now()))
+	if len(values) > 0 {
+		o.OnValues(values, h.RunID == cfg.RunID && !w.facts.Replica && trust.holds(time.Now()))
 	}
 	return h, nil
 }
@@ -153,23 +152,24 @@ func (w *Watcher) connect(cfg ServerConfig) {
 	w.client = newClient(o)
 }
 
-// ask begins with a brief look if it may, and goes on to a full one unless that finds all as it was.
-func (w *Watcher) ask(ctx context.Context, brief bool, keys []string) (Health, error) {
+// ask begins with a brief look if it may, and goes on to a full one unless that finds all as it was. It returns
+// the values of keys, unless the server refuses MGET.
+func (w *Watcher) ask(ctx context.Context, brief bool, keys []string) (Health, []string, error) {
 	if brief && w.briefSuffices() {
-		if same, err := w.askBriefly(ctx, keys); same || err != nil {
-			return Health{RunID: w.facts.RunID}, err
+		if values, same, err := w.askBriefly(ctx, keys); same || err != nil {
+			return Health{RunID: w.facts.RunID}, values, err
 		}
 	}
-	if len(keys) == 0 || w.noMGET {
-		return w.askFully(ctx, getMarker(ctx))
+	if len(keys) > 0 && !w.noMGET {
+		marker := mgetMarker(ctx, keys)
+		h, err := w.askFully(ctx, marker)
+		if w.noMGET = IsMissing(marker.command().Err()); !w.noMGET {
+			_, values, _ := marker.result() // err has the error, if it matters
+			return h, values, err
+		}
 	}
-	marker := mgetMarker(ctx, keys)
-	h, err := w.askFully(ctx, marker)
-	if w.noMGET = IsMissing(marker.command().Err()); w.noMGET {
-		return w.askFully(ctx, getMarker(ctx))
-	}
-	_, w.values, _ = marker.result() // err has the error, if it matters
-	return h, err
+	h, err := w.askFully(ctx, getMarker(ctx))
+	return h, nil, err
 }
 
 // askFully asks for the server's role and marker, and tries a write.

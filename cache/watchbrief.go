@@ -40,7 +40,7 @@ func (w *Watcher) briefInfoDue() bool {
 }
 
 // askBriefly reports whether the server is as the last full look found it. It leaves error replies to a full look.
-func (w *Watcher) askBriefly(ctx context.Context, keys []string) (same bool, _ error) {
+func (w *Watcher) askBriefly(ctx context.Context, keys []string) (values []string, same bool, _ error) {
 	pipe, read := w.client.Pipeline(), mgetMarker(ctx, keys)
 	_ = pipe.Process(ctx, read.command()) // it only queues it
 	var info *redis.StringCmd
@@ -49,17 +49,17 @@ func (w *Watcher) askBriefly(ctx context.Context, keys []string) (same bool, _ e
 	}
 	if _, err := pipe.Exec(ctx); isReply(err) {
 		w.noMGET = IsMissing(read.command().Err())
-		return false, nil
+		return nil, false, nil
 	} else if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	marker, values, err := read.result()
 	if err != nil {
-		return false, err
+		return nil, false, err
 	}
 	reconnected := w.fresh // go-redis replaces a connection that it finds closed
 	if reconnected || marker != w.facts.Marker {
-		return false, nil
+		return nil, false, nil
 	}
 	if info != nil {
 		w.facts.readReplication(info.Val())
@@ -67,8 +67,7 @@ func (w *Watcher) askBriefly(ctx context.Context, keys []string) (same bool, _ e
 		w.fresh, w.asked = true, time.Now()
 	}
 	if w.facts.Replica {
-		return false, nil
+		return nil, false, nil
 	}
-	w.values = values
-	return true, nil
+	return values, true, nil
 }
