@@ -19,10 +19,11 @@ import (
 
 // These benchmarks measure what the schema costs, beside the newest release. They read /proc, so they need Linux.
 
-// A costLayout describes the cluster of each side. Its sidecar has the default settings.
+// A costLayout describes the cluster of each side. Its sidecars have the default settings.
 type costLayout struct {
 	shards, tables int
-	cached         bool // all tables
+	more           int  // sidecars, before the one that is used
+	cached         bool // the first 200 tables
 	keyspace       bool // on t0
 	sharded        bool // t0
 }
@@ -55,18 +56,24 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 		server := rig.OwnPostgres(b, map[string]string{"max_prepared_transactions": "40", "fsync": "on"})
 		s.servers = append(s.servers, server)
 		s.direct = connectFor(b, server.DSN())
-		execute(b, s.direct, "create role app login; alter database app owner to app; set role app;"+schema.String())
+		execute(b, s.direct, "create role app login; alter database app owner to app; set role app")
+		for statement := range strings.SplitSeq(schema.String(), ";") { // one transaction would need too many locks
+			execute(b, s.direct, statement)
+		}
 		plan.Shards = append(plan.Shards, rig.Shard{DSN: server.DSN(), MaxConnections: 64})
 	}
 	plan.Catalog = plan.Shards[0].DSN
 	if l.cached {
-		plan.SQL = append(plan.SQL, "cached_tables: ["+strings.Join(names, ", ")+"]")
+		plan.SQL = append(plan.SQL, "cached_tables: ["+strings.Join(names[:min(len(names), 200)], ", ")+"]")
 	}
 	if l.keyspace {
 		plan.Keyspaces = []string{fmt.Sprintf(`{ name: t, pattern: "t:{id:int}", table: t0, ttl: 10m, sharded: %t }`, l.sharded)}
 	}
-	s.Sidecar = rig.NewCluster(b, plan).Add()
-	s.MustStart()
+	cluster := rig.NewCluster(b, plan)
+	for range l.more + 1 {
+		s.Sidecar = cluster.Add().MustStart()
+	}
+	cluster.AwaitMembers()
 	if l.sharded {
 		s.MustRun("table", "shard", "t0", "--by", "id", "--wait")
 	}
@@ -165,6 +172,36 @@ func BenchmarkIdleDatabase(b *testing.B) {
 				peer, ours = release.databaseTime(b), present.databaseTime(b)
 				time.Sleep(window * time.Second)
 				return (release.databaseTime(b) - peer) / window, (present.databaseTime(b) - ours) / window
+			})
+		})
+	}
+}
+
+// BenchmarkUpkeepUnderWrites compares the processor time of a database that gets one write a second with that of a
+// silent one. It has two sidecars, one of which serves a cached result each second.
+func BenchmarkUpkeepUnderWrites(b *testing.B) {
+	const seconds = 8 // two of the release's checks
+	for _, tables := range []int{200, 2000} {
+		b.Run(fmt.Sprint(tables), func(b *testing.B) {
+			release, present := startSides(b, costLayout{shards: 1, tables: tables, more: 1, cached: true})
+			upkeep := func(direct string) (peer, ours time.Duration) {
+				peer, ours = release.databaseTime(b), present.databaseTime(b)
+				for range seconds {
+					for _, s := range []*costSide{release, present} {
+						execute(b, s.port, "select count(*) from t1")
+						execute(b, s.direct, direct)
+					}
+					time.Sleep(time.Second)
+				}
+				return (release.databaseTime(b) - peer) / seconds, (present.databaseTime(b) - ours) / seconds
+			}
+			const nothing, write = "", "insert into t2 default values"
+			upkeep(write) // the start has its aftermath
+			compareRounds(b, 3, 1.5, func(int) (silent, written time.Duration) {
+				peerSilent, silent := upkeep(nothing)
+				peerWritten, written := upkeep(write)
+				b.Logf("the release: %v against %v: %.2f", peerWritten, peerSilent, float64(peerWritten)/float64(peerSilent))
+				return silent, written
 			})
 		})
 	}

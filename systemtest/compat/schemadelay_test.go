@@ -2,48 +2,85 @@ package compat
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/rig"
+	"ringside/internal/wait"
 )
 
-// BenchmarkDelayAfterDirectDDL compares for how long a cached result outlives DDL that passes no sidecar. Each change
-// follows the first hit after a migration, so that it meets the timers of both builds in the same phase.
+// A directChange gives a query that has answered "1" another answer.
+type directChange struct{ name, setUp, query, change, answer string }
+
+// Each set-up follows the insertion of one row into its table, whose name replaces "$".
+var directChanges = []directChange{
+	{"view", "create view v$ as select count(*) from $; grant select on v$ to app", "select count::text from v$",
+		"create or replace view v$ as select count(*) + 1 as count from $", "2"},
+	{"revoke", "", countOf, "revoke select on $ from app", "42501"},
+	{"membership", "revoke select on $ from app; grant select on $ to staff; grant staff to app", countOf,
+		"revoke staff from app", "42501"},
+	{"policy", "", countOf,
+		"create policy p on $ using (false); alter table $ enable row level security, force row level security", "0"},
+	{"disabled trigger", "", countOf, "alter table $ disable trigger all; insert into $ (id) values (2)", "2"},
+	// As Rails loads fixtures, and as pg_restore --data-only --disable-triggers does.
+	{"fixtures", "", countOf,
+		"alter table $ disable trigger all; insert into $ (id) values (2); alter table $ enable trigger all", "2"},
+	// As pg_restore --clean does.
+	{"restore", "", countOf, "drop table $; create table $ (id int); alter table $ owner to app", "0"},
+	{"dropped partition", "", "select count(*)::text from parted", "drop table part", "0"},
+}
+
+const countOf = "select count(*)::text from $"
+
+// BenchmarkDelayAfterDirectDDL measures for how long a cached result outlives DDL that passes no sidecar, in a sidecar
+// that does not poll. The rounds meet the timers in different phases. The release has one round, in its worst phase.
 func BenchmarkDelayAfterDirectDDL(b *testing.B) {
-	const (
-		rounds = 5
-		bound  = 1.02 // the delays are those of timers, and the client polls
-		query  = "select answer from v"
-		view   = "create or replace view v as select (count(*) + %d)::text answer from t1"
-	)
-	release, present := startSides(b, costLayout{shards: 1, tables: 200, cached: true})
-	for name, change := range map[string]struct{ sql, answer string }{
-		"view":   {fmt.Sprintf(view, 1), "1"},
-		"revoke": {"revoke select on t1 from app", "42501"},
-	} {
-		delay := func(b *testing.B, s *costSide) time.Duration {
-			execute(b, s.port, fmt.Sprintf(view, 0))
-			execute(b, s.port, "grant select on t1 to app")
-			hits := s.Metric(resultHits)
-			rig.Await(b, "a hit", func() bool { return s.answer(b, query) == "0" && s.Metric(resultHits) > hits })
-			execute(b, s.direct, change.sql)
-			changed := time.Now()
-			for s.answer(b, query) != change.answer { // rig.Await would pause for a tenth of the delay
-				if time.Since(changed) > rig.Limit {
-					b.Fatalf("%q does not show", change.sql)
-				}
-				time.Sleep(10 * time.Millisecond)
+	const rounds, bound = 4, 1500 * time.Millisecond
+	release, present := startSides(b, costLayout{shards: 1, tables: 200, more: wait.Pollers, cached: true})
+	for _, s := range []*costSide{release, present} {
+		execute(b, s.direct, "create table parted (id int) partition by list (id); reset role; create role staff")
+		s.MustRun("table", "cache", "parted", "--wait")
+	}
+	for i, c := range directChanges {
+		b.Run(c.name, func(b *testing.B) {
+			peer := release.delayAfter(b, c, fmt.Sprint("t", 10+i), 0)
+			var longest time.Duration
+			for n := range rounds {
+				table := fmt.Sprint("t", 10+i*rounds+n)
+				longest = max(longest, present.delayAfter(b, c, table, time.Duration(n)*330*time.Millisecond))
 			}
-			return time.Since(changed)
-		}
-		b.Run(name, func(b *testing.B) {
-			compareRounds(b, rounds, bound, func(int) (peer, ours time.Duration) {
-				return delay(b, release), delay(b, present)
-			})
+			b.ReportMetric(longest.Seconds(), "s")
+			b.Logf("up to %v against %v", longest, peer)
+			if longest > bound {
+				b.Errorf("it shows after %v, want at most %v", longest, bound)
+			}
 		})
 	}
+}
+
+// delayAfter makes a change a while after the first hit, and returns how long its old answer lasts.
+func (s *costSide) delayAfter(b *testing.B, c directChange, table string, while time.Duration) time.Duration {
+	on := strings.NewReplacer("$", table).Replace
+	query := on(c.query)
+	execute(b, s.port, "create table if not exists part partition of parted default; truncate parted")
+	execute(b, s.port, on("insert into parted values (1); insert into $ (id) values (1)"))
+	execute(b, s.direct, on(c.setUp))
+	hits := s.Metric(resultHits)
+	rig.Await(b, "a hit", func() bool { return s.answer(b, query) == "1" && s.Metric(resultHits) > hits })
+	time.Sleep(while)
+	for statement := range strings.SplitSeq(on(c.change), ";") {
+		execute(b, s.direct, statement)
+	}
+	changed := time.Now()
+	for s.answer(b, query) != c.answer { // rig.Await would pause for a tenth of the delay
+		if time.Since(changed) > rig.Limit {
+			b.Fatalf("%q does not show", c.change)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return time.Since(changed)
 }
 
 // answer returns the one value of a query through the port, or the SQLSTATE of its error.
