@@ -37,6 +37,8 @@
 //     larger batches to the servers save no CPU time.
 //   - Holding requests until the server has answered the previous ones, as in Nagle's algorithm: it lowers throughput.
 //   - Writing to servers before or after clients within a turn, and SCHED_BATCH: neither makes a measurable difference.
+//   - Waiting for a server's reply in a raw system call before parking: until it returns, no thread polls for the
+//     other loops or for goroutines, such as those of TLS. They would pay with up to a round trip for the little saved.
 //   - Reading more than 256 KiB at a time: it is no faster.
 //
 // # Imports
