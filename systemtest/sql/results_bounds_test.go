@@ -35,7 +35,7 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 			var messages []pgproto3.FrontendMessage
 			for range batch {
 				n++
-				messages = append(messages, shapeMessages(n)...)
+				messages = append(messages, asDriver(fmt.Sprintf("select count(*) as c%d from labels", n), n)...)
 			}
 			w.send(messages...)
 		}
@@ -62,9 +62,8 @@ func TestAMillionShapesLeaveASidecarSmall(t *testing.T) {
 	}
 }
 
-// shapeMessages runs a query that no other n gives, in one of the three ways that drivers do.
-func shapeMessages(n int) []pgproto3.FrontendMessage {
-	sql := fmt.Sprintf("select count(*) as c%d from labels", n)
+// asDriver runs a query in one of the three ways that drivers do, which n chooses.
+func asDriver(sql string, n int) []pgproto3.FrontendMessage {
 	switch n % 3 {
 	case 0:
 		return []pgproto3.FrontendMessage{msgQuery(sql)}
