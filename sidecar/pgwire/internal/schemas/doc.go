@@ -10,7 +10,7 @@
 //   - The catalogs are read when the polls tell of a change. Most idle sidecars only withhold their schema then, and
 //     the next statement loads it.
 //   - While the home shard is down, the last schema stays. A sidecar that has none yet takes the copy that another
-//     shard keeps of it, unless that shard has been migrated since (follower.go).
+//     shard keeps of it, unless that shard has been migrated since (publisher.go).
 //   - A table that has the guard but no record is sharded, because moves take its rows along. That is a table that was
 //     attached by SQL, or renamed.
 //   - A cluster with one shard and no sharded table costs no query.

@@ -2,11 +2,7 @@ package schemas
 
 import (
 	"context"
-	"encoding/json"
 	"log/slog"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"ringside/internal/wait"
@@ -27,21 +23,10 @@ const (
 	rarely      = time.Minute
 
 	watchTick = minInterval / 5
-	// confirmEvery is how often the other shards' copies are confirmed. For so long after a change it is every round,
-	// since a migration or ringside itself may be about to change those shards too.
-	confirmEvery = 10 * time.Second
 	// A sidecar that has routed no statement for idleAfter reads no catalogs, unless it is one of the first
 	// wait.Pollers.
 	idleAfter = 10 * time.Second
 )
-
-// Board is where the home shard's description is published. origin.HomeCatalog is one.
-type Board interface {
-	Published(shard string) (stamp string, ok bool)
-	Publish(ctx context.Context, shard, stamp string, described []byte) error
-	Confirm(ctx context.Context, shard, stamp string) error
-	Copy(ctx context.Context, shard string) (described []byte, err error)
-}
 
 // Follower keeps a Source up to date.
 type Follower struct {
@@ -56,109 +41,74 @@ type Follower struct {
 	defers   uint64    // Source.defers at the last tick
 	followed string    // the polled or published stamp for which the catalogs were last read
 	usedAt   time.Time // when a statement has last asked for the schema
-
-	copiers  sync.WaitGroup
-	copiedIn atomic.Pointer[string] // the last stateOf in which all shards were brought up to date
-
-	copying   sync.Mutex // held by the goroutine that writes the copies; guards the following
-	copied    string     // the stamp that it last had
-	epoch     uint64
-	changedAt time.Time // of either
-	confirmed time.Time
 }
 
 // Run works until ctx ends. While the home shard cannot be read, the last schema stays.
 func (f *Follower) Run(ctx context.Context) {
-	defer f.copiers.Wait()
+	p := &publisher{board: f.Source.board, watcher: f.Source.watcher, log: f.Log}
+	defer p.copiers.Wait()
 	f.usedAt = time.Now()
 	for ok := true; ok; ok = wait.Rest(ctx, watchTick) == nil {
 		if f.Source.used.Swap(false) {
 			f.usedAt = time.Now()
 		}
 		if t := f.Source.topologies.Current(); t != nil && len(t.Shards) > 0 {
-			f.tick(ctx, t)
+			f.tick(ctx, t, p)
 		}
 	}
 }
 
-func (f *Follower) tick(ctx context.Context, t *topology.Topology) {
-	var published string
-	var shared bool
-	if needsCatalog(t) && f.Source.board != nil {
-		published, shared = f.Source.board.Published(t.Home())
-	}
-	polled := f.Source.watcher.Polled(t.Home())
-	told := !polled.Due(time.Now())
-	stamp := published
-	if told {
-		stamp = polled.Whole
-	}
-	last := f.Source.loaded.Load()
-	outdated := last == nil || told && polled.Refutes(last.snapshot) ||
-		!told && shared && published != last.snapshot.PublishedStamp()
-	if told && f.isIdle() {
-		if outdated && last != nil {
+func (f *Follower) tick(ctx context.Context, t *topology.Topology, p *publisher) {
+	n := f.newsOf(t)
+	if n.polled && f.isIdle() {
+		if n.outdated && f.Source.loaded.Load() != nil {
 			f.Source.putAside()
 		}
 		return
 	}
-
-	state := f.stateOf(t)
-	settled := told && !outdated && f.Source.holds(t) && (!shared || f.isCopied(state))
+	state := p.stateOf(t)
+	published := !n.shared || p.isDone(state) || f.Rank() >= wait.Pollers
+	settled := n.polled && !n.outdated && f.Source.holds(t) && published
 	since := time.Since(f.lookedAt.Add(-watchTick / 2))
-	due := f.migrationPaused() || !settled && since >= minInterval && since >= f.pause(t, shared)
-	isNews := outdated && stamp != f.followed && needsCatalog(t) && (!told || since >= f.rest)
-	if !due && !isNews {
+	due := f.migrationPaused() || !settled && since >= minInterval && since >= f.pause(t, n.shared)
+	rested := !n.polled || since >= f.rest // a published stamp changes no more often than that
+	urgent := n.outdated && n.stamp != f.followed && needsCatalog(t) && rested
+	if !due && !urgent {
 		return
 	}
-	f.followed = stamp
-	if f.look(ctx) && due && shared {
-		f.publish(ctx, t, published, state)
+	f.followed = n.stamp
+	if !f.look(ctx) || !due || !n.shared {
+		return
 	}
+	if l := f.Source.loaded.Load(); l != nil {
+		p.publish(ctx, t, l.snapshot, state)
+	}
+}
+
+// news is what the last poll has told of the home shard's catalogs.
+type news struct {
+	stamp    string
+	polled   bool // the poll has found that stamp itself; otherwise it is the published one
+	shared   bool // a stamp can be published
+	outdated bool // the schema is not of that stamp, or there is none
+}
+
+func (f *Follower) newsOf(t *topology.Topology) (n news) {
+	if needsCatalog(t) && f.Source.board != nil {
+		n.stamp, n.shared = f.Source.board.Published(t.Home())
+	}
+	last, polled := f.Source.loaded.Load(), f.Source.watcher.Polled(t.Home())
+	if polled.Due(time.Now()) {
+		n.outdated = last == nil || n.shared && n.stamp != last.snapshot.PublishedStamp()
+		return n
+	}
+	n.stamp, n.polled = polled.Whole, true
+	n.outdated = last == nil || polled.Refutes(last.snapshot)
+	return n
 }
 
 func (f *Follower) isIdle() bool {
 	return time.Since(f.usedAt) >= idleAfter && f.Rank() >= wait.Pollers
-}
-
-// stateOf returns a text that changes with all that can outdate the published stamp or a copy.
-func (f *Follower) stateOf(t *topology.Topology) string {
-	if f.Source.board == nil || !needsCatalog(t) {
-		return ""
-	}
-	var state []string
-	for _, sh := range t.Shards {
-		published, _ := f.Source.board.Published(sh.Name)
-		state = append(state, sh.Name, published, f.Source.watcher.Polled(sh.Name).Whole)
-	}
-	return strings.Join(state, " ")
-}
-
-// isCopied reports whether this sidecar has nothing to publish in a state.
-func (f *Follower) isCopied(state string) bool {
-	done := f.copiedIn.Load()
-	return done != nil && *done == state || f.Rank() >= wait.Pollers
-}
-
-// publish gives all shards what has just been found current. state is that of stateOf before then.
-func (f *Follower) publish(ctx context.Context, t *topology.Topology, published, state string) {
-	l := f.Source.loaded.Load()
-	if l == nil {
-		return
-	}
-	done := true
-	if l.snapshot.PublishedStamp() != published {
-		done = f.succeeded(t.Home(), f.Source.board.Publish(ctx, t.Home(), l.snapshot.PublishedStamp(), nil))
-	}
-	if !f.copying.TryLock() { // a shard that is slow must not delay the next look
-		return
-	}
-	f.copiers.Go(func() {
-		defer f.copying.Unlock()
-		if f.keepCopies(ctx, t, l) && done {
-			f.copiedIn.Store(&state)
-		}
-	})
 }
 
 // migrationPaused reports whether the schema is deferred, and no DDL has come since the last tick.
@@ -196,49 +146,4 @@ func (f *Follower) look(ctx context.Context) bool {
 	}
 	f.failing = err != nil || l != nil && l.copied
 	return !f.failing
-}
-
-// keepCopies gives the other shards a description that has just been found current. It reports whether each has
-// it now, and has it confirmed.
-func (f *Follower) keepCopies(ctx context.Context, t *topology.Topology, l *loaded) bool {
-	board, now := f.Source.board, time.Now()
-	if l.snapshot.PublishedStamp() != f.copied || t.Epoch != f.epoch {
-		f.copied, f.epoch, f.changedAt = l.snapshot.PublishedStamp(), t.Epoch, now
-	}
-	confirm := now.Sub(f.changedAt) < confirmEvery || now.Sub(f.confirmed) >= confirmEvery
-	if confirm {
-		f.confirmed = now
-	}
-	described := sync.OnceValue(func() []byte {
-		encoded, _ := json.Marshal(l.snapshot.Snapshot) // it was decoded from JSON
-		return encoded
-	})
-	var shards sync.WaitGroup
-	var failed atomic.Bool
-	write := func(shard string, do func() error) {
-		shards.Go(func() {
-			if !f.succeeded(shard, do()) {
-				failed.Store(true)
-			}
-		})
-	}
-	for _, sh := range t.Shards {
-		switch stamp, ok := board.Published(sh.Name); {
-		case !ok || sh.Name == t.Home():
-		case stamp != l.snapshot.PublishedStamp():
-			write(sh.Name, func() error { return board.Publish(ctx, sh.Name, l.snapshot.PublishedStamp(), described()) })
-		case confirm:
-			write(sh.Name, func() error { return board.Confirm(ctx, sh.Name, l.snapshot.PublishedStamp()) })
-		}
-	}
-	shards.Wait()
-	return confirm && !failed.Load()
-}
-
-// succeeded logs a failure to publish. The next round tries again, and the polls report a shard that is down.
-func (f *Follower) succeeded(shard string, err error) bool {
-	if err != nil {
-		f.Log.Debug("publishing the home shard's catalogs", "shard", shard, "error", err)
-	}
-	return err == nil
 }

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"ringside/internal/rig/bubble"
+	"ringside/internal/schema"
+	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
 
@@ -97,6 +99,44 @@ func TestOneSidecarLooksForAll(t *testing.T) {
 		migrate("second", minInterval+3*watchTick)
 		stopFirst()
 		migrate("after the death of the first", rankFactor*minInterval+3*watchTick)
+	})
+}
+
+// poll gives the sidecars the home shard's stamp for a while, as its polls do.
+func (w *watched) poll(span time.Duration, sidecars ...*Source) {
+	const every = 400 * time.Millisecond
+	for range span / every {
+		for _, s := range sidecars {
+			s.watcher.NotePoll("s1", schema.Stamps{Whole: w.shards.stamp.Load().(string)}, time.Now())
+		}
+		time.Sleep(every)
+	}
+}
+
+func TestPollsSpareTheLooksAndAnIdleSidecarReadsNothing(t *testing.T) {
+	watchTwoShards(t, func(w *watched) {
+		first, _ := w.start(0)
+		idle, _ := w.start(wait.Pollers)
+		w.poll(2*idleAfter, first, idle)
+		looks, loads := w.shards.stamps.Load(), w.shards.loads.Load()
+		w.poll(5*rarely, first, idle)
+		if more := w.shards.stamps.Load() - looks; more > 0 || idle.current(w.top) == nil {
+			w.t.Fatalf("without DDL there were %d looks, or the idle sidecar has lost its schema", more)
+		}
+
+		w.shards.stamp.Store("second")
+		w.poll(2*minInterval, first, idle)
+		if published, _ := w.board.Published("s2"); published != "second" {
+			w.t.Errorf("the copy has the stamp %q", published)
+		}
+		w.poll(5*rarely, first, idle)
+		if more := w.shards.loads.Load() - loads; more != 1 || idle.Current(w.top) != nil {
+			w.t.Fatalf("DDL has caused %d loads, or the idle sidecar routes by its old schema", more)
+		}
+		w.shards.down.Store(true)
+		if reload(w.t, idle) == nil || !idle.loaded.Load().copied {
+			w.t.Error("without the home shard, the idle sidecar has not taken the copy")
+		}
 	})
 }
 
