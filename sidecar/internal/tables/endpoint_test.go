@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ringside/internal/rig/bubble"
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/topology"
@@ -149,4 +150,23 @@ func TestWhatTheSupplierAdds(t *testing.T) {
 			t.Errorf("%s: attempts %v, want one of %q", tc.name, l.attempts, tc.want)
 		}
 	}
+}
+
+func TestALaterSidecarAsksOnlyUntilItsOwnNeedsAreMet(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l := &lackingShard{needs: []origin.EndpointNeed{{What: "free"}}}
+		of, err := topology.Found(topology.NewID(), nil, oneShard, false)
+		s := l.supplier(t, of, err)
+		s.Rank = func() int { return wait.Pollers }
+		questions := 0
+		s.Stamp = func(context.Context, string) (string, error) {
+			questions++
+			return "", nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		if err := s.Run(ctx); err != nil || l.attempts["free"] != 1 || questions != 2 {
+			t.Errorf("%d questions, the attempts %v, and %v", questions, l.attempts, err)
+		}
+	})
 }
