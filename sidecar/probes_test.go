@@ -1,15 +1,16 @@
 package sidecar
 
 import (
+	"maps"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"ringside/cache"
 	"ringside/internal/redisinfo"
 	"ringside/internal/rig"
 	"ringside/internal/wait"
+	"ringside/sidecar/internal/reconcile"
 	"ringside/sidecar/topology"
 )
 
@@ -27,28 +28,40 @@ func TestIdleSidecarsProbeBriefly(t *testing.T) {
 	}
 
 	t.Log("the commands, as the server counts them")
-	count := func() (all, brief int64) {
-		info, err := clients[0].Info(t.Context(), "stats", "commandstats").Result()
+	count := func() map[string]int64 {
+		info, err := clients[0].Info(t.Context(), "commandstats").Result()
 		rig.Must(t, err)
-		return cache.InfoNumber(info, "total_commands_processed"), redisinfo.Calls(info)["mget"]
+		return redisinfo.Calls(info)
 	}
-	awaitBriefProbes := func(fromEach int64) {
-		_, before := count()
+	// awaitBriefProbes returns the commands that the sidecars have sent meanwhile.
+	awaitBriefProbes := func(fromEach int64) (sent map[string]int64) {
+		before := count()
 		rig.Await(t, "the idle sidecars probe", func() bool {
-			time.Sleep(time.Second) // this test's own commands count too
-			_, now := count()
-			return now-before >= fromEach*idle
+			sent = count()
+			before["info"]++ // this test's own
+			for command, n := range before {
+				sent[command] -= n
+			}
+			return sent["mget"] >= fromEach*idle
 		})
+		return sent
 	}
 	awaitBriefProbes(10)
 	began := time.Now()
-	before, _ := count()
-	awaitBriefProbes(25)
-	after, _ := count()
-	// A poller sends 16 commands a second in its probes, and 2 for the copy of the topology.
-	const ofPoller, ofTest = 18, 1
-	perSecond := (float64(after-before)/time.Since(began).Seconds() - wait.Pollers*ofPoller - ofTest) / idle
-	if t.Logf("an idle sidecar sends %.1f commands a second", perSecond); perSecond > 6 {
+	sent := awaitBriefProbes(30)
+	period := time.Since(began)
+	var all int64
+	for _, n := range sent {
+		all += n
+	}
+	// A poller sends three commands in each probe, and each second an INFO and two for the copy of the topology.
+	roundsOfPollers := func(every time.Duration) int64 { return wait.Pollers * (int64(period/every) + 1) }
+	fullProbes := min(sent["rpushx"], roundsOfPollers(reconcile.ProbeInterval))
+	copyChecks := min(sent["getrange"], roundsOfPollers(time.Second))
+	ofPollers := 3*fullProbes + 2*copyChecks + roundsOfPollers(time.Second)
+	perSecond := float64(all-ofPollers) / period.Seconds() / idle
+	maps.DeleteFunc(sent, func(_ string, n int64) bool { return n == 0 })
+	if t.Logf("an idle sidecar sends %.1f commands a second; all sent %v in %v", perSecond, sent, period); perSecond > 6 {
 		t.Error("that is more than 6")
 	}
 
