@@ -103,7 +103,7 @@ func (c *agingCluster) changeCluster(weight int) {
 // Promise P6, with just enough texts to fill the cache of plans.
 func TestTextsAndEpochsLeaveASidecarSmall(t *testing.T) {
 	t.Parallel()
-	const epochs, textsPerEpoch, mostGrowth = 12, 500, 24 << 20
+	const epochs, textsPerEpoch, mostGrowth = 6, 600, 22 << 20
 	c := startAging(t, 2)
 	before := liveHeap(c.First())
 	for n := range epochs {
