@@ -11,6 +11,7 @@ import (
 // thread, which costs more than the hit's lookup.
 func hasInput(fd uintptr) bool {
 	var first [1]byte
-	_, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&first)), 1, syscall.MSG_PEEK, 0, 0)
+	_, _, errno := syscall.RawSyscall6(syscall.SYS_RECVFROM, fd, uintptr(unsafe.Pointer(&first)), 1,
+		syscall.MSG_PEEK, 0, 0)
 	return errno != syscall.EAGAIN
 }
