@@ -40,12 +40,11 @@ func startSides(b *testing.B, l costLayout) (release, present *costSide) {
 }
 
 func startSide(b *testing.B, of *build, l costLayout) *costSide {
-	var names []string
-	var schema strings.Builder
+	var names, schema []string
 	for i := range l.tables {
 		names = append(names, fmt.Sprint("t", i))
-		fmt.Fprintf(&schema, `create table t%d (id bigserial primary key, a int, b text, c timestamptz default now(), d int,
-			e text, f bool, g numeric); create index on t%[1]d (a);`, i)
+		schema = append(schema, fmt.Sprintf(`create table t%d (id bigserial primary key, a int, b text, c timestamptz default now(), d int,
+			e text, f bool, g numeric); create index on t%[1]d (a);`, i))
 	}
 	s := &costSide{}
 	plan := rig.Plan{
@@ -57,8 +56,8 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 		s.servers = append(s.servers, server)
 		s.direct = connectFor(b, server.DSN())
 		execute(b, s.direct, "create role app login; alter database app owner to app; set role app")
-		for statement := range strings.SplitSeq(schema.String(), ";") { // one transaction would need too many locks
-			execute(b, s.direct, statement)
+		for some := range slices.Chunk(schema, 100) { // one transaction would need too many locks
+			execute(b, s.direct, strings.Join(some, ""))
 		}
 		plan.Shards = append(plan.Shards, rig.Shard{DSN: server.DSN(), MaxConnections: 64})
 	}

@@ -29,7 +29,8 @@ var directChanges = []directChange{
 		"alter table $ disable trigger all; insert into $ (id) values (2); alter table $ enable trigger all", "2"},
 	// As pg_restore --clean does.
 	{"restore", "", countOf, "drop table $; create table $ (id int); alter table $ owner to app", "0"},
-	{"dropped partition", "", "select count(*)::text from parted", "drop table part", "0"},
+	{"dropped partition", "create table part partition of parted default; insert into parted values (1)",
+		"select count(*)::text from parted", "drop table part", "0"},
 }
 
 const countOf = "select count(*)::text from $"
@@ -40,7 +41,8 @@ func BenchmarkDelayAfterDirectDDL(b *testing.B) {
 	const rounds, bound = 4, 1500 * time.Millisecond
 	release, present := startSides(b, costLayout{shards: 1, tables: 200, more: wait.Pollers, cached: true})
 	for _, s := range []*costSide{release, present} {
-		execute(b, s.direct, "create table parted (id int) partition by list (id); reset role; create role staff")
+		execute(b, s.direct, "create table parted (id int) partition by list (id)")
+		execute(b, s.direct, "reset role; set search_path = public; create role staff")
 		s.MustRun("table", "cache", "parted", "--wait")
 	}
 	for i, c := range directChanges {
@@ -60,12 +62,11 @@ func BenchmarkDelayAfterDirectDDL(b *testing.B) {
 	}
 }
 
-// delayAfter makes a change a while after the first hit, and returns how long its old answer lasts.
+// delayAfter makes a change a while after the first hit, and returns the time until the first query that shows it.
 func (s *costSide) delayAfter(b *testing.B, c directChange, table string, while time.Duration) time.Duration {
 	on := strings.NewReplacer("$", table).Replace
 	query := on(c.query)
-	execute(b, s.port, "create table if not exists part partition of parted default; truncate parted")
-	execute(b, s.port, on("insert into parted values (1); insert into $ (id) values (1)"))
+	execute(b, s.port, on("insert into $ (id) values (1)"))
 	execute(b, s.direct, on(c.setUp))
 	hits := s.Metric(resultHits)
 	rig.Await(b, "a hit", func() bool { return s.answer(b, query) == "1" && s.Metric(resultHits) > hits })
@@ -73,14 +74,15 @@ func (s *costSide) delayAfter(b *testing.B, c directChange, table string, while 
 	for statement := range strings.SplitSeq(on(c.change), ";") {
 		execute(b, s.direct, statement)
 	}
-	changed := time.Now()
-	for s.answer(b, query) != c.answer { // rig.Await would pause for a tenth of the delay
-		if time.Since(changed) > rig.Limit {
+	for changed := time.Now(); ; time.Sleep(10 * time.Millisecond) { // rig.Await would pause for a tenth of the delay
+		delay := time.Since(changed)
+		if s.answer(b, query) == c.answer {
+			return delay
+		}
+		if delay > rig.Limit {
 			b.Fatalf("%q does not show", c.change)
 		}
-		time.Sleep(10 * time.Millisecond)
 	}
-	return time.Since(changed)
 }
 
 // answer returns the one value of a query through the port, or the SQLSTATE of its error.
