@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -62,13 +61,16 @@ type pod struct {
 func (c *podCluster) launch(sql, alone bool) *pod {
 	c.pods++
 	p := &pod{Sidecar: c.AddNamed(fmt.Sprint("new", c.pods))}
+	for _, s := range c.Sidecars[:len(c.Sidecars)-1] {
+		s.Join = s.Join[:len(s.Join)-1] // a reload would refuse the further seed
+	}
 	if p.Join = []string{c.running[0].Gossip, c.running[1].Gossip}; alone {
 		p.Join = []string{c.NewSidecar("absent", 99).Gossip}
 	}
 	if sql {
 		db := c.databases[0]
 		p.Extra += fmt.Sprintf("postgres: { listen: %q, users: [{ name: %s, password: secret }] }\n", p.Postgres, db.Other)
-		p.sql = (&url.URL{Scheme: "postgres", User: url.UserPassword(db.Other, "secret"), Host: p.Postgres, Path: db.Name}).String()
+		p.sql = fmt.Sprintf("postgres://%s:secret@%s/%s", db.Other, p.Postgres, db.Name)
 	}
 	p.launched = time.Now()
 	rig.Must(c.t, p.Launch())

@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"ringside/internal/deployment"
+	"ringside/internal/wait"
 	"ringside/sidecar/config"
 	"ringside/sidecar/internal/peers"
 	"ringside/sidecar/topology"
 )
 
-// revisitAfter is how long a peer's topology that was refused stands. Each visit adds a member to the peers' lists.
-const revisitAfter = time.Minute
+// A peer's topology that was refused stands for a time that grows between these, since each visit adds a member to the
+// peers' lists.
+const firstRevisit, lastRevisit = 2 * time.Second, 5 * time.Minute
 
 // source says where a substitute comes from, in the words of the log.
 type source string
@@ -42,7 +44,8 @@ type fallback struct {
 	log      *slog.Logger
 
 	offer   deployment.Offer // of the last visit that brought one
-	visited time.Time        // when that was
+	visits  int              // that brought one
+	revisit time.Time        // no visit is due before
 }
 
 // search returns nil only when ctx has ended.
@@ -123,12 +126,14 @@ func (f *fallback) askPeers(
 	case len(clusters) == 0:
 		return deployment.Offer{}, errNoCluster
 	}
-	if time.Since(f.visited) >= revisitAfter {
+	if !time.Now().Before(f.revisit) {
 		offer, err := visit(ctx, cfg, caches, clusters)
 		if err != nil {
 			return offer, err
 		}
-		f.offer, f.visited = offer, time.Now()
+		f.offer = offer
+		f.visits++
+		f.revisit = time.Now().Add(wait.BackoffAfter(f.visits, firstRevisit, lastRevisit))
 	}
 	if err := f.offer.CheckPeers(cfg, caches); err != nil {
 		return deployment.Offer{}, fmt.Errorf("the topology of the running sidecars does not count: %w", err)

@@ -19,7 +19,7 @@ import (
 
 const (
 	// The pause between two attempts lies between these, before jitter.
-	firstRetry, lastRetry = 500 * time.Millisecond, 1500 * time.Millisecond
+	firstRetry, lastRetry = 500 * time.Millisecond, time.Second
 	// busyTries is how often a catalog may refuse a session before other sources are asked.
 	busyTries = 2
 )
