@@ -29,10 +29,14 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	t, err := s.starter.Start(starting)
 	if err == nil {
 		s.preloadNames(starting, t)
+	}
+	preparing, prepared := s.starter.Patience(starting)
+	defer prepared()
+	if err == nil {
 		s.backlog.Begin(t)
 		start(s.fleet.Run)
 		start(s.resolver.Run) // an orphan's locks could hold up the set-up
-		err = s.starter.SetUpShards(starting, t)
+		err = s.starter.SetUpShards(preparing, t)
 	}
 	if err != nil {
 		interrupted := starting.Err() != nil
@@ -68,10 +72,10 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	start(s.ids.Run)
 	start(s.failover.Run)
 	start(func(ctx context.Context) error { return s.verifier.Run(ctx, s.cfg.VerifyRate, s.peers.Polls) })
-	s.starter.AwaitCluster(ctx, t)
+	s.starter.AwaitCluster(preparing, t)
 	start(s.proxy.Run)
 	if s.postgres != nil {
-		s.supplier.Now(ctx)
+		s.supplier.Now(preparing)
 		start(s.postgres.Run)
 	}
 	start(s.supplier.Run)

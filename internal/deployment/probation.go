@@ -156,8 +156,8 @@ func authenticatesGossip(cfg *config.Config) bool {
 	return len(cfg.Gossip.Keys) > 0 && !takesPlainText
 }
 
-// OnCatalog connects by catalog.dsn within patience, and calls use with the catalog's topology, which is nil if there is
-// none, and with a Lender of that read-only session. It installs nothing, so the database may be a copy.
+// OnCatalog connects by catalog.dsn within patience, and calls use with the catalog's topology, which is nil if there
+// is none, and with a Lender of that read-only session. It installs nothing, so the database may be a copy.
 func (d *Deployment) OnCatalog(
 	ctx context.Context, patience time.Duration, use func(stored *topology.Topology, lend Lender),
 ) error {

@@ -10,6 +10,19 @@ import (
 	"ringside/sidecar/topology"
 )
 
+// probationPatience is how long the shards may delay the first clients of a sidecar that has already waited for its
+// catalog in vain.
+const probationPatience = time.Second
+
+// Patience returns the context for the steps between Start and the first clients. The reconcilers repeat what it cuts
+// short.
+func (s *Starter) Patience(ctx context.Context) (context.Context, context.CancelFunc) {
+	if s.Probation.Active() {
+		return context.WithTimeout(ctx, probationPatience)
+	}
+	return context.WithCancel(ctx)
+}
+
 // AwaitCluster delays the first clients briefly, until their requests can succeed. first is the result of Start.
 func (s *Starter) AwaitCluster(ctx context.Context, first *topology.Topology) {
 	if first.Undecided() && peers.HasSeeds(s.Config) { // a peer is about to send the ring

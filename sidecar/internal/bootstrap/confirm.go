@@ -16,7 +16,8 @@ import (
 )
 
 // This file makes up for the checks that a start without the catalog has left out. Until they pass, the sidecar is on
-// probation: it does not use the catalog, saves no topology, and uses only the shards that deployment.Probation accepts.
+// probation: it does not use the catalog, saves no topology, and uses only the shards that deployment.Probation
+// accepts.
 
 const (
 	// confirmPause is the mean time between two attempts.

@@ -8,8 +8,8 @@
 // together take turns.
 //
 // A server that is down, silent or refuses the login never ends the start, and neither does a keyspace that does not
-// fit its table (promise P11). A sidecar without any topology waits, and Starter.Obstacle says why. These do end it, with
-// an error that names the line of the configuration:
+// fit its table (promise P11). A sidecar without any topology waits, and Starter.Obstacle says why. These do end it,
+// with an error that names the line of the configuration:
 //
 //   - a database that is a copy, another cluster's, another shard's, or of too old a PostgreSQL;
 //   - a catalog whose topology this build cannot read, unless one is saved;

@@ -46,8 +46,8 @@ func (r *Registry) Found(ctx context.Context, t *topology.Topology) (*topology.T
 	return topology.WithTables(t, records)
 }
 
-// Register records the tables of the keyspaces of a start. The error is a *KeyspaceError only if the cluster has no place
-// for a home table. A keyspace whose table does not exist yet, or is a home table without a record, is awaited.
+// Register records the tables of the keyspaces of a start. The error is a *KeyspaceError only if the cluster has no
+// place for a home table. A keyspace whose table does not exist yet, or is a home table without a record, is awaited.
 func (r *Registry) Register(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
 	err := r.register(ctx, keyspaces, false)
 	t := r.Topology.Current()
@@ -86,7 +86,8 @@ func (r *Registry) Unplaced(t *topology.Topology, ks *keyspace.Keyspace) error {
 }
 
 // Admit records the tables of the keyspaces that a reload adds or changes. It returns a *KeyspaceError for one whose
-// home table cannot be recorded, that contradicts the record of its table, or whose rows an open move would leave behind.
+// home table cannot be recorded, that contradicts the record of its table, or whose rows an open move would leave
+// behind.
 func (r *Registry) Admit(ctx context.Context, keyspaces []*keyspace.Keyspace) error {
 	t := r.Topology.Current()
 	if len(keyspaces) == 0 || t == nil || len(t.Shards) == 0 {
