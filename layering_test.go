@@ -83,7 +83,7 @@ func floors() map[string]place {
 		"internal/enrolment":               {0, nil, pure},
 		"sidecar/topology":                 {2, []string{"sidecar/topology/internal/record", "internal/twempool", "internal/tabletoken", "ring", "shard", "shard/keyspace", "internal/nearcache"}, single},
 		"sidecar/config":                   {2, []string{"sidecar/config/internal/section", "internal/twempool", "internal/cachepolicy", "shard/keyspace", "internal/nearcache"}, single + "; each component has its own Config, which sidecar fills"},
-		"cache":                            {2, []string{"internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
+		"cache":                            {2, []string{"internal/evloop", "internal/panics", "shard", "shard/keyspace", "internal/failpoint"}, single + "; a cache knows neither placement nor PostgreSQL"},
 		"membership":                       {2, []string{"shard", "internal/failpoint"}, single + "; a list of members is not a placement"},
 		"shard/catalog":                    {2, []string{"internal/pgpool", "ring", "shard", "internal/failpoint"}, single},
 		"shard/origin":                     {2, []string{"internal/pollrelay", "internal/schema", "internal/sql/cacheable", "shard/internal/pollsql", "internal/pgcatalog/fetch", "internal/tabletoken", "shard/internal/ownership", "internal/panics", "internal/pgpool", "ring", "shard", "shard/keyspace", "internal/failpoint", "internal/sql/bind"}, single},

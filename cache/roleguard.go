@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"ringside/internal/evloop"
 )
 
 const (
@@ -129,7 +131,7 @@ func (g *roleGuard) staysSilent(ctx context.Context, d time.Duration) bool {
 	if err := g.conn.SetReadDeadline(time.Now().Add(d)); err != nil {
 		return false
 	}
-	return errors.Is(g.socket.Read(hasInput), os.ErrDeadlineExceeded)
+	return errors.Is(g.socket.Read(evloop.HasInput), os.ErrDeadlineExceeded)
 }
 
 // answer reads what has ended the silence.
@@ -162,7 +164,7 @@ func (g *roleGuard) silentUntil(now time.Time) bool {
 // isSilent looks at the socket first: if that is empty because the answer was taken, answered is set by then.
 func (g *roleGuard) isSilent() bool {
 	empty := false
-	err := g.socket.Control(func(fd uintptr) { empty = !hasInput(fd) })
+	err := g.socket.Control(func(fd uintptr) { empty = !evloop.HasInput(fd) })
 	return err == nil && empty && !g.answered.Load()
 }
 
