@@ -27,6 +27,7 @@ func TestThereIsOneWayToUpdateTheTopology(t *testing.T) {
 		"sidecar/internal/reconcile/restore.go Replace":    "a restored catalog is behind this sidecar",
 		"sidecar/internal/reconcile/restore.go UpdateWith": "it commits by Replace",
 		"sidecar/internal/bootstrap/start.go Publish":      "the first topology",
+		"sidecar/internal/bootstrap/confirm.go Publish":    "a peer's topology, while the catalog cannot be asked",
 		"sidecar/internal/reconcile/admit.go Publish":      "the first topology, once a cache server answers",
 		"sidecar/internal/operator/caches.go Publish":      "the first topology, at an operator's request",
 		"sidecar/internal/tables/registry.go Publish":      "it has read the topology from the catalog",

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"ringside/internal/rig"
 )
@@ -30,13 +29,12 @@ func TestANewSidecarStartsWithoutTheCatalog(t *testing.T) {
 
 	for i, fail := range []func(){home.Refuse, func() { home.Heal(); home.Hold(rig.ToServer, rig.ToClient) }} {
 		fail()
-		began, added := time.Now(), c.sidecars[1+i]
+		added := c.sidecars[1+i]
 		added.Join = nil // otherwise the running sidecars may be quicker than the shard
 		added.MustStart()
 		added.MustStop()
 		added.Join = []string{a1.Gossip}
 		added.MustStart()
-		t.Logf("%s was ready after %v", added.Name, time.Since(began))
 		if !strings.Contains(added.Printed(), "starting with the topology of the shards") || added.Page("/topology") != cluster {
 			t.Errorf("%s has started with %s", added.Name, added.Page("/topology"))
 		}
