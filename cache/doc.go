@@ -61,7 +61,7 @@
 //
 // # Imports
 //
-// It imports shard for the errors, internal/cacheprobe, internal/redisinfo, internal/wait, go-redis, and nothing of the
-// floors above or beside it. It never sees a topology, a connection to PostgreSQL or a client's protocol, so that the
-// protocol can be tested with a shard made of memory.
+// It imports shard for the errors, internal/cacheprobe, internal/evloop for its look at a socket, internal/redisinfo,
+// internal/wait, go-redis, and nothing of the floors above or beside it. It never sees a topology, a connection to
+// PostgreSQL or a client's protocol, so that the protocol can be tested with a shard made of memory.
 package cache
