@@ -78,16 +78,16 @@ func (v Inventory) GateSQL() string {
 	union all select c.xmin from pg_cast c where c.oid >= 16384
 	union all select e.xmin from pg_enum e
 	union all select r.xmin from pg_subscription_rel r
-	union all select s.xmin from pg_db_role_setting s
-	union all %[5]s) v`,
-		literals(v.Relations), literals(v.Types), v.watermark(), RolesStampSQL, resultCatalogVersionsSQL())
+	union all select s.xmin from pg_db_role_setting s) v`,
+		literals(v.Relations), literals(v.Types), v.watermark(), RolesStampSQL)
 }
 
-// CensusSQL completes GateSQL by the rare changes that only a scan finds:
+// CensusSQL completes GateSQL by the rare changes that would cost each poll too much to find:
 //
 //   - a new relation or type with a low OID, as after a long transaction or a wraparound of the counter;
 //   - the end of an inheritance that has no columns;
 //   - the rights of a built-in function;
+//   - text search, collations and the other resultCatalogs that have a query of their own;
 //   - the comments of vouchedSQL;
 //   - the secret of cached results.
 func (v Inventory) CensusSQL() string {
@@ -97,8 +97,9 @@ func (v Inventory) CensusSQL() string {
 	count(*), sum(hashtextextended(v.xmin::text, 0))) from (
 	select h.xmin from pg_inherits h
 	union all select p.xmin from pg_proc p where p.proacl is not null
-	union all select d.xmin from (%[3]s) d) v`,
-		v.watermark(), secretVersionSQL(v.HasSecret), vouchedSQL)
+	union all select d.xmin from (%[3]s) d
+	union all %[4]s) v`,
+		v.watermark(), secretVersionSQL(v.HasSecret), vouchedSQL, resultCatalogVersionsSQL())
 }
 
 // literals returns OIDs as quoted literals, with commas between.

@@ -73,6 +73,12 @@ var censusChanges = []string{
 	"update ringside.result_secret set secret = default",
 }
 
+// censusCatalogs are the catalogs of catalogChanges whose changes only the census has to notice.
+var censusCatalogs = []string{
+	"pg_inherits", "pg_collation", "pg_conversion", "pg_opclass", "pg_amproc", "pg_extension", "pg_ts_config",
+	"pg_ts_config_map", "pg_ts_dict", "pg_replication_origin",
+}
+
 // gateFixture runs the gate and the readings of the stamps step by step.
 type gateFixture struct {
 	*fixture
@@ -144,7 +150,7 @@ func TestTheGateNoticesEachKindOfDDL(t *testing.T) {
 			g.holds()
 			g.settle()
 		}
-		g.notices(c.change, func() { g.exec(c.change) }, c.catalog == "pg_inherits")
+		g.notices(c.change, func() { g.exec(c.change) }, slices.Contains(censusCatalogs, c.catalog))
 	}
 
 	// A transaction commits a table after others have committed some with higher OIDs.

@@ -20,10 +20,12 @@ const (
 	censusName       = "ringside_census"
 )
 
-// gateSettingsSQL begins the transaction of a gate. With old statistics the planner would scan the catalogs.
+// gateSettingsSQL begins the transaction of a gate. With old statistics the planner would scan the catalogs. It
+// then takes the scans that remain for so costly that it would compile them, and start workers.
 const gateSettingsSQL = `select pg_catalog.set_config('statement_timeout', $1, true),
 	pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true), pg_catalog.set_config('jit', 'off', true),
-	pg_catalog.set_config('enable_seqscan', 'off', true)`
+	pg_catalog.set_config('enable_seqscan', 'off', true),
+	pg_catalog.set_config('max_parallel_workers_per_gather', '0', true)`
 
 // sessionGate is what one session has said to the statements of an inventory.
 type sessionGate struct {
