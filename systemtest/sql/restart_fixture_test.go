@@ -142,6 +142,17 @@ func (r *restartCluster) copyAtRestart() (dir string) {
 	return dir
 }
 
+// snapshot copies the files of the running server, all as of one moment.
+func (r *restartCluster) snapshot() (dir string) {
+	r.Helper()
+	r.admin(r.subject, "checkpoint")
+	rig.Must(r, r.shards[r.subject].Pause())
+	dir = r.copyDataDirectory()
+	rig.Must(r, r.shards[r.subject].Resume())
+	r.awaitShardServed(r.subject)
+	return dir
+}
+
 // resetWAL makes the files of a running server look like those of one that has stopped cleanly.
 func (r *restartCluster) resetWAL(dir string) {
 	r.Helper()

@@ -76,19 +76,13 @@ func TestACleanRestartKeepsTheCache(t *testing.T) {
 			r.wantFlushed()
 		}},
 		{"a snapshot of a running server", true, func(r *restartCluster) {
-			r.admin(0, "checkpoint")
-			rig.Must(r, r.shards[0].Pause())
-			snapshot := r.copyDataDirectory()
-			rig.Must(r, r.shards[0].Resume())
+			snapshot := r.snapshot()
 			r.changeAll()
 			r.putBack(snapshot)
 			r.wantFlushed()
 		}},
 		{"pg_resetwal after a crash", true, func(r *restartCluster) {
-			r.admin(0, "checkpoint")
-			rig.Must(r, r.shards[0].Pause())
-			snapshot := r.copyDataDirectory()
-			rig.Must(r, r.shards[0].Resume())
+			snapshot := r.snapshot()
 			r.changeAll()
 			r.resetWAL(snapshot)
 			r.putBack(snapshot)
