@@ -40,6 +40,8 @@ func TestOwnKeys(t *testing.T) {
 		{key{"rs:copied:4:c1:9f86d081884c7d65", "", false}, 0, true},
 		{key{"rs:copy:4:c1:db3", "sealed", true}, 0, true},
 		{key{"rs:copy:4", "text", false}, 0, false},
+		{key{"rs:copy:incarnation:s1", "4 0b5e7c1e-8a52-4c6f-9d1b-3f2a6e4d7c90", true}, 0, true},
+		{key{"rs:copy:incarnation:s1", "text", true}, 0, false},
 		{key{"rs:driver:4", token, true}, 0, true},
 		{key{"rs:driver:4", "Ayrton", true}, 0, false},
 		{key{"rs:founding", token, true}, 0, true},
