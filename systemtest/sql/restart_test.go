@@ -170,16 +170,12 @@ func TestCleanRestartsOfSeveralShardsKeepTheCache(t *testing.T) {
 	r.wantFreshRows()
 }
 
-// The same holds behind a transaction pooler, where a restart ends none of the sidecars' sessions.
-func TestACleanRestartKeepsTheCacheBehindAPooler(t *testing.T) {
+// Behind a transaction pooler a restart ends none of the sidecars' sessions, so they may cache rows before they see it.
+func TestACleanRestartBehindAPoolerFlushes(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
 	r := startPooledRestartCluster(t)
-	r.restartBetweenWrites()
-	cold := r.copyAtRestart()
-	r.wantKept(0)
-	r.changeAll()
-	r.putBack(cold)
+	r.restart(0)
 	r.wantFlushed()
 }
 

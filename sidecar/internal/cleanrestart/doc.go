@@ -17,6 +17,7 @@
 //	R5  The cache is used again only when the WAL reader has handed out all that was written before the start. That also
 //	    shows that the log goes on without a gap, which the token cannot show after pg_resetwal. A shard that has no WAL
 //	    reader is flushed.
+//	R6  A shard behind a transaction pooler is flushed.
 //
 // R1 tells a restart from files that were put back:
 //
@@ -35,12 +36,12 @@
 //  3. The copy is put back. A new sidecar knows only epoch 5, finds T, and keeps the entries from before step 1.
 //  4. The sidecar of step 2 returns with epoch 6. Without R4 that is the latest, and its entries are served.
 //
-// # What it does not see
-//
 // A request that began before the stop may be answered by the next incarnation. Such an answer is not cached, since the
-// sidecar notices the incarnation with its new session. Behind a transaction pooler it does so only with its next poll.
-// An answer that is cached until then outlasts files that are put back, if the row has changed since the start, and no
-// sidecar gets as far as taking the token or flushing.
+// sidecar notices the incarnation with its new session. R6 is for a sidecar that needs no new session:
+//
+//  1. The database stops cleanly with token T, is copied, and starts. A row changes.
+//  2. A sidecar loads it through the pooler, and caches it. No poll has shown the new incarnation yet.
+//  3. The copy is put back before any sidecar has taken T, and is taken for a restart.
 //
 // # Imports
 //

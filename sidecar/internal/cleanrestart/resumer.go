@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"ringside/cache"
@@ -20,6 +21,7 @@ const (
 	whyNoToken    = "the cache server does not have the token of these files: they may be a copy that was put back"
 	whyNoServer   = "the cache server that has the token cannot be used"
 	whyOutdated   = "there has been a flush, or a change of the token's cache server, since the database stopped"
+	whyPooled     = "the shard's dsn leads to a transaction pooler"
 	whyNoReader   = "the shard has no WAL reader"
 	whyGap        = "the WAL reader may have missed changes"
 	whyLateReader = "the WAL reader has not caught up"
@@ -115,11 +117,18 @@ func (r *Resumer) begin(ctx context.Context, row table) (*attempt, error) {
 	}
 	t := r.Topology.Current()
 	a := &attempt{token: token, generation: generationOf(t), obstacle: r.take(ctx, t, row.shard, former)}
+	if r.isPooled(row.shard) {
+		a.refuse(whyPooled) // invariant R6
+	}
 	if r.attempts == nil {
 		r.attempts = map[string]*attempt{}
 	}
 	r.attempts[row.shard] = a
 	return a, nil
+}
+
+func (r *Resumer) isPooled(name string) bool {
+	return slices.ContainsFunc(r.Fleet.Pools(), func(p origin.PoolStats) bool { return p.Name == name && p.Pooled })
 }
 
 // take removes a shard's token from its cache server. It returns an obstacle, or "" if that was the given token.
