@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/each"
 	"ringside/internal/pgpool"
+	"ringside/internal/pollrelay"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -100,11 +102,12 @@ func namedColumns(ks *keyspace.Keyspace) []string {
 }
 
 // recheckTables lets problems end while their keyspaces are not used. Every few view lifetimes it describes one table
-// anew, if any has a problem, so that an idle sidecar costs the shard next to nothing.
+// anew, if any has a problem. A sidecar that does not poll would have to log in for that, so it waits for a reason.
 func (p *pool) recheckTables(ctx context.Context) {
 	const viewTTLs = 5
 	ticker := wait.NewTicker(viewTTLs * p.cfg.ViewTTL)
 	defer ticker.Stop()
+	relay := pollrelay.Of(p.cfg.Layout)
 	for {
 		select {
 		case <-ctx.Done():
@@ -113,7 +116,8 @@ func (p *pool) recheckTables(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		if t := p.oldestTroubled(); t != nil {
+		t := p.oldestTroubled()
+		if t != nil && (relay.Role() != pollrelay.Follower || p.mayHaveChanged(t)) {
 			// After an error the problem stays listed, and the next tick tries again.
 			_ = p.run(ctx, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) error {
 				_, err := p.describe(ctx, conn, t.name, true)
@@ -121,6 +125,14 @@ func (p *pool) recheckTables(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// mayHaveChanged reports whether the polls have told of a change of the catalogs since t was described, or t is so old
+// that it may have changed in a way that they do not show. Without the SQL port they show none.
+func (p *pool) mayHaveChanged(t *table) bool {
+	const longestUnchecked = time.Minute
+	_, changed := p.watcher.ChangedSince(t.asked)
+	return changed || time.Since(t.asked) >= longestUnchecked
 }
 
 // oldestTroubled returns the oldest description that has a problem, or nil.
