@@ -11,6 +11,7 @@ import (
 type StatementCounter struct {
 	DSN                        string       // leads through it
 	Sessions, Statements, Rows atomic.Int64 // Sessions are those that are open
+	Logins                     atomic.Int64 // all sessions so far
 }
 
 // CountStatements puts a StatementCounter before the server of a PostgreSQL URL.
@@ -22,6 +23,7 @@ func CountStatements(t testing.TB, dsn string) *StatementCounter {
 }
 
 func (s *StatementCounter) toServer(server io.Writer, client io.Reader) error {
+	s.Logins.Add(1)
 	s.Sessions.Add(1)
 	defer s.Sessions.Add(-1)
 	sent := io.TeeReader(client, server)
