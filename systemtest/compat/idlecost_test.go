@@ -53,6 +53,8 @@ func startIdleFleet(b *testing.B, of *build) *idleFleet {
 	f.grow(1, f.first)
 	f.First().MustRun("table", "shard", "users", "--by", "id", "--wait")
 	f.grow(wait.Pollers-1, f.first)
+	f.Plan.SQL[0] = "users: [{ name: app, password: app, server_password: " + furtherMark + " }]"
+	f.grow(1, f.further) // the pollers store their answers only once a pod needs them
 	return f
 }
 
@@ -150,10 +152,11 @@ func measureIdle(fleets []*idleFleet, window time.Duration) []idleLoad {
 // An idleCost is the load of the pollers, and what each further pod adds to it.
 type idleCost struct{ pollers, slope idleLoad }
 
-// costOf takes the loads without and with the further pods. Only a difference shows their part of the commands.
+// costOf takes the loads with one further pod and with all. Only a difference shows their part of the commands.
 func costOf(few, many idleLoad) idleCost {
-	c := idleCost{pollers: idleLoad{first: many.first, commands: few.commands}}
-	c.slope.commands = (many.commands - few.commands) / furtherPods
+	c := idleCost{pollers: idleLoad{first: many.first}}
+	c.slope.commands = (many.commands - few.commands) / (furtherPods - 1)
+	c.pollers.commands = few.commands - c.slope.commands
 	for shard, load := range many.further {
 		c.slope.further[shard] = shardLoad{}.plus(1.0/furtherPods, load)
 	}
@@ -185,11 +188,10 @@ func BenchmarkIdlePods(b *testing.B) {
 	const mostSessions, mostStatements, mostCommands = 0.01, 0.1, 6.5 // a rare look at the catalog needs a session
 	builds := []*build{buildRelease[newest[0].commit](b), buildPresent(b)}
 	fleets := []*idleFleet{startIdleFleet(b, builds[0]), startIdleFleet(b, builds[1])}
-	time.Sleep(5 * time.Second) // the start has its aftermath
+	time.Sleep(15 * time.Second) // the start has its aftermath
 	few := measureIdle(fleets, 10*time.Second)
 	for _, f := range fleets {
-		f.Plan.SQL[0] = "users: [{ name: app, password: app, server_password: " + furtherMark + " }]"
-		f.grow(furtherPods, f.further)
+		f.grow(furtherPods-1, f.further)
 	}
 	time.Sleep(idleSettling)
 	many := measureIdle(fleets, idleWindow)
