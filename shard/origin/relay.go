@@ -56,7 +56,8 @@ func newRelay(p *pool) *relay {
 	r := &relay{pool: p}
 	if p.standby == nil {
 		// A poller that still has the shard's former DSN speaks of another database.
-		r.channel = pollrelay.Of(p.cfg.Layout).Join(p.name + " " + routeOf(p.conf.DSN))
+		route, _ := splitDSN(p.conf.DSN)
+		r.channel = pollrelay.Of(p.cfg.Layout).Join(p.name + " " + route)
 	}
 	return r
 }

@@ -15,20 +15,25 @@ func (s ShardConfig) sameServers(other ShardConfig) bool {
 }
 
 // sameButLogin reports whether two DSNs differ at most in their passwords and certificates.
-func sameButLogin(a, b string) bool { return a == b || routeOf(a) == routeOf(b) }
+func sameButLogin(a, b string) bool {
+	routeA, optionsA := splitDSN(a)
+	routeB, optionsB := splitDSN(b)
+	return routeA == routeB && optionsA == optionsB
+}
 
-// routeOf returns where a DSN leads, and as whom. It leaves out the password and the certificates of a valid one.
-func routeOf(dsn string) string {
+// splitDSN returns where a DSN leads and as whom, and its other options. Neither has the password or the certificates
+// of a valid one.
+func splitDSN(dsn string) (route, options string) {
 	conf, err := pgpool.Configure(dsn, pgpool.Options{})
 	if err != nil {
-		return dsn
+		return dsn, ""
 	}
 	c := conf.ConnConfig
-	text := fmt.Sprintln(c.User, c.Database, c.RuntimeParams, c.ConnectTimeout, c.Host, c.Port, c.TLSConfig != nil)
+	route = fmt.Sprintln(c.User, c.Database, c.Host, c.Port, c.TLSConfig != nil, c.RuntimeParams["options"])
 	for _, next := range c.Fallbacks {
-		text += fmt.Sprintln(next.Host, next.Port, next.TLSConfig != nil)
+		route += fmt.Sprintln(next.Host, next.Port, next.TLSConfig != nil)
 	}
-	return text
+	return route, fmt.Sprintln(c.RuntimeParams, c.ConnectTimeout)
 }
 
 // configure reads a DSN, and the certificates that it names, for the pool's sessions.

@@ -65,5 +65,6 @@ func HasSeeds(cfg *config.Config) bool {
 
 // revision is this build's membership.Meta.Revision. From 1 on, a sidecar gives up no plain keys while more than half
 // of the cache servers are down, and answers TopicSQL. From 2 on, it answers TopicShards, and keys cached results by
-// the versions of their own relations. From 3 on, it answers TopicShards by packets too, and gossips alerts.
+// the versions of their own relations. From 3 on, it answers TopicShards by packets too, gossips alerts, and relays
+// its polls.
 const revision = 3
