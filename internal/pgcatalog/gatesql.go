@@ -6,12 +6,16 @@ import (
 	"strings"
 )
 
-// RolesStampSQL changes with all that ProfileSQL says of roles. Any role may run it, under any search path. Its value
-// has no space.
+// RolesStampSQL changes with all that ProfileSQL says of roles, and with the rights to the catalogs that it reads. Any
+// role that may run ProfileSQL may run it, under any search path. Its value has no space.
 const RolesStampSQL = `select pg_catalog.concat_ws('/',
 	(select pg_catalog.sum(pg_catalog.hashtextextended(pg_catalog.concat(r.oid, r.rolname, r.rolsuper, r.rolinherit), 0))
 		from pg_catalog.pg_roles r),
 	(select pg_catalog.sum(pg_catalog.hashtextextended(pg_catalog.concat(m.xmin), 0)) from pg_catalog.pg_auth_members m),
+	(select pg_catalog.sum(pg_catalog.hashtextextended(pg_catalog.concat(c.xmin), 0)) from pg_catalog.pg_class c
+		where c.oid operator(pg_catalog.=) any ('{pg_catalog.pg_roles, pg_catalog.pg_auth_members, pg_catalog.pg_database,
+			pg_catalog.pg_class, pg_catalog.pg_rewrite, pg_catalog.pg_proc, pg_catalog.pg_operator,
+			pg_catalog.pg_cast}'::pg_catalog.regclass[]::pg_catalog.oid[])),
 	(select d.datdba from pg_catalog.pg_database d where d.datname operator(pg_catalog.=) pg_catalog.current_database()))`
 
 // StampedProfileSQL gives the value of RolesStampSQL, a space, and that of ProfileSQL.

@@ -58,6 +58,7 @@ var gatedChanges = []string{
 	"create domain word as text", "create type span as range (subtype = float8)", "create type triple as (a int)",
 	"create operator !== (leftarg = int, rightarg = int, function = int4ne)", "alter operator !== (int, int) owner to reader",
 	"drop operator !== (int, int)", "create extension citext", "drop extension citext",
+	"revoke select on pg_auth_members from public", "revoke select on pg_proc from public",
 	"create role writer", "grant reader to writer", "revoke reader from writer", "alter role writer superuser",
 	"alter role writer rename to author", "alter role author set search_path = side", "drop role author",
 	"do $$ begin execute format('alter database %I set timezone = ''Asia/Tokyo''', current_database()); end $$",
