@@ -113,6 +113,7 @@
 //	   internal/redisinfo                 the replies of INFO and CLIENT LIST
 //	   internal/sql/syntax                SQL scanned, parsed, walked and printed
 //	   internal/twempool                  the placement of twemproxy
+//	   internal/unfollowed                why the changes of a keyspace are not read
 //	   internal/wait                      pauses, backoff, turns by rank, and a peer's silence
 //	   resp                               the Redis protocol and its command table, without sockets
 //	   ring                               hash, vnodes, placement of cache servers, plan for shards

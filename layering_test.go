@@ -28,7 +28,7 @@ func together() map[string][]string {
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
 func common() []string {
 	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display", "internal/each",
-		"internal/enrolment", "internal/cacheprobe"}
+		"internal/enrolment", "internal/cacheprobe", "internal/unfollowed"}
 }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
@@ -265,6 +265,7 @@ func floors() map[string]place {
 		"internal/rig/refpage":              {beside, nil, "it writes pages from what tests hand it"},
 		"internal/dial":                     {0, nil, "every package that reaches a server connects through it"},
 		"internal/redisinfo":                {0, nil, pure},
+		"internal/unfollowed":               {0, nil, pure},
 		"internal/cacheprobe":               {0, nil, pure},
 		"systemtest/internal/keying":        {beside, []string{"internal/rig", "sidecar/topology"}, "it changes the catalog for tests"},
 		"internal/rig/...": {beside, []string{

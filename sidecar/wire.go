@@ -181,7 +181,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	peers.NewQuery(s.peers, peers.TopicAddresses, func(struct{}) []string { return probation.Vouch() })
 	s.backlog = &rows.Backlog{IsLive: s.peers.IsLive}
 	s.starter = &bootstrap.Starter{
-		Loaded: loaded.current, Process: process, Probation: probation, Unread: s.backlog.Unread,
+		Loaded: loaded.current, Process: process, Probation: probation, Unread: s.backlog.Starting,
 		Config: cfg, Timing: with.timing, File: file, Topology: held, Feed: s.feed, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Tables: registry, Servers: s.servers, ServerConfig: loaded.serverConfig, Copies: finder, Log: log,
 	}

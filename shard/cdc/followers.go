@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/unfollowed"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -272,6 +274,9 @@ func (f *follower) snapshot(now time.Time) State {
 	case len(f.left) > 0:
 		s.Left, s.Unfollowed = f.left, len(f.left)
 	}
+	if s.Role != Off {
+		s.Left = f.withUnknown(s.Left)
+	}
 	switch {
 	case !s.Degraded || s.Reason != "" || s.Role == Starting:
 	case s.Known && s.Lag > f.cfg.LagLimit:
@@ -280,6 +285,23 @@ func (f *follower) snapshot(now time.Time) State {
 		s.Reason = "the WAL reader has not started yet"
 	}
 	return s
+}
+
+// withUnknown returns left, and the keyspaces that the WAL reader does not know. The caller holds mu.
+func (f *follower) withUnknown(left map[string]string) map[string]string {
+	unknown := map[string]string{}
+	for _, ks := range f.cfg.Keyspaces {
+		if !f.complete && f.heard.follower != "" && !slices.Contains(f.heard.keyspaces, describe(ks)) {
+			unknown[ks.Name] = unfollowed.UnknownToReader
+		}
+	}
+	if len(unknown) == 0 {
+		return left
+	}
+	all := map[string]string{}
+	maps.Copy(all, left)
+	maps.Copy(all, unknown)
+	return all
 }
 
 func (f *follower) degraded(now time.Time) bool {

@@ -289,8 +289,8 @@ func TestMetrics(t *testing.T) {
 		}
 		return n - 1 // the count of panics belongs to no shard
 	}
-	if n := count(); n != 22 {
-		t.Errorf("%d series, want 22", n)
+	if n := count(); n != 23 {
+		t.Errorf("%d series, want 23", n)
 	}
 	if err := f.Apply(nil); err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -205,5 +206,42 @@ func TestTheFirstRowsAfterATimeWithoutPodsAreFresh(t *testing.T) {
 	rig.Eventually(t, func() error {
 		wantFresh()
 		return b.cached(keys[1])
+	})
+}
+
+// Guards P3 while a release adds a keyspace: a sidecar without it takes over the WAL, and skips its changes.
+func TestAKeyspaceThatTheWALReaderLacksIsReadFromTheShard(t *testing.T) {
+	t.Parallel()
+	c := prepare(t, plan{
+		schema: usersAndItems, keyspaces: []string{userNames, itemNames}, sidecars: 3, config: "verify_rate: 0",
+	})
+	db, reader, updated, old := c.databases[0], c.sidecars[0], c.sidecars[1], c.sidecars[2]
+	db.exec(`insert into users values (1, 'kept'); insert into items values (1, 'old')`)
+	reader.MustStart()
+	rig.Eventually(t, reader.following)
+	updated.MustStart()
+	c.Plan.Keyspaces = []string{userNames}
+	old.MustStart()
+	rig.Eventually(t, func() error { return updated.cached("user:1") })
+	rig.Eventually(t, func() error { return updated.cached("item:1") })
+
+	rig.Must(t, updated.Signal(syscall.SIGSTOP)) // so that it does not take over
+	reader.MustStop()
+	rig.Await(t, "the old sidecar reads the WAL", func() bool {
+		return strings.Contains(old.Printed(), "reading the shard's WAL")
+	})
+	rig.Must(t, updated.Signal(syscall.SIGCONT))
+	db.exec(`update items set name = 'new'`)
+	updated.AwaitReply("new", "GET", "item:1")
+	hits := updated.Metric("ringside_row_hits_total")
+	rig.Await(t, "the other keyspace still hits", func() bool {
+		updated.Want("kept", "GET", "user:1")
+		return updated.Metric("ringside_row_hits_total") > hits
+	})
+
+	old.MustStop()
+	rig.Eventually(t, func() error {
+		updated.Want("new", "GET", "item:1")
+		return updated.cached("item:1")
 	})
 }

@@ -18,7 +18,7 @@ const readerPatience = 15 * time.Second
 
 // Why the cache is flushed although the database was stopped cleanly.
 const (
-	whyNoToken    = "the cache server does not have the token of these files: they may be a copy that was put back"
+	whyNoToken    = "the cache server lacks the token of these files: it has lost that key, or they are a copy that was put back"
 	whyNoServer   = "the cache server that has the token cannot be used"
 	whyOutdated   = "there has been a flush, or a change of the token's cache server, since the database stopped"
 	whyPooled     = "the shard's dsn leads to a transaction pooler"

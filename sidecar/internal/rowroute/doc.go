@@ -8,7 +8,8 @@
 //     and the sidecar does not seem cut off from the shard (Partition).
 //  2. The topology of that view's epoch is known here. It governs the shard's rows, even if a later one is current.
 //  3. That topology names the copy as the one to read in the view's phase.
-//  4. The WAL that the shard wrote before this sidecar's start has been read (Backlog).
+//  4. The WAL that the shard wrote before this sidecar's start has been read, and the WAL reader knows the
+//     row's keyspace (Backlog).
 //
 // The shard's fence makes every writer act by the shard's present view, so every writer deletes that copy. A shard
 // stays in each phase of a ring change for PhaseHold, so no reader is left with a view whose copies writers have given

@@ -21,10 +21,10 @@ type Rule struct {
 	Backlog Backlog
 }
 
-// Backlog tells whether the WAL that a shard wrote before this sidecar's start has been read.
+// Backlog tells whether cached rows may lack changes that no WAL reader has handed out.
 type Backlog interface {
-	// Unread takes the shard's confirmation. Once false, it stays so. It must not block or allocate.
-	Unread(*shard.Confirmation) bool
+	// Unread takes the shard's confirmation, and a keyspace or nil for any. It must not block or allocate.
+	Unread(*shard.Confirmation, *keyspace.Keyspace) bool
 }
 
 // Partition tells a shard that is down from one that this sidecar is cut off from.
@@ -80,7 +80,7 @@ func (p *Target) row() topology.Row {
 func (r *Rule) Locate(x Index, c *shard.Confirmation, k *keyspace.Key, now time.Time, p *Place) bool {
 	current := x.Topology
 	p.View, p.Standing = c.Trust(now, r.ViewTTL, k.CacheVnode)
-	if r.Backlog != nil && r.Backlog.Unread(c) {
+	if r.Backlog != nil && r.Backlog.Unread(c, k.Keyspace) {
 		p.Standing = max(p.Standing, shard.Unheard)
 	}
 	p.confirmation, p.phase = c, p.View.Phase
@@ -133,7 +133,8 @@ func (r *Rule) Recheck(current *topology.Topology, p *Target) bool {
 // for those copies once all confirmations from before `near off` have expired.
 func (r *Rule) Unchanged(c *shard.Confirmation, view shard.View, vnode uint16, now time.Time) bool {
 	confirmed, standing := c.Trust(now, r.ViewTTL, vnode)
-	return standing == shard.Current && confirmed.Same(view)
+	unread := r.Backlog != nil && r.Backlog.Unread(c, nil)
+	return standing == shard.Current && confirmed.Same(view) && !unread
 }
 
 // Server returns the cache server of p.Copy, which must not be none.

@@ -6,14 +6,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/unfollowed"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/cdc"
+	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
 
-// The pause between two looks at the WAL readers grows from the first to the last, since a shard may be down for long.
-const firstBacklogLook, lastBacklogLook = 10 * time.Millisecond, 250 * time.Millisecond
+// The pause between two looks at the WAL readers grows from the first to the last.
+const firstBacklogLook, lastBacklogLook = 10 * time.Millisecond, 200 * time.Millisecond
 
 // Backlog withholds a shard's cached rows until the WAL that was written before this sidecar's start has been read. It
 // implements rowroute.Backlog. Without it:
@@ -21,6 +23,12 @@ const firstBacklogLook, lastBacklogLook = 10 * time.Millisecond, 250 * time.Mill
 //  1. A row is cached, and all sidecars stop.
 //  2. Another program changes the row. The slot keeps the change for as long as no sidecar runs.
 //  3. A sidecar starts, and serves the old copy until its WAL reader reaches the change.
+//
+// It also withholds a keyspace whose changes the WAL reader skips, until one that knows it has flushed it. Without that:
+//
+//  1. A rolling release adds a keyspace. A new sidecar reads the WAL, and rows are cached for their whole ttl.
+//  2. It stops, and a sidecar of the former release takes over.
+//  3. A row changes, directly or through that sidecar. Nobody deletes its copy until the release has ended.
 //
 // It goes by what the polls report of the reader, and asks the shards nothing. Set the exported fields before Begin.
 type Backlog struct {
@@ -35,12 +43,23 @@ type Backlog struct {
 type unreadShard struct {
 	name         string
 	confirmation *shard.Confirmation
+	keyspace     string // empty: all, for the WAL from before the start
 }
 
 // Unread implements rowroute.Backlog.
-func (b *Backlog) Unread(c *shard.Confirmation) bool {
+func (b *Backlog) Unread(c *shard.Confirmation, ks *keyspace.Keyspace) bool {
 	unread := b.unread.Load()
-	return unread != nil && slices.ContainsFunc(*unread, func(s unreadShard) bool { return s.confirmation == c })
+	return unread != nil && slices.ContainsFunc(*unread, func(s unreadShard) bool {
+		return s.confirmation == c && (s.keyspace == "" || ks == nil || s.keyspace == ks.Name)
+	})
+}
+
+// Starting reports whether the WAL from before the start is still unread for the shard of c.
+func (b *Backlog) Starting(c *shard.Confirmation) bool {
+	unread := b.unread.Load()
+	return unread != nil && slices.ContainsFunc(*unread, func(s unreadShard) bool {
+		return s.confirmation == c && s.keyspace == ""
+	})
 }
 
 // Begin withholds the rows of t's shards. Call it once, before Run and before any client is served.
@@ -51,18 +70,17 @@ func (b *Backlog) Begin(t *topology.Topology) {
 	}
 	unread := make([]unreadShard, len(t.Shards))
 	for i, sh := range t.Shards {
-		unread[i] = unreadShard{sh.Name, f.backend.Fleet.Confirmation(sh.Name)}
+		unread[i] = unreadShard{name: sh.Name, confirmation: f.backend.Fleet.Confirmation(sh.Name)}
 	}
 	b.began = time.Now()
 	b.unread.Store(&unread)
 }
 
-// Run returns when no shard is withheld any more, or when ctx ends.
+// Run works until ctx ends.
 func (b *Backlog) Run(ctx context.Context) error {
-	for looks := 1; b.unread.Load() != nil; looks++ {
-		pause := min(time.Duration(looks)*firstBacklogLook/2, lastBacklogLook)
-		if wait.Sleep(ctx, max(pause, firstBacklogLook)) != nil {
-			return nil
+	for pause := firstBacklogLook; !b.Follower.off; pause = min(pause+firstBacklogLook/2, lastBacklogLook) {
+		if wait.Rest(ctx, pause) != nil {
+			break
 		}
 		b.look()
 	}
@@ -71,11 +89,29 @@ func (b *Backlog) Run(ctx context.Context) error {
 
 func (b *Backlog) look() {
 	running := time.Since(b.began) // taken before the states, so that it errs on the short side
-	states, t := b.Follower.States(), b.Follower.backend.current()
-	unread := slices.DeleteFunc(slices.Clone(*b.unread.Load()), func(s unreadShard) bool {
+	states, t := b.Follower.followers.State(), b.Follower.backend.current()
+	var unread []unreadShard
+	if before := b.unread.Load(); before != nil {
+		unread = slices.Clone(*before)
+	}
+	unread = slices.DeleteFunc(unread, func(s unreadShard) bool {
 		i := slices.IndexFunc(states, func(state cdc.State) bool { return state.Shard == s.name })
-		return t.ShardIndex(s.name) < 0 || i >= 0 && caughtUp(states[i], running, b.IsLive(states[i].Follower))
+		switch {
+		case i < 0:
+			return t.ShardIndex(s.name) < 0
+		case s.keyspace != "":
+			return !states[i].Degraded || states[i].Role == cdc.Off
+		}
+		return caughtUp(states[i], running, b.IsLive(states[i].Follower))
 	})
+	for _, state := range states {
+		for name, why := range state.Left {
+			s := unreadShard{state.Shard, b.Follower.backend.Fleet.Confirmation(state.Shard), name}
+			if why == unfollowed.UnknownToReader && !slices.Contains(unread, s) {
+				unread = append(unread, s)
+			}
+		}
+	}
 	if len(unread) == 0 {
 		b.unread.Store(nil)
 		return

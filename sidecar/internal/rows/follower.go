@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ringside/internal/tabletoken"
+	"ringside/internal/unfollowed"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/cdc"
@@ -90,8 +92,16 @@ func (f *Follower) Run(ctx context.Context) error { return f.followers.Run(ctx) 
 // Degraded reports whether changes of the shard's rows may be noticed late.
 func (f *Follower) Degraded(shardName string) bool { return !f.off && f.followers.Degraded(shardName) }
 
-// States returns how each shard is followed. It is empty if invalidation is off.
-func (f *Follower) States() []cdc.State { return f.followers.State() }
+// States returns how each shard is followed. It is empty if invalidation is off. A keyspace that the WAL reader does
+// not know is not among those that are left to their ttl, since Backlog withholds its rows.
+func (f *Follower) States() []cdc.State {
+	states := f.followers.State()
+	for i := range states {
+		states[i].Left = maps.Clone(states[i].Left)
+		maps.DeleteFunc(states[i].Left, func(_, why string) bool { return why == unfollowed.UnknownToReader })
+	}
+	return states
+}
 
 // invalidate implements cdc.Deps.Invalidate. An unreachable cache server is an error, so package cdc delivers the rows
 // again until the server is back or the shard has reached a topology without it.
