@@ -19,14 +19,14 @@ func statusKiB(pid int, field string) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("memory of a process is read from /proc, as Linux has it: %w", err)
 	}
-	return parseStatus(text, field)
+	return parseResident(text, field)
 }
 
-func parseStatus(status []byte, field string) (int64, error) {
+func parseResident(status []byte, field string) (int64, error) {
 	lines := bufio.NewScanner(bytes.NewReader(status))
 	for lines.Scan() {
 		var n int64
-		if _, err := fmt.Sscanf(lines.Text(), field+": %d", &n); err == nil {
+		if _, err := fmt.Sscanf(lines.Text(), field+": %d kB", &n); err == nil {
 			return n, nil
 		}
 	}

@@ -157,6 +157,6 @@ func (l quietLoad) turn(requests int) (quietTurn, error) {
 // totals returns what the process has used since its start.
 func (l quietLoad) totals() (quietTurn, error) {
 	used, timeErr := childproc.ProcessorTime(l.pid)
-	wakeUps, countErr := gauge.WakeUps(l.pid)
+	wakeUps, countErr := wakeUpsOf(l.pid)
 	return quietTurn{processor: float64(used.Microseconds()), wakeUps: float64(wakeUps)}, errors.Join(timeErr, countErr)
 }
