@@ -110,8 +110,8 @@ staticcheck: # tests too; the tag changes the files of one package only
 bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'; changes of a full cache, FULL='--only 100B --phases add'
 	@scripts/setup bench pooler
 	missed=; \
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql) || missed=1; \
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest ./systemtest/sql || missed=1; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql -e ringside/systemtest/compat -e ringside/systemtest/engine) || missed=1; \
+	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime 1x -timeout $(TIMEOUT) -p 1 $(TESTFLAGS) ./systemtest ./systemtest/guest ./systemtest/sql ./systemtest/compat ./systemtest/engine || missed=1; \
 	$(GO) run ./loadtest/fullcache $(FULL) || missed=1; \
 	$(GO) run ./loadtest/sidebyside $(SIDE) && \
 	$(GO) run ./loadtest/rowcost $(COST) && \
