@@ -185,7 +185,7 @@ func (c idleCost) String() string {
 // BenchmarkIdlePods measures what a further idle pod adds to each server, and extrapolates that to a large fleet. The
 // sidecars' timers pace all that it counts, so both builds run at once.
 func BenchmarkIdlePods(b *testing.B) {
-	const mostSessions, mostStatements, mostCommands = 0.01, 0.1, 6.5 // a rare look at the catalog needs a session
+	const mostSessions, mostStatements, mostCommands = 0.01, 0.1, 6 // a rare look at the catalog needs a session
 	builds := []*build{buildRelease[newest[0].commit](b), buildPresent(b)}
 	fleets := []*idleFleet{startIdleFleet(b, builds[0]), startIdleFleet(b, builds[1])}
 	time.Sleep(15 * time.Second) // the start has its aftermath
