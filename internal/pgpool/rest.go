@@ -17,6 +17,9 @@ const (
 	// Its Monitor then opens one for a probe only every restingProbe.
 	poolLinger   = 150 * time.Millisecond
 	restingProbe = 4 * time.Second
+	// followerProbes is how many such probes the idle followers make in a second, all together, while no answers are
+	// relayed. Their logins could otherwise keep the server too busy for the pollers.
+	followerProbes = 10
 )
 
 // rest notes when a pool last had a caller. The Monitor and Background work do not count: they never pause.
@@ -72,10 +75,14 @@ func (m *Monitor) SetRelays(on bool) { m.pool.rest.relays.Store(on) }
 func (p *Pool) probesForOthers() bool { return p.rest.relays.Load() && p.poolSlots() >= 2*wait.Pollers }
 
 // MaySkip reports whether the Monitor should leave out a probe that is due, because sidecars take turns and it would
-// have to open a session for it. last is when the server last answered one.
-func (m *Monitor) MaySkip(last time.Time) bool {
-	p := m.pool
-	return p.TakesTurns() && !p.probesForOthers() && p.Held() == 0 && time.Since(last) < restingProbe
+// have to open a session for it. last is when the server last answered one. awaitsRelay says that relayed answers
+// have stopped.
+func (m *Monitor) MaySkip(last time.Time, awaitsRelay bool) bool {
+	p, pause := m.pool, restingProbe
+	if awaitsRelay && p.atRest() && !p.clients.interest().active {
+		pause = max(pause, time.Duration(p.fleet().Sidecars)*time.Second/followerProbes)
+	}
+	return p.TakesTurns() && !p.probesForOthers() && p.Held() == 0 && time.Since(last) < pause
 }
 
 // Rest stands in for a round of the Monitor, given what another sidecar's probe has found. It reports false if the pool

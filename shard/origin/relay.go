@@ -136,6 +136,11 @@ func (r *relay) next() (a pollAnswer, asked time.Time, isNew bool) {
 	return a, latest.Asked, true
 }
 
+// isLate reports whether a follower lacks nothing but the pollers' next answer. Any other needs a poll to follow them.
+func (r *relay) isLate(span time.Duration) bool {
+	return r.usable && r.role(span) == pollrelay.Follower
+}
+
 // freshUntil returns when a follower must poll, unless another answer arrives. That leaves the poll a tenth of the
 // span, before the confirmation expires.
 func (r *relay) freshUntil(span time.Duration) time.Time {

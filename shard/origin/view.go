@@ -171,7 +171,7 @@ func (p *pool) watch(ctx context.Context) {
 		case !poked && early > 0: // a relayed answer has woken it
 			timer.Reset(early)
 			continue
-		case routine && poller.monitor.MaySkip(answered):
+		case routine && poller.monitor.MaySkip(answered, poller.relay.isLate(poller.span())):
 			due = wait.Aligned(time.Now(), nextQuestion(poller.span(), 0, rand.Float64()))
 		default:
 			asked := time.Now()

@@ -13,10 +13,14 @@ import (
 )
 
 // BenchmarkIdlePodsOnADefaultServer guards P6. The pods have what `ringside init --sql` writes, a keyspace too, and no
-// pooler. They share this process, so that one machine can run them.
+// pooler. They share this process, so that one machine can run them. A collection of its heap holds up all
+// of them, so their timeouts are long.
 func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 	const pods, surge = 200, 5
-	// mostAtRest is two sessions of each poller, on the shard and the catalog, and a few of the WAL reader and of upkeep.
+	// busy is how many of them serve afterwards. A first statement of each would be more than one machine can do.
+	const busy = 20
+	// mostAtRest is two sessions of each poller, on the shard and the catalog, and a few of the WAL reader and of
+	// upkeep.
 	const mostAtRest = 2*wait.Pollers + 6
 	server := rig.OwnPostgres(b, map[string]string{"max_connections": "100"})
 	admin := rig.Connect(b, server.DSN())
@@ -30,7 +34,7 @@ func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 		SQL: []string{
 			"database: app", "users: [{ name: app, password: sesame }]", "cached_tables: [users]", "query_wait: 60s",
 		},
-		Config: "when_shard_unreachable: refuse",
+		Limits: rig.Patient(), Config: "when_shard_unreachable: refuse",
 	})
 
 	began := time.Now()
@@ -45,7 +49,10 @@ func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 		applications = append(applications, rig.Connect(b, sqlPort(pod)))
 	}
 
-	time.Sleep(15 * time.Second) // the sessions of the start close
+	closed := rig.Within(b, rig.Limit, "the sessions of the start close", func() bool {
+		return slices.Max(sampleSessions(b, admin, time.Second)) <= mostAtRest
+	})
+	b.Logf("the sessions of the start have closed after %v", closed.Round(time.Second))
 	sessions := sampleSessions(b, admin, 15*time.Second)
 	median := sessions[len(sessions)/2]
 	b.Logf("at rest the server has %d sessions, and at most %d", median, slices.Max(sessions))
@@ -58,6 +65,9 @@ func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 	began = time.Now()
 	for id, pod := range c.Sidecars {
 		pod.Page("/readyz")
+		if id%(pods/busy) != 0 {
+			continue
+		}
 		key := fmt.Sprint("user:", id)
 		pod.Want("OK", "SET", key, "Ada")
 		pod.Want("Ada", "GET", key)
@@ -69,7 +79,7 @@ func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 			b.Errorf("%s reads %q after its write", pod.Name, name)
 		}
 	}
-	b.Logf("each has served a write and a read on both ports, in %v on average", time.Since(began)/pods)
+	b.Logf("%d have served a write and a read on both ports, in %v on average", busy, time.Since(began)/busy)
 }
 
 // launchPods starts n pods at once, as a deployment does, and returns when they are ready.

@@ -9,8 +9,8 @@ import (
 	"ringside/internal/wait"
 )
 
-// idlePlan has all that a sidecar looks after: two shards, the WAL, rows, cached results, a sequence, and a table that is
-// to be a reference table.
+// idlePlan has all that a sidecar looks after: two shards, the WAL, rows, cached results, a sequence, and a table that
+// is to be a reference table.
 var idlePlan = plan{
 	shards: 2, sidecars: wait.Pollers, viewTTL: "2s", sharded: map[string]string{"events": "account"},
 	schema: `create table events (id bigserial, account bigint, primary key (account, id));

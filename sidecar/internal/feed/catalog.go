@@ -101,7 +101,8 @@ func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
 }
 
 // Suspend makes every use of the catalog fail with cause, until Feed.Resume. It is for a database that has not been
-// checked yet, and may be a copy. Meanwhile the feed saves no topology, since a saved one counts as proof of membership.
+// checked yet, and may be a copy. Meanwhile the feed saves no topology, since a saved one counts as proof of
+// membership.
 func (c *Catalog) Suspend(cause error) {
 	c.suspended.Store(&cause)
 	c.noteFailure(cause)

@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// visitTimeout bounds the wait for a topology, and vouchTimeout that for the addresses, which a release never sends.
+	// visitTimeout bounds the wait for a topology, and vouchTimeout that for the addresses, which a release never
+	// sends.
 	visitTimeout = 3 * time.Second
 	vouchTimeout = 500 * time.Millisecond
 	// vouchers is how many sidecars are asked for their addresses.

@@ -24,7 +24,8 @@ const firstBacklogLook, lastBacklogLook = 10 * time.Millisecond, 200 * time.Mill
 //  2. Another program changes the row. The slot keeps the change for as long as no sidecar runs.
 //  3. A sidecar starts, and serves the old copy until its WAL reader reaches the change.
 //
-// It also withholds a keyspace whose changes the WAL reader skips, until one that knows it has flushed it. Without that:
+// It also withholds a keyspace whose changes the WAL reader skips, until one that knows it has flushed it. Without
+// that:
 //
 //  1. A rolling release adds a keyspace. A new sidecar reads the WAL, and rows are cached for their whole ttl.
 //  2. It stops, and a sidecar of the former release takes over.
