@@ -109,7 +109,7 @@ var relayLanes = []lane{
 	{"poller", 2 * time.Second, (*schedule).hurtPoller},
 	{"pollers", 4 * time.Second, (*schedule).pausePollers},
 	{"flush", 3 * time.Second, (*schedule).flushCache},
-	{"redis", 6 * time.Second, (*schedule).hurtCache},
+	{"redis", 6 * time.Second, (*schedule).hurtRedis}, // no resyncs: a flush would lose that their replica is gone
 	{"path", 2 * time.Second, (*schedule).hurtPath},
 	{"ring", 6 * time.Second, (*schedule).changeRing},
 }
