@@ -5,6 +5,7 @@ package pgcatalog
 type Identifiers struct {
 	Shard    string     `json:"shard"` // that they were read from
 	Database string     `json:"database"`
+	Schemas  []string   `json:"schemas,omitzero"` // the names of all but the temporary ones
 	Types    []UserType `json:"types"`
 	// Rows has an array literal for each of pg_type, pg_range, pg_enum and pg_namespace: the rows whose keys are not
 	// built in, and all of pg_namespace. Privileges and typdefaultbin are NULL, since another server cannot read them.
@@ -31,6 +32,7 @@ where t.oid >= 16384`
 
 const identifiersSQL = `with lasting as (select * from pg_namespace where nspname !~ '^pg_(toast_)?temp_')
 select json_build_object('shard', (select shard from ringside.view), 'database', current_database(),
+	'schemas', array(select nspname from lasting order by 1),
 	'types', (` + UserTypesSQL + ` and t.typnamespace in (select oid from lasting)),
 	'rows', json_build_object(
 		'pg_type', array(select json_populate_record(t, '{"typacl": null, "typdefaultbin": null}') from pg_type t

@@ -49,8 +49,8 @@ type Relation struct {
 	Table uint32 `json:"table,omitzero"` // of an index
 	// Unique says that the index is unique or belongs to an exclusion constraint, which then has the index's name.
 	Unique bool `json:"unique,omitzero"`
-	// Identifies says that it belongs to a primary key or a unique constraint that is not deferrable. It is then
-	// valid, and has no expression and no predicate.
+	// Identifies says that at most one row has given values in its columns: it is unique, valid and not deferrable,
+	// has no expression and no predicate, and compares as its columns do.
 	Identifies bool `json:"identifies,omitzero"`
 	// Distinguishes are the columns in which rows may differ to be no conflict for such an index.
 	Distinguishes []string `json:"distinguishes,omitzero"`
@@ -79,7 +79,7 @@ type Column struct {
 	UsesSequence bool   `json:"uses_sequence,omitzero"`
 	Identity     string `json:"identity,omitzero"` // attidentity: a (always), d (by default) or empty
 	Generated    bool   `json:"generated,omitzero"`
-	Random       bool   `json:"random,omitzero"` // its default is gen_random_uuid(), at most cast to text
+	Random       bool   `json:"random,omitzero"` // see RandomDefaultSQL
 }
 
 // Function is a function, procedure or aggregate. Built-in ones with one name share an entry, which is an

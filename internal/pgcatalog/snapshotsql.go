@@ -49,11 +49,12 @@ const neverNullSQL = `(a.attnotnull and (a.attrelid, a.attnum) not in (
 
 // columnsSQL describes the columns of the relation r. It is correlated, because a planner that has old statistics of
 // the catalogs would repeat a grouped query for each relation.
-const columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
+var columnsSQL = `select json_agg(json_build_object('name', a.attname, 'type', coalesce(d.base, a.atttypid)::int8,
 		'modifier', coalesce(d.modifier, a.atttypmod),
 		'loose', (select not l.collisdeterministic from pg_collation l where l.oid = a.attcollation and a.attcollation <> 0),
 		'not_null', nullif(` + neverNullSQL + `, false), 'identity', nullif(a.attidentity::text, ''),
-		'generated', nullif(a.attgenerated <> '', false), 'random', nullif(f.adbin::text ~ $re$` + onlyRandom + `$re$, false),
+		'generated', nullif(a.attgenerated <> '', false),
+		'random', nullif(` + RandomDefaultSQL(`coalesce(f.adbin, y.typdefaultbin)`) + `, false),
 		'default', nullif(a.attgenerated = '' and coalesce(f.adbin, y.typdefaultbin) is not null, false),
 		'uses_sequence', nullif(a.attidentity <> '' or coalesce(f.adbin, y.typdefaultbin)::text ~ ':funcid 1574 ', false),
 		'sequence', case

@@ -3,6 +3,7 @@ package schema
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -118,6 +119,12 @@ func (w *Watcher) SetUpStamp(ctx context.Context, shard string) (string, error) 
 		return polled.SetUp, nil
 	}
 	return reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.SetUpStampSQL)
+}
+
+// FunctionDigests returns the sorted values of pgcatalog.FunctionDigestsSQL.
+func (w *Watcher) FunctionDigests(ctx context.Context, shard string) ([]string, error) {
+	digests, err := reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.FunctionDigestsSQL)
+	return slices.Sorted(strings.FieldsSeq(digests)), err
 }
 
 // ResultSecret returns the secret under which results are sealed. It is in no snapshot, since those are copied.

@@ -58,7 +58,8 @@ begin
 		from pg_index x cross join lateral generate_series(1, x.indnkeyatts) n
 		cross join lateral (select '(' || pg_get_indexdef(idx, n, false) || ')') e(sql)
 		join pg_operator o on o.oid = coalesce(
-			(select k.conexclop[n] from pg_constraint k where k.conrelid = x.indrelid and k.conindid = idx),
+			(select k.conexclop[n] from pg_constraint k
+				where k.conrelid = x.indrelid and k.conindid = idx and k.contype = 'x'),
 			(select p.amopopr from pg_opclass s join pg_amop p on (p.amopfamily, p.amoplefttype, p.amoprighttype)
 				= (s.opcfamily, s.opcintype, s.opcintype) where s.oid = x.indclass[n - 1] and p.amopstrategy = 3))
 		where x.indexrelid = idx);
