@@ -5,7 +5,7 @@ const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,
 	`incarnation,restore_point,home_catalog,owner_moving,result_secret,held_view,unguarded_vnode,` +
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_digest,owner_summary,ownership,part,` +
 	`plain_vnode,reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,` +
-	`key_stamp,shard_column_number,table_change,view,watcher,` +
+	`key_stamp,rest,shard_column_number,table_change,view,watcher,` +
 	`id_mark,sequence_check,wal_timeline,given_id,drawn_id,unique_key}'::pg_catalog.name[]`
 
 // OwnRelationsSQL is an SQL array of the names of ringside's tables and views in the schema ringside.

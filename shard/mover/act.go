@@ -45,8 +45,19 @@ func (p *part) act(ctx context.Context, step shard.MoveStep, s shard.MoveSight) 
 		if err := p.awaitCopies(ctx); err != nil {
 			return err
 		}
+		for _, s := range []*side{p.from, p.to} { // both, so that the destination is left as it is during the wait
+			if err := p.awaitRest(ctx, s); err != nil {
+				return err
+			}
+			if err := p.awaitMigration(ctx, s); err != nil {
+				return err
+			}
+		}
 		return p.expect(ctx)
 	case shard.MoveEnlist:
+		if err := p.awaitRest(ctx, p.from); err != nil {
+			return err
+		}
 		return p.enlist(ctx)
 	case shard.MoveCapture:
 		if err := p.from.awaitUnguarded(ctx, unguardedWait); err != nil {

@@ -37,6 +37,7 @@
 //	    (foreignkeys.go).
 //	I13 No step rests on what another server can lose to a synchronous standby. No cut-over begins, and the source
 //	    deletes no row, before the asynchronous standbys have what that rests on too (durable.go).
+//	I14 No owner changes on a shard while a transaction holds the fence of its rest. The shard sees to that (rest.go).
 //
 // # Indexes
 //

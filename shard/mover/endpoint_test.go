@@ -57,8 +57,43 @@ func ownedRig(t *testing.T, rows int, more ...string) (*fixture, realpg.Owned) {
 	return fixtureAt(t, rows, one.DSN, two.DSN, server.Database(t), more...), one
 }
 
-// Promise P4: open transactions of the SQL endpoint hold up no change of the ring and no cut-over, nor the parts after
-// those whose rows they lock.
+// The pair of schemas 14 to 16 guards as it did, until a sidecar replaces it.
+func TestTheGuardsOfAnEarlierSchemaAreRenewed(t *testing.T) {
+	t.Parallel()
+	r, _ := ownedRig(t, 2)
+	r.supply("s2") // which owns no row
+	conn := rig.Connect(t, r.dsn["s2"])
+	_, err := conn.Exec(t.Context(), `do $$
+declare
+	arguments text := substring(pg_get_triggerdef((select oid from pg_trigger
+		where tgrelid = 'counters'::regclass and tgname = 'ringside_guard')) from 'EXECUTE FUNCTION .*');
+begin
+	drop trigger ringside_guard_deferred on counters;
+	execute $x$create or replace trigger ringside_guard after insert or update or delete on counters for each row
+		when (current_setting('ringside.mover', true) is distinct from 'on'
+			and current_setting('ringside.endpoint', true) is null) $x$ || arguments;
+	execute $x$create constraint trigger ringside_guard_deferred after insert or update or delete on counters
+		initially deferred for each row when (current_setting('ringside.endpoint', true) is not null
+			and current_setting('ringside.loading', true) is distinct from 'counters'::regclass::oid::text) $x$ || arguments;
+	alter table counters enable always trigger ringside_guard, enable always trigger ringside_guard_deferred;
+end $$`)
+	rig.Must(t, err)
+	endpoint := r.endpointTransaction("s2", "select")
+	for _, wantNeeds := range []int{1, 0} {
+		if needs := r.needs("s2"); len(needs) != wantNeeds {
+			t.Fatalf("the shard needs %+v, want %d things", needs, wantNeeds)
+		}
+		for _, session := range []*pgx.Conn{conn, endpoint} {
+			if _, err := session.Exec(t.Context(), `insert into counters (id) values (1)`); code(err) != "RS002" {
+				t.Errorf("a row of another shard: got %v, want RS002", err)
+			}
+		}
+		r.supply("s2")
+	}
+}
+
+// Promise P4: open transactions of the SQL endpoint without a fence hold up no change of the ring and no cut-over, nor
+// the parts after those whose rows they lock.
 func TestOpenEndpointTransactionsHoldUpNoMove(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

@@ -23,6 +23,9 @@ func (p *part) actAtHome(ctx context.Context, step shard.MoveStep) error {
 	case shard.MoveClaimFrom:
 		return p.from.claim(ctx)
 	case shard.MoveEnlist:
+		if err := p.awaitRest(ctx, p.from); err != nil {
+			return err
+		}
 		return p.from.step(ctx, step, stepTimeout, func(ctx context.Context, tx pgx.Tx) error {
 			if err := p.beginKey(ctx, tx, p.from, step); err != nil {
 				return err

@@ -1,7 +1,9 @@
 package mover
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgcatalog/fetch"
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -53,6 +56,27 @@ where l.locktype = 'relation' and l.granted
 	and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = current_database())
 	and not exists (select from pg_catalog.pg_stat_progress_vacuum v where v.pid = l.pid)
 limit 1`
+
+func alteringReason(holder, table string, s *side) string {
+	return fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it", holder, table, s.shard)
+}
+
+// awaitMigration keeps a part from beginning while a transaction alters a sharded table, or has given a new table a
+// foreign key to one. The part could not end before that transaction anyway, and one of the two would fail.
+func (j *job) awaitMigration(ctx context.Context, s *side) error {
+	asked, cancel := j.bounded(ctx)
+	defer cancel()
+	var holder, table string
+	err := s.conn.QueryRow(asked, alteringSQL).Scan(&holder, &table)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil
+	}
+	if err != nil {
+		return s.blame(err)
+	}
+	j.holdUp(alteringReason(holder, table, s))
+	return cmp.Or(wait.Sleep(ctx, afterError), shard.ErrMoveState)
+}
 
 // stamps are those of one shard's tables, by name.
 type stamps map[string]string
@@ -100,8 +124,7 @@ func (c *comparer) checkStamps(ctx context.Context, last *noted) error {
 		b.Queue(alteringSQL).Query(func(rows pgx.Rows) error {
 			var holder, table string
 			_, err := pgx.ForEachRow(rows, []any{&holder, &table}, func() error {
-				altering = &putOff{fmt.Sprintf("%s is altering table %s on shard %s: let it finish, or end it",
-					holder, table, s.shard)}
+				altering = &putOff{alteringReason(holder, table, s)}
 				return nil
 			})
 			return err

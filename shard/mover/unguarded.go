@@ -16,8 +16,8 @@ where l.relation = to_regclass('ringside.unguarded_vnode') and l.pid is not null
 	and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = current_database())
 	and ($1::text[] is null or l.virtualtransaction = any ($1))`
 
-// awaitUnguarded precedes the capture. A plain write of the SQL port skips the guard unless its vnode is enlisted, and
-// so cannot be noted. Its transaction would get 40001:
+// awaitUnguarded precedes the capture. A plain write of release 156779b skips the guard unless its vnode is enlisted,
+// and so cannot be noted. Its transaction would get 40001:
 //
 //  1. It writes a row, and skips the guard.
 //  2. The mover enlists the row's vnode, and begins to capture.

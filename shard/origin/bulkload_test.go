@@ -12,6 +12,27 @@ func TestABulkLoadIsCheckedAtCommit(t *testing.T) {
 	t.Run("by a scan", func(t *testing.T) { checkBulkLoads(t, `drop index events_ringside_idx`) })
 }
 
+// Guards P4: the application's code may fire the load's check between two rows of one statement.
+func TestTheGuardResumesWhenALoadEndsWithinAStatement(t *testing.T) {
+	t.Parallel()
+	f := newDeferred(t)
+	f.exec(`create function check_now(id text) returns text language plpgsql as $$
+		begin
+			if id = 'a' then
+				set constraints all immediate;
+			end if;
+			return id;
+		end $$`)
+	f.exec(`update ringside.owner set state = 'moved' where vnode = $1`, vnodeOf("a"))
+	client := endpointSession(t, f.dsn)
+	f.wantCode(client, `begin`, "")
+	var skips bool
+	if err := client.QueryRow(t.Context(), BeginLoadSQL, "users").Scan(&skips); err != nil || !skips {
+		t.Fatalf("the load begins: %v, %v", skips, err)
+	}
+	f.wantCode(client, `insert into users select check_now(id) from unnest('{b,a}'::text[]) id; commit`, codeNotOwner)
+}
+
 func checkBulkLoads(t *testing.T, prepare string) {
 	t.Parallel()
 	f := newDeferred(t)

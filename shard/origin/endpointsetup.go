@@ -78,7 +78,18 @@ select l.what || ' on table ' || t.name, l.without, l.sql, l.tbl, t.name, coales
 	from ringside.table_tree(l.tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
 	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), ''), false
 from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, l.tbl, 0)).identity) t(name)
-where t.name is not null`, shard.ResolveTableSQL("k.tbl"), LockSchema, pgcatalog.UsageMarker)
+where t.name is not null
+union all
+select 'a faster guard on table ' || t.name, 'each short write of it costs more',
+	pg_catalog.format('select ringside.renew_guard(%%s::oid)', d.tgrelid), d.tgrelid, t.name, '', true
+from pg_catalog.pg_trigger d,
+	lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, d.tgrelid, 0)).identity) t(name)
+where d.tgname = 'ringside_guard_deferred' and d.tgparentid = 0 and t.name is not null
+	and case when d.tgqual::text ^@ '{BOOLEXPR' and pg_catalog.to_regproc('ringside.renew_guard') is not null then
+		ringside.at_rest() and exists (select from ringside.sharded_table s where s.tbl = d.tgrelid and s.guarded)
+		and not exists (select from ringside.table_tree(d.tgrelid) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
+			where not pg_catalog.pg_has_role(c.relowner, 'usage')) end`,
+	shard.ResolveTableSQL("k.tbl"), LockSchema, pgcatalog.UsageMarker)
 
 // EndpointNeeds lists what a shard lacks for an SQL endpoint with these users and keyspaces, the most urgent first. It
 // also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it, and renews the

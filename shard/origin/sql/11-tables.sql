@@ -163,13 +163,14 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 $$;
 
 -- row_guard(table) describes the row guard of one table or partition; no row: ringside_guard is missing or disabled.
---   split   ringside_guard leaves the endpoint's sessions out: its condition has the bytes of the word "endpoint".
---           pg_get_triggerdef would wait for a lock on the table.
+--   split   ringside_guard leaves the endpoint's sessions out: its condition is a call, or before schema 17 has the
+--           bytes of the word "endpoint". pg_get_triggerdef would wait for a lock on the table.
 --   paired  ringside_guard_deferred is there to guard them
 create or replace function ringside.row_guard(tbl regclass)
 returns table (func oid, arguments bytea, split boolean, paired boolean)
 language sql stable rows 1 set search_path = pg_catalog, pg_temp as $$
-	select t.tgfoid, t.tgargs, coalesce(t.tgqual::text like '% 101 110 100 112 111 105 110 116 %', false),
+	select t.tgfoid, t.tgargs,
+		coalesce(t.tgqual::text ^@ '{FUNCEXPR' or t.tgqual::text like '% 101 110 100 112 111 105 110 116 %', false),
 		exists (select from pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred'
 			and d.tgenabled = 'A' and (d.tgfoid, d.tgtype, d.tgargs) = (t.tgfoid, t.tgtype, t.tgargs))
 	from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard' and t.tgenabled = 'A'

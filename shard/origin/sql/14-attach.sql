@@ -62,21 +62,54 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 			from unnest(has_guard.arguments) with ordinality as a(word, n))))
 $$;
 
--- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair (11-tables.sql). The
--- endpoint's sessions are those that have the setting ringside.endpoint: they can change it, but not make it null.
--- For ringside.loading see 16-load.sql.
+-- guards_at_once() and guards_at_commit(table) are the conditions of the pair (11-tables.sql). The endpoint's sessions
+-- are those that have the setting ringside.endpoint: they can change it, but not make it null. ringside.loading has the
+-- OIDs of the tables that a load (16-load.sql) or a plain write spares the guard, with commas between.
+--
+-- The server parses a trigger's condition anew for each statement. Written out, these two would take more instructions
+-- than a whole UPDATE of one row. They are labelled IMMUTABLE so that it calls them once, and not for each row.
+-- But a load can end between two rows, by SET CONSTRAINTS in the application's code. So during a load guards_at_commit
+-- is null for a spared table, which leaves each row to load_ended().
+create or replace function ringside.guards_at_once() returns pg_catalog.bool
+language plpgsql immutable as $$
+begin
+	return pg_catalog.current_setting('ringside.endpoint', true) is null
+		and (pg_catalog.current_setting('ringside.mover', true) operator(pg_catalog.=) 'on') is not true;
+end $$;
+
+create or replace function ringside.guards_at_commit(tbl pg_catalog.regclass) returns pg_catalog.bool
+language plpgsql immutable as $$
+begin
+	return case
+		when pg_catalog.current_setting('ringside.endpoint', true) is null then false
+		when pg_catalog.strpos(pg_catalog.concat(',', pg_catalog.current_setting('ringside.loading', true), ','),
+			pg_catalog.concat(',', tbl::pg_catalog.oid, ',')) operator(pg_catalog.=) 0 then true
+		when pg_catalog.current_setting('ringside.load_open', true) operator(pg_catalog.=) 'on' then null
+		else false
+	end;
+end $$;
+
+-- load_ended() says that check_load has run since begin_load. The server inlines it.
+create or replace function ringside.load_ended() returns pg_catalog.bool
+language sql stable as $$
+	select (pg_catalog.current_setting('ringside.load_open', true) operator(pg_catalog.=) 'on') is not true
+$$;
+
+-- Default privileges may withhold this, which every writer needs.
+grant execute on function ringside.guards_at_once(), ringside.guards_at_commit(regclass), ringside.load_ended()
+	to public;
+
+-- put_guard(table, arguments, pair) makes the row guard anew: one trigger, or the pair.
 create or replace function ringside.put_guard(tbl regclass, keys text[], pair boolean) returns void
 language plpgsql volatile as $$
 declare
 	arguments text := (select pg_catalog.string_agg(pg_catalog.quote_literal(k), ', ') from pg_catalog.unnest(keys) k);
-	endpoint text := 'pg_catalog.current_setting(''ringside.endpoint'', true)';
 	rel regclass;
 begin
 	execute pg_catalog.format('create or replace trigger ringside_guard
-		after insert or update or delete on %s for each row
-		when (pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on'' %s)
-		execute function ringside.guard(%s)',
-		tbl, case when pair then 'and ' || endpoint || ' is null' end, arguments);
+		after insert or update or delete on %s for each row when (%s) execute function ringside.guard(%s)',
+		tbl, case when pair then 'ringside.guards_at_once()'
+			else 'pg_catalog.current_setting(''ringside.mover'', true) is distinct from ''on''' end, arguments);
 	-- A constraint trigger cannot be replaced, and to drop it blocks readers too. So one that is right is kept.
 	if exists (select from pg_catalog.pg_trigger d join pg_catalog.pg_trigger t using (tgrelid)
 		where tgrelid = tbl and d.tgname = 'ringside_guard_deferred' and t.tgname = 'ringside_guard'
@@ -87,9 +120,8 @@ begin
 		select from pg_catalog.pg_trigger d where d.tgrelid = tbl and d.tgname = 'ringside_guard_deferred') then
 		execute pg_catalog.format('create constraint trigger ringside_guard_deferred
 			after insert or update or delete on %s deferrable initially deferred for each row
-			when (%s is not null and pg_catalog.current_setting(''ringside.loading'', true)
-				is distinct from %L::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text)
-			execute function ringside.guard(%s)', tbl, endpoint, tbl, arguments);
+			when (coalesce(ringside.guards_at_commit(%L), ringside.load_ended()))
+			execute function ringside.guard(%s)', tbl, tbl, arguments);
 	end if;
 	for rel in select ringside.table_tree(tbl) loop
 		execute pg_catalog.format('alter table only %s enable always trigger ringside_guard %s',
@@ -143,6 +175,19 @@ language sql stable set search_path = pg_catalog, pg_temp as $$
 	select case when ringside.has_column(tbl, 'ringside_vnode') then ringside.key_columns(tbl)
 		else array['', shard_by::text] end
 $$;
+
+-- renew_guard(table) replaces a pair that an earlier schema has made, whose conditions are written out. The caller has
+-- locked the table against readers too.
+create or replace function ringside.renew_guard(tbl regclass) returns void
+language plpgsql volatile as $$
+declare
+	shard_by name := (select s.shard_by from ringside.sharded_table s where s.tbl = renew_guard.tbl and s.guarded);
+begin
+	if shard_by is not null and ringside.at_rest() then
+		execute pg_catalog.format('drop trigger if exists ringside_guard_deferred on %s', tbl);
+		perform ringside.put_guard(tbl, ringside.guard_arguments(tbl, shard_by), true);
+	end if;
+end $$;
 
 -- guard_table(table, column) puts the guard on a table, or repairs it. It adds no column and builds no index.
 create or replace function ringside.guard_table(tbl regclass, shard_by name) returns void

@@ -61,6 +61,7 @@ begin
 	set constraints ringside.ringside_guard_deferred deferred;
 	insert into ringside.load values (root, t.shard_by, t.stored);
 	perform set_config('ringside.loading', root::oid::text, true);
+	perform set_config('ringside.load_open', 'on', true);
 	return true;
 end $$;
 
@@ -94,6 +95,7 @@ declare
 	scans boolean := not exists (select from ringside.sharded_table s where s.tbl = new.tbl and s.indexed);
 begin
 	perform set_config('ringside.loading', '', true);
+	perform set_config('ringside.load_open', '', true);
 	perform ringside.fence_load();
 	doubtful := array(select n from generate_series(0, 65535) n
 		where not exists (select from ringside.plain_vnode p where p.vnode = n));

@@ -71,11 +71,13 @@ begin
 end $$;
 
 -- function_stamp() changes when a function is created, replaced or dropped (internal/sql/exec/functions.go). xmax
--- shows the last two under an old snapshot too.
+-- shows the last two under an old snapshot too. The functions of this schema are only counted: they are most of the
+-- rows, and no sidecar reads their sources.
 create or replace function ringside.function_stamp() returns text
 language plpgsql stable security definer set search_path = pg_catalog, pg_temp set enable_seqscan = off as $$
 begin
-	return (select count(*) || '/' || sum(hashtext(concat(p.xmin, '/', p.xmax))) from pg_proc p where p.oid >= 16384);
+	return (select concat(count(*), '/', sum(hash_array(array[p.xmin, p.xmax]))
+		filter (where p.pronamespace <> 'ringside'::regnamespace)) from pg_proc p where p.oid >= 16384);
 end $$;
 
 -- same_key(old, unchanged) stands for the new value of a shard key in an UPDATE, which must be the old one.

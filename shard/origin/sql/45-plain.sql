@@ -2,8 +2,8 @@
 -- functions runs for a write that passes: the planner calls one, and the others raise an error or serve during a move.
 
 -- No view here is ever replaced, since open transactions of clients have locks on them.
---   unguarded_vnode  is plain_vnode for a write that skips the guard. The mover finds such transactions by their lock
---                    on it, and gives them time to end before it captures (shard/mover/unguarded.go).
+--   unguarded_vnode  is plain_vnode for a write of release 156779b that skips the guard. The mover finds these by
+--                    their lock on it, and gives them time to end before it captures (shard/mover/unguarded.go).
 --   held_view        is the result of hold_view, for a transaction that has taken the lock by itself.
 do $$
 begin
@@ -81,6 +81,7 @@ end $$;
 --   reporters   the ids of the keyspaces' triggers
 --   shard_by    the column by which the guard, if there is one, places rows; absent for a home table
 --   columns     as for has_key_column
+--   silent      no trigger reports keys or tokens
 create or replace function ringside.is_plain(tbl regclass, assumed jsonb) returns boolean
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set jit = off as $$
 declare
@@ -106,6 +107,10 @@ begin
 			where s.tbl = is_plain.tbl and s.shard_by is distinct from shard_column) then
 			return false;
 		end if;
+	end if;
+	if assumed ? 'silent' and exists (select from pg_trigger t where t.tgrelid = tbl and t.tgenabled <> 'D'
+		and t.tgfoid = any ('{ringside.report(),ringside.report_change(),ringside.report_values()}'::regprocedure[])) then
+		return false;
 	end if;
 	return not ringside.calls_foreign_code(tbl)
 		and not ringside.fires_foreign_triggers(tbl, events,
@@ -163,7 +168,8 @@ begin
 end $$;
 
 -- admit_unguarded(vnode, key, unguarded) does the guard's work for a shard key whose vnode is not plain. It cannot note
--- the rows for a move, so it stops the commit if they would have to be. The key is in UTF-8.
+-- the rows for a move, so it stops the commit if they would have to be. The key is in UTF-8. Only release
+-- 156779b calls it.
 create or replace function ringside.admit_unguarded(vnode int, key bytea, unguarded boolean) returns void
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 begin

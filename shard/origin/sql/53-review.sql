@@ -8,14 +8,22 @@ begin
 	return convert_to(coalesce(json_object_agg(s.tbl::oid, s.shard_by), '{}')::text, 'UTF8') from ringside.sharded_table s;
 end $$;
 
--- owns_key(key) says that this shard owns a shard key.
+-- owns_key(key) says that this shard owns a shard key. Above READ COMMITTED it fails as a write of the key would, if
+-- that has left since the snapshot:
+--   1. a migration fills a new table, on the home shard
+--   2. a move takes the key of such a row away, and ends
+--   3. the migration shards the table, and its snapshot says that the row is where it belongs
 create or replace function ringside.owns_key(key text) returns boolean
-language plpgsql stable security definer set search_path = pg_catalog, pg_temp as $$
+language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 declare
 	n int := ringside.vnode(key);
-begin
-	return coalesce((select k.state from ringside.key_ownership k where k.shard_key = owns_key.key),
+	owned boolean := coalesce((select k.state from ringside.key_ownership k where k.shard_key = owns_key.key),
 		(select o.state from ringside.ownership o where o.vnode = n), '') in ('owned', 'frozen');
+begin
+	if owned and ringside.has_snapshot() then
+		perform ringside.admit(n, key);
+	end if;
+	return owned;
 end $$;
 
 -- has_stray_row(table, column) says that a table, without its partitions, has a row whose shard key this shard does
