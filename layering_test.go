@@ -163,6 +163,7 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/plain": {6, append([]string{
 			"shard/keyspace", "shard/origin", "sidecar/topology", "internal/enrolment", "internal/tabletoken",
 		}, onSessions...), partOfTxn},
+		"sidecar/pgwire/internal/rest": {6, append([]string{"ring", "sidecar/topology"}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/sequences": {6, append([]string{
 			"shard", "sidecar/topology", "internal/check", "internal/evloop", "internal/ids", "internal/sql/exec", "internal/sql/plan",
 		}, onSessions...), partOfTxn},
@@ -174,7 +175,7 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/txn": {7, append([]string{
 			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/ddl", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
-			"sidecar/pgwire/internal/deadlock", "sidecar/pgwire/internal/plain",
+			"sidecar/pgwire/internal/deadlock", "sidecar/pgwire/internal/plain", "sidecar/pgwire/internal/rest",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",

@@ -3,7 +3,7 @@
 // commits, takes its verdict from here, so that they cannot disagree.
 //
 // Findings judges the tables of one database, Differences and RoleDifferences two shards against each other, and
-// Requirements a server.
+// Requirements a server. Migrated judges a migration, and ShardNewTables chooses the shard keys of its new tables.
 // Rules that need a part of the description that the caller has not read, such as the role's rights, find nothing.
 //
 // The functions check_table and check_reference on a shard repeat some rules. They run under the table's lock, where a

@@ -16,6 +16,8 @@ import (
 type Placed struct {
 	Shard
 	Layout Layout
+	// KeptHome are the tables that the cluster has recorded as home tables, which a guard would not make sharded.
+	KeptHome []string
 
 	keys map[uint32]string // the shard key of each sharded table and partition
 }
@@ -61,12 +63,30 @@ func Migrated(before, after *Placed) []Finding {
 	found = slices.DeleteFunc(Added(Findings(before.Definitions, before.Layout), found), func(f Finding) bool {
 		return f.Level == Note || f.Kind == Missing || f.Kind == Unguarded || f.Kind == Link && vouched(after, f)
 	})
+	for i, f := range found {
+		switch f.Kind {
+		case ToSharded:
+			found[i].Cure = after.cureToSharded(f)
+		case ToHome:
+			found[i].Cure = cureToHome(before, f)
+		}
+	}
 	released(before, after, func(t *pgcatalog.Table, _ string) {
 		found = append(found, Finding{Kind: Stranded, Level: Wrong, Table: t.Plain(),
 			Message: fmt.Sprintf("table %s has rows on several shards, and would no longer be sharded", t.Quoted),
 			Cure:    "keep it out of tables that are not sharded, and keep its primary key and its shard key"})
 	})
 	return found
+}
+
+// cureToHome says how a migration can keep the foreign key of a finding of the kind ToHome.
+func cureToHome(before *Placed, f Finding) string {
+	reference := display.Command("table", "reference", f.Other)
+	if before.Find(f.Other) == nil {
+		return "Create " + f.Other + " in an earlier migration, and run " + reference + " in between. " +
+			"Or give that table the same shard key, with a foreign key."
+	}
+	return "First run " + reference + ", or shard that table by the same key."
 }
 
 func vouched(p *Placed, f Finding) bool {
@@ -78,19 +98,17 @@ func vouched(p *Placed, f Finding) bool {
 // RefusesMigration reports whether a migration that adds the finding must not commit. The others make statements fail
 // with an error of their own, or only keep rows from moving, and a later migration may be about to cure them.
 func (f Finding) RefusesMigration() bool {
-	return f.Kind == Link || f.Level == Wrong && f.Kind != NullShardKey && f.Kind != NoPrimaryKey
+	return f.Level == Wrong && f.Kind != NullShardKey && f.Kind != NoPrimaryKey
 }
 
-// MigrationCure is the cure for a finding that is not committed yet.
+// MigrationCure is the cure for a finding of Migrated or Differences.
 func (f Finding) MigrationCure() string {
 	switch f.Kind {
 	case Link:
-		return "Let it join the shard keys of both tables. If its rows always have the same shard key, add COMMENT ON " +
-			"CONSTRAINT " + f.Object + " ... IS 'ringside: local' to the same transaction."
-	case ToSharded:
-		return "Create the table without that key, shard it by the same key with ringside table shard, and then add the key."
-	case ToHome:
-		return "First run " + display.Command("table", "reference", f.Other) + ", or shard that table by the same key."
+		return "A row must have the shard key of the row that it refers to, or its write may be refused. If that always " +
+			"holds, COMMENT ON CONSTRAINT " + f.Object + " ... IS 'ringside: local' makes a missing parent 23503."
+	case ToSharded, ToHome:
+		return f.Cure
 	}
 	return "To cure that, " + f.Cure + "."
 }
@@ -119,6 +137,29 @@ func Unverified(before, after *Placed) (tables []Sharded) {
 		}
 	}
 	return tables
+}
+
+// UnvalidatedLinks returns the foreign keys of the kind Link that a migration has added as NOT VALID, unless a comment
+// vouches for them.
+func UnvalidatedLinks(before, after *Placed) (links []*pgcatalog.ForeignKey) {
+	for _, t := range after.Tables {
+		column, sharded := after.keys[t.OID]
+		for _, k := range t.ForeignKeys {
+			referred, toSharded := after.keys[k.ToOID]
+			isLink := sharded && toSharded && !k.Joins(column, referred)
+			if isLink && !k.Valid && !k.Local && !hasForeignKey(before.Table(t.OID), k) {
+				links = append(links, k)
+			}
+		}
+	}
+	return links
+}
+
+// hasForeignKey reports whether t, which may be nil, has a foreign key with the columns and the parent of k.
+func hasForeignKey(t *pgcatalog.Table, k *pgcatalog.ForeignKey) bool {
+	return t != nil && slices.ContainsFunc(t.ForeignKeys, func(own *pgcatalog.ForeignKey) bool {
+		return own.ToOID == k.ToOID && slices.Equal(own.Columns, k.Columns) && slices.Equal(own.Referred, k.Referred)
+	})
 }
 
 // AddedCode returns the needs of after that before lacks, whatever examples they give.

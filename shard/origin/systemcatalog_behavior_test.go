@@ -2,6 +2,7 @@ package origin
 
 import (
 	"encoding/json"
+	"fmt"
 	"testing"
 
 	"ringside/internal/local/realpg"
@@ -12,6 +13,10 @@ import (
 
 // readSchema returns the schema of the fixture's database, as if it had no sharded table.
 func readSchema(t *testing.T, f *fixture) *bind.Schema {
+	return bind.NewSchema(readSnapshot(t, f), nil)
+}
+
+func readSnapshot(t *testing.T, f *fixture) pgcatalog.Snapshot {
 	_, encoded, err := f.SystemCatalog(t.Context(), "s1")
 	var c pgcatalog.Snapshot
 	if err == nil {
@@ -20,7 +25,7 @@ func readSchema(t *testing.T, f *fixture) *bind.Schema {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return bind.NewSchema(c, nil)
+	return c
 }
 
 // Promise P3: a function that is taken for harmless must not write, or its write would leave a stale copy.
@@ -116,6 +121,101 @@ create view v as table restricted`)
 	} {
 		if got := s.RunsTriggers([]string{"public"}, bind.Name{Name: name}); got != want {
 			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+// Promise P3: no session is surveyed after a function without MayLeaveState, so it must leave nothing there.
+func TestWhatVolatileFunctionsMayDo(t *testing.T) {
+	const computes, writes, leaves = bind.Volatile, bind.Volatile | bind.LikelyWrites, bind.MayLeaveState
+	f := fixtureAt(t, rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{}).DSN, Config{}, `
+create extension pg_trgm; create extension tablefunc;
+create function plus(int) returns int return $1 + 1;
+create function locks(int) returns int language sql as 'select 1 from pg_advisory_lock(1)';
+create function locks(int, int) returns int return locks($1);
+create function fires() returns trigger language plpgsql as 'begin return null; end';
+create operator @+ (function = locks, leftarg = int, rightarg = int);
+create table t (id serial primary key, n int, comment text); create view v as table t;
+create table secret (n int); alter table secret enable row level security;
+create table parent (id int primary key);
+create table triggered (n int references parent on delete cascade);
+create trigger fires after delete on triggered for each row execute function fires();
+create table parts (n int) partition by list (n); create table part partition of parts (check (locks(n) > 0)) default;
+create table defaulted (n int default locks(1));
+create table ruled (n int); create rule r as on insert to ruled do also notify a;
+create procedure nothing() language sql as ''`)
+	plpgsql := func(body string) string {
+		return "language plpgsql as $$ declare x int; r record; c refcursor; begin " + body + "; end $$"
+	}
+	sql := func(body string) string { return "language sql as $$ " + body + " $$" }
+	cases := []struct {
+		definition string
+		want       bind.Harm // with leaves, the others are not compared
+	}{
+		{plpgsql("x := plus(1) + random(); raise notice 'set a.b = 1' /* ; listen a */"), computes},
+		{plpgsql("select max(n) into x from t where comment > ''; perform from triggered"), computes},
+		{"set work_mem = '5MB' security definer " + sql("select n from t fetch first 1 row only"), computes},
+		{"begin atomic select plus(1); end", computes},
+		{"stable " + sql("select plus(1)"), computes},
+
+		{plpgsql("update t set n = 1; insert into t values (1) on conflict (id) do update set n = 2"), writes},
+		{sql("merge into t using (select 1) s on true when matched then update set n = 1; delete from t"), writes},
+		{sql("select n from t for share"), writes},
+		{sql("select nextval('t_id_seq')"), writes},
+		{sql("select pg_notify('a', 'b'), pg_advisory_xact_lock(1)"), writes},
+		{"begin atomic insert into t (n) values (1); end", writes},
+
+		{sql("set work_mem = '5MB'"), leaves},
+		{sql("select 1; RESET ALL"), leaves},
+		{sql("select 1 as n into temp made"), leaves},
+		{sql("declare c cursor with hold for select 1"), leaves},
+		{sql("select set_config('a.b', '', false)"), leaves},
+		{sql("select pg_advisory_unlock_all()"), leaves},
+		{sql("select query_to_xml('', true, true, '')"), leaves},
+		{sql("select pg_reload_conf()"), leaves},
+		{plpgsql("set role none"), leaves},
+		{plpgsql("if exists (select from t for update) then set role none; end if"), leaves},
+		{plpgsql("if false then null; else listen a; end if"), leaves},
+		{plpgsql("loop prepare s as select 1; end loop"), leaves},
+		{plpgsql("null; exception when others then discard temp"), leaves},
+		{plpgsql("create temp table made ()"), leaves},
+		{plpgsql("do 'begin null; end'"), leaves},
+		{plpgsql("load 'plpgsql'"), leaves},
+		{plpgsql("execute 'select 1'"), leaves},
+		{plpgsql("open c for select 1"), leaves},
+		{plpgsql("for r in explain analyze create temp table made as select 1 loop end loop"), leaves},
+		{plpgsql("call nothing()"), leaves},
+		{plpgsql("perform pg_temp.f()"), leaves},
+		{plpgsql(`raise '\'; set role none; --'` + "\nnull"), leaves},
+		{plpgsql("perform plus(locks(1))"), leaves},
+		{plpgsql("x := 1 @+ 2"), leaves},
+		{plpgsql("perform in_python()"), leaves},
+		{plpgsql("perform set_limit(0.5)"), leaves},
+		{plpgsql("perform from crosstab('') c (n int)"), leaves},
+		{plpgsql("perform ringside.function_stamp()"), leaves},
+		{sql("select from v"), leaves},
+		{sql("select from secret"), leaves},
+		{sql("delete from triggered"), leaves},
+		{sql("delete from parent"), leaves},
+		{sql("insert into parts values (1)"), leaves},
+		{sql("insert into defaulted default values"), leaves},
+		{sql("insert into ruled values (1)"), leaves},
+		{"begin atomic delete from parent; end", leaves},
+		{"begin atomic select 1 @+ 2; end", leaves},
+		{"begin atomic select pg_try_advisory_lock(1); end", leaves},
+	}
+	for i, c := range cases {
+		f.exec(fmt.Sprintf("create function f%d() returns void %s", i, c.definition))
+	}
+	described := readSnapshot(t, f)
+	described.Functions = append(described.Functions, pgcatalog.Function{
+		OID: 1 << 30, Schema: "public", Name: "in_python", Language: "plpython3u", Volatility: "v", Source: "return 1",
+	})
+	s := bind.NewSchema(described, nil)
+	for i, c := range cases {
+		got := s.CallHarm([]string{"public"}, bind.Name{Name: fmt.Sprint("f", i)})
+		if got != c.want && got&c.want&leaves == 0 {
+			t.Errorf("%s: got %03b, want %03b", c.definition, got, c.want)
 		}
 	}
 }

@@ -91,7 +91,9 @@ func describesStatement(m wire.Message, name []byte) bool {
 // parseAndKeep is parseInSession that gives the cache the server's description.
 func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	var description []byte
+	w.Missed = true
 	err := w.parseInSession(name, st)
+	w.Missed = false
 	if err == nil {
 		description, err = descriptionIn(w.c.Session(), st)
 	}

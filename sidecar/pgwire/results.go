@@ -95,6 +95,7 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	case a.Bypass != "":
 		w.record.Bypass(a.Bypass)
 	case !a.Hit:
+		w.Missed = true
 		w.record.Miss()
 	}
 	w.record.lookedUp(a.Narrowed, a.InvalidatedBy)
@@ -139,7 +140,7 @@ func (r *resultRead) end(succeeded bool) {
 	if !r.looked {
 		return
 	}
-	r.looked, r.w.Pure = false, false
+	r.looked, r.w.Pure, r.w.Missed = false, false, false
 	if why := r.read.End(&r.w.Out, succeeded); why != "" {
 		r.w.record.Bypass(why)
 	}

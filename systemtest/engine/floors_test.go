@@ -42,6 +42,10 @@ var (
 		}},
 		{"TPC-B on one shard", 6, tpcB("4", "5")},
 		{"an immutable function", 1, []string{"select twice(n) from notes"}},
+		{"a stable function", 1, []string{"select label(n) from users where id = 7"}},
+		{"one that reads a view", 1, []string{"select signed(n) from notes where id = 1"}},
+		{"a volatile function that only computes", 1, []string{"select plus(n) from users where id = 7"}},
+		{"the same in a block", 2, []string{"begin", "select plus(n) from users where id = 7", "commit"}},
 		{"a function that may do anything", 2, []string{"/* ringside: key=1 */ call visit(1)"}},
 		{"the four SETs of Rails, and a read", 5, []string{
 			"set client_min_messages to 'warning'", "set standard_conforming_strings = on", "set intervalstyle = iso_8601",

@@ -80,7 +80,7 @@ func (f formatter) formatRequests(requests []*request) string {
 	for i, r := range requests {
 		switch {
 		case i == 0:
-		case r.is("PBQd"):
+		case r.is("PBQd"), r.revalidates():
 			text += "\n"
 		default:
 			text += " | "
@@ -106,6 +106,8 @@ func (f formatter) formatRequest(r *request) string {
 		detail = r.statement.Query
 	case r.is("B"):
 		detail = f.formatBind(r)
+	case r.revalidates():
+		detail = r.statement.Query
 	case r.is("DC") && body[0] == 'S':
 		detail = "statement"
 	case r.is("E"):
@@ -116,6 +118,15 @@ func (f formatter) formatRequest(r *request) string {
 		detail = strconv.Quote(string(body))
 	}
 	return requestNames[r.frame[0]] + " " + detail
+}
+
+// revalidates reports whether a request is a Describe that is sent for its locks.
+func (r *request) revalidates() bool {
+	if !r.is("D") || r.body()[0] != 'S' || r.statement == nil {
+		return false
+	}
+	sql := r.statement.Query
+	return strings.HasSuffix(sql, " ringside.rest") || strings.HasPrefix(sql, "explain delete from only ")
 }
 
 // formatBind prints the SQL of a named statement in place of the name, which depends on the session's history.

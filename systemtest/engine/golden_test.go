@@ -61,6 +61,7 @@ func newPlayer(t *testing.T, shards int, placements ...string) *player {
 	p.cluster, p.home = c, rig.Connect(t, c.Plan.Catalog)
 	p.connect(t, c.First())
 	rig.Must(t, succeeded(p.client.run(readFile(t, "testdata/rows.sql"))))
+	p.awaitRest(t, c.First())
 	// With one shard, the first call of a function has the sidecar read the catalogs. DDL waits until it has.
 	rig.Must(t, succeeded(p.client.run("select twice(1)")))
 	rig.Must(t, succeeded(p.client.run("comment on table notes is 'a home table'")))
@@ -73,11 +74,27 @@ func (p *player) connect(t *testing.T, s *rig.Sidecar) {
 	p.ping = p.other.ping
 }
 
+// awaitRest waits until the sidecar knows that each shard with sharded tables is at rest.
+func (p *player) awaitRest(t *testing.T, s *rig.Sidecar) {
+	if len(p.cluster.Plan.Shards) == 1 {
+		return
+	}
+	for _, key := range []string{"1", "4", "3"} {
+		rig.Await(t, "a read of the key "+key+" is fenced", func() bool {
+			before := s.Metric("ringside_sql_fenced_statements_total")
+			rig.Must(t, succeeded(p.client.run("select from users where id = "+key)))
+			return s.Metric("ringside_sql_fenced_statements_total") > before
+		})
+	}
+}
+
 // consistent returns a player on a further sidecar, which has postgres.consistent_reads.
 func (p *player) consistent(t *testing.T) *player {
 	next := *p
 	p.cluster.Plan.SQL = append(p.cluster.Plan.SQL, "consistent_reads: true")
-	next.connect(t, p.cluster.Add().MustStart())
+	s := p.cluster.Add().MustStart()
+	next.connect(t, s)
+	next.awaitRest(t, s)
 	return &next
 }
 

@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"bytes"
 	"regexp"
 	"slices"
 
@@ -16,57 +17,73 @@ type behavior struct {
 	functions map[Name]overloads
 	// plainExpressions says that no operator, cast or domain calls a function that is interpreted and not harmless.
 	plainExpressions bool
-	commits          bool // see Schema.MayCommit
+	commits          bool           // see Schema.MayCommit
+	indirectNames    []indirectName // see Schema.MayCallIndirectly
 	draws            drawIndex
 	setters          setterIndex
+	users            userIndex
 }
 
 // overloads sums up the functions that have one name.
-type overloads struct{ builtIn, user, harmful bool }
+type overloads struct {
+	builtIn, user bool
+	harm          Harm // of those of users
+}
 
 func newBehavior(c pgcatalog.Snapshot) behavior {
 	b := behavior{
-		relations: map[Name]uint32{}, triggered: map[uint32]bool{}, runsCode: map[uint32]bool{},
+		relations: map[Name]uint32{}, triggered: leadingTo(c, mayReact), runsCode: map[uint32]bool{},
 		functions: make(map[Name]overloads, len(c.Functions)), plainExpressions: len(c.Functions) > 0,
 		draws: newDrawIndex(c),
 	}
 	b.setters = newSetterIndex(c, &b.draws)
-	harmless := harmlessFunctions(c)
+	b.users = newUserIndex(c, &b.draws)
+	for i := range c.Relations {
+		r := &c.Relations[i]
+		if b.relations[Name{r.Schema, r.Name}] = r.OID; runsCode(r) {
+			b.runsCode[r.OID] = true
+		}
+	}
+	harms := findHarms(c, b.runsCode)
 	for _, f := range c.Functions {
 		o := b.functions[Name{f.Schema, f.Name}]
-		if proved, isUsers := harmless[f.OID]; isUsers {
-			o.user, o.harmful = true, o.harmful || !proved
-			if !proved && (f.Converts || len(f.Operators) > 0) && f.Language != "c" && f.Language != "internal" {
+		if harm, isUsers := harms[f.OID]; isUsers {
+			o.user, o.harm = true, o.harm|harm
+			if harm != 0 && (f.Converts || len(f.Operators) > 0) && f.Language != "c" && f.Language != "internal" {
 				b.plainExpressions = false
 			}
+			b.addIndirectNames(&f)
 		} else {
 			o.builtIn = true
 		}
 		b.functions[Name{f.Schema, f.Name}] = o
 		b.commits = b.commits || (f.Kind == "p" && commitWord.MatchString(f.Source))
 	}
-
-	reachedFrom := map[uint32][]uint32{} // the tables whose writes may change a table
-	var pending []uint32
-	for _, r := range c.Relations {
-		b.relations[Name{r.Schema, r.Name}], reachedFrom[r.OID] = r.OID, append(reachedFrom[r.OID], r.Parents...)
-		for _, a := range r.Actions {
-			reachedFrom[a.Table] = append(reachedFrom[a.Table], r.OID)
-		}
-		if runsCode(&r) {
-			b.runsCode[r.OID] = true
-		}
-		if r.Reacts || r.Kind == "v" || r.Kind == "f" {
-			pending = append(pending, r.OID)
-		}
-	}
-	for ; len(pending) > 0; pending = pending[1:] {
-		if oid := pending[0]; !b.triggered[oid] {
-			b.triggered[oid], pending = true, append(pending, reachedFrom[oid]...)
-		}
-	}
 	return b
 }
+
+func (b *behavior) addIndirectNames(f *pgcatalog.Function) {
+	if f.Trusted || f.Language == "c" || f.Language == "internal" {
+		return
+	}
+	for _, name := range indirectNames(f) {
+		if !slices.ContainsFunc(b.indirectNames, func(known indirectName) bool { return bytes.Equal(known, name) }) {
+			b.indirectNames = append(b.indirectNames, name)
+		}
+	}
+}
+
+// MayCallIndirectly reports whether a statement's text may have an operator, a cast, a domain or a field that calls an
+// interpreted function of a user, harmless or not.
+func (s *Schema) MayCallIndirectly(text []byte) bool {
+	if len(s.behavior.indirectNames) == 0 {
+		return false
+	}
+	text = foldText(text)
+	return slices.ContainsFunc(s.behavior.indirectNames, func(name indirectName) bool { return name.in(text) })
+}
+
+func mayReact(r *pgcatalog.Relation) bool { return r.Reacts || r.Kind == "v" || r.Kind == "f" }
 
 var commitWord = regexp.MustCompile(`(?i)commit|rollback`)
 
@@ -115,21 +132,33 @@ func (s *Schema) HidesCalls(path []string, relations []Name) bool {
 
 // CallEffects returns what a call may do, whichever function of that name its arguments choose.
 func (s *Schema) CallEffects(path []string, name Name) Effects {
-	schemas := []string{name.Schema}
-	if name.Schema == "" {
-		schemas = append([]string{"pg_catalog"}, path...)
-	}
-	var all overloads
-	for _, schema := range schemas {
-		o := s.behavior.functions[Name{schema, name.Name}]
-		all = overloads{all.builtIn || o.builtIn, all.user || o.user, all.harmful || o.harmful}
-	}
-	switch effects := BuiltinOf(name).Effects; {
-	case all.harmful:
+	switch all, effects := s.overloadsOf(path, name), BuiltinOf(name).Effects; {
+	case all.harm != 0:
 		return effects | unlisted.Effects
 	case all.user && !all.builtIn && BuiltinOf(name).Unlisted():
 		return 0
 	default:
 		return effects
 	}
+}
+
+// CallHarm returns why CallEffects has Opaque, or nothing.
+func (s *Schema) CallHarm(path []string, name Name) Harm {
+	all, b := s.overloadsOf(path, name), BuiltinOf(name)
+	if onlyUsers := all.user && !all.builtIn; b.Effects.Has(Opaque) && !(onlyUsers && b.Unlisted()) {
+		return anyHarm
+	}
+	return all.harm
+}
+
+func (s *Schema) overloadsOf(path []string, name Name) (all overloads) {
+	schemas := []string{name.Schema}
+	if name.Schema == "" {
+		schemas = append([]string{"pg_catalog"}, path...)
+	}
+	for _, schema := range schemas {
+		o := s.behavior.functions[Name{schema, name.Name}]
+		all = overloads{all.builtIn || o.builtIn, all.user || o.user, all.harm | o.harm}
+	}
+	return all
 }

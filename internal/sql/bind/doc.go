@@ -1,7 +1,8 @@
 // Package bind tells what the names and the values in a statement stand for. It is pure: no socket, no clock, no file.
 //
 //	Schema     is built from a snapshot and the records of tables. Lookup and Function resolve names on a search path.
-//	           CallEffects and RunsTriggers tell what functions and writes may do; harmless.go has the argument.
+//	           CallEffects, CallHarm and RunsTriggers tell what functions and writes may do; harmless.go has the argument.
+//	Lag        is what a Schema may be wrong about after DDL that it lacks; Outdates says which DDL it may lack
 //	Outliner   reduces a parse tree to its tables, its equalities, and how columns pass from level to level
 //	Prove      resolves the columns of an Outline, and proves which operands are shard keys; proof.go has the argument
 //	KeyReader  reads those operands, literals or parameters, as the text of the stored values

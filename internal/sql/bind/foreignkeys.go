@@ -23,6 +23,21 @@ func (s *Schema) MayReferAcross(table Name, constraint string) bool {
 		!slices.Contains(k.Pairs, [2]string{from.table.Column, to.table.Column})
 }
 
+// RefersFromHome reports whether a foreign key leads from a home table to a sharded one, so that the home shard lacks
+// some of the rows that it may refer to.
+func (s *Schema) RefersFromHome(table Name, constraint string) bool {
+	from, known := s.Lookup(nil, table.Schema, table.Name)
+	if !known || from.Placement != PlacedHome {
+		return false
+	}
+	k, found := referenceNamed(from.Relation, constraint)
+	if !found {
+		return false
+	}
+	to := s.relationByOID(k.To)
+	return to != nil && to.kind == shardedRelation
+}
+
 // vouchesFor also looks at the partitioned table from which a partition has a foreign key, without its comment.
 func (s *Schema) vouchesFor(row *pgcatalog.Relation, constraint string) bool {
 	k, found := referenceNamed(row, constraint)

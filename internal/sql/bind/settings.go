@@ -26,6 +26,9 @@ type SettingChanges struct {
 
 const listedSettings = "*"
 
+// modeSettings are ringside's settings that turn triggers off.
+var modeSettings = []string{"ringside.endpoint", "ringside.loading", "ringside.load_open"}
+
 // Unnamed reports whether the code may change a custom setting that is not among Names.
 func (c SettingChanges) Unnamed() bool { return c.Computed || (c.RunsGivenSQL && !c.hasSQL) }
 
@@ -47,7 +50,7 @@ func (c SettingChanges) With(d SettingChanges) SettingChanges {
 func (c *SettingChanges) add(name string) {
 	if name == "" {
 		c.Computed = true
-	} else if name == "ringside.loading" || name == "ringside.endpoint" {
+	} else if slices.Contains(modeSettings, name) {
 		c.setsMode = name
 	} else if !slices.Contains(c.Names, name) && ReservedSetting(name) == nil {
 		c.Names = append(slices.Clip(c.Names), name)

@@ -22,7 +22,7 @@ type UniqueWrites struct {
 	Inserted []UniqueIndex // by rows that it inserts
 	Changed  []UniqueIndex // by its assignments
 	Moved    []UniqueIndex // by rows that its assignments may take to another shard, unless it runs on one
-	Random   []UniqueIndex // by rows that it inserts, and in which a column is left to gen_random_uuid()
+	Random   []UniqueIndex // by rows that it inserts, and in which a column is left to a random default
 	Cascades bool          // the action of a foreign key may do so
 	Exist    bool          // the schema has such an index, which server code may write
 }

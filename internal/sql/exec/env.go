@@ -74,6 +74,10 @@ type Session interface {
 	OwesClient() bool
 	// Check sends the ownership check of the next statement.
 	Check(Placement)
+	// Fence precedes a statement, and reports whether that can rely on the shard to own just what a topology gives it.
+	Fence(*topology.Topology) bool
+	// TakeFence takes the lock that Fence needs. It must precede Save, since a rollback would release a later lock.
+	TakeFence(*topology.Topology)
 	// Affect notes what the next statement may do.
 	Affect(bind.Effects)
 	// Claim notes that the transaction relies on the shard to own a key; ClaimUnknown, keys that nothing tells.

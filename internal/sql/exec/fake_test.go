@@ -151,3 +151,8 @@ func (inlineTask) Wake()                                 {}
 func (inlineTask) Interrupted() error                    { return nil }
 func (inlineTask) WaitAtMost(time.Duration, func() bool) {}
 func (inlineTask) Offload(fn func(context.Context))      { fn(context.Background()) }
+
+// Fence finds no shard at rest.
+func (*fakeSession) Fence(*topology.Topology) bool { return false }
+
+func (*fakeSession) TakeFence(*topology.Topology) {}

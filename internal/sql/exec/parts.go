@@ -127,7 +127,8 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 	if err := s.follower.askStamps(session); err != nil {
 		return err
 	}
-	r.Arguments, r.Bound = s.argumentsOn(session).Encode(formats), s.openBarrier(session)
+	r.Arguments = s.partArgumentsOn(session).Encode(formats)
+	r.Bound = s.openBarrier(session)
 	opensItself := s.barrier != nil && s.prepared.Writes
 	if opensItself {
 		r.Bound = func() { s.barrier.Bound(session) }

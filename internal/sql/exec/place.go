@@ -200,6 +200,14 @@ func ownsRows(t *topology.Topology, shard int) bool {
 		slices.ContainsFunc(t.Overrides, func(o topology.Override) bool { return o.Shard == t.Shards[shard].Name })
 }
 
+// OwnsAll reports whether t gives a shard all of some keys.
+func OwnsAll(t *topology.Topology, shard string, keys []bind.Key) bool {
+	return !slices.ContainsFunc(keys, func(key bind.Key) bool {
+		i := t.ShardOf(key.Text, key.Vnode)
+		return i == ring.None || t.Shards[i].Name != shard
+	})
+}
+
 // OwnerOf returns the name of a key's shard.
 func OwnerOf(t *topology.Topology, key bind.Key) string {
 	if i := t.ShardOf(key.Text, key.Vnode); i != ring.None {

@@ -210,6 +210,11 @@ func (s *scattered) enlistShards() error {
 	if err := s.Memory.Reserve(memory.Trees, (len(all)+2)*(p.FilledSize(s.text)+len(s.bound.Arguments))); err != nil {
 		return err
 	}
+	if saves || s.Sessions.NeedsBarrier() || s.effects.Has(bind.Locks) {
+		for _, session := range s.sessions { // before any savepoint or claim
+			session.TakeFence(s.topology)
+		}
+	}
 	// The guard sees to the rows that are changed. Of those that are locked, nothing tells the keys.
 	if s.effects.Has(bind.Locks) {
 		for _, session := range s.sessions {

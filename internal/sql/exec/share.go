@@ -25,6 +25,8 @@ import (
 //	byDigest  the shard has exactly the vnodes of the share, by a digest of their bitmap, and nothing is moving
 //	byBitmap  it serves the share, which may have overrides, and has no other rows
 //	byFilter  it serves the share, and each row is tested. Computing a row's vnode costs many times as much as reading it
+//
+// A session that holds the fence of a shard at rest has proved byDigest already. Its parts get no digest.
 
 type shareCheck uint8
 
@@ -126,10 +128,18 @@ func (c confinement) addTo(a wire.Arguments, s *share) wire.Arguments {
 	return a
 }
 
+// partArgumentsOn is argumentsOn for the next statement of a session.
+func (s *scattered) partArgumentsOn(session Session) wire.Arguments {
+	if s.confinement.check == byDigest && session.Fence(s.topology) {
+		return s.confinement.addTo(s.times, &share{})
+	}
+	return s.argumentsOn(session)
+}
+
 // checkSQL returns the part of the condition that is the same for all rows. n is as for after.
 func (c confinement) checkSQL(n int) string {
 	if c.check == byDigest {
-		return fmt.Sprintf("(select ringside.serves_digest($%d))", n+1)
+		return fmt.Sprintf("(select $%d is null or ringside.serves_digest($%[1]d))", n+1)
 	}
 	return fmt.Sprintf("(select ringside.serves_share($%d, $%d, $%d, %t))", n+1, n+2, n+3, c.check == byBitmap)
 }

@@ -68,7 +68,7 @@ func (x *Execution) locate(p insert.Proposal) ([][]byte, error) {
 	return x.uniques().Locate(proposed)
 }
 
-// noteRandom tells of the columns that a COPY leaves to gen_random_uuid().
+// noteRandom tells of the columns that a COPY leaves to a random default.
 func (x *Execution) noteRandom(table bind.Relation, given []string) {
 	for _, c := range table.Columns {
 		if c.Random && !slices.Contains(given, c.Name) {

@@ -142,11 +142,17 @@ func (al *Alteration) validatedCode(schema *bind.Schema, path []string) []bind.C
 }
 
 // RefersAcrossShards reports whether the rows of a foreign key may be on different shards, so that a shard can find it
-// violated although it is not. The DDL then adds such a foreign key, or gives rows new shard keys.
+// violated although it is not. The DDL then adds or validates such a foreign key, or gives rows new shard keys.
 func (al *Alteration) RefersAcrossShards(schema *bind.Schema, path []string) bool {
 	from, _ := schema.Lookup(path, al.Table.Schema, al.Table.Name)
 	if from.Placement == bind.PlacedSharded && slices.Contains(al.recomputed, from.Column) {
 		return true
+	}
+	table := bind.Name{Schema: from.Schema, Name: from.Name}
+	for _, constraint := range al.validated {
+		if schema.MayReferAcross(table, constraint) || schema.RefersFromHome(table, constraint) {
+			return true
+		}
 	}
 	return slices.ContainsFunc(al.foreignKeys, func(k foreignKey) bool {
 		switch to, _ := schema.Lookup(path, k.to.Schema, k.to.Name); {

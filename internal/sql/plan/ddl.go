@@ -16,12 +16,10 @@ func (a *analyzer) definition(tree *ast.Node) {
 	a.Defaults = defaultsOf(tree)
 	a.Maintains = maintains(tree)
 	a.Alteration.ServerWide = isServerWide(tree)
-	a.DefinesNoCode = true
+	hasCode := false
 	syntax.Walk(tree, func(node syntax.Message) bool {
 		a.noteObjects(node)
-		if definesCode(node) {
-			a.DefinesNoCode = false
-		}
+		hasCode = hasCode || definesCode(node)
 		if needsNoTransaction(node) {
 			a.Effects |= bind.NoTransaction
 		}
@@ -33,6 +31,9 @@ func (a *analyzer) definition(tree *ast.Node) {
 	if a.Kind == Refused {
 		a.Effects = 0
 		return
+	}
+	if !hasCode {
+		a.Definition = a.describeDefinition(tree)
 	}
 	if tree.GetTruncateStmt() != nil {
 		a.Effects |= bind.Writes

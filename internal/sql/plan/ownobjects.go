@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -205,8 +206,11 @@ var ownIndexes = []string{
 	"reference_change_old_place_idx", "reference_change_new_place_idx",
 }
 
+// restIndex matches the names of one more, which says whether the shard is at rest (shard/origin/sql/45-rest.sql).
+var restIndex = regexp.MustCompile(`^rests_(not|[0-9a-f]{32})$`)
+
 // IsOwnRelation reports whether ringside has a table, view, sequence or index of this name in its schema.
 func IsOwnRelation(name string) bool {
 	table := strings.TrimSuffix(strings.TrimSuffix(name, "_id_seq"), "_seq_seq")
-	return pgcatalog.IsOwnRelation(table) || slices.Contains(ownIndexes, name)
+	return pgcatalog.IsOwnRelation(table) || slices.Contains(ownIndexes, name) || restIndex.MatchString(name)
 }

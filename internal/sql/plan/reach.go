@@ -20,6 +20,10 @@ type Reach struct {
 	RunsTriggers bool
 	// HidesCalls says that it may call functions that it does not name, whose effects are not among Effects.
 	HidesCalls bool
+	// LikelyReads says that it has Writes only for calls of functions that are not expected to write.
+	LikelyReads bool
+	// LeavesNoState says that it has Opaque only for calls of functions that leave nothing in the session.
+	LeavesNoState bool
 	// CallsUsers says that it runs a user's function or a prepared statement that it names, or a DO block.
 	CallsUsers bool
 	// Unique says how it may give rows values that must be unique on all shards.
@@ -44,12 +48,11 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 	r.Draws = drawsOf(s, schema, path)
 	r.Sets, r.Missing = s.SettingChanges(schema)
 	r.CallsUsers = s.Effects.Has(bind.Executes) || s.Kind == Query && s.names.Body != ""
-	mayWrite := func(name bind.Name) bool { return schema.CallEffects(path, name).Has(bind.Opaque) }
-	if s.fromCalls != 0 && !slices.ContainsFunc(s.names.Functions, mayWrite) {
-		r.Effects &^= s.fromCalls
+	triggered := slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
+	if s.fromCalls != 0 {
+		r.judgeCalls(s, schema, path, triggered)
 	}
-	r.RunsTriggers = r.Effects.Has(bind.Opaque) || r.Effects.Has(bind.Writes) && len(r.Written) == 0 ||
-		slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
+	r.RunsTriggers = r.Effects.Has(bind.Opaque) || r.Effects.Has(bind.Writes) && len(r.Written) == 0 || triggered
 	if r.Effects.Has(bind.Writes) {
 		r.Unique = schema.UniqueWrites(s.outline, &s.names, path)
 	}
@@ -58,6 +61,21 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		r.Plain = schema.PlainWrite(s.outline, &s.names, path)
 	}
 	return r
+}
+
+// judgeCalls takes from the effects of a statement's calls what the schema rules out. triggered says that the
+// statement's own writes may run a trigger.
+func (r *Reach) judgeCalls(s *Statement, schema *bind.Schema, path []string, triggered bool) {
+	var harm bind.Harm
+	for _, name := range s.names.Functions {
+		harm |= schema.CallHarm(path, name)
+	}
+	if harm == 0 {
+		r.Effects &^= s.fromCalls
+		return
+	}
+	r.LikelyReads = s.fromCalls.Has(bind.Writes) && harm&bind.LikelyWrites == 0
+	r.LeavesNoState = s.fromCalls.Has(bind.Opaque) && harm&bind.MayLeaveState == 0 && !r.HidesCalls && !triggered
 }
 
 func qualified(names []bind.Name, schema *bind.Schema, path []string) (all []string) {

@@ -49,6 +49,8 @@ type Route struct {
 	Portability  Portability // of a statement whose target is Anywhere or Home
 	ParentLock   ParentLock
 	SchemaSerial uint64 // of the schema by which it was filled
+	// CallsIndirectly says that its text may reach a user's function by an operator, a cast, a domain or a field.
+	CallsIndirectly bool
 	Reach
 
 	reader        bind.KeyReader
@@ -69,6 +71,7 @@ func (s *Statement) Route(
 	r.Portability, r.Signals = p.portable, s.Kind != DDL && (s.signals || p.code.Signals)
 	r.ParentLock, r.namesDatabase, r.SchemaSerial = p.parent, s.namesDatabase, p.serial
 	r.Keys, r.Settings = r.Keys[:0], append(r.Settings[:0], s.settings...)
+	r.CallsIndirectly = s.Kind == Query && schema.MayCallIndirectly(text.Shape)
 	if r.Code = p.code; s.Kind == Query {
 		schema.AddIndirectCode(&r.Code, text.Shape)
 		r.addGivenSettings(schema, text, params)

@@ -29,6 +29,18 @@ func (s *Statement) SettingChanges(schema *bind.Schema) (changes bind.SettingCha
 	return changes, missing
 }
 
+// AddVariant adds to r what the statement's code may leave in its session on a shard that has another schema.
+func (s *Statement) AddVariant(variant *bind.Schema, path []string, text *syntax.Scanned, r *Route) {
+	sets, _ := s.SettingChanges(variant)
+	variant.AddIndirectSettingChanges(&sets, text.Shape)
+	r.Sets = r.Sets.With(sets)
+	leavesState := func(f bind.Name) bool { return variant.CallHarm(path, f)&bind.MayLeaveState != 0 }
+	if slices.ContainsFunc(s.names.Functions, leavesState) {
+		r.Effects |= s.Effects
+		r.LeavesNoState, r.Plain = false, nil
+	}
+}
+
 // noteComputedSetting follows the analysis of a statement.
 func (a *analyzer) noteComputedSetting() {
 	if a.Effects.Has(bind.ChangesSettings) && a.Calls("set_config") && slices.Contains(a.settings, AnySetting) {

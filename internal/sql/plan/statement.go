@@ -74,10 +74,10 @@ type Statement struct {
 	Defaults   Defaults
 	// Maintains says that it is DDL of nothing but storage, statistics and indexes.
 	Maintains bool
-	// DefinesNoCode says that it is DDL which adds or changes no function, operator or domain, and stores no call
-	// of set_config.
-	DefinesNoCode bool
-	Own           OwnObjects
+	// Definition is nil unless it is DDL which adds or changes no function, operator or domain, and stores no call of
+	// set_config.
+	Definition *bind.Definition
+	Own        OwnObjects
 
 	names        bind.Names
 	unread       string       // the part of names.Body whose names are not among the others

@@ -87,6 +87,8 @@ func emit(s Snapshot, m metrics) {
 	count("invalidating_commits_total", "Commits that invalidated cached rows.", c.InvalidatingCommits)
 	count("writing_commits_total", "Commits of transactions that may have changed rows.", c.WritingCommits)
 	count("plain_commits_total", "Writing commits whose writes were all plain, and which the shard checked without PL/pgSQL.", c.PlainCommits)
+	count("fenced_statements_total", "Statements that needed no ownership check, since their shard was at rest.",
+		c.FencedStatements)
 	for code, n := range map[string]uint64{
 		"40001": c.Conflicts, "0A000": c.Unsupported, "53300": c.Overloaded, "08007": c.UnknownOutcomes,
 	} {

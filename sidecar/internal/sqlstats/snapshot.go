@@ -49,6 +49,7 @@ type Counts struct {
 	InvalidatingCommits uint64
 	WritingCommits      uint64
 	PlainCommits        uint64 // those of them that have gone the short way
+	FencedStatements    uint64 // that a transaction's fence has spared their ownership check, on each shard
 	CachedReads         uint64 // queries answered through the row cache, whether it hit or missed
 	RowHits, RowMisses  uint64 // lookups in the row cache, which the proxy counts too
 	RefusedClients      uint64 // over max_clients

@@ -22,8 +22,8 @@ import (
 // off the tables meanwhile.
 const followLimit = 20 * time.Second
 
-// Follower makes the records follow migrations: that of a dropped table ends, and a renamed table gets one under its
-// new name. It decides by what the shards have afterwards, since ringside's triggers go with a table. Set the fields
+// Follower makes the records follow migrations: that of a dropped table ends, and a table that was renamed or sharded
+// gets one. It decides by what the shards have afterwards, since ringside's triggers go with a table. Set the fields
 // before use. Safe for concurrent use.
 type Follower struct {
 	*Registry
@@ -35,9 +35,10 @@ type Follower struct {
 	KeyspacesDiffer func() []string
 }
 
-// Follow is for after the commit of a migration, which has taken their tables from some records. vacated has the names
-// of those, with the OIDs of the tables on the home shard. It returns when all sidecars have the new records, so that
-// the client's next statement may create a table of such a name. The error says what is left for an operator.
+// Follow is for after the commit of a migration, which has taken their tables from some records, or has sharded some.
+// vacated has the names of either, with the OIDs of the tables on the home shard. It returns when all sidecars have the
+// new records, so that the client's next statement may create a table of such a name. The error says what is left for
+// an operator.
 func (f *Follower) Follow(ctx context.Context, vacated map[string]uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, followLimit)
 	defer cancel()

@@ -27,4 +27,7 @@ create view signed_notes as select id, body from notes where author is not null;
 
 create function twice(int) returns int immutable language sql as 'select 2 * $1';
 create function count_orders(bigint) returns bigint stable language sql as 'select count(*) from orders where tenant = $1';
+create function label(int) returns text stable language plpgsql as $$ begin return 'no. ' || $1; end $$;
+create function signed(int) returns bool stable language sql as 'select exists (select from signed_notes where id = $1)';
+create function plus(int) returns int language plpgsql as 'begin return $1 + 1; end';
 create procedure visit(bigint) language sql as 'update users set n = n + 1 where id = $1';

@@ -44,15 +44,14 @@ type Session interface {
 	// AskDrawnIDs asks whether a client may have given an id that the transaction has drawn. With stops a yes is an
 	// error; otherwise Checks.DrawnIDs takes the answer.
 	AskDrawnIDs(stops bool)
-	// SendPlainChecks sends the checks of the tables of a plain transaction. They also stand for SendTriggersOn.
+	// SendPlainChecks sends the checks of the tables of a plain transaction.
 	SendPlainChecks()
+	// MayStop reports whether that or AskDrawnIDs would send anything.
+	MayStop() bool
 	// NoteStopped follows a failure of those checks or of later ones, from which the commit goes on the long way.
 	NoteStopped()
-	// Unguarded reports whether writes may have skipped the guard, and whether the session has yet to say so.
-	Unguarded() (some, unsure bool)
-	// SendTriggersOn ends the last write that has skipped triggers. SendAdmission does the guard's work for all.
+	// SendTriggersOn ends the last write that has skipped triggers.
 	SendTriggersOn()
-	SendAdmission()
 	// SendAfterCommit follows COMMIT in a transaction with one branch. An error of its statements is not the commit's.
 	SendAfterCommit()
 }
@@ -65,6 +64,8 @@ type BranchFacts struct {
 	Undone  bool         // the client has rolled back to a savepoint, and perhaps all writes with it
 	Claims  bool         // the transaction relies on the shard to own some rows
 	Keys    int          // how many keys of such rows are known
+	AtRest  bool         // a fence keeps those rows on the shard (package rest)
+	Vouched bool         // its one write is fenced and plain, and reports nothing (plain.Branch.Vouch)
 }
 
 // State is what a session has told during a transaction that its commit needs. The zero value is that of a new one.

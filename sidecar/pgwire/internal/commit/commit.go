@@ -72,6 +72,7 @@ type Facts struct {
 	Effects      bind.Effects    // of all statements
 	Explicit     bool            // the client has sent BEGIN
 	RunsTriggers bool            // a statement may have fired a trigger of the application
+	OnlyCalls    bool            // it has one branch, and Writes only for calls that are not expected to write
 	Chain        bool            // the first branch is to begin the next transaction
 	BeginNext    string          // the statement that does so, if there are several branches
 	Watched      bool            // the unique values of the last statement are unchecked; see Committer.TakesWatch
@@ -80,7 +81,7 @@ type Facts struct {
 	LikelyTokens string          // the notice of the tokens that Last is likely to end; empty: unknown
 
 	// Plain says that it is a plain transaction (package plain). The other three tell of the statements of such a one.
-	Plain, Reads, WritesCached, WritesSharded bool
+	Plain, Reads, WritesCached, FiresGuard bool
 
 	Epoch  uint64 // of the topology
 	Spread bool   // other shards than the home shard have rows
@@ -104,7 +105,7 @@ type Result struct {
 	Plan Plan // the last one
 	// Final says that the transaction may have ended with a COMMIT, so that its statements must not be repeated.
 	Final bool
-	// AtOnce says that a COMMIT has succeeded which was sent Plainly or BehindChecks.
+	// AtOnce says that a COMMIT has succeeded which was sent Plainly, BehindChecks or IfUnwritten.
 	AtOnce bool
 	// Surveyed says that the statements of Session.SendAfterCommit have followed a COMMIT that has succeeded.
 	Surveyed bool

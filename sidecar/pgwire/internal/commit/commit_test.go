@@ -35,7 +35,10 @@ func scenarios() []scenario {
 	on := func(shards ...shardCase) []shardCase { return shards }
 	block, chain := Facts{Explicit: true}, Facts{Explicit: true, Chain: true, BeginNext: "begin"}
 	plain := Facts{Plain: true}
-	plainBlock := Facts{Plain: true, Explicit: true, WritesSharded: true}
+	plainBlock := Facts{Plain: true, Explicit: true, FiresGuard: true}
+	fencedBlock := Facts{Plain: true, Explicit: true}
+	fenced := BranchFacts{Effects: bind.Writes, Ran: true, Claims: true, Keys: 2, AtRest: true}
+	vouched := BranchFacts{Effects: bind.Writes, Ran: true, Claims: true, Keys: 1, AtRest: true, Vouched: true}
 	unguarded := shardCase{BranchFacts: sentWrite, changes: true, unguarded: true}
 	unguardedCached := shardCase{BranchFacts: sentWrite, changes: true, unguarded: true, cached: true}
 	return []scenario{
@@ -44,7 +47,13 @@ func scenarios() []scenario {
 		{name: "a write in a bare cluster", Facts: Facts{Bare: true}, running: true, shards: on(writer)},
 		{name: "a write in autocommit", running: true, shards: on(writer)},
 		{name: "a plain write in autocommit", Facts: plain, running: true, shards: on(writer)},
-		{name: "a plain block that has skipped the guard", Facts: plainBlock, shards: on(unguarded)},
+		{name: "a plain block that has skipped the guard once", Facts: plainBlock, shards: on(unguarded)},
+		{name: "a plain block at rest", Facts: fencedBlock, shards: on(shardCase{
+			BranchFacts: fenced, changes: true, unguarded: true, confirmed: true})},
+		{name: "a plain write in autocommit at rest", Facts: plain, running: true, shards: on(shardCase{
+			BranchFacts: vouched, changes: true, unguarded: true, confirmed: true})},
+		{name: "likewise, but it notes a unique value", Facts: Facts{Plain: true, Watched: true}, running: true,
+			shards: on(shardCase{BranchFacts: vouched, changes: true, unguarded: true, confirmed: true, unique: true})},
 		{name: "a block with two keys", Facts: plainBlock, shards: on(shardCase{
 			BranchFacts: BranchFacts{Effects: bind.Writes, Claims: true, Keys: 2}, changes: true})},
 		{name: "an old ownership check", Facts: plainBlock, oldCheck: true, shards: on(writer)},
@@ -275,7 +284,7 @@ func TestAStepThatAStandbyLacksEndsTheCommit(t *testing.T) {
 	})
 }
 
-// By this a commit knows when the row service prepares it anew, and so has taken the admission back.
+// By this a commit knows when the row service prepares it anew, and so may fire deferred triggers.
 func TestPrepareSQLBeginsWithTheSavepoint(t *testing.T) {
 	if sql := new(origin.Fleet).PrepareSQL(nil, false); !strings.HasPrefix(sql, commitSavepointSQL+";") {
 		t.Error(sql)

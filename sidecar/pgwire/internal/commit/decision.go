@@ -59,7 +59,7 @@ func (r *run) execForService(b *Branch, sql string) ([][]byte, error) {
 	}
 	b.undoDecision()
 	if strings.HasPrefix(sql, commitSavepointSQL) { // it prepares anew, after it has let a change of the ring pass
-		b.sendWithAdmission(sql, r.cfg.WriteTimeout)
+		b.sendWithTriggers(sql)
 	} else {
 		backend.Query(b.Backend, sql, backend.Collect)
 	}

@@ -3,7 +3,7 @@
 // (plan.go), and Committer.Run runs it. Two plans only ask the shards for more facts, and another plan follows them.
 //
 //	sessions  plan        when
-//	one       OneWriter   always; its Way is Plainly, BehindChecks (plain.go) or AfterReport (report.go)
+//	one       OneWriter   always: Plainly, BehindChecks (plain.go), IfUnwritten (unwritten.go) or AfterReport (report.go)
 //	several   AskIdle     at most one branch was sent a write that may have found rows (onewriter.go)
 //	          Fence       more were, or a branch that seemed idle has written (fence.go)
 //	          NoWriter    no branch has changed rows
@@ -11,8 +11,8 @@
 //	          TwoPhases   several have (twophase.go)
 //	          OneByOne    they have run DDL, and one of them cannot be prepared
 //
-// Three guesses each save a round trip, and are taken back if they are wrong: that a transaction is plain, the
-// early poison (early.go) and the early decision (decision.go).
+// Four guesses each save a round trip, and are taken back if they are wrong: that a transaction is plain, that its
+// calls have not written, the early poison (early.go) and the early decision (decision.go).
 //
 // # Invariants
 //
@@ -20,7 +20,6 @@
 //   - After an error nothing is committed, unless it wraps shard.ErrOutcomeUnknown, or names the shards that OneByOne
 //     has reached.
 //   - No change is committed after a check has failed.
-//   - A write that has skipped the guard commits only behind its admission, on every way.
 //   - A branch that has changed nothing, and may hold locks, ends after the writers.
 //   - Several writers all pass the barrier before any of them commits (barrier.go).
 //

@@ -33,7 +33,7 @@ func (r *run) fence() error {
 		byID := b.Effects.Has(bind.Opaque|bind.Alters) || b.HasReported() || keepsWrite
 		b.TakeRows()
 		b.AskDrawnIDs(false)
-		b.sendWithAdmission(origin.FenceBranchSQL(r.cfg.LockWait, byID), r.cfg.LockWait)
+		b.sendWithTriggers(origin.FenceBranchSQL(r.cfg.LockWait, byID))
 		// The heartbeat goes on until all have answered, so the idle limit that comes with a report does not strike before.
 		if b.likelyWriter() && !r.alters() {
 			r.askReport(b)

@@ -31,7 +31,6 @@ const (
 	clientSQL  = "the client's last statement"
 	checksSQL  = "check the tables"
 	guardOnSQL = "turn the guard on"
-	admitSQL   = "admit the keys"
 	reportSQL  = "report"
 	recheckSQL = "check ownership"
 	idsSQL     = "check drawn ids"
@@ -59,6 +58,7 @@ type shardCase struct {
 	stops                bool // the check of its tables fails
 	unique               bool // its write has noted a unique value
 	unguarded            bool // its write has skipped the guard
+	confirmed            bool // its tables were checked before its writes, and it has drawn no ids
 	busyBarrier          bool // the first try fails
 	noRoom, serializable bool
 }
@@ -94,9 +94,9 @@ type trial struct {
 
 // work is what a branch has done for its commit, and what a rollback to a savepoint takes back.
 type work struct {
-	checked, passedBarrier   bool
-	holds, admitted, guardOn bool
-	decisions                int
+	checked, passedBarrier bool
+	holds, guardOn         bool
+	decisions              int
 }
 
 type savepoint struct {
@@ -189,10 +189,14 @@ func (m *shardModel) CatchUp()         {}
 func (m *shardModel) AskWrote()        { m.state.AskWroteIn(m.session.Backend) }
 func (m *shardModel) SendAfterCommit() { m.post("read the settings") }
 
-func (m *shardModel) SendPlainChecks() { m.post(checksSQL) }
-func (m *shardModel) NoteStopped()     {}
+func (m *shardModel) MayStop() bool { return !m.confirmed }
+func (m *shardModel) NoteStopped()  {}
 
-func (m *shardModel) Unguarded() (some, unsure bool) { return m.unguarded, false }
+func (m *shardModel) SendPlainChecks() {
+	if !m.confirmed {
+		m.post(checksSQL)
+	}
+}
 
 func (m *shardModel) SendTriggersOn() {
 	if m.unguarded {
@@ -200,14 +204,8 @@ func (m *shardModel) SendTriggersOn() {
 	}
 }
 
-func (m *shardModel) SendAdmission() {
-	if m.unguarded {
-		m.post(admitSQL)
-	}
-}
-
 func (m *shardModel) SendRecheck() {
-	if m.Claims {
+	if m.Claims && !m.AtRest {
 		m.post(recheckSQL)
 	}
 }
@@ -220,7 +218,7 @@ func (m *shardModel) Recheck() error {
 }
 
 func (m *shardModel) AskDrawnIDs(bool) {
-	if m.BranchFacts.Effects.Has(bind.Writes) {
+	if m.BranchFacts.Effects.Has(bind.Writes) && !m.confirmed {
 		m.post(idsSQL)
 	}
 }
@@ -280,15 +278,13 @@ func (m *shardModel) apply(sql string) (reply scripted.Reply) {
 	case sql == checksSQL && m.stops, has("ringside.reported") && m.cached, has("ringside.unique_rows") && m.unique:
 		reply.Failure, reply.Code = scripted.Error, "RS105"
 	case sql == checksSQL:
-		m.checked, m.guardOn = true, true
+		m.checked = true
 	case sql == guardOnSQL:
 		m.guardOn = true
 	case has("pg_advisory_xact_lock_shared"):
 		m.holds = true
-	case sql == admitSQL:
-		m.admitted = m.holds
-	case has("constraints all") && m.unguarded && !m.guardOn:
-		m.t.Errorf("%s fires deferred triggers while its guard is off", m.name)
+	case has("constraints all") && m.unguarded && !m.guardOn && !m.checked && !m.confirmed:
+		m.t.Errorf("%s may fire deferred triggers of a user while its guard is off", m.name)
 	case has("held_view"):
 		return scripted.Row("")
 	case sql == reportSQL:
@@ -358,9 +354,9 @@ func (m *shardModel) judgeCommit() {
 		return
 	}
 	forbid(m.failed != "" && !m.prepared, "after the failure of: "+m.failed)
-	forbid(!m.checked && !m.Bare, "without its checks or its report")
+	forbid(!m.checked && !m.confirmed && !m.Bare, "without its checks or its report")
 	forbid(m.unique && !slices.Contains(m.calls, "AfterStop"), "a unique value that was not checked")
-	forbid(m.unguarded && !(m.guardOn && m.admitted), "a write that neither the guard nor the sidecar has admitted")
+	forbid(m.unguarded && m.wentLongWay && !m.guardOn, "the long way while its guard is off")
 	for _, w := range writers {
 		forbid(len(writers) > 1 && !w.passedBarrier, "before the barrier is passed on "+w.name)
 		forbid(decides && w != m && !w.prepared, "before the branch is prepared on "+w.name)

@@ -19,7 +19,7 @@ import (
 //
 // under one Sync, with the last statement or at the client's COMMIT. Otherwise the checks stand for Rows.PrepareSQL,
 // and COMMIT follows the poison. If a check fails, the server skips the rest, and the commit goes the long way from the
-// savepoint.
+// savepoint. Behind the fence of package rest, the checks have often preceded the writes, and COMMIT goes alone.
 
 // commitSavepointSQL begins Rows.PrepareSQL too. The row service rolls back to it to let a change of the ring pass.
 const commitSavepointSQL = "savepoint ringside_commit"
@@ -88,13 +88,15 @@ func (r *run) commitAtOnce(b *Branch, way Way) (stopped bool, err error) {
 	if way == BehindChecks {
 		b.behindChecks = true
 		checks = r.sendChecksAtOnce(b, running)
+	} else if way == IfUnwritten {
+		checks = r.sendUnwrittenCheck(b, running)
 	}
 	commit := b.Next()
 	b.TakeTag()
 	b.unconfirmed = false
 	switch {
 	case b.Failed(): // SendRecheck has failed it
-	case way == BehindChecks:
+	case way != Plainly:
 		b.Post(commitStatement, wire.NoArguments)
 	default:
 		backend.Query(b.Backend, "commit", backend.Discard)
@@ -114,7 +116,7 @@ func (r *run) commitAtOnce(b *Branch, way Way) (stopped bool, err error) {
 	case err == nil, sent && fault.At >= committed: // only a statement of SendAfterCommit has failed
 		r.result.Plain = way == BehindChecks
 		err = r.afterCommit(b)
-	case b.Lost() != nil && sent && !skippedCommit:
+	case b.Lost() != nil && sent && !skippedCommit && way != IfUnwritten: // which has no change to lose
 		r.result.Final = true
 		err = outcomeUnknown(b.Lost())
 	case r.wasStopped(b, checks, running, err):
@@ -127,17 +129,20 @@ func (r *run) commitAtOnce(b *Branch, way Way) (stopped bool, err error) {
 
 // sendChecksAtOnce returns the checks whose failure the long way may cure. A guard that is pending fires at COMMIT.
 func (r *run) sendChecksAtOnce(b *Branch, running bool) (checks span) {
-	b.Post(commitSavepointStatement, wire.NoArguments)
+	unseen := running && (r.Watched || !b.Vouched)
+	rechecks := r.reliesOnReads(b)
+	holds := r.FiresGuard || rechecks && !b.AtRest
+	if unseen || holds || b.MayStop() {
+		b.Post(commitSavepointStatement, wire.NoArguments)
+	}
 	checks.from = b.Next()
 	b.SendPlainChecks()
-	if running {
+	if unseen {
 		b.Post(unseenStatement, wire.BinaryArguments(wire.Int4(r.maxAge())))
 	}
 	b.AskDrawnIDs(true)
-	rechecks := r.reliesOnReads(b)
-	if r.WritesSharded || rechecks {
+	if holds {
 		b.hold(holdStatement, r.cfg.WriteTimeout)
-		b.SendAdmission()
 	}
 	checks.until = b.Next()
 	if rechecks {
@@ -164,7 +169,6 @@ func (r *run) preparePlainly(b *Branch) (checks span) {
 	}
 	b.hold(limitStatement, r.cfg.WriteTimeout)
 	b.Post(immediateStatement, wire.NoArguments) // so that COMMIT waits for no row, and ends before the poison does
-	b.SendAdmission()
 	checks.until = b.Next()
 	b.Run(viewStatement, wire.NoArguments, backend.Collect)
 	return checks
@@ -208,16 +212,11 @@ func (s *State) WaitsForCluster(at backend.Position) bool { return s.holding.has
 // CommitIsSent reports whether the session has been sent a COMMIT behind checks, which the sidecar cannot hold back.
 func (s *State) CommitIsSent() bool { return s.behindChecks }
 
-// sendWithAdmission sends statements of the long way that fire the deferred triggers, and does the guard's work for the
-// writes that have skipped it. The session must have answered for those. All triggers are on first, since one of
-// another table may write any row.
-func (b *Branch) sendWithAdmission(sql string, lockWait time.Duration) {
+// sendWithTriggers sends statements of the long way that fire the deferred triggers. All triggers are on first, since
+// one of another table may write any row.
+func (b *Branch) sendWithTriggers(sql string) {
 	b.SendTriggersOn()
 	backend.Query(b.Backend, sql, backend.Collect)
-	if some, _ := b.Unguarded(); some {
-		b.hold(holdStatement, lockWait)
-		b.SendAdmission()
-	}
 }
 
 // afterCommit follows a COMMIT that the sidecar has not been able to hold back.

@@ -31,10 +31,11 @@ type Way string
 
 // The ways to commit in one session.
 const (
-	Plainly      Way = "plainly"           // no report can concern the sidecar
-	BehindChecks Way = "behind its checks" // if one stops the commit, it goes on as AfterReport
-	AfterReport  Way = "after its report"  // the sidecar sees the shard's report, and then sends COMMIT
-	AfterFence   Way = "after the fence"   // likewise, but Fence has run the checks
+	Plainly      Way = "plainly"               // no report can concern the sidecar
+	BehindChecks Way = "behind its checks"     // if one stops the commit, it goes on as AfterReport
+	IfUnwritten  Way = "if it has not written" // otherwise it goes on as AfterReport
+	AfterReport  Way = "after its report"      // the sidecar sees the shard's report, and then sends COMMIT
+	AfterFence   Way = "after the fence"       // likewise, but Fence has run the checks
 )
 
 // Plan says what a commit does next. It names the branches by their shards.
@@ -156,6 +157,8 @@ func (s situation) way(b observed) Way {
 		return AfterReport
 	case !writes, s.Bare:
 		return Plainly
+	case s.likelyUnwritten():
+		return IfUnwritten
 	case !s.Plain, b.running && (s.WritesCached || s.shapeWaits):
 		return AfterReport
 	case b.running && s.Reads && s.Spread: // a read may have waited for a migration, and no check covers its tables

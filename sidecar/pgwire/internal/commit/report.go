@@ -50,11 +50,6 @@ func (r *run) commitAfterReport(b *Branch, stopped bool) error {
 // prepare makes a transaction ready for COMMIT, behind the client's last statement, and takes its report.
 func (r *run) prepare(b *Branch, stopped bool) error {
 	isPlain := r.Plain && !r.alters() && !stopped
-	if _, unsure := b.Unguarded(); unsure && !isPlain {
-		if err := b.Settle(); err != nil {
-			return err
-		}
-	}
 	var checks span
 	running := b.Busy()
 	b.TakeRows()
@@ -83,7 +78,7 @@ func (r *run) prepareFully(b *Branch, watched bool) (checks span) {
 		b.Post(endWatchStatement, wire.NoArguments)
 		checks.until = b.Next()
 	}
-	b.sendWithAdmission(r.prepareSQL(b), r.cfg.WriteTimeout)
+	b.sendWithTriggers(r.prepareSQL(b))
 	return checks
 }
 

@@ -28,13 +28,14 @@ type Change struct {
 
 	possible bool         // the transaction has run DDL that may change how statements are routed
 	fence    string       // the ID of the one that it has set; empty: none
-	code     bool         // some of it may have added code that changes a setting
+	code     bool         // some of it may have added or changed a function, an operator or a domain
 	own      *bind.Schema // as the home shard's session has shown it since the last DDL; nil: it has not been asked
 
 	defaults   bool // some of its DDL may have changed the settings that new sessions start with
 	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
 	hidden     bool // some of it was inside code
 	catches    bool // which may handle a unique violation
+	deferral   deferral
 	results    resultToken
 	review     review
 	types      newTypes
@@ -65,7 +66,10 @@ func (c *Change) NoteStatement(namesSharded, everywhere bool) {
 }
 
 // NoteAtCommit says that a shard has told of DDL during the commit.
-func (c *Change) NoteAtCommit() { c.possible, c.code = true, true }
+func (c *Change) NoteAtCommit() {
+	c.possible, c.code = true, true
+	c.deferral.refuse()
+}
 
 // NoteOwnCommits precedes code that commits by itself, and so may run any DDL without a shard's report.
 func (c *Change) NoteOwnCommits() {
@@ -73,8 +77,11 @@ func (c *Change) NoteOwnCommits() {
 	c.results.due = true
 }
 
-// DefinesCode reports whether the DDL may have added code that changes a setting.
-func (c *Change) DefinesCode() bool { return c.code }
+// MayAddCode reports whether the DDL may have added code that changes a setting or a route.
+func (c *Change) MayAddCode() bool { return c.deferral.refused }
+
+// HasCreated reports whether the DDL has created a relation of a name, and has added no such code.
+func (c *Change) HasCreated(name string) bool { return c.deferral.lag.HasCreated(name) }
 
 var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
@@ -87,7 +94,8 @@ func (c *Change) Follow(
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
 			defer func() { c.possible, c.own = true, nil }()
-			c.code = c.code || !st.Plan.DefinesNoCode
+			c.code = c.code || st.Plan.Definition == nil
+			c.deferral.note(env, st.Plan)
 			c.results.noteStatement(st.Plan)
 		}
 	}
@@ -96,6 +104,9 @@ func (c *Change) Follow(
 		return p, nil
 	}
 	if t.HomeOwnsAll() && !route.Effects.Has(bind.Opaque) {
+		return p, nil
+	}
+	if route.PlainlyHome() && p.Shard == t.Home() && c.deferral.holds(env) {
 		return p, nil
 	}
 	schema, err := c.Schema(env)
@@ -130,6 +141,7 @@ func (c *Change) JudgeUnknown(
 func (c *Change) noteHidden(catches bool) {
 	c.ran, c.possible, c.everywhere, c.hidden = true, true, true, true
 	c.code = true
+	c.deferral.refuse()
 	c.catches = c.catches || catches
 	c.own = nil
 }
@@ -157,7 +169,7 @@ func (c *Change) Schema(env Env) (*bind.Schema, error) {
 // BeforeCommit reviews the transaction's DDL, and sets a fence if that changes how statements are routed. The
 // transaction has a session on the home shard.
 func (c *Change) BeforeCommit(env Env) error {
-	if !c.possible || env.Topology.Current().HomeOwnsAll() {
+	if !c.possible || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
 		return nil
 	}
 	own, err := c.Schema(env)
@@ -167,10 +179,25 @@ func (c *Change) BeforeCommit(env Env) error {
 	if err != nil {
 		return err
 	}
-	if words := own.Rerouted(env.Schema); len(words) > 0 {
+	words, err := rerouted(env, own)
+	if len(words) > 0 {
 		c.SetFence(env, words, false)
 	}
-	return nil
+	return err
+}
+
+// rerouted returns the words to fence for the schema own. The transaction's first schema may lack a table of deferred
+// DDL, by which other sidecars route already.
+func rerouted(env Env, own *bind.Schema) ([]string, error) {
+	words := own.Rerouted(env.Schema)
+	if env.Schemas.Lag(env.Schema) == nil {
+		return words, nil
+	}
+	if err := env.Client.ReloadSchema(); err != nil {
+		return nil, err
+	}
+	committed := cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema)
+	return append(words, own.Rerouted(committed)...), nil
 }
 
 // explainViolation follows DDL that the home shard has run and another shard has failed. A new check that needs other
@@ -198,7 +225,11 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 		env.broadcast(FenceMessage{Defaults: true})
 	}
 	report, err = c.results.end(env)
-	if (c.ran || c.possible) && keepsSchema && !c.deferReload(env) {
+	switch outdates := keepsSchema && (c.possible || c.fence != ""); {
+	case !outdates:
+	case c.fence == "" && c.deferral.holds(env):
+		c.deferral.commit(env)
+	default:
 		_ = env.Client.ReloadSchema() // a later statement that finds a name unknown tries again
 		c.followTables(env)
 		c.publish(env)
@@ -207,14 +238,6 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 		err = cmp.Or(c.finishMigration(env), err)
 	}
 	return report, err
-}
-
-// deferReload reports whether the client need not wait for the catalogs, so that a migration has them read once.
-func (c *Change) deferReload(env Env) bool {
-	if c.code || c.fence != "" || env.Schemas.Dispensable(env.Topology.Current()) == nil {
-		return false
-	}
-	return !c.possible || env.Schemas.Defer()
 }
 
 // followTables has the cluster's records follow the tables that the DDL has dropped or renamed. It precedes publish, so

@@ -37,8 +37,9 @@ type Deps struct {
 // Schemas is what a Change needs of *schemas.Source.
 type Schemas interface {
 	Current(*topology.Topology) *bind.Schema
-	Dispensable(*topology.Topology) *bind.Schema
-	Defer() bool
+	Want()
+	Defer(bind.Outdated)
+	Lag(*bind.Schema) *bind.Lag
 	Uncommitted(t *topology.Topology, encoded, shardKeys []byte) (*bind.Schema, error)
 }
 

@@ -44,6 +44,8 @@ type FenceMessage struct {
 	// Defaults follows DDL that may have changed the default settings of a role or the database. A session gets those
 	// only at its start, so the receiver replaces its sessions.
 	Defaults bool `json:"defaults,omitempty"`
+	// Outdated follows deferred DDL, and spares the receiver the reading. A released build ignores it, and reads.
+	Outdated *bind.Outdated `json:"outdated,omitempty"`
 }
 
 // Lifts reports whether the message follows a migration.

@@ -140,8 +140,9 @@ func (f *fixture) JoinQuietly(shard string, _ bind.Effects) (*backend.Backend, f
 	return f.sessions[shard].Backend, func() { f.quiet-- }, nil
 }
 
-func (f *fixture) Dispensable(*topology.Topology) *bind.Schema { return nil }
-func (f *fixture) Defer() bool                                 { return false }
+func (f *fixture) Want()                      {}
+func (f *fixture) Defer(bind.Outdated)        {}
+func (f *fixture) Lag(*bind.Schema) *bind.Lag { return nil }
 
 func (f *fixture) ReloadSchema() error {
 	f.events = append(f.events, "reload")

@@ -28,6 +28,7 @@ var (
 	shardKeysStatement         = wire.Own("select ringside.shard_keys()")
 	sharedDefinitionsStatement = wire.Own(sharedDefinitionsSQL)
 	strayRowStatement          = wire.Own("select ringside.has_stray_row($1, $2)")
+	clientTextStatement        = wire.Own("select pg_catalog.convert_from($1, 'UTF8')") // in the client's encoding
 	guardTableStatement        = wire.Own(`select ringside.guard_table(
 		pg_catalog.convert_from($1, 'UTF8')::pg_catalog.regclass, pg_catalog.convert_from($2, 'UTF8')::pg_catalog.name)`)
 )
@@ -35,6 +36,7 @@ var (
 // review is that of one transaction.
 type review struct {
 	before *check.Placed // the home shard, as committed; nil until it is read
+	tables newTables
 }
 
 // remember reads the home shard's tables as they are committed, unless it has.
@@ -79,6 +81,11 @@ func (r *review) judge(env Env, own *bind.Schema, hidden bool) error {
 	}
 	if hidden {
 		if err := r.compareDefinitions(env, sessions); err != nil {
+			return err
+		}
+	}
+	for _, link := range check.UnvalidatedLinks(r.before, after[0]) {
+		if err := tryLink(sessions, link); err != nil {
 			return err
 		}
 	}
@@ -166,29 +173,62 @@ func (r *review) compareDefinitions(env Env, sessions []*backend.Backend) error 
 	return nil
 }
 
-// findStrayRows searches tables whose rows no guard has checked.
-func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Sharded) error {
-	for _, table := range tables {
-		for _, s := range sessions {
-			s.TakeRows()
-			s.Run(strayRowStatement, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)), backend.Collect)
+// tryLink validates a foreign key that is NOT VALID and does not join the shard keys, and undoes that. One server would
+// protect the parents of the older rows too, but no shard sees a row whose parent is on another.
+func tryLink(sessions []*backend.Backend, link *pgcatalog.ForeignKey) error {
+	validate := fmt.Sprintf("savepoint ringside_link; alter table %s validate constraint %s; "+
+		"rollback to ringside_link; release ringside_link", link.From.Quoted, link.Quoted)
+	for _, s := range sessions {
+		encoded, err := s.Fetch(clientTextStatement, []byte(validate))
+		if err == nil {
+			err = s.Exec(string(encoded[0][0]))
 		}
-		if err := backend.SettleAll(sessions); err != nil {
+		if state := sqlerr.StateOf(err); state == sqlerr.ForeignKeyViolation || state == sqlerr.NotSupported {
+			return refuseMigration("Give each row the shard key of the row that it refers to. If those parents exist nowhere, "+
+				"add COMMENT ON CONSTRAINT "+link.Quoted+" ... IS 'ringside: local' to the same transaction.",
+				"foreign key %s does not join the shard keys, and rows of %s on shard %s may refer to another shard's",
+				link.Name, link.From.Quoted, s.Shard())
+		}
+		if err != nil {
 			return err
-		}
-		for _, s := range sessions {
-			switch stray := wire.IsTrue(s.TakeLastRow()[0]); {
-			case stray && table.Column == "":
-				return refuseMigration("Create the table empty, and insert its rows afterwards.",
-					"%s would be a reference table with rows that only shard %s has", table.Table, s.Shard())
-			case stray:
-				return refuseMigration("Leave the shard keys as they are, and insert rows only after their table has become "+
-					"sharded. During a move, wait for its end.",
-					"%s would have rows on shard %s whose %s leads to another shard", table.Table, s.Shard(), table.Column)
-			}
 		}
 	}
 	return nil
+}
+
+// findStrayRows searches tables whose rows no guard has checked.
+func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Sharded) error {
+	for _, table := range tables {
+		switch shard, err := findRow(sessions, strayRowStatement, table); {
+		case err != nil:
+			return err
+		case shard != "" && table.Column == "":
+			return refuseMigration("Create the table empty, and insert its rows afterwards.",
+				"%s would be a reference table with rows that only shard %s has", table.Table, shard)
+		case shard != "":
+			return refuseMigration("Leave the shard keys as they are, and insert rows only after their table has become "+
+				"sharded. During a move, wait for its end.",
+				"%s would have rows on shard %s whose %s leads to another shard", table.Table, shard, table.Column)
+		}
+	}
+	return nil
+}
+
+// findRow returns the first shard on which a search of a table answers yes; empty: none does.
+func findRow(sessions []*backend.Backend, search *wire.Statement, table check.Sharded) (shard string, err error) {
+	for _, s := range sessions {
+		s.TakeRows()
+		s.Run(search, wire.BinaryArguments([]byte(table.Table), []byte(table.Column)), backend.Collect)
+	}
+	if err := backend.SettleAll(sessions); err != nil {
+		return "", err
+	}
+	for _, s := range sessions {
+		if wire.IsTrue(s.TakeLastRow()[0]) {
+			shard = cmp.Or(shard, s.Shard())
+		}
+	}
+	return shard, nil
 }
 
 func (env Env) uncommittedTables(sessions []*backend.Backend) ([]*check.Placed, error) {
@@ -232,6 +272,7 @@ func placedTables(
 		return nil, err
 	}
 	placed := &check.Placed{Shard: check.Shard{Name: shard, Definitions: db}}
+	placed.Layout.Lenient = t.Format() < topology.Format3
 	for _, table := range db.Tables {
 		switch record := t.Table(table.Plain()); {
 		case record != nil && record.Kind == topology.ShardedTable && table.Root() == table:
@@ -240,6 +281,8 @@ func placedTables(
 			placed.Layout.Reference = append(placed.Layout.Reference, check.Reference{Table: record.Name})
 		case record == nil && table.HasGuard:
 			placed.AddSharded(table, keyOf(table))
+		case record != nil:
+			placed.KeptHome = append(placed.KeptHome, record.Name)
 		}
 	}
 	return placed, nil

@@ -1,181 +1,128 @@
 package plain
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"time"
 
-	"ringside/internal/sql/bind"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// maxKeys bounds the shard keys that one commit admits, and maxUnanswered the attempts of one pipeline. Further writes
-// are left to the triggers.
-const (
-	maxKeys       = 64
-	maxUnanswered = 1024
-)
+// Skip is what a plain write can do without.
+type Skip struct {
+	Guard    bool
+	Reporter string // that of Write.Keys; empty: none
+}
 
-// These are step 4 of the package's comment, for a vnode and a key, or arrays of those. $3 says that the guard is known
-// to have been off, so that the long way is no cure. If the planner saw the arrays, it would plan each execution anew.
-var (
-	admitStatement = wire.Own(`select ringside.admit_unguarded($1, $2, $3)
-where not exists (select from ringside.plain_vnode p where p.vnode operator(pg_catalog.=) $1)`)
-	admitAllStatement = wire.Own(`select ringside.admit_unguarded(k.vnode, k.key, $3)
-from (select pg_catalog.unnest((select $1::pg_catalog.int4[])), pg_catalog.unnest((select $2::pg_catalog.bytea[])))
-k(vnode, key) where (select true from ringside.plain_vnode p where p.vnode operator(pg_catalog.=) k.vnode) is null`)
-)
-
-// Branch has the writes of one transaction in one session that may have skipped triggers. The zero value has none.
+// Branch is the plain writes of one transaction in one session. The zero value has none.
 type Branch struct {
-	keys       []unguardedKey
-	unanswered []attempt // the oldest first
-	off        *table    // whose triggers may be off; nil: none
-	due        bool      // the write is over, so that they must be on before the next statement
-	confirmed  []*table  // by step 3, and not used since
-	declined   *table    // the last one for which the shard has left them on
+	off     *table // the last one whose triggers were turned off; nil: all are on
+	skip    Skip   // which of them
+	due     bool   // they must be on before the next statement
+	checked []checkedTable
+	// unguarded are the tables without reporters whose guards may be off together.
+	unguarded []*table
+
+	// vouched is the table for which Vouch has sent the statements before this position; nil: none.
+	vouched    *table
+	vouchedEnd backend.Position
 }
 
-// unguardedKey is a shard key for which the session was asked to turn the guard off.
-type unguardedKey struct {
-	vnode, text []byte
-	wasOff      bool
-	unanswered  int
-}
-
-func (k unguardedKey) needsAdmission() bool { return k.wasOff || k.unanswered > 0 }
-
-// attempt is one step 1.
-type attempt struct {
-	key    int // in Branch.keys; -1 for a home table
+// checkedTable is a table that the session has locked and checked.
+type checkedTable struct {
 	table  *table
-	answer *backend.Answer
-	end    backend.Position
+	answer *backend.Answer // its value is empty unless the table is plain
 }
 
-// NoteWrite takes each plain write of the transaction, in whichever session it runs.
-func (b *Branch) NoteWrite(w *Write) {
-	b.confirmed = slices.DeleteFunc(b.confirmed, func(t *table) bool { return slices.Contains(w.tables, t) })
+// Begin precedes a plain write, and turns off what it can do without.
+func (b *Branch) Begin(be *backend.Backend, w *Write, skip Skip) {
+	t := w.tables[0]
+	if skip == (Skip{}) {
+		b.due = b.off != nil
+	}
+	b.SendDue(be)
+	if skip == (Skip{}) || b.isOff(t, skip) {
+		return
+	}
+	st, values := b.turnOff(t, skip)
+	if slices.ContainsFunc(b.checked, func(c checkedTable) bool { return c.table == t }) {
+		be.Run(st, wire.BinaryArguments(values...), backend.Verify)
+		return
+	}
+	be.Revalidate(t.lock)
+	b.checked = append(b.checked, checkedTable{t, be.AskToVerify(st, values...)})
 }
 
-// NoteUndone follows a rollback to a savepoint, which the client may have reached by a failure of step 3.
-func (b *Branch) NoteUndone() { b.confirmed = nil }
+// isOff reports whether a write needs no statement before it. Other tables' triggers may be off only if the shard has
+// said that this one is plain, since it then writes no other.
+func (b *Branch) isOff(t *table, skip Skip) bool {
+	isLast := b.off == t && b.skip == skip
+	return isLast || slices.Contains(b.unguarded, t) && b.confirms(t)
+}
 
-// SkipGuard sends step 1 for a write of one shard key. reporter is that of Write.Keys. It reports false, and sends
-// nothing, if the triggers have to stay on.
-func (b *Branch) SkipGuard(be *backend.Backend, w *Write, key bind.Key, reporter string, now time.Time) bool {
-	i := slices.IndexFunc(b.keys, func(k unguardedKey) bool { return bytes.Equal(k.text, key.Text) })
-	full := i < 0 && len(b.keys) == maxKeys
-	if !w.mayBeUnguarded || full || !b.mayTry(be, w, now) {
+// turnOff returns the statement that turns a table's triggers off, and its parameters.
+func (b *Branch) turnOff(t *table, skip Skip) (*wire.Statement, [][]byte) {
+	b.off, b.skip = t, skip
+	switch {
+	case t.hasReporters:
+		b.unguarded = nil
+		return t.off, [][]byte{[]byte(cmp.Or(skip.Reporter, reportsOn)), wire.Bool(skip.Guard)}
+	case len(b.unguarded) == 0, slices.Contains(b.unguarded, t): // the latter keeps the list short in a pipeline
+		b.unguarded = []*table{t}
+		return t.off, nil
+	}
+	b.unguarded = append(b.unguarded, t)
+	return t.alsoOff, nil
+}
+
+// Vouch is Begin for a write that skips the guard and is all of its transaction, in a batch that can be repeated. The
+// shard raises a conflict unless the table is plain and reports nothing, so COMMIT can follow without a check. Vouch
+// reports false, and sends nothing, if that is likely to fail.
+func (b *Branch) Vouch(be *backend.Backend, w *Write, now time.Time) bool {
+	t := w.tables[0]
+	if w.cached || b.off != nil || now.Before(t.unvouchedUntil) {
 		return false
 	}
-	if i < 0 {
-		i = len(b.keys)
-		b.keys = append(b.keys, unguardedKey{vnode: wire.Int4(uint32(key.Vnode)), text: append([]byte{}, key.Text...)})
-	}
-	k := &b.keys[i]
-	k.unanswered++
-	if w.tables[0].hasReporters {
-		b.try(be, w, i, k.vnode, k.text, []byte(cmp.Or(reporter, reportsOn)))
-	} else {
-		b.try(be, w, i, k.vnode, k.text)
-	}
+	be.Revalidate(t.lock)
+	be.Run(t.vouch, wire.NoArguments, backend.Verify)
+	b.off, b.skip = t, Skip{Guard: true}
+	b.vouched, b.vouchedEnd = t, be.Next()
 	return true
 }
 
-// SkipReport is SkipGuard for a home table.
-func (b *Branch) SkipReport(be *backend.Backend, w *Write, reporter string, now time.Time) bool {
-	if !w.tables[0].onHome || reporter == "" || !b.mayTry(be, w, now) {
-		return false
-	}
-	b.try(be, w, -1, []byte(reporter))
-	return true
-}
+// Vouched reports whether Vouch has sent its statements.
+func (b *Branch) Vouched() bool { return b.vouched != nil }
 
-func (b *Branch) mayTry(be *backend.Backend, w *Write, now time.Time) bool {
-	b.takeAnswers(be)
-	return b.off == nil && len(b.unanswered) < maxUnanswered && !now.Before(w.tables[0].declinedUntil)
-}
-
-func (b *Branch) try(be *backend.Backend, w *Write, key int, values ...[]byte) {
-	b.off = w.tables[0]
-	answer := be.AskToVerify(b.off.off, values...)
-	b.unanswered = append(b.unanswered, attempt{key: key, table: b.off, answer: answer, end: be.Next()})
-}
-
-// takeAnswers passes over an attempt that has failed or was skipped, since its write has not run.
-func (b *Branch) takeAnswers(be *backend.Backend) {
-	for len(b.unanswered) > 0 && b.unanswered[0].end <= be.Answering() {
-		a := b.unanswered[0]
-		b.unanswered = b.unanswered[1:]
-		wasOff := a.answer.Done && len(a.answer.Rows[0][0]) > 0
-		if a.key >= 0 {
-			k := &b.keys[a.key]
-			k.unanswered--
-			k.wasOff = k.wasOff || wasOff
-		}
-		if a.answer.Done && !wasOff {
-			b.declined = a.table
-		}
-		if !wasOff && len(b.unanswered) == 0 {
-			b.off, b.due = nil, false
-		}
+// NoteRefusal follows the error RS003 of the message at a position.
+func (b *Branch) NoteRefusal(at backend.Position, now time.Time) {
+	if b.vouched != nil && at < b.vouchedEnd {
+		b.vouched.unvouchedUntil = now.Add(refusedFor)
 	}
 }
 
-// EndWrite says that the client has gone on from the last write.
-func (b *Branch) EndWrite() { b.due = b.off != nil }
+// confirms reports whether the shard has said that a table is plain, or would have failed the transaction otherwise.
+func (b *Branch) confirms(t *table) bool {
+	return t == b.vouched || slices.ContainsFunc(b.checked, func(c checkedTable) bool {
+		return c.table == t && c.answer.Done && len(c.answer.Rows[0][0]) > 0
+	})
+}
 
-// SendDue precedes whatever the session is sent for the client. It sends step 3, if that is due.
+// End precedes a statement that is neither a plain write nor a read of tables. That may release the locks of the
+// checks, or change what a name means.
+func (b *Branch) End() {
+	b.due = b.off != nil
+	b.checked = nil
+}
+
+// SendDue precedes whatever the session is sent for the client. It turns the triggers on, if that is due.
 func (b *Branch) SendDue(be *backend.Backend) {
-	b.takeAnswers(be)
 	if !b.due {
 		return
 	}
-	// A failed transaction can only go back to a savepoint, which is older than step 1.
+	// A failed transaction can only go back to a savepoint, at which they were on.
 	if be.Status() != wire.StatusFailed {
-		be.Run(b.off.on, wire.NoArguments, backend.Verify)
+		be.Post(onStatement, wire.NoArguments)
 	}
-	if knownOff := len(b.unanswered) == 0; knownOff && !b.off.endsTokens {
-		b.confirmed = append(b.confirmed, b.off)
-	}
-	b.off, b.due = nil, false
-}
-
-// Unguarded reports whether SendAdmission would send anything, and whether that depends on answers that are missing.
-func (b *Branch) Unguarded(be *backend.Backend) (some, unsure bool) {
-	b.takeAnswers(be)
-	some = slices.ContainsFunc(b.keys, unguardedKey.needsAdmission)
-	return some, some && len(b.unanswered) > 0
-}
-
-// SendAdmission sends step 4. The transaction must hold origin.LockGlobal by then. While the shard has yet to say
-// whether it has turned the guard off, a move raises RS105, and the caller sends this again when it has the answers.
-func (b *Branch) SendAdmission(be *backend.Backend) {
-	b.takeAnswers(be)
-	var vnodes, texts [][]byte
-	for _, k := range b.keys {
-		if k.needsAdmission() {
-			vnodes, texts = append(vnodes, k.vnode), append(texts, k.text)
-		}
-	}
-	sure := wire.Bool(len(b.unanswered) == 0)
-	switch len(vnodes) {
-	case 0:
-	case 1:
-		be.Run(admitStatement, wire.BinaryArguments(vnodes[0], texts[0], sure), backend.Verify)
-	default:
-		arguments := wire.BinaryArguments(wire.Array(wire.OIDInt4, vnodes), wire.Array(wire.OIDBytea, texts), sure)
-		be.Run(admitAllStatement, arguments, backend.Verify)
-	}
-}
-
-// Stopped learns from a commit that the shard has stopped.
-func (b *Branch) Stopped(be *backend.Backend, now time.Time) {
-	b.takeAnswers(be)
-	if b.declined != nil {
-		b.declined.declinedUntil = now.Add(declinedFor)
-	}
+	b.off, b.due, b.unguarded = nil, false, nil
 }

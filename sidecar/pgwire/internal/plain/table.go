@@ -10,21 +10,19 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// A check that stops a commit costs a round trip, and a line in the server's log. So after one the sidecar takes a
-// table for not plain during refusedFor, and leaves its triggers on during declinedFor if a move may be the cause.
-const (
-	refusedFor  = time.Minute
-	declinedFor = 10 * time.Second
-)
+// refusedFor is how long the sidecar avoids a check that has failed, which costs a round trip and a line in the
+// server's log.
+const refusedFor = time.Minute
 
 // table is one use of one table, with the statements that ask the shard about it.
 type table struct {
-	check, off, on *wire.Statement
-	onHome         bool
-	hasReporters   bool
-	endsTokens     bool // its check does more than step 3
+	check, lock, off, vouch *wire.Statement
+	alsoOff                 *wire.Statement // is off, but leaves other tables' guards off; nil if it has reporters
+	onHome                  bool
+	hasReporters            bool
+	endsTokens              bool // its check does more than off does
 
-	refusedUntil, declinedUntil time.Time
+	refusedUntil, unvouchedUntil time.Time
 }
 
 // assumed is the second argument of ringside.is_plain.
@@ -37,6 +35,7 @@ type assumed struct {
 	Columns   []bind.KeyColumn `json:"columns,omitempty"`
 	// Tokens stand for all cached results of the table.
 	Tokens string `json:"tokens,omitempty"`
+	Silent bool   `json:"silent,omitempty"` // no trigger reports keys or tokens
 }
 
 // The statements run under the client's settings, so they name the schema of every function, type and operator.
@@ -55,30 +54,33 @@ and pg_catalog.current_setting('transaction_isolation') operator(pg_catalog.=) '
 when coalesce(ringside.lacks_token_trigger_once('%[2]s'), ringside.lacks_token_trigger('%[2]s'))
 then ringside.end_tokens('%[3]s') end`
 
-	// These are step 1, whose result is empty if the triggers stay on. The deferred guard skips the table whose OID is
-	// in ringside.loading, and a report the table whose reporter is in ringside.endpoint; that is the last parameter,
-	// if the table has reporters. shardedOffSQL also has the parameters and the errors of origin.ServesKeySQL.
-	homeOffSQL    = `select case when %s then pg_catalog.set_config('ringside.endpoint', $1, true) else '' end`
-	shardedOffSQL = `select case
-when %s and exists (select from ringside.unguarded_vnode p where p.vnode operator(pg_catalog.=) $1::pg_catalog.int4)
-then %s else pg_catalog.concat(ringside.serves_key($1, $2)) end`
-	guardOffSQL = `pg_catalog.set_config('ringside.loading',
-'%s'::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text, true)`
-	reportOffSQL = `pg_catalog.concat(pg_catalog.set_config('ringside.endpoint', $3, true), ` + guardOffSQL + `)`
+	// lockSQL is only described, which takes the lock of a write. Unlike LOCK TABLE that needs no right on the table.
+	// EXPLAIN keeps the server from applying rules and policies.
+	lockSQL = `explain delete from only %s`
 
-	// onSQL is step 3. With a count of reported keys, ringside.prepare_commit holds the view, and so saves a round trip.
-	onSQL = `select case when %s then pg_catalog.concat(%s)
-when pg_catalog.current_setting('ringside.loading', true) operator(pg_catalog.<>) ''
-or pg_catalog.current_setting('ringside.endpoint') operator(pg_catalog.<>) 'on'
-then pg_catalog.concat(ringside.stop(true)) end`
-	guardOnSQL  = `pg_catalog.set_config('ringside.loading', '', true)`
-	reportOnSQL = guardOnSQL + `, pg_catalog.set_config('ringside.endpoint', 'on', true),
+	// offSQL takes the condition and what turns triggers off. Its result is empty if it has turned all on instead. The
+	// deferred guard skips the tables whose OIDs are in ringside.loading, and a report the table whose reporter is in
+	// ringside.endpoint. With a count of reported keys, ringside.prepare_commit holds the view, which saves a round
+	// trip.
+	offSQL   = `select case when %s then %s else pg_catalog.left(` + onSQL + `, 0) end`
+	vouchSQL = `select case when %s then %s else pg_catalog.concat(ringside.stop(true)) end`
+	oidSQL   = `'%[1]s'::pg_catalog.regclass::pg_catalog.oid::pg_catalog.text`
+	// onlyOIDSQL begins the list, and addedOIDSQL extends it.
+	onlyOIDSQL  = `pg_catalog.set_config('ringside.loading', ` + oidSQL + `, true)`
+	addedOIDSQL = `pg_catalog.set_config('ringside.loading',
+pg_catalog.concat(pg_catalog.current_setting('ringside.loading'), ',', ` + oidSQL + `), true)`
+	reportOffSQL = `pg_catalog.concat(pg_catalog.set_config('ringside.endpoint', $1, true),
+pg_catalog.set_config('ringside.loading', case when $2 then ` + oidSQL + ` else '' end, true),
 case when (pg_catalog.current_setting('ringside.reported', true) operator(pg_catalog.<>) '') is not true
-then pg_catalog.set_config('ringside.reported', '0', true) end`
+and $1 operator(pg_catalog.<>) 'on' then pg_catalog.set_config('ringside.reported', '0', true) end)`
+	onSQL = `pg_catalog.concat(pg_catalog.set_config('ringside.loading', '', true),
+pg_catalog.set_config('ringside.endpoint', 'on', true))`
 
 	// reportsOn is the value of ringside.endpoint that is no reporter.
 	reportsOn = "on"
 )
+
+var onStatement = wire.Own(`select ` + onSQL)
 
 // conditionOf returns the SQL that says whether a use of a table is plain. It is empty if a name would read differently
 // under some client's settings.
@@ -91,21 +93,22 @@ func conditionOf(t bind.PlainTable, a assumed) string {
 }
 
 func newTable(t bind.PlainTable, a assumed, condition string) *table {
-	hasReporters := len(a.Reporters) > 0
-	turnOff, on := guardOffSQL, guardOnSQL
+	name, hasReporters := nameOf(t), len(a.Reporters) > 0
+	turnOff := fmt.Sprintf(onlyOIDSQL, name)
+	alsoOff := wire.Own(fmt.Sprintf(offSQL, condition, fmt.Sprintf(addedOIDSQL, name)))
 	if hasReporters {
-		turnOff, on = reportOffSQL, reportOnSQL
-	}
-	off := fmt.Sprintf(shardedOffSQL, condition, fmt.Sprintf(turnOff, nameOf(t)))
-	if t.OnHome {
-		off = fmt.Sprintf(homeOffSQL, condition)
+		turnOff, alsoOff = fmt.Sprintf(reportOffSQL, name), nil
 	}
 	check := fmt.Sprintf(checkSQL, condition)
 	if a.Tokens != "" {
-		check = fmt.Sprintf(checkAndEndSQL, condition, nameOf(t), a.Tokens)
+		check = fmt.Sprintf(checkAndEndSQL, condition, name, a.Tokens)
 	}
+	silent := a
+	silent.Silent = true
 	return &table{
-		check: wire.Own(check), off: wire.Own(off), on: wire.Own(fmt.Sprintf(onSQL, condition, on)),
+		check: wire.Own(check), lock: wire.Own(fmt.Sprintf(lockSQL, name)),
+		off: wire.Own(fmt.Sprintf(offSQL, condition, turnOff)), alsoOff: alsoOff,
+		vouch:  wire.Own(fmt.Sprintf(vouchSQL, conditionOf(t, silent), turnOff)),
 		onHome: t.OnHome, hasReporters: hasReporters, endsTokens: a.Tokens != "",
 	}
 }

@@ -14,9 +14,10 @@ const maxTables = 16
 // Transaction is what the statements of one transaction amount to. The zero value is that of a new one.
 type Transaction struct {
 	tables []*table
+	writes int
 	other  bool // a statement is neither a plain write nor a read of tables
 
-	reads, writesCached, writesSharded bool
+	reads, writesCached, firesGuard bool
 
 	// checks is the position that follows the check of each table, as SendChecks has last sent them.
 	checks []backend.Position
@@ -29,10 +30,13 @@ func (t *Transaction) NoteWrite(w *Write) {
 			t.tables = append(t.tables, table)
 		}
 	}
+	t.writes++
 	t.other = t.other || len(t.tables) > maxTables
 	t.writesCached = t.writesCached || w.cached
-	t.writesSharded = t.writesSharded || !w.tables[0].onHome
 }
+
+// NoteGuarded takes a plain write that does not skip the guard.
+func (t *Transaction) NoteGuarded(w *Write) { t.firesGuard = t.firesGuard || !w.tables[0].onHome }
 
 // NoteRead takes a statement that only reads or locks tables.
 func (t *Transaction) NoteRead() { t.reads = true }
@@ -46,21 +50,34 @@ func (t *Transaction) Possible() bool { return !t.other }
 // IsPlain reports whether the transaction has plain writes, and nothing else but reads.
 func (t *Transaction) IsPlain() bool { return !t.other && len(t.tables) > 0 }
 
+// HasOneWrite reports whether one plain write is all that the transaction has done.
+func (t *Transaction) HasOneWrite() bool { return t.writes == 1 && !t.reads && !t.other }
+
 // Reads reports whether the transaction has a statement of NoteRead.
 func (t *Transaction) Reads() bool { return t.reads }
 
 // WritesCached reports whether it writes a table whose rows or results are cached.
 func (t *Transaction) WritesCached() bool { return t.writesCached }
 
-// WritesSharded reports whether it writes a sharded table.
-func (t *Transaction) WritesSharded() bool { return t.writesSharded }
+// FiresGuard reports whether a write has left work to the deferred guard.
+func (t *Transaction) FiresGuard() bool { return t.firesGuard }
+
+// NeedsChecks reports whether SendChecks would send anything.
+func (t *Transaction) NeedsChecks(b *Branch, onHome bool) bool {
+	return slices.ContainsFunc(t.tables, func(table *table) bool { return needsCheck(table, b, onHome) })
+}
+
+func needsCheck(t *table, b *Branch, onHome bool) bool {
+	mayBeUsed := onHome || !t.onHome
+	return mayBeUsed && (t.endsTokens || !b.confirms(t))
+}
 
 // SendChecks has a session confirm that the tables which it may have used are plain. onHome says that it is on the home
 // shard. A check that fails raises RS105.
 func (t *Transaction) SendChecks(be *backend.Backend, b *Branch, onHome bool) {
 	t.checks = t.checks[:0]
 	for _, table := range t.tables {
-		if (onHome || !table.onHome) && !slices.Contains(b.confirmed, table) {
+		if needsCheck(table, b, onHome) {
 			be.Post(table.check, wire.NoArguments)
 		}
 		t.checks = append(t.checks, be.Next())

@@ -32,12 +32,14 @@ type Writes struct {
 type Write struct {
 	tables []*table // the first is written
 
-	// mayBeUnguarded says that the statement's shard key, if it has one, is that of all rows that it changes.
 	mayBeUnguarded bool
 	cached         bool // it reports keys or tokens
 	keys           reportedKeys
 	tokens         endedTokens
 }
+
+// MayBeUnguarded reports whether the statement's shard keys, if it has any, are those of all rows that it changes.
+func (w *Write) MayBeUnguarded() bool { return w.mayBeUnguarded }
 
 // Of returns nil if the statement has to go the long way.
 func (ws *Writes) Of(statement *bind.PlainWrite, c Cluster, now time.Time) *Write {

@@ -38,7 +38,7 @@ type Follower struct {
 	lookedAt time.Time
 	rest     time.Duration // after that, for the first sidecar
 	failing  bool
-	defers   uint64    // Source.defers at the last tick
+	defers   uint64    // the calls of Source.Defer by the last tick
 	followed string    // the polled or published stamp for which the catalogs were last read
 	usedAt   time.Time // when a statement has last asked for the schema
 }
@@ -70,7 +70,7 @@ func (f *Follower) tick(ctx context.Context, t *topology.Topology, p *publisher)
 	published := !n.shared || p.isDone(state) || f.Rank() >= wait.Pollers
 	settled := n.polled && !n.outdated && f.Source.holds(t) && published
 	since := time.Since(f.lookedAt.Add(-watchTick / 2))
-	due := f.migrationPaused() || !settled && since >= minInterval && since >= f.pause(t, n.shared)
+	due := f.migrationPaused() && since >= f.rest || !settled && since >= minInterval && since >= f.pause(t, n.shared)
 	rested := !n.polled || since >= f.rest // a published stamp changes no more often than that
 	urgent := n.outdated && n.stamp != f.followed && needsCatalog(t) && rested
 	if !due && !urgent {
@@ -111,11 +111,11 @@ func (f *Follower) isIdle() bool {
 	return time.Since(f.usedAt) >= idleAfter && f.Rank() >= wait.Pollers
 }
 
-// migrationPaused reports whether the schema is deferred, and no DDL has come since the last tick.
+// migrationPaused reports whether the schema lags, and no DDL has come since the last tick.
 func (f *Follower) migrationPaused() bool {
 	before := f.defers
-	f.defers = f.Source.defers.Load()
-	return f.Source.isDeferred() && f.defers == before && !f.failing
+	f.defers = f.Source.deferred.count.Load()
+	return f.Source.lags() && f.defers == before && !f.failing
 }
 
 // pause returns the time between two looks at the catalogs. shared says that the stamp can be published.

@@ -11,6 +11,7 @@ import (
 
 	"ringside/internal/rig/bubble"
 	"ringside/internal/schema"
+	"ringside/internal/sql/bind"
 	"ringside/internal/wait"
 	"ringside/sidecar/topology"
 )
@@ -163,7 +164,7 @@ func TestANewSidecarStartsWithoutTheHomeShard(t *testing.T) {
 	})
 }
 
-func TestAMigrationOnOneShardIsReadOnceItPauses(t *testing.T) {
+func TestDeferredDDLIsReadOnceItPauses(t *testing.T) {
 	top := oneShard(t)
 	bubble.Test(t, func(t *testing.T) {
 		w := &watched{t: t, top: top}
@@ -172,27 +173,39 @@ func TestAMigrationOnOneShardIsReadOnceItPauses(t *testing.T) {
 		time.Sleep(watchTick / 4)
 		s.Want()
 		before := reload(t, s)
+		changed := bind.Outdated{Names: []string{"changed"}}
 		for i := range 20 {
 			w.shards.stamp.Store(fmt.Sprint(i))
-			if !s.Defer() || s.Current(top) != s.unsharded || s.Dispensable(top) != before {
-				t.Fatalf("after statement %d the schema is not deferred", i)
+			s.Defer(changed)
+			if lag := s.Lag(before); s.Current(top) != before || !concerns(lag, "changed") || concerns(lag, "other") {
+				t.Fatalf("after statement %d the schema does not lag by its table alone", i)
 			}
 			time.Sleep(watchTick / 2)
 		}
 		time.Sleep(3 * watchTick)
-		if after := s.Current(top); after == before || after == s.unsharded || w.shards.loads.Load() != 2 {
+		after := s.Current(top)
+		if after == before || s.Lag(after) != nil || w.shards.loads.Load() != 2 {
 			t.Fatalf("no new schema, or %d loads", w.shards.loads.Load())
 		}
-
-		s.Defer()
-		time.Sleep(3 * watchTick)
-		if s.Defer() {
-			t.Error("DDL that changes nothing goes on withholding the schema")
+		if !concerns(s.Lag(before), "other") {
+			t.Error("a schema that was replaced is trusted")
 		}
-		w.shards.stamp.Store("the next migration")
-		reload(t, s)
-		if !s.Defer() {
-			t.Error("the next migration is not deferred")
+
+		s.Defer(changed)
+		time.Sleep(minInterval + 2*watchTick)
+		if s.Current(top) != after || s.Lag(after) != nil {
+			t.Error("DDL that was rolled back leaves a lag")
+		}
+
+		for range maxDeferred + 1 {
+			s.Defer(changed)
+		}
+		if s.Current(top) != s.unsharded {
+			t.Error("the schema outlasts more DDL than is remembered")
 		}
 	})
+}
+
+func concerns(lag *bind.Lag, table string) bool {
+	return lag.Concerns(&bind.Names{Relations: []bind.Name{{Name: table}}})
 }

@@ -26,13 +26,12 @@ type Source struct {
 
 	unsharded *bind.Schema
 	loaded    atomic.Pointer[loaded]
+	deferred  deferrals
+	variants  variants
 
 	loads    *schema.Flight
 	wanted   atomic.Bool   // see Want
 	outdated atomic.Uint64 // the loads that had begun at the last Expire
-	deferred atomic.Uint64 // likewise, at the last Defer
-	defers   atomic.Uint64 // how often that was called
-	inVain   atomic.Bool   // a deferred load has found no change, and so have all since
 	verified atomic.Uint64 // the last load that succeeded
 	used     atomic.Bool   // Current was called since the Follower last looked
 	// setAside says that only the Follower has withheld the schema, since nobody used it when the catalogs changed.
@@ -45,6 +44,11 @@ type loaded struct {
 	snapshot *schema.Snapshot
 	copied   bool                              // that comes from another shard, and has no stamp
 	topology atomic.Pointer[topology.Topology] // the last one found to have its records
+	lag      atomic.Pointer[bind.Lag]          // nil: it has all deferred DDL
+
+	// functions has the sorted digests of the home shard's functions (variants.go). If they could not be read, another
+	// shard is described although it may be equal.
+	functions []string
 }
 
 // New returns a Source that has loaded nothing. Without a board, each sidecar looks for migrations by itself.
@@ -70,7 +74,7 @@ func (s *Source) Current(t *topology.Topology) *bind.Schema {
 
 func (s *Source) current(t *topology.Topology) *bind.Schema {
 	// The numbers come first, since a load stores its schema before its number.
-	fresh := s.verified.Load() > max(s.outdated.Load(), s.deferred.Load())
+	fresh := s.verified.Load() > s.outdated.Load()
 	if l := s.loaded.Load(); fresh && l != nil && (needsCatalog(t) || s.Wanted()) && l.fits(t) {
 		return l.schema
 	}
@@ -93,7 +97,7 @@ func (s *Source) Wanted() bool { return s.wanted.Load() }
 // Expire withholds the schema until a load that begins after the call has succeeded. It does not block.
 func (s *Source) Expire() {
 	s.setAside.Store(false)
-	s.noteBegun(&s.outdated)
+	s.noteOutdated()
 }
 
 // putAside is Expire for a sidecar without statements, whose next one loads the schema. Like a new sidecar, it may then
@@ -101,48 +105,22 @@ func (s *Source) Expire() {
 func (s *Source) putAside() {
 	if s.verified.Load() > s.outdated.Load() {
 		s.setAside.Store(true)
-		s.noteBegun(&s.outdated)
+		s.noteOutdated()
 	}
 }
 
 // holds reports whether Current has all that a load for t would give it, if the catalogs are unchanged.
 func (s *Source) holds(t *topology.Topology) bool {
 	schema := s.current(t)
-	return schema != nil && (schema != s.unsharded || !s.Wanted())
+	return schema != nil && (schema != s.unsharded || !s.Wanted()) && !s.lags()
 }
 
-func (s *Source) noteBegun(in *atomic.Uint64) {
+func (s *Source) noteOutdated() {
 	for {
-		if last := in.Load(); in.CompareAndSwap(last, s.loads.Begun()) {
+		if last := s.outdated.Load(); s.outdated.CompareAndSwap(last, s.loads.Begun()) {
 			return
 		}
 	}
-}
-
-// Dispensable returns the last schema if no statement needs its successor: no name decides a route, and no code changes
-// a setting. It is nil otherwise. Defer does not withhold it.
-func (s *Source) Dispensable(t *topology.Topology) *bind.Schema {
-	fresh := s.verified.Load() > s.outdated.Load()
-	l := s.loaded.Load()
-	if !fresh || l == nil || needsCatalog(t) || l.schema.AllSettingChanges().Any() {
-		return nil
-	}
-	return l.schema
-}
-
-// Defer follows DDL that has left the schema Dispensable. It is Expire, and the Follower loads once the DDL pauses. If
-// it reports false, the caller reloads: DDL that changes nothing, such as that of temporary tables, may never pause.
-func (s *Source) Defer() bool {
-	if s.inVain.Load() {
-		return false
-	}
-	s.noteBegun(&s.deferred)
-	s.defers.Add(1)
-	return true
-}
-
-func (s *Source) isDeferred() bool {
-	return s.defers.Load() > 0 && s.verified.Load() <= s.deferred.Load()
 }
 
 // renewWait is well below the time for which the sidecar of a migration waits for the others.
@@ -222,7 +200,7 @@ func (s *Source) Reload(ctx context.Context) error {
 func (s *Source) load(ctx context.Context) error {
 	t := s.topologies.Current()
 	if t == nil || len(t.Shards) == 0 || !needsCatalog(t) && !s.Wanted() {
-		s.loaded.Store(nil)
+		s.install(nil)
 		return nil
 	}
 	last := s.loaded.Load()
@@ -237,14 +215,16 @@ func (s *Source) load(ctx context.Context) error {
 		return err
 	}
 	if last != nil && !copied && last.snapshot.Stamp == snapshot.Stamp && last.fits(t) {
-		s.inVain.Store(s.inVain.Load() || s.isDeferred())
+		s.install(last)
 		return nil
 	}
-	s.inVain.Store(false)
 	next := &loaded{snapshot: snapshot, copied: copied}
 	next.schema = bind.NewSchema(snapshot.Snapshot, shardedTables(t, snapshot.Snapshot), referenceTables(t)...)
+	if len(t.Shards) > 1 && !copied {
+		next.functions, _ = s.watcher.FunctionDigests(ctx, t.Home())
+	}
 	next.topology.Store(t)
-	s.loaded.Store(next)
+	s.install(next)
 	return nil
 }
 

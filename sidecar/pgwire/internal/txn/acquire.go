@@ -17,15 +17,23 @@ import (
 // configureTries is how many pooled sessions may turn out unusable before a client is given the error.
 const configureTries = 3
 
-// acquireWith waits for a session, and gives it settings and nothing of another client. With pipelined, it may return
-// before the session has answered that.
-func (c *Client) acquireWith(shard string, wanted *settings, pipelined bool) (*Session, error) {
+// request says how acquireWith prepares a session.
+type request struct {
+	pipelined bool // it may return before the session has answered the reset
+	shared    bool // other clients may get the session's answers, so it must have just the wanted settings
+}
+
+// acquireWith waits for a session, and gives it settings and nothing of another client.
+func (c *Client) acquireWith(shard string, wanted *settings, how request) (*Session, error) {
 	for tries := 1; ; tries++ {
 		s, err := c.acquireAny(shard, wanted)
 		if err != nil {
 			return nil, err
 		}
-		if pipelined && s.sendReset(wanted) {
+		if how.shared {
+			s.dropUnread()
+		}
+		if how.pipelined && s.sendReset(wanted) {
 			return s, nil
 		}
 		used := s.settings != nil
@@ -204,7 +212,7 @@ func (c *Client) Release(s *Session) {
 // Ask has a session describe a statement without running it, and then run a question of the sidecar's own. It returns
 // the two answers to Describe as rows of one value, and then the question's rows. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
-	s, err := c.acquireWith(shard, c.settings, false)
+	s, err := c.acquireWith(shard, c.settings, request{shared: true})
 	if err != nil {
 		return nil, err
 	}

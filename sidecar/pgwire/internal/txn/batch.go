@@ -19,6 +19,7 @@ type Batch struct {
 	Block     bool // it is a Query with several statements, which form one transaction
 	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
 	Pure      bool // its last statement, which is about to be sent, does nothing but read tables
+	Missed    bool // its present statement has missed the cache of results, which the answer may fill
 	// Locals are the settings of the statement that is about to be sent, if it is certain to give just those.
 	Locals []plan.Setting
 

@@ -105,22 +105,27 @@ func (tx *Transaction) standingOverride() exec.Override {
 }
 
 // acquire takes a session for the transaction. It does not wait for a reset if the batch can be repeated after one that
-// fails. COPY and DDL send a session more behind a Sync, which the server would not skip.
+// fails.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
-	return c.acquireForTransaction(shard,
-		c.batch.Repeatable() && !c.batch.resetFailed && !tx.effects.Has(bind.CopyIn|bind.Alters))
+	pipelined := c.batch.mayFail() && !c.batch.resetFailed
+	return c.acquireForTransaction(shard, request{pipelined: pipelined, shared: tx.mayFillCache()})
 }
 
+// mayFail reports whether the batch would be repeated if a statement of the sidecar's failed. COPY and DDL send a
+// session more behind a Sync, which the server would not skip.
+func (b *Batch) mayFail() bool { return b.Repeatable() && !b.c.tx.effects.Has(bind.CopyIn|bind.Alters) }
+
 // acquireForTransaction is acquireWith for a session that has the client's settings and channels.
-func (c *Client) acquireForTransaction(shard string, pipelined bool) (*Session, error) {
+func (c *Client) acquireForTransaction(shard string, how request) (*Session, error) {
 	if err := c.awaitQuiescence(); err != nil {
 		return nil, err
 	}
 	if err := c.refuseWithoutUnnamed(shard); err != nil {
 		return nil, err
 	}
-	s, err := c.acquireWith(shard, c.settings, pipelined && !c.listening.Needs(shard))
+	how.pipelined = how.pipelined && !c.listening.Needs(shard)
+	s, err := c.acquireWith(shard, c.settings, how)
 	if err == nil && c.listening.Needs(shard) && !c.takeOverChannels(s) {
 		return nil, sqlerr.ErrGone
 	}

@@ -7,7 +7,6 @@ import (
 
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
-	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/ddl"
@@ -27,11 +26,12 @@ func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 		sets = sets.With(c.sessionCode)
 	}
 	for _, name := range route.Missing {
-		if !s.HasTemporary(name) && !c.m.code.absent[name] && len(tx.settings.missing) < ddl.MaxRouted {
+		explained := s.HasTemporary(name) || c.m.code.absent[name] || r.isNewTable(name)
+		if !explained && len(tx.settings.missing) < ddl.MaxRouted {
 			tx.settings.missing = append(tx.settings.missing, name)
 		}
 	}
-	if tx.ddl.Possible() && !effects.Has(bind.Alters) {
+	if tx.ddl.MayAddCode() && !effects.Has(bind.Alters) {
 		tx.settings.ranNewCode = true
 	}
 	if !sets.Any() {
@@ -70,24 +70,6 @@ func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, cha
 	return stamp, tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
 }
 
-// setsNothing reports whether the schema from before a migration proves that no code has changed a setting. Neither
-// the migration nor the other clients then wait for the catalogs.
-func (v *codeVersions) setsNothing(tx *Transaction, s *Session) bool {
-	if !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
-		return false // refresh has nothing to wait for
-	}
-	last := tx.m.Schemas.Dispensable(tx.m.topology())
-	_, newFunctions := v.functions(tx, s)
-	if last == nil || newFunctions || tx.ddl.DefinesCode() || tx.routed.Overflowed() {
-		return false
-	}
-	isNew := func(name string) bool { return slices.Contains(tx.settings.missing, name) }
-	return !slices.ContainsFunc(tx.routed.Statements(), func(st *plan.Statement) bool {
-		_, missing := st.SettingChanges(last)
-		return slices.ContainsFunc(missing, isNew)
-	})
-}
-
 // refresh loads the schema if it may lack code that the transaction has run in s. It reports false if that fails.
 func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	stamp, newFunctions := v.functions(tx, s)
@@ -117,12 +99,8 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 //  3. The session goes to another client, and the tenant is lost.
 func (tx *Transaction) reviewCode(s *Session) {
 	versions := &tx.m.code
-	if versions.setsNothing(tx, s) {
-		return
-	}
 	loaded := versions.refresh(tx, s)
-	t := tx.m.topology()
-	schema := cmp.Or(tx.m.Schemas.Dispensable(t), tx.m.Schemas.Current(t)) // more DDL may have deferred it again
+	schema := tx.m.Schemas.Current(tx.m.topology())
 	hadMissing := len(tx.settings.missing) > 0
 	if !loaded || schema == nil {
 		if hadMissing && tx.effects.Has(bind.Opaque) {

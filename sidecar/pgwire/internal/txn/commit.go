@@ -36,6 +36,9 @@ func newCommitter(cfg Config, deps Deps) *commit.Committer {
 // commit ends the transaction in its sessions, and with chain begins the next in the current one. A nil result may be
 // acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
 func (tx *Transaction) commit(chain bool) error {
+	if err := tx.shardNewTables(); err != nil {
+		return err
+	}
 	if err := tx.checkUniqueAtCommit(); err != nil {
 		return err
 	}
@@ -85,9 +88,9 @@ func (tx *Transaction) describe() commit.Transaction {
 	return commit.Transaction{Branches: branches, Task: &tx.c.task, Checks: commitChecks{tx}, Facts: commit.Facts{
 		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.checked,
 		Plain: tx.plain.IsPlain(), Reads: tx.plain.Reads(),
-		WritesCached: tx.plain.WritesCached(), WritesSharded: tx.plain.WritesSharded(),
-		Watched: tx.c.batch.watch.isLeftToCommit(),
-		Last:    tx.last, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
+		WritesCached: tx.plain.WritesCached(), FiresGuard: tx.plain.FiresGuard(),
+		Watched: tx.c.batch.watch.isLeftToCommit(), OnlyCalls: tx.onlyCalls(),
+		Last: tx.last, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
 		Bare: len(tx.m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(t) && !t.CachesResults(),
 	}}
 }
@@ -95,7 +98,7 @@ func (tx *Transaction) describe() commit.Transaction {
 func (s *Session) describe(t *topology.Topology) *commit.Branch {
 	return &commit.Branch{Backend: s.Backend, State: &s.State, Session: commitSession{s}, BranchFacts: commit.BranchFacts{
 		Effects: s.effects, Home: s.Shard() == t.Home(), Ran: s.ran, Undone: s.undone,
-		Claims: s.claims.Any(), Keys: len(s.claims.Keys),
+		Claims: s.claims.Any(), Keys: len(s.claims.Keys), AtRest: s.holdsFence(), Vouched: s.plain.Vouched(),
 	}}
 }
 

@@ -132,7 +132,7 @@ func (x controller) rollbackTo() error {
 	}
 	for _, s := range x.sessions() {
 		s.undone = true
-		s.plain.NoteUndone()
+		s.rest.NoteUndone()
 	}
 	x.failed, x.settings.pathStale = false, x.settings.pathChanged
 	x.impure = x.impure || x.effects.Has(bind.LocalSettings) // the prelude has settings that are undone

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -68,6 +69,9 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	d.Required = (route.Sharded || route.Copied) && !alteration.View && !alteration.DropsVnodeIndex
 	tx.pinned = true
 	tx.ddl.NoteStatement(route.Sharded, p.Every)
+	if p.Every && hasWord(st, "references") {
+		tx.ddl.ExpectForeignKey()
+	}
 	if route.Sharded {
 		tx.expectIndexes(st, route.Tables)
 	}
@@ -97,12 +101,11 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if err == nil {
 		tx.c.batch.Out.PendComplete(tag)
 	}
+	pg, ofServer := errors.AsType[*pgconn.PgError](err)
+	violatesKey := ofServer && pg.Code == sqlerr.ForeignKeyViolation && pg.ConstraintName != ""
 	switch {
-	case refersAcross && sqlerr.StateOf(err) == sqlerr.ForeignKeyViolation:
-		return sqlerr.Refuse(sqlerr.NotSupported,
-			"Let it join the shard keys of both tables, or refer to a reference table. "+
-				"Change shard keys by UPDATE, not by USING.",
-			"the foreign key cannot hold, since its rows may be on different shards")
+	case refersAcross && violatesKey:
+		return d.RefuseForeignKey(pg)
 	case err == nil && alters && alteration.Detaches && !tx.open():
 		tx.wrap() // so that the review at its commit gives the former partition a guard
 	}
@@ -161,6 +164,7 @@ func (tx *Transaction) endDDL() error {
 		return nil
 	}
 	report, err := tx.ddl.AfterEnd(tx.ddlEnv(), needsSchema(tx.m.topology()) || tx.m.Schemas.Wanted())
+	tx.ddl.RecordNewTables(tx.ddlEnv())
 	tx.ack.Include(&report)
 	if altered {
 		tx.m.deps.Altered() // it may have revoked a right
@@ -225,8 +229,13 @@ func (d definingClient) Notice(report *pgconn.PgError) {
 	d.tx.c.batch.Out.Write(wire.AppendReport(nil, "NOTICE", report))
 }
 
+// Warn sends a report whose SQLSTATE is that of success as a notice.
 func (d definingClient) Warn(report *pgconn.PgError) {
+	severity := "WARNING"
+	if report.Code == "00000" {
+		severity = "NOTICE"
+	}
 	if batch := d.tx.c.batch; batch != nil {
-		batch.Out.WriteReport("WARNING", report)
+		batch.Out.WriteReport(severity, report)
 	}
 }

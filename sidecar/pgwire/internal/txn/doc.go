@@ -17,7 +17,7 @@
 //
 //   - P3: a commit returns only after the changed rows' copies are deleted.
 //   - P4, P10: a statement on a sharded table runs behind a check that its shard owns its keys, unless the client has
-//     named the shard.
+//     named the shard. While the shard is at rest, one fence stands for all checks of a transaction (package rest).
 //   - A commit on several shards passes the barrier on each before any commits. A READ ONLY transaction above READ
 //     COMMITTED, and with ConsistentReads any reader, takes its snapshots while the barrier is closed (barrier.go).
 //   - A batch is repeated only if the client has seen nothing of it, and a rollback has undone all of it.
@@ -25,6 +25,10 @@
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.
 //   - Settings follow their client, whatever code has made them. If their names are unknown, the client keeps its
 //     session and gets none on another shard (codesettings.go).
+//   - A session goes unsurveyed after a VOLATILE function only if its shard has confirmed the functions (calls.go).
+//   - What a function leaves in a session is judged by its definition on the shard that runs it (variants.go).
+//   - A session that has run a user's code is reset before it gives an answer that is cached (unread.go).
+//   - No statement is routed by what acknowledged DDL has outdated, although the schema may lack that DDL (lag.go).
 //   - No statement of a client changes ringside's own objects by naming them (ownobjects.go).
 //   - P11: while the home shard is down, another one stands in for it where it gives the same answer (standin.go).
 //   - P10: a copy of a reference table is read only if it has all acknowledged commits (lastshard.go).

@@ -16,7 +16,9 @@ func Receive(managers []*Manager, encoded []byte) {
 	if json.Unmarshal(encoded, &m) != nil {
 		return
 	}
-	if first := managers[0]; m.Lifts() {
+	if first := managers[0]; m.Outdated != nil {
+		first.Schemas.Defer(*m.Outdated)
+	} else if m.Lifts() {
 		first.Schemas.Renew(first.deps.Runner.Context())
 	}
 	done, pending := make(chan struct{}, len(managers)), 0

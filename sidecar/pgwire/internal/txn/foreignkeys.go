@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -9,8 +10,22 @@ import (
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
+	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/topology"
 )
+
+// explainForeignKey returns what the client is to get for a shard's 23503. A fence spares a statement that was sent
+// with its COMMIT, which may then have run on the wrong shard:
+//
+//  1. An insert into a home table waits for the lock of a migration.
+//  2. The migration gives the table a foreign key, shards it, and commits.
+//  3. The insert runs on the home shard, which lacks its parent.
+func (tx *Transaction) explainForeignKey(shard string, pg *pgconn.PgError) error {
+	if tx.routed.Outdated() {
+		return ddl.FencedOn(shard)
+	}
+	return explainMissingParent(tx.m.topology(), cmp.Or(tx.ddl.Own(), tx.schema), pg)
+}
 
 // explainMissingParent returns a refusal in place of a shard's 23503, if another shard may have the row that it lacks.
 // An older cluster keeps the error that its applications know.
@@ -18,8 +33,18 @@ func explainMissingParent(t *topology.Topology, schema *bind.Schema, pg *pgconn.
 	// Only the message tells that a row is still referred to, which is true for the whole cluster. In another language
 	// that is refused too.
 	referred := strings.HasPrefix(pg.Message, "update or delete")
-	if referred || schema == nil || t.HomeOwnsAll() || t.Format() < topology.Format3 ||
-		!schema.MayReferAcross(bind.Name{Schema: pg.SchemaName, Name: pg.TableName}, pg.ConstraintName) {
+	if referred || schema == nil || t.HomeOwnsAll() || t.Format() < topology.Format3 {
+		return pg
+	}
+	table := bind.Name{Schema: pg.SchemaName, Name: pg.TableName}
+	if schema.RefersFromHome(table, pg.ConstraintName) {
+		return sqlerr.Refuse(sqlerr.NotSupported,
+			"A migration shards it if, before its first row, it has a primary key and a NOT NULL column with the shard "+
+				"key of its parent. Otherwise run `ringside table shard`, or drop the foreign key.",
+			"table %s is not sharded, so its foreign key %s cannot look for a row on other shards",
+			pg.TableName, pg.ConstraintName)
+	}
+	if !schema.MayReferAcross(table, pg.ConstraintName) {
 		return pg
 	}
 	cure := fmt.Sprintf("Give the row the shard key of the row that it refers to, or drop the foreign key. If its rows "+

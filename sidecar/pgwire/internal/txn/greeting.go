@@ -100,7 +100,7 @@ func (c *Client) FollowDefaults() {
 		return
 	}
 	c.task.Cancelled = false // that was for the last batch
-	s, err := c.acquireWith(shard, c.settings, false)
+	s, err := c.acquireWith(shard, c.settings, request{})
 	if err != nil {
 		return
 	}
@@ -138,7 +138,7 @@ func (c *Client) learnStartupSettings() error {
 		c.startup = known.settings
 		return nil
 	}
-	s, err := c.acquireWith(shard, c.startup, false)
+	s, err := c.acquireWith(shard, c.startup, request{shared: true})
 	if err != nil {
 		return err
 	}

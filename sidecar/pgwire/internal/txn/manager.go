@@ -21,6 +21,7 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/plain"
+	"ringside/sidecar/pgwire/internal/rest"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
@@ -95,6 +96,7 @@ type Manager struct {
 	ddl       *ddl.Deps
 	committer *commit.Committer
 	plain     plain.Writes
+	resting   *rest.Shards
 	code      codeVersions
 	apart     sequences.Apart
 	relays    *listen.Relays
@@ -114,6 +116,7 @@ func NewManager(cfg Config, deps Deps) *Manager {
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},
 	}
 	m.types = backend.NewTypes(deps.Runner, deps.Topology, deps.Shards, m.homeIdentifiers, deps.Panics)
+	m.resting = rest.NewShards(deps.Runner, deps.ReadCatalogs, deps.Log)
 	m.apart = sequences.Apart{}
 	m.sequences = sequences.New(deps.Runner, deps.IDs, cfg.QueryWait)
 	m.relays = newRelays(m)
@@ -159,11 +162,13 @@ func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
 
 func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current() }
 
-// reloadSchemaInTime is for a transaction that may hold locks, which a silent home shard must not prolong. The load
-// goes on after the time limit, so that one which is only slow serves the next attempt. It is called off the loop.
-func (m *Manager) reloadSchemaInTime(context.Context) error {
+func (m *Manager) reloadSchemaInTime(context.Context) error { return m.loadInTime(m.Schemas.Reload) }
+
+// loadInTime is for a transaction that may hold locks, which a silent shard must not prolong. The load goes on after
+// the time limit, so that one which is only slow serves the next attempt. It is called off the loop.
+func (m *Manager) loadInTime(load func(context.Context) error) error {
 	done := make(chan error, 1)
-	m.deps.Runner.Go(func(ctx context.Context) { done <- m.Schemas.Reload(ctx) })
+	m.deps.Runner.Go(func(ctx context.Context) { done <- load(ctx) })
 	select {
 	case err := <-done:
 		return err

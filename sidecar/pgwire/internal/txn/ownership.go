@@ -30,33 +30,39 @@ var (
 
 // Check puts a statement's ownership check ahead of it. If the check fails, the server skips the statement, which would
 // find an old row or none. The guard cannot do that: it sees only rows that are changed.
-func (s *Session) Check(p exec.Placement) {
-	m := s.m
+func (s *Session) Check(p exec.Placement) { s.check(p) }
+
+// check is Check, and reports whether the fence of package rest stands for the check.
+func (s *Session) check(p exec.Placement) (fenced bool) {
+	m, t := s.m, s.m.topology()
 	m.countLoad(p)
 	switch p.Check {
 	case exec.CheckNothing:
-		return
+		return false
 	case exec.CheckHome:
 		// Sharding a table waits until every confirmation of an earlier view has expired.
 		if _, asked := m.deps.Shards.Confirmation(s.Shard()).View(); m.now().Sub(asked) > m.cfg.ViewTTL {
-			s.Run(servesEpochStatement, wire.BinaryArguments(wire.Int8(int64(m.topology().Epoch))), backend.Verify)
+			s.Run(servesEpochStatement, wire.BinaryArguments(wire.Int8(int64(t.Epoch))), backend.Verify)
 		}
-		return
+		return false
 	case exec.CheckAll:
 		s.claims.All = true
-		s.Run(servesAllStatement, wire.NoArguments, backend.Verify)
+		fenced = fencesAll(t) && s.Shard() == t.Home() && s.Fence(t)
+		if !fenced {
+			s.rest.Decline()
+			s.Run(servesAllStatement, wire.NoArguments, backend.Verify)
+		}
 	case exec.CheckKeys:
 		s.claims.Add(p.Keys)
-		s.checkKeys(p.Keys)
+		// The keys may have been placed by an older topology, or by a shard that has refused them.
+		fenced = exec.OwnsAll(t, s.Shard(), p.Keys) && s.Fence(t)
+		if !fenced {
+			s.rest.Decline()
+			s.checkKeys(p.Keys)
+		}
 	}
 	s.client.batch.noteCheck()
-}
-
-// noteChecked is Check for the keys of a statement that another check covers.
-func (s *Session) noteChecked(p exec.Placement) {
-	s.m.countLoad(p)
-	s.claims.Add(p.Keys)
-	s.client.batch.noteCheck()
+	return fenced
 }
 
 func (b *Batch) noteCheck() {
@@ -67,13 +73,17 @@ func (b *Batch) noteCheck() {
 
 // Claim notes that the transaction relies on the shard to own a key.
 func (s *Session) Claim(key bind.Key) {
+	s.rest.Decline()
 	if !s.claims.Many {
 		s.claims.Add([]bind.Key{key})
 	}
 }
 
 // ClaimUnknown notes that the transaction relies on the shard to own keys that nothing tells.
-func (s *Session) ClaimUnknown() { s.claims.Many = true }
+func (s *Session) ClaimUnknown() {
+	s.rest.Decline()
+	s.claims.Many = true
+}
 
 func (s *Session) checkKeys(keys []bind.Key) {
 	if len(keys) == 1 {
@@ -96,6 +106,9 @@ func (s *Session) sendRecheck() {
 	claims := &s.claims
 	if claims.Many && claims.Lost(s.m.topology(), s.Shard()) {
 		s.Fail(sqlerr.Conflict(s.Shard(), "rows have left the shard during the transaction"))
+	}
+	if s.holdsFence() {
+		return
 	}
 	if claims.All {
 		s.Run(servesAllStatement, wire.NoArguments, backend.Verify)

@@ -12,11 +12,23 @@ import (
 // readEffects are those of a statement that leaves a transaction plain, although it is no plain write.
 const readEffects = bind.Locks | bind.Traces | bind.LocalSettings | bind.ChangesSettings
 
+// staysPlain reports whether the last located statement may be a plain write, or only reads tables.
+func (r *Router) staysPlain(st *exec.Statement, p exec.Placement) bool {
+	onlyReads := r.route.Effects&^bind.Locks == 0
+	return r.isKnown(st) && p.Method == plan.NoMethod && (onlyReads || r.route.Plain != nil)
+}
+
+// isKnown reports whether the last located statement is a query that does no more than its text says.
+func (r *Router) isKnown(st *exec.Statement) bool {
+	route := &r.route
+	return st.Is(plan.Query) && route.Effects == st.Plan.Effects && !route.HidesCalls && !route.CallsUsers
+}
+
 // notePlain follows the judging of a statement's code. It returns nil unless the statement is a plain write.
 func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	tx, route := r.c.tx, &r.route
 	tx.likelyTokens = ""
-	known := st.Is(plan.Query) && route.Effects == st.Plan.Effects && !route.HidesCalls && !route.CallsUsers
+	known := r.isKnown(st)
 	if known && route.Effects&^readEffects == 0 {
 		tx.plain.NoteRead()
 		return nil
@@ -32,9 +44,6 @@ func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 		return nil
 	}
 	tx.plain.NoteWrite(w)
-	for _, s := range tx.sessions() {
-		s.plain.NoteWrite(w)
-	}
 	tx.draws = tx.draws || route.Draws != nil
 	if !tx.explicit {
 		tx.likelyTokens = w.Tokens(route.WrittenValues)
@@ -55,36 +64,52 @@ func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	return s.Server.HasPlainWrites && !namesShard && !namesKey
 }
 
-// checkOrSkip sends the ownership check of a statement. For a plain write it turns off the triggers whose work the plan
-// has done. w may be nil.
+// checkOrSkip sends the ownership check of a statement. For a plain write it turns off the triggers whose work is done.
+// w may be nil.
 func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
-	tx, now := r.c.tx, r.c.m.now()
-	if w == nil || p.Method != plan.NoMethod || !tx.plain.Possible() {
-		s.Check(p)
+	tx := r.c.tx
+	fenced := s.check(p)
+	if !tx.plain.Possible() || p.Method != plan.NoMethod {
+		tx.endPlainWrite()
+		s.plain.SendDue(s.Backend)
+	}
+	if w == nil || !tx.plain.Possible() {
+		return
+	}
+	if p.Method != plan.NoMethod {
+		tx.plain.NoteGuarded(w)
 		return
 	}
 	reporter, keys := w.Keys(r.route.WrittenValues)
-	hasOneKey := p.Check == exec.CheckKeys && len(p.Keys) == 1 && r.route.Target == plan.ByKey
-	followsVnode := hasOneKey && !tx.m.topology().Apart(p.Keys[0].Text)
-	skips := followsVnode && s.plain.SkipGuard(s.Backend, w, p.Keys[0], reporter, now)
-	if skips {
-		s.noteChecked(p)
-	} else {
-		s.Check(p)
-		skips = s.plain.SkipReport(s.Backend, w, reporter, now)
+	hasKeys := p.Check == exec.CheckKeys && r.route.Target == plan.ByKey
+	skip := plain.Skip{Guard: fenced && hasKeys && w.MayBeUnguarded(), Reporter: reporter}
+	if !skip.Guard {
+		tx.plain.NoteGuarded(w)
 	}
-	if skips && reporter != "" {
+	if skip.Guard && tx.isOneWrite() && r.c.batch.mayFail() && s.plain.Vouch(s.Backend, w, tx.m.now()) {
+		return
+	}
+	s.plain.Begin(s.Backend, w, skip)
+	if reporter != "" {
 		s.TakeKeys(reporter, keys)
 	}
 }
 
-// endPlainWrite precedes each statement of the client, and the choice of its session.
+// isOneWrite reports whether the present statement, a plain write, is all of the transaction.
+func (tx *Transaction) isOneWrite() bool {
+	b := tx.c.batch
+	isLast := !tx.explicit && !b.Block && (b.Synced || tx.c.front.EndsBatch())
+	return isLast && tx.plain.HasOneWrite()
+}
+
+// endPlainWrite precedes each statement of the client but those of staysPlain and COMMIT, and the choice of its
+// session.
 func (tx *Transaction) endPlainWrite() {
 	if tx.current != nil {
-		tx.current.plain.EndWrite()
+		tx.current.plain.End()
 	}
 	for _, s := range tx.others {
-		s.plain.EndWrite()
+		s.plain.End()
 	}
 }
 
@@ -101,16 +126,14 @@ func (c commitSession) SendPlainChecks() {
 	c.s.client.tx.plain.SendChecks(c.s.Backend, &c.s.plain, c.s.onHome())
 }
 
-func (c commitSession) Unguarded() (some, unsure bool) { return c.s.plain.Unguarded(c.s.Backend) }
-func (c commitSession) SendAdmission()                 { c.s.plain.SendAdmission(c.s.Backend) }
+func (c commitSession) MayStop() bool {
+	tx := c.s.client.tx
+	return len(tx.ids.unprobed) > 0 || tx.plain.NeedsChecks(&c.s.plain, c.s.onHome())
+}
 
 func (c commitSession) SendTriggersOn() {
-	c.s.plain.EndWrite()
+	c.s.plain.End()
 	c.s.plain.SendDue(c.s.Backend)
 }
 
-func (c commitSession) NoteStopped() {
-	s := c.s
-	s.client.tx.plain.Stopped(s.Fault().At, s.m.now())
-	s.plain.Stopped(s.Backend, s.m.now())
-}
+func (c commitSession) NoteStopped() { c.s.client.tx.plain.Stopped(c.s.Fault().At, c.s.m.now()) }

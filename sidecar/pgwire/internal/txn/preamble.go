@@ -34,6 +34,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 			return err
 		}
 	}
+	r.heedVariants(s, st, p)
 	r.noteCodeSettings(s, st)
 	if err := cmp.Or(r.followSequences(s, st, p, !last), r.noteEffects()); err != nil {
 		return err
@@ -68,7 +69,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		c.m.Schemas.Want()
 	}
 	// A function that the schema takes for harmless may just have been replaced, and a hidden one may do anything.
-	tx.mayLeaveTraces = tx.mayLeaveTraces || effects != st.Plan.Effects || r.route.HidesCalls
+	tx.mayLeaveTraces = tx.mayLeaveTraces || r.mayCallUnseen(st)
 	tx.impure = tx.impure || (!c.batch.Pure && locals == nil)
 	if effects.Has(bind.SessionState) {
 		c.batch.Unmark() // a rollback does not release a session lock
@@ -117,6 +118,7 @@ func (s *Session) SendPostamble(st *exec.Statement) error {
 func (r *Router) noteEffects() error {
 	tx := r.c.tx
 	tx.effects |= r.route.Effects
+	tx.calls.note(&r.route, tx.namesAreUnsure())
 	tx.runsTriggers = tx.runsTriggers || r.route.RunsTriggers
 	if len(r.route.Settings) > 0 {
 		r.c.watchdog.note(r.route.Settings)

@@ -65,6 +65,7 @@ func (s *Session) configure(wanted *settings) error {
 	err := s.Exec(sql + wanted.sql)
 	if s.quiet = false; err == nil {
 		s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
+		s.unread = false
 	}
 	return err
 }
@@ -100,6 +101,7 @@ func (s *Session) sendReset(wanted *settings) bool {
 	s.reset.until = s.Next()
 	s.client.ParametersChanged = s.client.ParametersChanged || !s.has(wanted)
 	s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
+	s.unread = false
 	return true
 }
 

@@ -26,6 +26,8 @@ func (c *Client) ResultObstacle() string {
 		return "the client chooses the shard"
 	case c.SessionMode || slices.ContainsFunc(c.held, (*Session).Kept):
 		return "the client keeps a session"
+	case slices.ContainsFunc(c.held, (*Session).hasUnread):
+		return "its session may have settings that code has made"
 	case tx == nil:
 	case !tx.onlyReads() || tx.Usable() != nil:
 		return "its transaction has done more than read tables"
@@ -58,7 +60,7 @@ func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 // client's role and settings, and then locals. The client must have no session. shown has what set_config returns for
 // each of locals, and is nil if those change a parameter that a server reports.
 func (c *Client) AskHome(question *wire.Statement, locals []plan.Setting) (value []byte, shown []string, err error) {
-	s, err := c.acquireWith(c.m.topology().Home(), c.settings, false)
+	s, err := c.acquireWith(c.m.topology().Home(), c.settings, request{shared: true})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -32,6 +32,7 @@ type Router struct {
 	c       *Client
 	scanner syntax.Scanner
 	route   plan.Route // of the last statement that was located
+	lag     *bind.Lag  // of the schema by which it was routed
 	scratch []byte
 }
 
@@ -63,6 +64,11 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
 				return exec.Placement{}, err
 			}
+			holds := r.heedLag(t, schema, st.Plan, reloaded)
+			schema, err := r.routeNewTables(schema, st, params)
+			if err != nil {
+				return exec.Placement{}, err
+			}
 			if err := tx.refuseOwnObjects(&st.Plan.Own, schema); err != nil {
 				return exec.Placement{}, err
 			}
@@ -70,8 +76,8 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if tx.namesAreUnsure() {
 				r.route.Effects, r.route.RunsTriggers = st.Plan.Effects, true
 			}
-			// The name may be of a view that another sidecar has just made.
-			if !r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() {
+			// An unknown name may be of a view that another sidecar has just made.
+			if holds && (!r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() || r.lacksOnlyNewTables()) {
 				return r.place(t, schema, st)
 			}
 			if m.deps.Shards.Down(t.Home()) != nil {
@@ -129,18 +135,23 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	if err := tx.Usable(); err != nil {
 		return nil, exec.Placement{}, err
 	}
-	tx.endPlainWrite()
 	p, err := r.locateAfterPause(st, params)
 	if err == nil && p.Check == exec.CheckHome && r.behind(p.Shard) {
 		if err = r.catchUp(p.Shard); err == nil {
 			p, err = r.locateAfterPause(st, params)
 		}
 	}
+	if err != nil || !r.staysPlain(st, p) {
+		tx.endPlainWrite()
+	}
 	if err != nil {
 		return nil, p, r.invalidOr(st, err)
 	}
 	p = r.withGuess(st, params, p)
-	if err = tx.shareSnapshot(st.Plan, p); err == nil {
+	if err = tx.learnRest(p); err == nil {
+		err = tx.shareSnapshot(st.Plan, p)
+	}
+	if err == nil {
 		err = tx.confirmChanges()
 	}
 	var s *Session

@@ -21,6 +21,7 @@ import (
 	"ringside/sidecar/pgwire/internal/commit"
 	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/plain"
+	"ringside/sidecar/pgwire/internal/rest"
 	"ringside/sidecar/pgwire/internal/sequences"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
@@ -40,6 +41,7 @@ type Session struct {
 
 	settings   *settings // nil: those of its start; unknownSettings: any
 	hasUnnamed bool      // it may have settings of its client that settings lacks
+	unread     bool      // code may have changed its settings since their last reset (unread.go)
 	owner      uint32    // the client that held it last
 	dirty      bool      // a client may have left something in it
 	foreign    bool      // which the present one must not see
@@ -58,6 +60,7 @@ type branch struct {
 	commit.State
 	replayed     int // steps of the transaction's prelude that the session has run
 	claims       exec.Claims
+	rest         rest.Branch
 	plain        plain.Branch
 	effects      bind.Effects // of the statements that it was sent
 	saved        bool         // it may be inside a savepoint of the sidecar's
@@ -237,6 +240,12 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	if c := l.client; c != nil && c.tx != nil {
 		c.tx.audits.NoteError(l.Backend, pg)
 	}
+	if l.rest.NoteError(l.m.resting, l.Backend, pg) {
+		return sqlerr.Conflict(l.Shard(), "rows have begun to move")
+	}
+	if pg.Code == sqlerr.Frozen {
+		l.plain.NoteRefusal(l.Answering(), l.m.now())
+	}
 	switch pg.Code {
 	case sqlerr.WrongState:
 		if l.client != nil && (*Session)(l).onHome() {
@@ -244,7 +253,7 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 		}
 	case sqlerr.ForeignKeyViolation:
 		if c := l.client; c != nil && c.tx != nil {
-			return explainMissingParent(l.m.topology(), c.tx.schema, pg)
+			return c.tx.explainForeignKey(l.Shard(), pg)
 		}
 	case sqlerr.LaterEpoch, sqlerr.NotOwner, sqlerr.Frozen, sqlerr.Closed:
 		if refusal := unseenReferenceWrite(l.claims.Since, pg); refusal != nil {

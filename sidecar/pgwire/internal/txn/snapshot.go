@@ -181,7 +181,7 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 		if v.missing[name] != nil {
 			continue
 		}
-		s, err := c.acquireForTransaction(name, false)
+		s, err := c.acquireForTransaction(name, request{shared: c.tx.mayFillCache()})
 		if interrupted := c.task.Interrupted(); err != nil && interrupted != nil {
 			return interrupted
 		} else if err != nil {

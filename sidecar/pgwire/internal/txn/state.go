@@ -99,7 +99,7 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept, s.temporary, s.quiet = false, nil, true
-	s.hasUnnamed = false
+	s.hasUnnamed, s.unread = false, false
 	sql := resetSettingsSQL + resetRestSQL(s)
 	if c.hasPreparedInSQL || s.dirty {
 		sql += "deallocate all"

@@ -33,14 +33,24 @@ func standsAlone(name string) bool {
 }
 
 // mayLeaveState reports whether a session must be inspected before it can go back to the pool.
-func (tx *Transaction) mayLeaveState(s *Session) bool {
-	return tx.effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && tx.effects.Has(bind.Alters)
+func (tx *Transaction) mayLeaveState(s *Session) bool { return needsInspection(s, tx.effects) }
+
+func needsInspection(s *Session, effects bind.Effects) bool {
+	return effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
+}
+
+// surveyedEffects returns those for which the settings and the state of s are asked.
+func (tx *Transaction) surveyedEffects(s *Session) bind.Effects {
+	if tx.trustsCalls(s) {
+		return tx.effects &^ bind.Opaque
+	}
+	return tx.effects
 }
 
 // sendSurvey follows the message that ends the transaction in s.
 func (tx *Transaction) sendSurvey(s *Session) {
 	tx.survey = survey{of: s}
-	if tx.effects.Has(maySet) {
+	if tx.surveyedEffects(s).Has(maySet) {
 		tx.survey.settings = s.Ask(settingsStatement, tx.hiddenSettings())
 	}
 	tx.sendRestOfSurvey(s)
@@ -53,10 +63,11 @@ func (tx *Transaction) sendSurveyOf(s *Session, name string) {
 }
 
 func (tx *Transaction) sendRestOfSurvey(s *Session) {
-	if tx.effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
+	effects := tx.surveyedEffects(s)
+	if effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
 		tx.survey.dialect = s.Ask(searchPathStatement)
 	}
-	if tx.mayLeaveState(s) {
+	if needsInspection(s, effects) {
 		s.kept = s.kept || tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
 		tx.survey.state = s.Ask(inspectStatement, s.slot(), s.mark())
 	}
@@ -65,11 +76,20 @@ func (tx *Transaction) sendRestOfSurvey(s *Session) {
 	}
 }
 
-// completeSurvey asks the questions in one round trip, unless the end of the transaction has brought their answers.
+// completeSurvey asks the questions, unless the end of the transaction has brought their answers. It asks all of them
+// if the shard does not confirm the functions for which some were left out.
 func (tx *Transaction) completeSurvey(s *Session) {
-	first := cmp.Or(tx.survey.settings, tx.survey.state)
-	if tx.survey.of == s && first != nil && first.Done || s.Lost() != nil || tx.c.task.Gone ||
-		!tx.effects.Has(maySet) && !tx.mayLeaveState(s) {
+	if !tx.survey.answers(s, cmp.Or(tx.survey.settings, tx.survey.state, tx.survey.functions)) {
+		tx.runSurvey(s)
+	}
+	if tx.trustsCalls(s) && !tx.confirmCalls(s) {
+		tx.runSurvey(s)
+	}
+}
+
+// runSurvey takes one round trip, if there are questions.
+func (tx *Transaction) runSurvey(s *Session) {
+	if s.Lost() != nil || tx.c.task.Gone || !tx.effects.Has(maySet) && !tx.mayLeaveState(s) {
 		return
 	}
 	defer tx.c.task.Restore(tx.c.task.Shield())

@@ -60,6 +60,7 @@ type Transaction struct {
 	visibility       visibility
 	ids              drawnIDs
 	survey           survey
+	calls            calls
 	plain            plain.Transaction
 	draws            bool // a plain write may use a sequence
 	committedPlainly bool
@@ -201,6 +202,7 @@ func (tx *Transaction) giveBack(s *Session) {
 	s.UseTypes(nil)
 	s.quiet = false
 	s.dirty = s.dirty || (tx.effects != 0 && !tx.leavesSessionsClean()) || tx.mayLeaveTraces
+	s.unread = s.unread || tx.ranCode()
 	if tx.effects.Has(maySet) && !(s == tx.current && tx.settings.read) {
 		s.settings = unknownSettings
 	}
@@ -210,7 +212,11 @@ func (tx *Transaction) giveBack(s *Session) {
 	if adopted := tx.c.handOverChannels(s); adopted {
 		return
 	}
-	if s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode); !s.kept {
+	s.kept = s.Lost() == nil && (s.kept || tx.c.SessionMode)
+	if tx.mayMisreadLiterals() {
+		s.dropUnread()
+	}
+	if !s.kept {
 		tx.c.Release(s)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"ringside/internal/display"
 	"ringside/internal/each"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
@@ -124,7 +125,24 @@ func (n *newIndexes) compareCommitted() error {
 		}
 		break
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return n.markCompared(indexes)
+}
+
+// markCompared lets lookups rely on indexes that were built concurrently.
+func (n *newIndexes) markCompared(indexes []unique.Index) error {
+	home := onShard(n.tx.sessions(), n.scope.Topology.Home())
+	if home == nil || len(n.tx.sessions()) < len(n.scope.Shards) { // the client has named one shard
+		return nil
+	}
+	for _, index := range indexes {
+		if err := home.Exec(pgcatalog.MarkComparedSQL(index.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // adopt returns the enforced indexes, and gives their tables the trigger.

@@ -17,7 +17,9 @@ const setConstraintsTag = "SET CONSTRAINTS"
 // ControlChecked is Control with the checks that a statement makes due.
 func (c *Client) ControlChecked(st *exec.Statement) error {
 	tx, defines := c.Transaction(), st.Is(plan.DDL)
-	tx.endPlainWrite()
+	if !st.Is(plan.Commit) {
+		tx.endPlainWrite()
+	}
 	if defines && tx.Usable() == nil { // it may move the rows, which the shards know by their places
 		if err := tx.checkKept(true); err != nil {
 			return err

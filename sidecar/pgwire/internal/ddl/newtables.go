@@ -1,0 +1,192 @@
+package ddl
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ringside/internal/check"
+	"ringside/internal/display"
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// This file shards a table to which a migration gives a foreign key to a sharded table. Package check chooses the shard
+// key. The table gets its guard on every shard, inside the migration's transaction, and that alone makes it sharded for
+// every sidecar and every mover. So a rollback leaves nothing, and the record that follows the commit may get lost.
+//
+// No other transaction knows a table that the migration has created. For an older one, which must be empty, the
+// migration holds a lock that keeps writers out, and sets a fence (Change.BeforeCommit). If a sidecar misses that and
+// sends a row to the home shard, the guard refuses it unless it belongs there.
+
+// movesRowsSQL tells whether a shard gives or takes rows.
+const movesRowsSQL = `select pg_catalog.convert_to((exists (
+	select from ringside.part where state in ('owned', 'incoming', 'frozen', 'closed')))::text, 'UTF8')`
+
+// hasRowStatement is strayRowStatement for a table of which the transaction's snapshot may lack rows:
+//
+//  1. A migration takes its snapshot at REPEATABLE READ.
+//  2. Another client inserts into the empty home table, and commits.
+//  3. The migration locks that table, and sees no row.
+var hasRowStatement = wire.Own(`select ringside.has_stray_row($1, $2)
+	or pg_catalog.current_setting('transaction_isolation') not in ('read committed', 'read uncommitted')
+		and pg_catalog.pg_relation_size(pg_catalog.convert_from($1, 'UTF8')::pg_catalog.regclass) > 0`)
+
+// newTables are those that one transaction shards.
+type newTables struct {
+	expected bool             // its DDL may have added a foreign key
+	asOf     *bind.Schema     // its own schema after the last search for them
+	guarded  []check.NewTable // a rollback to a savepoint may have undone some
+}
+
+// ExpectForeignKey precedes DDL that is meant for all shards, and may add a foreign key.
+func (c *Change) ExpectForeignKey() { c.review.tables.expected = true }
+
+// HasNewTables reports whether ShardNewTables has sharded any. Only the transaction's own schema can route their rows.
+func (c *Change) HasNewTables() bool { return len(c.review.tables.guarded) > 0 }
+
+// ShardNewTables precedes the commit, and each statement that may use a table. It reports whether it has sharded any.
+func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
+	n := &c.review.tables
+	mayRefer := n.expected && c.namedSharded || c.hidden && !env.Topology.Current().HomeOwnsAll()
+	searched := n.asOf != nil && n.asOf == c.own
+	if !mayRefer || searched || !env.InBlock || env.ReadCatalogs == nil {
+		return false, nil
+	}
+	tables, err := c.review.shardNewTables(env)
+	if err != nil {
+		return false, err
+	}
+	if len(tables) > 0 {
+		n.guarded = append(n.guarded, tables...)
+		c.namedSharded = true
+		c.deferral.refuse()
+		c.Forget()
+	}
+	n.asOf, err = c.Schema(env)
+	return len(tables) > 0, err
+}
+
+// shardNewTables returns the tables that it has given the guard. While the home shard has all rows, their foreign keys
+// hold without that, so it leaves all alone if one has rows.
+func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
+	if err := r.remember(env); err != nil {
+		return nil, err
+	}
+	sessions, err := env.everyShard()
+	if err != nil {
+		return nil, err
+	}
+	home, err := env.uncommittedTables(sessions[:1])
+	if err != nil {
+		return nil, err
+	}
+	tables := check.Replacements(r.before, home[0])
+	tables = append(tables, check.ShardNewTables(r.before, home[0])...)
+	if len(tables) == 0 {
+		return nil, nil
+	}
+	if env.Topology.Current().HomeOwnsAll() {
+		if filled, err := r.findFilled(sessions[:1], tables); filled != nil || err != nil {
+			return nil, err
+		}
+	}
+	if err := refuseDuringMove(env, sessions, tables[0]); err != nil {
+		return nil, err
+	}
+	for _, s := range sessions { // in the order in which DDL takes its locks
+		for _, table := range tables {
+			s.Post(guardTableStatement, wire.BinaryArguments([]byte(table.Quoted), []byte(table.Key.Name)))
+		}
+		if err := s.Settle(); err != nil {
+			return nil, sqlerr.FailedOn(s.Shard(), nil, err)
+		}
+	}
+	filled, err := r.findFilled(sessions, tables) // under the locks that the guards have taken
+	if filled != nil {
+		return nil, refuseMigration(cureFilled(filled.Plain(), filled.Key.Name),
+			"%s refers to the sharded table %s, and cannot be sharded with it since it has rows already",
+			filled.Quoted, filled.Parent.Quoted)
+	}
+	return tables, err
+}
+
+// cureFilled is for a home table that has got rows before its foreign key to a sharded table.
+func cureFilled(table, column string) string {
+	return "Add the foreign key before the first row, which shards the table. If the rows are committed, first run " +
+		display.Command("table", "shard", table, "--by", column) + "."
+}
+
+// findFilled returns a table whose rows keep it from being sharded, or nil. One that the transaction has created may
+// have rows that are on the right shard.
+func (r *review) findFilled(sessions []*backend.Backend, tables []check.NewTable) (*check.NewTable, error) {
+	for _, table := range tables {
+		for _, part := range table.Tree() {
+			search, rows := strayRowStatement, check.Sharded{Table: part.Quoted, Column: table.Key.Name}
+			if r.before.Table(part.OID) != nil {
+				search, rows.Column = hasRowStatement, ""
+			}
+			switch shard, err := findRow(sessions, search, rows); {
+			case err != nil:
+				return nil, err
+			case shard != "":
+				return &table, nil
+			}
+		}
+	}
+	return nil, nil
+}
+
+// refuseDuringMove spares a running move. Its driver cancels it on finding a sharded table that it has not copied. A
+// later move waits for the migration's lock on the parent. If it looks too early, that cancelling keeps the rows safe.
+func refuseDuringMove(env Env, sessions []*backend.Backend, table check.NewTable) error {
+	for _, s := range sessions {
+		moves, err := env.ReadCommitted(s.Shard(), movesRowsSQL)
+		if err != nil {
+			return err
+		}
+		if string(moves) == "true" {
+			return refuseMigration("Repeat it when the move has ended: see `ringside move status`.",
+				"%s would be sharded with %s, while rows are being moved", table.Quoted, table.Parent.Quoted)
+		}
+	}
+	return nil
+}
+
+// RecordNewTables follows AfterEnd. It tells the client which tables its commit has sharded, and has them recorded.
+func (c *Change) RecordNewTables(env Env) {
+	if !c.HasNewTables() {
+		return
+	}
+	schema := env.Schemas.Current(env.Topology.Current())
+	if schema == nil {
+		return
+	}
+	oids := map[string]uint32{}
+	for _, table := range c.review.tables.guarded {
+		now := schema.ByOID(table.OID)
+		if now == nil || now.GuardedBy == "" {
+			continue
+		}
+		if name := now.Schema + "." + now.Name; oids[name] == 0 {
+			oids[name] = now.OID
+			env.Client.Warn(sqlerr.Refuse("00000", "", "table %s is sharded by %s, since it refers to %s",
+				name, now.GuardedBy, table.Parent.Plain()))
+		}
+	}
+	if len(oids) == 0 || env.FollowTables == nil {
+		return
+	}
+	var err error
+	env.Task.Offload(func(ctx context.Context) { err = env.FollowTables(ctx, oids) })
+	if err != nil {
+		names := slices.Sorted(maps.Keys(oids))
+		env.Log.Warn("the sharding of new tables has not been recorded", "tables", names, "error", err)
+		env.warn("Their rows are routed and moved all the same.",
+			fmt.Sprintf("the cluster has not recorded the sharding of %s: %v", strings.Join(names, ", "), err))
+	}
+}
