@@ -100,7 +100,7 @@ func printPlan(env *environment, p admin.MovePlan, key string) error {
 	}
 	flows.Add("all", display.Count(p.Parts, "part"), what(p.Vnodes), "", p.Rows, fmt.Sprintf("%s, about %v", bytesOf(p.Bytes), seconds(p.Seconds)))
 	refused := messageTable("REFUSED, BECAUSE", p.Refused)
-	notes := messageTable("NOTE", p.Notes)
+	notes := messageTable("NOTE", abridgeNotes(p.Notes, "--json"))
 	if p.Load.Sidecars > 0 { // a sidecar of an earlier build knows only its own load, and does not say so
 		notes.Add(p.Load.String())
 	}

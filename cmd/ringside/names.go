@@ -5,8 +5,14 @@ import "ringside/internal/display"
 // The parser calls the methods of this file. They let commands take names as SQL and ringside's messages write them.
 
 // AfterApply reads the names of the tables.
-func (f *tableFlags) AfterApply() error {
-	makePlain(f.Tables)
+func (c *tableReferenceCmd) AfterApply() error {
+	makePlain(c.Tables)
+	return nil
+}
+
+// AfterApply reads the names of the tables.
+func (c *tableDetachCmd) AfterApply() error {
+	makePlain(c.Tables)
 	return nil
 }
 
@@ -16,8 +22,9 @@ func (f *tableCacheFlags) AfterApply() error {
 	return nil
 }
 
-// AfterApply reads the name of the column.
+// AfterApply reads the names of the tables and of the column.
 func (c *tableShardCmd) AfterApply() error {
+	makePlain(c.Tables)
 	c.By = display.PlainName(c.By)
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
@@ -53,6 +54,9 @@ func (c *statusCmd) Run(ctx context.Context, env *environment, client *adminclie
 	}
 	s.Headline, s.ProblemDetails, s.WarningDetails = answer.Value.Headline, answer.Value.Problems, answer.Value.Warnings
 	s.Problems, s.Warnings = linesOf(s.ProblemDetails), linesOf(s.WarningDetails)
+	if len(s.Problems) == 0 {
+		s.addMoves(ctx, client)
+	}
 	if c.JSON {
 		err = encodeJSON(env.stdout, s)
 	} else {
@@ -62,6 +66,21 @@ func (c *statusCmd) Run(ctx context.Context, env *environment, client *adminclie
 		err = fmt.Errorf("not all is well: %d to fix", len(s.Problems))
 	}
 	return err
+}
+
+// movesWithin bounds the wait for the moves, since the catalog may have failed too recently to be a problem yet.
+const movesWithin = time.Second
+
+// addMoves adds the moves and pins that are under way to the summary, which the sidecar makes without the catalog.
+func (s *clusterStatus) addMoves(ctx context.Context, client *adminclient.Client) {
+	ctx, cancel := context.WithTimeout(ctx, movesWithin)
+	defer cancel()
+	moves, _ := client.Moves(ctx) // after an error there are none
+	parts := adminclient.OpenMoves(moves.Value)
+	if s.Summary != "" {
+		parts = append(parts, s.Summary)
+	}
+	s.Summary = strings.Join(parts, "; ")
 }
 
 func linesOf(problems []admin.Problem) []string {

@@ -9,6 +9,7 @@ import (
 
 	"ringside/cmd/ringside/internal/adminclient"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/rehearsal"
 	"ringside/sidecar/admin"
 )
@@ -24,16 +25,16 @@ type tableCmd struct {
 	List      tableListCmd      `cmd:"" help:"Show each table's kind and state."`
 }
 
-// tableFlags are the argument and the flags of a change of tables.
+// tableFlags are the flags of a change of tables.
 type tableFlags struct {
-	Tables []string    `arg:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
 	DryRun bool        `help:"Check the tables and show the steps without running them."`
 	Change changeFlags `embed:""`
 }
 
 type tableShardCmd struct {
-	By    string     `required:"" placeholder:"COLUMN" help:"The shard key column."`
-	Flags tableFlags `embed:""`
+	Tables []string   `arg:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
+	By     string     `required:"" placeholder:"COLUMN" help:"The shard key column."`
+	Flags  tableFlags `embed:""`
 }
 
 // Run begins to shard the table. With --wait it returns when the table is ready.
@@ -41,48 +42,74 @@ func (c *tableShardCmd) Run(ctx context.Context, env *environment) error {
 	if c.By == "" {
 		return misusef("--by is empty")
 	}
-	return c.Flags.run(ctx, env, admin.TableSharded, c.By)
+	return c.Flags.run(ctx, env, tableOrder{tables: c.Tables, kind: admin.TableSharded, column: c.By})
 }
 
 type tableReferenceCmd struct {
-	Flags tableFlags `embed:""`
+	Tables []string   `arg:"" name:"table" sep:"none" help:"The tables, each as name or schema.name."`
+	Flags  tableFlags `embed:""`
 }
 
 // Run begins to copy the tables. With --wait it returns when every shard has them.
 func (c *tableReferenceCmd) Run(ctx context.Context, env *environment) error {
-	return c.Flags.run(ctx, env, admin.TableReference, "")
+	return c.Flags.run(ctx, env, tableOrder{tables: c.Tables, kind: admin.TableReference})
 }
 
-type tableDetachCmd struct {
-	Flags tableFlags `embed:""`
+// A tableOrder asks for tables to become of one kind.
+type tableOrder struct {
+	tables       []string
+	kind, column string
+	// counted says that the user has not named the tables, so that the outcome only counts them.
+	counted bool
 }
 
-// Run begins to detach the table. With --wait it returns when the table is a home table.
-func (c *tableDetachCmd) Run(ctx context.Context, env *environment) error {
-	return c.Flags.run(ctx, env, admin.TableHome, "")
+func (o tableOrder) send(
+	ctx context.Context, client *adminclient.Client, dryRun bool,
+) (adminclient.Answer[admin.TableChange], error) {
+	want := admin.TableRequest{Tables: o.tables, Column: o.column, DryRun: dryRun}
+	if len(o.tables) == 1 {
+		want.Table, want.Tables = o.tables[0], nil
+	}
+	switch o.kind {
+	case admin.TableSharded:
+		return client.ShardTable(ctx, want)
+	case admin.TableReference:
+		return client.ReferenceTable(ctx, want)
+	}
+	return client.DetachTable(ctx, want)
 }
 
-// run asks for the tables to become of the given kind, waits for that if asked to, and prints the result.
-func (f *tableFlags) run(ctx context.Context, env *environment, kind, column string) error {
-	if slices.Contains(f.Tables, "") {
+// printOutcome says what has become of the tables of the order's change.
+func (o tableOrder) printOutcome(env *environment, change admin.TableChange) error {
+	tables := change.All()
+	lines := each.Map(tables, tableOutcome)
+	if o.counted && len(tables) > 1 {
+		lines = []string{o.countedOutcome(tables)}
+	}
+	return printLines(env, "", lines)
+}
+
+func (o tableOrder) countedOutcome(tables []admin.Table) string {
+	switch underWay := each.Count(tables, func(t admin.Table) bool { return t.State != admin.TableReady }); {
+	case underWay > 0:
+		return fmt.Sprintf("the change of %s is under way; ringside table list shows how far it is",
+			display.Count(underWay, "table"))
+	case o.kind == admin.TableSharded:
+		return fmt.Sprintf("%d tables are sharded by %s", len(tables), o.column)
+	}
+	return fmt.Sprintf("%d tables are %s tables", len(tables), o.kind)
+}
+
+// run sends an order, waits for its end if asked to, and prints the result.
+func (f *tableFlags) run(ctx context.Context, env *environment, order tableOrder) error {
+	if slices.Contains(order.tables, "") {
 		return misusef("TABLE is empty")
 	}
 	client, err := f.Change.client(env)
 	if err != nil {
 		return err
 	}
-	request := client.DetachTable
-	switch kind {
-	case admin.TableSharded:
-		request = client.ShardTable
-	case admin.TableReference:
-		request = client.ReferenceTable
-	}
-	want := admin.TableRequest{Tables: f.Tables, Column: column, DryRun: f.DryRun}
-	if len(f.Tables) == 1 {
-		want.Table, want.Tables = f.Tables[0], nil
-	}
-	answer, err := request(ctx, want)
+	answer, err := order.send(ctx, client, f.DryRun)
 	if err != nil {
 		return err
 	}
@@ -93,7 +120,7 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 		}
 	}
 	if waits {
-		change, err = client.AwaitTable(ctx, change, kind, f.Change.waiting(env))
+		change, err = client.AwaitTable(ctx, change, order.kind, f.Change.waiting(env))
 		if err != nil {
 			return err
 		}
@@ -104,15 +131,9 @@ func (f *tableFlags) run(ctx context.Context, env *environment, kind, column str
 	case f.Change.JSON:
 		return writeJSON(env.stdout, answer.JSON)
 	case f.DryRun:
-		_, err = fmt.Fprintln(env.stdout, "dry run: nothing was changed")
-	default:
-		var text strings.Builder
-		for _, table := range change.All() {
-			fmt.Fprintln(&text, display.Printable(display.OneLine(tableOutcome(table))))
-		}
-		_, err = fmt.Fprint(env.stdout, text.String())
+		return printLines(env, "", []string{"dry run: nothing was changed"})
 	}
-	return err
+	return order.printOutcome(env, change)
 }
 
 func printSteps(env *environment, change admin.TableChange) error {
@@ -120,11 +141,21 @@ func printSteps(env *environment, change admin.TableChange) error {
 	for i, step := range change.Steps {
 		fmt.Fprintf(&text, "%d. %s\n", i+1, display.Printable(display.OneLine(step)))
 	}
-	for _, note := range change.Notes {
+	for _, note := range abridgeNotes(change.Notes, "--json") {
 		fmt.Fprintf(&text, "note: %s\n", display.Printable(display.OneLine(note)))
 	}
 	if change.Rehearsal != nil {
 		text.WriteString(rehearsal.Text(change.Rehearsal))
+	}
+	_, err := fmt.Fprint(env.stdout, text.String())
+	return err
+}
+
+// printLines prints texts that may come from a sidecar, each after a prefix.
+func printLines(env *environment, prefix string, lines []string) error {
+	var text strings.Builder
+	for _, line := range lines {
+		fmt.Fprintln(&text, prefix+display.Printable(display.OneLine(line)))
 	}
 	_, err := fmt.Fprint(env.stdout, text.String())
 	return err

@@ -138,6 +138,17 @@ func TestRequestsAboutTablesAndShards(t *testing.T) {
 		"table cache orders --follow": {nil, result{exitUsage, "", "ringside: --follow needs --all\n"}},
 		"table cache --all --follow --near 5ms": {nil,
 			result{exitUsage, "", "ringside: --follow has no --near: name the near tables in a second command\n"}},
+		"table detach":              {nil, result{exitUsage, "", "ringside: name tables or give --all\n"}},
+		"table detach orders --all": {nil, result{exitUsage, "", "ringside: name tables or give --all, but not both\n"}},
+		"table detach --all --wait": {script{"GET /tables": {ordersList(`"kind":"home","state":"ready"`)}},
+			result{stdout: "nothing was changed: every table is a home table\n"}},
+		"table detach --all": {
+			script{
+				"GET /tables": {`{"tables":[{"name":"a","kind":"reference","state":"ready"},` +
+					`{"name":"b","kind":"home","state":"ready"},{"name":"c","kind":"home","state":"preparing"}]}`},
+				`POST /tables/detach {"tables":["a","c"]}`: {`{"tables":[{"state":"detaching"},{"state":"cancelling"}]}`},
+			},
+			result{stdout: "the change of 2 tables is under way; ringside table list shows how far it is\n"}},
 		"table shard orders --by=": {nil, result{exitUsage, "", "ringside: --by is empty\n"}},
 		"restore-point Nightly": {
 			script{`POST /restore-point {"name":"Nightly"}`: {

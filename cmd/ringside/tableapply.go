@@ -11,6 +11,8 @@ import (
 
 	"ringside/cmd/ringside/internal/doctor"
 	"ringside/internal/display"
+	"ringside/internal/each"
+	"ringside/sidecar/admin"
 )
 
 // examineTimeout is the default of doctor's --timeout.
@@ -45,25 +47,63 @@ func (c *tableApplyCmd) Run(ctx context.Context, env *environment) error {
 	if r := p.Rehearsal; r != nil && r.Missing == "" && !r.Relieves {
 		printWarning(env, "by the recorded statements, more shards would not relieve the home shard: see `ringside doctor`")
 	}
-	flags := func(tables []string) tableFlags {
-		return tableFlags{Tables: tables, Change: changeFlags{Admin: c.Admin, Wait: true, WaitLimit: c.WaitLimit}}
+	return c.carryOut(ctx, env, ordersOf(p))
+}
+
+// carryOut prints the outcome of each order, and then the notes that still hold.
+//
+// The answer to an order that shards tables has a note for each foreign key to or from a table that a later order will
+// shard. So those notes come from a dry run, when all orders have ended.
+func (c *tableApplyCmd) carryOut(ctx context.Context, env *environment, orders []tableOrder) error {
+	flags := changeFlags{Admin: c.Admin, Wait: true, WaitLimit: c.WaitLimit}
+	client, err := flags.client(env)
+	if err != nil {
+		return err
 	}
-	if reference := slices.Clone(p.Reference); len(reference) > 0 {
-		makePlain(reference)
-		if err := (&tableReferenceCmd{Flags: flags(reference)}).Run(ctx, env); err != nil {
+	var notes []string
+	for _, order := range orders {
+		answer, err := order.send(ctx, client, false)
+		if err != nil {
 			return err
 		}
+		change, err := client.AwaitTable(ctx, answer.Value, order.kind, flags.waiting(env))
+		if err != nil {
+			return err
+		}
+		if err := order.printOutcome(env, change); err != nil {
+			return err
+		}
+		if order.kind == admin.TableReference {
+			notes = append(notes, change.Notes...)
+		}
+	}
+	for _, order := range orders {
+		if order.kind != admin.TableSharded {
+			continue
+		}
+		left, err := order.send(ctx, client, true)
+		if err != nil {
+			return fmt.Errorf("the tables are placed, but it is not known whether their rows can move: %w", err)
+		}
+		notes = append(notes, left.Value.Notes...)
+	}
+	return printLines(env, "note: ", abridgeNotes(notes, "`ringside doctor --json`"))
+}
+
+// ordersOf returns one order for the reference tables, and then one for each shard key column.
+func ordersOf(p *doctor.Proposal) (orders []tableOrder) {
+	if len(p.Reference) > 0 {
+		tables := each.Map(p.Reference, display.PlainName)
+		orders = append(orders, tableOrder{tables: tables, kind: admin.TableReference, counted: true})
 	}
 	byColumn := map[string][]string{}
 	for _, t := range p.Sharded {
 		byColumn[t.By] = append(byColumn[t.By], display.PlainName(t.Name))
 	}
-	for _, column := range slices.Sorted(maps.Keys(byColumn)) {
-		if err := (&tableShardCmd{By: column, Flags: flags(byColumn[column])}).Run(ctx, env); err != nil {
-			return err
-		}
+	for _, by := range slices.Sorted(maps.Keys(byColumn)) {
+		orders = append(orders, tableOrder{tables: byColumn[by], kind: admin.TableSharded, column: by, counted: true})
 	}
-	return nil
+	return orders
 }
 
 // applicable says why a proposal, which may be nil, needs the user's work first.

@@ -52,13 +52,11 @@ func (c *tableUncacheCmd) Run(ctx context.Context, env *environment) error {
 
 // run completes a request with the shared flags, and sends it.
 func (f *tableCacheFlags) run(ctx context.Context, env *environment, cached bool, want admin.CacheRequest) error {
-	switch {
-	case slices.Contains(f.Tables, ""):
+	if slices.Contains(f.Tables, "") {
 		return misusef("TABLE is empty")
-	case !f.All && len(f.Tables) == 0:
-		return misusef("name tables or give --all")
-	case f.All && len(f.Tables) > 0:
-		return misusef("name tables or give --all, but not both")
+	}
+	if err := checkNamesOrAll(f.Tables, f.All); err != nil {
+		return err
 	}
 	client, err := f.Change.client(env)
 	if err != nil {

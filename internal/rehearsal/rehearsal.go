@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
@@ -76,6 +77,7 @@ func Missing(why string) *admin.Rehearsal {
 func (w *Workload) Report(l Layout) *admin.Rehearsal {
 	var sum outcome
 	var routed, sharded float64
+	var usesTables bool
 	refusals, scatters := tally{}, tally{}
 	w.each(l, func(st *statement, o outcome) {
 		calls := float64(st.calls)
@@ -83,11 +85,15 @@ func (w *Workload) Report(l Layout) *admin.Rehearsal {
 			sharded += calls
 		}
 		routed += calls
+		usesTables = usesTables || slices.ContainsFunc(o.tables, isOfApplication)
 		refusals.add(st.shape, o.refusal, calls*o.refused)
 		scatters.add(st.shape, o.reason, calls*o.scattered)
 	})
 	if routed == 0 {
 		return Missing("none of the recorded statements can be routed")
+	}
+	if !usesTables { // as when only a dump or a migration tool has run
+		return Missing("no recorded statement uses a table; run the application through the SQL port first")
 	}
 	queries := max(float64(w.record.Queries), routed)
 	ofAll := queries / routed / max(float64(w.record.Calls), queries)
@@ -99,6 +105,11 @@ func (w *Workload) Report(l Layout) *admin.Rehearsal {
 	}
 	r.Scatters = r.Scatters[:min(len(r.Scatters), listedScatters)]
 	return r
+}
+
+// isOfApplication reports whether a name of plan.Reach is not that of one of the server's own relations.
+func isOfApplication(table string) bool {
+	return !strings.HasPrefix(table, "pg_") && !strings.HasPrefix(table, "information_schema.")
 }
 
 // Companions returns the tables that statements name together with sharded ones under a layout, as schema.name.

@@ -60,11 +60,11 @@ func record(t *testing.T, calls map[string]uint64) (r admin.StatementForms) {
 func TestWhatAStatementComesTo(t *testing.T) {
 	const home, byKey, everywhere = "1.00 0.00 0.00 0.00", "0.50 0.50 0.00 0.00", "1.00 1.00 1.00 0.00"
 	cases := map[string]string{ // the loads of both shards, and the shares that are scattered and refused
-		"select 5":                             home,
-		"select * from labels":                 home,
-		"select * from countries":              byKey,
-		"select * from countries for share":    home,
-		"select * from users where email = $1": byKey,
+		"select 5 from labels limit 1":                                               home,
+		"select * from labels":                                                       home,
+		"select * from countries":                                                    byKey,
+		"select * from countries for share":                                          home,
+		"select * from users where email = $1":                                       byKey,
 		"update users set email = email where email = 'a' and id > 7":                "1.00 1.00 0.00 0.00", // with a probe
 		"update countries set id = 5":                                                "1.00 1.00 0.00 0.00",
 		"select * from posts where user_id = $2 and id = $1":                         byKey,
@@ -100,6 +100,16 @@ func TestWhatAStatementComesTo(t *testing.T) {
 		if got := fmt.Sprintf("%.2f %.2f %.2f %.2f", r.HomeLoad, r.OtherLoad, r.Scattered, r.Refused); got != want {
 			t.Errorf("%s: %s, want %s: %+v", sql, got, want, r)
 		}
+	}
+}
+
+func TestLoadingASchemaIsNotRehearsed(t *testing.T) {
+	loading := record(t, map[string]uint64{
+		"select pg_catalog.set_config('search_path', '', false)": 1, "select relname from pg_class": 40,
+		"select * from pg_catalog.pg_index": 40, "select * from information_schema.columns": 40,
+	})
+	if r := New(loading, blog(), topology.Format3).Report(byUser); r.Missing == "" {
+		t.Errorf("rehearsed: %+v", r)
 	}
 }
 

@@ -14,7 +14,7 @@ const formsPath = "/statements/forms"
 // StatementForms is the answer of /statements/forms: the queries that the SQL ports have sent to shards since their
 // sidecars started, as a rehearsal needs them.
 type StatementForms struct {
-	Calls   uint64          `json:"calls"`   // of all statements, as in /statements
+	Calls   uint64          `json:"calls"`   // of all statements but DDL
 	Queries uint64          `json:"queries"` // the calls of all forms, also of those that are not listed
 	Forms   []StatementForm `json:"forms"`   // the most frequent first
 	Silent  []string        `json:"silent"`  // live sidecars that did not answer
@@ -53,7 +53,7 @@ func MergeForms(answers map[string]StatementForms, silent []string) StatementFor
 type Rehearsal struct {
 	// Missing says why there are no figures; empty: there are.
 	Missing string   `json:"missing,omitempty"`
-	Calls   uint64   `json:"calls"`            // of all statements, as in /statements
+	Calls   uint64   `json:"calls"`            // of all statements but DDL
 	Covered float64  `json:"covered"`          // the share of the queries that was routed; they stand for the others
 	Silent  []string `json:"silent,omitempty"` // sidecars whose statements are left out
 

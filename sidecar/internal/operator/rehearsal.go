@@ -31,7 +31,8 @@ func (r *Rehearsals) OwnForms(struct{}) admin.StatementForms {
 		return admin.StatementForms{}
 	}
 	shapes := r.Shapes()
-	own := admin.StatementForms{Calls: shapes.All.Calls, Queries: shapes.Queries}
+	// Migrations are no part of the application's load, and a large schema takes thousands of statements.
+	own := admin.StatementForms{Calls: shapes.All.Calls - shapes.All.ByRoute[sqlstats.DDL], Queries: shapes.Queries}
 	for _, f := range shapes.Forms {
 		own.Forms = append(own.Forms, admin.StatementForm{Text: f.Text, SearchPath: f.Path, Calls: f.Calls})
 	}

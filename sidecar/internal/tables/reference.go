@@ -78,10 +78,11 @@ func planRelease(t *topology.Topology, table topology.Table) tablePlan {
 	}
 	table.Guarded, table.Failure = table.Kind == topology.ReferenceTable, ""
 	table.Kind, table.Step, table.Begun = topology.HomeTable, topology.TableReleasing, t.Epoch+1
-	return tablePlan{Table: table, Steps: []string{
-		"on each shard, remove ringside's triggers",
-		fmt.Sprintf("keep the rows on shard %s, and delete the copies on the other shards", t.Home()),
-	}}
+	rows := keepRowsStep(t)
+	if len(t.Shards) > 1 {
+		rows = fmt.Sprintf("keep the rows on shard %s, and delete the copies on the other shards", t.Home())
+	}
+	return tablePlan{Table: table, Steps: []string{"on each shard, remove ringside's triggers", rows}}
 }
 
 // releaseRefusal is the function of that name by the home shard's foreign keys.

@@ -56,10 +56,25 @@ func planEach(surveys []Survey, plan func(Survey) (tablePlan, error)) (all Plan,
 	}
 	for i, step := range all.Steps {
 		if tables := tablesOf[step]; len(tables) < len(surveys) {
-			all.Steps[i] = "for " + strings.Join(tables, ", ") + ": " + step
+			all.Steps[i] = "for " + nameSome(tables, surveys) + ": " + step
 		}
 	}
 	return all, nil
+}
+
+// nameSome names some of the surveyed tables, or else the others if those are far fewer.
+func nameSome(some []string, surveys []Survey) string {
+	const farFewer = 4
+	var others []string
+	for _, s := range surveys {
+		if !slices.Contains(some, s.Name) {
+			others = append(others, s.Name)
+		}
+	}
+	if farFewer*len(others) <= len(some) {
+		return "all but " + strings.Join(others, ", ")
+	}
+	return strings.Join(some, ", ")
 }
 
 func refuse(format string, args ...any) error {
@@ -373,7 +388,7 @@ func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) 
 		return tablePlan{}, refuse("%s", reason)
 	}
 	table.Step, table.Begun, table.Guarded, table.Failure = topology.TableDetaching, t.Epoch+1, false, ""
-	p := tablePlan{Table: table, Steps: []string{remove, fmt.Sprintf("keep all rows on shard %s", t.Home())}}
+	p := tablePlan{Table: table, Steps: []string{remove, keepRowsStep(t)}}
 	if slices.Contains(s.Columns, "ringside_vnode") {
 		p.Steps[0] += ", and the column ringside_vnode"
 	}
@@ -384,6 +399,8 @@ func planDetach(t *topology.Topology, s Survey, keyspaces []*keyspace.Keyspace) 
 	}
 	return p, nil
 }
+
+func keepRowsStep(t *topology.Topology) string { return "keep all rows on shard " + t.Home() }
 
 // detachRefusal says why a table cannot become a home table; it is empty if it can.
 func detachRefusal(t *topology.Topology, table topology.Table, s Survey, keyspaces []*keyspace.Keyspace) string {

@@ -10,6 +10,8 @@ func TestAStepOfSomeTablesNamesThem(t *testing.T) {
 		"users":   {"remove triggers", "keep rows"},
 		"orders":  {"remove triggers", "keep rows"},
 		"country": {"remove triggers", "delete copies"},
+		"items":   {"remove triggers", "keep rows"},
+		"carts":   {"remove triggers", "keep rows"},
 		"log":     nil,
 	}
 	for _, c := range []struct{ tables, want []string }{
@@ -19,6 +21,10 @@ func TestAStepOfSomeTablesNamesThem(t *testing.T) {
 		{
 			[]string{"users", "country", "orders"},
 			[]string{"remove triggers", "for users, orders: keep rows", "for country: delete copies"},
+		},
+		{
+			[]string{"users", "country", "orders", "items", "carts"},
+			[]string{"remove triggers", "for all but country: keep rows", "for country: delete copies"},
 		},
 	} {
 		surveys := make([]Survey, len(c.tables))

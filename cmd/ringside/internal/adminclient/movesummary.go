@@ -73,3 +73,18 @@ func summarize(parts []admin.MovePart, id int64) moveSummary {
 	}
 	return s
 }
+
+// OpenMoves describes each move that has not ended in one line, as AwaitMove does.
+func OpenMoves(list admin.MoveList) (lines []string) {
+	var seen []int64
+	for _, p := range list.Moves {
+		if slices.Contains(seen, p.Move) {
+			continue
+		}
+		seen = append(seen, p.Move)
+		if s := summarize(list.Moves, p.Move); !s.ended {
+			lines = append(lines, fmt.Sprintf("move %d: %s", p.Move, s.text))
+		}
+	}
+	return lines
+}

@@ -173,7 +173,7 @@ func (f *facts) judgeTopology(all *findings) {
 	for _, sh := range f.cfg.Shards {
 		if f.topology.ShardIndex(sh.Name) < 0 {
 			all.add(Warning, "unlisted", "", ignored, sh.Name).
-				cure(f.ask("shard", "add", sh.Name, sh.DSN.Bare(), "--wait"))
+				cure(f.askTo("with --copy-schema, if it lacks the tables", "shard", "add", sh.Name, sh.DSN.Bare(), "--wait"))
 		}
 	}
 }

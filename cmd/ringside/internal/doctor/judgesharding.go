@@ -76,6 +76,7 @@ type candidate struct {
 	asked     bool               // it is to be sharded over several shards
 	keyspace  *keyspace.Keyspace // the first of its own; nil if it has none
 	reference bool               // the cluster has it on every shard
+	copied    bool               // the proposal has it on every shard
 	told      bool               // a finding of a keyspace asks the role to own it
 	planned   bool               // the cluster does not count on its guard yet
 }
@@ -106,7 +107,7 @@ func (f *facts) judgeSharding(all *findings, db *database, proposed *layout) (li
 		for _, o := range obstacles[t] {
 			x := Finding{Level: Note, Kind: shardingKind + o.kind, What: o.what, Items: []string{name},
 				Cures: []Cure{o.cure}}
-			if o.binding && o.level != Note {
+			if o.binding && (o.level != Note || o.cause == uniques) {
 				x.Level, x.Kind, x.Servers = o.level, o.kind, []string{db.name}
 				if o.name != "" {
 					x.Items = []string{fmt.Sprintf("%s (%s %s)", name, o.prefix, o.name)}
@@ -173,6 +174,9 @@ func (f *facts) candidate(db *database, t *table, proposed *layout) candidate {
 		c.planned = !c.asked || record.Step != ""
 	} else if record != nil {
 		c.reference = record.Kind == topology.ReferenceTable
+	}
+	if c.copied = proposed.copies(t) && !c.reference && !c.asked; c.copied {
+		c.by = ""
 	}
 	return c
 }

@@ -258,7 +258,5 @@ func foreignKeysOf(t *table) []*pgcatalog.ForeignKey {
 // shards reports whether the layout shards a table. l may be nil.
 func (l *layout) shards(t *table) bool { return l != nil && l.sharded[t] != "" }
 
-// keeps reports whether the layout shards a table so that its foreign key to another one holds. l may be nil.
-func (l *layout) keeps(from, to *table) bool {
-	return l.shards(from) && (l.shards(to) || l.reference[to])
-}
+// copies reports whether the layout makes a table a reference table. l may be nil.
+func (l *layout) copies(t *table) bool { return l != nil && l.reference[t] }

@@ -14,12 +14,17 @@ import (
 
 // This file words the findings of package check as obstacles to sharding.
 
-// layouts returns the layout that the cluster has over several shards, and one that shards all other tables too.
+// layouts returns the layout that the cluster has over several shards, and one that places all other tables too: as
+// reference tables if they are proposed as such, and otherwise as sharded ones.
 func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, all check.Layout) {
 	for _, t := range db.tables() {
 		c := candidates[t]
-		if c.reference {
-			all.Reference = append(all.Reference, check.Reference{Table: t.Plain(), Planned: true})
+		if c.reference || c.copied {
+			r := check.Reference{Table: t.Plain(), Planned: true}
+			all.Reference = append(all.Reference, r)
+			if c.reference && len(f.topology.Shards) > 1 {
+				actual.Reference = append(actual.Reference, r)
+			}
 			continue
 		}
 		s := check.Sharded{Table: t.Plain(), Column: c.by, Planned: c.planned}
@@ -28,9 +33,6 @@ func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, 
 		}
 	}
 	actual.Lenient = f.topology.Format() < topology.Format3
-	if len(f.topology.Shards) > 1 {
-		actual.Reference = all.Reference
-	}
 	return actual, all
 }
 
@@ -39,20 +41,28 @@ func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, 
 func (f *facts) obstacles(db *database, candidates map[*table]candidate, proposed *layout) map[*table][]obstacle {
 	found := map[*table][]obstacle{}
 	actual, all := f.layouts(db, candidates)
+	probed := f.probesOf(db)
 	for i, l := range []check.Layout{actual, all} {
 		for _, x := range check.Findings(db.defs, l) {
 			c, other, binding := candidates[db.defs.Find(x.Table)], candidates[db.defs.Find(x.Other)], i == 0
 			if c.table == nil || !binding && (c.asked || other.asked || c.reference) {
 				continue
 			}
+			if x.Kind == check.LocalUnique {
+				inProposal := !binding && proposed.shards(c.table) // which lists such indexes itself
+				if inProposal || !slices.Contains(probed.indexes(c.table, c.by), x.Object) {
+					continue
+				}
+			}
 			o, ok := f.obstacle(db, c, x)
 			if x.Other != "" && other.table != nil {
 				o.name = db.defs.Short(other.table)
 				// Tables that no column joins by its shard keys stay whole, unless the proposal has them together.
 				if x.Kind == check.Link && !binding {
-					o.cause, o.cure, ok = foreignKeys, f.sqlCure(db, tableOwner, x, true), !proposed.keeps(c.table, other.table)
+					o.cause, o.cure = foreignKeys, f.sqlCure(db, tableOwner, x, true)
+					ok = !proposed.shards(c.table) || !proposed.shards(other.table)
 				}
-				if ok && o.cause == foreignKeys && other.table != c.table && (proposed == nil || !proposed.reference[other.table]) {
+				if ok && o.cause == foreignKeys && other.table != c.table && !proposed.copies(other.table) {
 					found[other.table] = append(found[other.table],
 						obstacle{cause: referred, name: db.defs.Short(c.table), cure: o.cure})
 				}
@@ -127,13 +137,13 @@ func (f *facts) obstacle(db *database, c candidate, x check.Finding) (o obstacle
 	case check.LargeObjects:
 		return with(largeObjects, x.Object, tableOwner, true), x.Blocks()
 	case check.LocalUnique:
-		return obstacle{cause: uniques, name: x.Object, cure: f.keepWhole(c)}, c.by != ""
+		return obstacle{cause: uniques, name: x.Object, cure: f.spareProbes(c, x.Object)}, c.by != ""
 	case check.Unguarded, check.GuardBroken:
 		return obstacle{cause: unguarded, cure: f.ask("table", "shard", c.Plain(), "--by", c.by, "--wait")}, true
 	}
 	o = with(otherRule, x.Object, tableOwner, true)
 	o.detail = x.String()
-	return o, x.Blocks() && (c.by != "" || c.reference) && (c.asked || x.Kind != check.OtherGuard || c.reference)
+	return o, x.Blocks() && (c.by != "" || c.reference || c.copied) && (c.asked || x.Kind != check.OtherGuard || c.reference)
 }
 
 // itemize returns an obstacle for each trigger that the role cannot keep from firing, and otherwise o.
@@ -151,8 +161,12 @@ func (f *facts) itemize(c candidate, o obstacle) (list []obstacle) {
 	return list
 }
 
-// keepWhole is the cure that takes a table out of the sharded ones.
-func (f *facts) keepWhole(c candidate) Cure {
+// spareProbes is the cure for a unique index without the shard key. index is quoted.
+func (f *facts) spareProbes(c candidate, index string) Cure {
+	if c.keyspace == nil && f.topology.Format() >= topology.Format3 {
+		name := c.Schema + "." + display.PlainName(index)
+		return f.askTo("if rows of different shards may have the same value", "table", "unique", name, "--per-shard")
+	}
 	whole := Cure{Language: File, On: []string{"the table's keyspace"}, Commands: []string{"sharded: false"},
 		Remark: "if it has to hold across shards"}
 	if c.HasGuard {
@@ -166,7 +180,7 @@ func (f *facts) keepWhole(c candidate) Cure {
 
 // cautions returns what a move judges by the rows and the positions of sequences, which doctor does not read.
 func (f *facts) cautions(c candidate) (list []obstacle) {
-	if c.reference {
+	if c.reference || c.copied {
 		return nil
 	}
 	for _, s := range c.Sequences {

@@ -54,6 +54,7 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 	}
 	var detach, reference []string
 	shard := map[string][]string{} // by column
+	probed := f.probesOf(db)
 	for _, t := range db.tables() {
 		kind, column, name := topology.HomeTable, "", db.argument(t)
 		if record := f.topology.Table(t.Plain()); record != nil {
@@ -65,7 +66,8 @@ func (f *facts) propose(db *database, l *layout) *Proposal {
 			p.Placed = append(p.Placed, db.defs.Short(t))
 		case by != "":
 			p.Sharded, shard[by] = append(p.Sharded, Sharded{db.defs.Short(t), by}), append(shard[by], name)
-			p.addLimits(db, t, l)
+			p.Unique = append(p.Unique, probed.indexes(t, by)...)
+			p.addLinks(db, t, l)
 			if kind != topology.HomeTable && column != by {
 				detach = append(detach, name)
 			}
@@ -114,16 +116,9 @@ func leftOut(db *database, l *layout) []LeftOut {
 	return all
 }
 
-// addLimits adds what holds less than before once t is sharded.
-func (p *Proposal) addLimits(db *database, t *table, l *layout) {
+// addLinks adds the foreign keys that hold less than before once t is sharded.
+func (p *Proposal) addLinks(db *database, t *table, l *layout) {
 	by := l.sharded[t]
-	for _, part := range t.Tree() {
-		for _, u := range part.Keys {
-			if !u.Inherited && !slices.Contains(u.Columns, by) {
-				p.Unique = append(p.Unique, u.Quoted)
-			}
-		}
-	}
 	for _, k := range foreignKeysOf(t) {
 		to := k.To.Root()
 		link := fmt.Sprintf("%s (%s) to %s", db.defs.Short(t), quoted(k.From, k.Columns), db.defs.Short(to))

@@ -136,13 +136,46 @@ func oneShard(t *testing.T, sketched database) *facts {
 func TestTheProposalKeepsItsForeignKeysOutOfTheObstacles(t *testing.T) {
 	report := oneShard(t, sketch(rentals)).judge()
 	rental := report.Tables[slices.IndexFunc(report.Tables, func(t Table) bool { return t.Name == "rental" })]
-	if got, want := fmt.Sprint(rental), "{rental customer_id [{sharding/unique [rental_pkey]}]}"; got != want {
+	if got, want := fmt.Sprint(rental), "{rental customer_id []}"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	var text strings.Builder
 	const line = "\n    ringside table shard customer payment rental --by customer_id --wait\n"
 	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), line) {
 		t.Errorf("%v:\n%s", err, &text)
+	}
+}
+
+// musicStore has a parent, invoice, that must be a reference table, and that refers to further tables.
+const musicStore = `
+	album: album_id artist_id>artist
+	artist: artist_id
+	customer: customer_id support_id?>employee
+	employee: employee_id
+	invoice: invoice_id customer_id>customer
+	invoice_line: line_id invoice_id>invoice track_id>track
+	playlist_track: entry_id track_id>track
+	review: review_id artist_id>artist
+	track: track_id album_id?>album`
+
+func TestNoTableOfTheProposalIsToldToBeShardedOtherwise(t *testing.T) {
+	report := oneShard(t, sketch(musicStore)).judge()
+	if !slices.Contains(report.Proposal.Reference, "invoice") {
+		t.Fatalf("the proposal is %+v", report.Proposal)
+	}
+	var text strings.Builder
+	if err := report.WriteText(&text); err != nil || strings.Contains(text.String(), "ONLY IF YOU WANT TO SHARD") {
+		t.Errorf("%v:\n%s", err, &text)
+	}
+}
+
+func TestWhatHindersAProposedReferenceTableIsTold(t *testing.T) {
+	db := sketch(musicStore)
+	db.defs.Find("invoice").Keys[0].Deferrable = true
+	report := oneShard(t, db).judge()
+	invoice := report.Tables[slices.IndexFunc(report.Tables, func(t Table) bool { return t.Name == "invoice" })]
+	if got, want := fmt.Sprint(invoice), "{invoice  [{sharding/primary_key []}]}"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

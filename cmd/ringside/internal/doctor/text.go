@@ -148,11 +148,16 @@ func (c Cure) heading() string {
 
 // sharding prints what would keep each table from being sharded, and then one cure of each cause. None of it is due,
 // so all SQL is commented out. After a proposal it leaves out the tables without an obstacle: to shard one of them
-// alone, or by another column, would break the foreign keys that the proposal keeps.
+// alone, or by another column, would break the foreign keys that the proposal keeps. It also leaves out the tables that
+// are sharded and have nothing but the findings above.
 func (p *page) sharding(tables []Table, notes []Finding, proposed bool) error {
-	if proposed {
-		tables = slices.DeleteFunc(slices.Clone(tables), func(t Table) bool { return len(t.Obstacles) == 0 })
-	}
+	tables = each.Filter(tables, func(t Table) bool {
+		if len(t.Obstacles) == 0 {
+			return !proposed
+		}
+		untold := func(o Obstacle) bool { return o.Kind != links.kind && o.Kind != uniques.kind }
+		return slices.ContainsFunc(t.Obstacles, untold)
+	})
 	if len(tables) == 0 {
 		return nil
 	}
