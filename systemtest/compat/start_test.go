@@ -20,7 +20,7 @@ func TestANewPodStartsBesideAReleaseWhileTheShardsAreDown(t *testing.T) {
 		for _, shard := range c.Shards {
 			rig.Must(t, shard.Restart(t.Context()))
 		}
-		added.AwaitReply(rig.NilReply, "GET", "order:acme:1")
+		c.loaded().awaitServed(t, added)
 		settle(t, old, added)
 		c.loaded().check(t, added)
 	})
