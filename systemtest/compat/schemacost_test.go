@@ -24,6 +24,7 @@ type costLayout struct {
 	shards, tables int
 	more           int  // sidecars, before the one that is used
 	cached         bool // the first 200 tables
+	cachesNew      bool // and those that are created later
 	keyspace       bool // on t0
 	sharded        bool // t0
 }
@@ -40,11 +41,9 @@ func startSides(b *testing.B, l costLayout) (release, present *costSide) {
 }
 
 func startSide(b *testing.B, of *build, l costLayout) *costSide {
-	var names, schema []string
+	var names []string
 	for i := range l.tables {
 		names = append(names, fmt.Sprint("t", i))
-		schema = append(schema, fmt.Sprintf(`create table t%d (id bigserial primary key, a int, b text, c timestamptz default now(), d int,
-			e text, f bool, g numeric); create index on t%[1]d (a);`, i))
 	}
 	s := &costSide{}
 	plan := rig.Plan{
@@ -52,18 +51,15 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 		SQL: []string{"users: [{ name: app, password: app }]"},
 	}
 	for range l.shards {
-		server := rig.OwnPostgres(b, map[string]string{"max_prepared_transactions": "40", "fsync": "on"})
-		s.servers = append(s.servers, server)
-		s.direct = connectFor(b, server.DSN())
-		execute(b, s.direct, "create role app login; alter database app owner to app; set role app")
-		for some := range slices.Chunk(schema, 100) { // one transaction would need too many locks
-			execute(b, s.direct, strings.Join(some, ""))
-		}
+		server := s.addServer(b, l.tables)
 		plan.Shards = append(plan.Shards, rig.Shard{DSN: server.DSN(), MaxConnections: 64})
 	}
 	plan.Catalog = plan.Shards[0].DSN
 	if l.cached {
 		plan.SQL = append(plan.SQL, "cached_tables: ["+strings.Join(names[:min(len(names), 200)], ", ")+"]")
+	}
+	if l.cachesNew {
+		plan.SQL = append(plan.SQL, "cache_new_tables: true")
 	}
 	if l.keyspace {
 		plan.Keyspaces = []string{fmt.Sprintf(`{ name: t, pattern: "t:{id:int}", table: t0, ttl: 10m, sharded: %t }`, l.sharded)}
@@ -78,12 +74,34 @@ func startSide(b *testing.B, of *build, l costLayout) *costSide {
 	}
 	s.port = connectFor(b, "postgres://app:app@"+s.Postgres+"/app?sslmode=disable")
 	execute(b, s.port, "select count(*) from t1")
+	s.settle(b)
+	return s
+}
+
+// addServer starts a server with the tables t0, t1 and so on, which the role app owns. s.direct becomes its session.
+func (s *costSide) addServer(b *testing.B, tables int) *realpg.Server {
+	var schema []string
+	for i := range tables {
+		schema = append(schema, fmt.Sprintf(`create table t%d (id bigserial primary key, a int, b text, c timestamptz default now(), d int,
+			e text, f bool, g numeric); create index on t%[1]d (a);`, i))
+	}
+	server := rig.OwnPostgres(b, map[string]string{"max_prepared_transactions": "40", "fsync": "on"})
+	s.servers = append(s.servers, server)
+	s.direct = connectFor(b, server.DSN())
+	execute(b, s.direct, "create role app login; alter database app owner to app; set role app")
+	for some := range slices.Chunk(schema, 100) { // one transaction would need too many locks
+		execute(b, s.direct, strings.Join(some, ""))
+	}
+	return server
+}
+
+// settle keeps the servers from cleaning up after the set-up while they are measured.
+func (s *costSide) settle(b *testing.B) {
 	for _, server := range s.servers {
-		admin := connectFor(b, server.DSN()) // otherwise the server cleans up after the set-up while it is measured
+		admin := connectFor(b, server.DSN())
 		execute(b, admin, "vacuum analyze")
 		execute(b, admin, "checkpoint")
 	}
-	return s
 }
 
 func connectFor(b *testing.B, dsn string) *pgx.Conn {

@@ -2,6 +2,7 @@ package sql
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -12,6 +13,9 @@ func followsItsClient(name string, sessions int, definitions string, statements 
 		a, b := p.twins()
 		a.query("create table {name} (n int, t text); insert into {name} values (1, 'tenant');" + definitions)
 		a.query(statements...)
+		if answers := strings.Join(p.answers, " "); strings.Contains(answers, "Error(") { // equal errors prove nothing
+			p.t.Fatalf("a statement has failed: %s", answers)
+		}
 		for range 2 {
 			b.query(showSettings)
 			a.query(showSettings)

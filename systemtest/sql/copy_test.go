@@ -332,6 +332,7 @@ func (c copyTest) move() {
 		}
 	}
 	load(3000)
+	c.keepFromResting() // the move would wait for a load that has the fence
 	early := connect(c.t, c.endpoint())
 	early.exec("begin")
 	rig.Must(c.t, differ("a load before the move",

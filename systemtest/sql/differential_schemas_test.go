@@ -115,7 +115,7 @@ func (g *generatedSchema) fill() {
 			g.everywhere(pick(g.random, foreignFeatures...))
 		}
 	}
-	g.endpoint.exec("comment on table audit is null") // the sidecar reads the catalogs after any DDL
+	g.endpoint.exec("do $$ begin end $$") // the sidecar reads the catalogs after it, since it may have run DDL
 }
 
 // step reports false after a fault, since the two sides may differ from then on.

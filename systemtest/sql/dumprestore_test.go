@@ -122,6 +122,7 @@ func TestOneDatabaseWithTheFileOfInit(t *testing.T) {
 			with d as (delete from ringside.view) select|prepare p as delete from ringside.view|
 			alter table ringside.view add n int|drop function ringside.serves_epoch|drop owned by current_user|
 			do $$ begin drop table ringside.outbox; end $$|set search_path = ringside; delete from catalog|
+			drop index ringside.rests_not|drop index ringside.rests_0123456789abcdef0123456789abcdef|
 			revoke all on all functions in schema ringside from public`, "|") {
 			app.wantError("42501", sql)
 		}

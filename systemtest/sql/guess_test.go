@@ -15,6 +15,7 @@ create type state as enum ('open', 'shut');
 create table boards (id bigserial primary key, tenant int8 not null, name text, slug text unique,
 	token uuid unique, code int unique deferrable, loose int, state state default 'open', n int not null default 0);
 create unique index on boards (loose) where loose > 0;
+create unique index on boards (name);
 create table cards (id int8 primary key, tenant int8 not null, board int8 references boards, title text,
 	later int8 references boards deferrable initially deferred, unchecked int8, n int not null default 0);
 alter table cards add foreign key (unchecked) references boards not valid;
@@ -106,6 +107,7 @@ func TestALookupByAUniqueKeyAsksOneShard(t *testing.T) {
 		}
 		for sql, value := range map[string]string{
 			"select name from boards where slug = $1": "s3", "select name from boards where token = $1": boardToken + "3",
+			"select name from boards where name = $1 limit 1": "b3",
 		} {
 			app.warm(sql, value)
 			app.visit("$a")
@@ -192,6 +194,21 @@ func TestALookupByAUniqueKeyAsksOneShard(t *testing.T) {
 		app.run("begin isolation level repeatable read")
 		app.want("s1, s2, s3|NULL|scattered and merged", "explain (route) select * from cards where board = 2")
 		app.run("rollback")
+	})
+	run("an index that is built concurrently counts once the shards are compared", func(app tappedClient) {
+		const build, byN = "create unique index concurrently logs_n on logs (n)", "select id from logs where n = $1 order by 1"
+		app.run("update logs set n = 7; insert into logs values (4, $c, 7)")
+		app.wantError("23505", build) // on s3, which leaves a valid index on the others
+		app.warm(byN, 7)
+		app.visit("$b")
+		app.asks(everyShard, "1\n2\n3\n4", byN, 7)
+
+		app.run("drop index logs_n")
+		app.run("update logs set n = id")
+		app.run(build)
+		app.warm(byN, 2)
+		app.visit("$b")
+		app.asks("s2", "2", byN, 2)
 	})
 	run("an index that holds only within each shard", func(app tappedClient) {
 		const bySlug = "select name from boards where slug = $1 order by 1"

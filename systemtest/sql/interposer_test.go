@@ -91,13 +91,18 @@ func (c interposed) copyRequests(server io.Writer, src io.Reader) error {
 		if _, err := io.ReadFull(src, message[len(header):]); err != nil {
 			return err
 		}
-		if isStatement := header[0] == 'B' || header[0] == 'Q'; isStatement {
+		if isStatement(message) {
 			c.interpose(server)
 		}
 		if _, err := server.Write(message); err != nil {
 			return err
 		}
 	}
+}
+
+// isStatement also takes the Describe of a statement for one, since that has locks.
+func isStatement(message []byte) bool {
+	return message[0] == 'B' || message[0] == 'Q' || message[0] == 'D' && message[5] == 'S'
 }
 
 func (c interposed) interpose(server io.Writer) {

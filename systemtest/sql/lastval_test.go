@@ -233,7 +233,7 @@ func TestLastvalFollowsACompiledFunction(t *testing.T) {
 		c.admin(shard, "create or replace function public.compiled_draw(regclass) returns bigint language internal as 'nextval_oid'")
 	}
 	a := connect(t, c.endpoint())
-	a.exec("comment on table labels is null") // the sidecar reads the catalogs after any DDL
+	a.exec("do $$ begin end $$") // the sidecar reads the catalogs after it, since it may have run DDL
 	a.exec(drawInLabel)
 	a.exec(newPerson)
 	a.want(a.exec("select compiled_draw('spare')"), "select lastval()")

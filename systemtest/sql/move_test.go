@@ -40,6 +40,7 @@ create table history (aid int, id uuid default gen_random_uuid(), delta int, pri
 create index on history (ringside.vnode(aid::text), aid, id)`)
 	}
 	t.Run("pgbench", func(t *testing.T) {
+		c.keepFromResting() // the idle transactions below would hold up the moves
 		movePgbench(t, c.handle(t))
 	})
 	t.Run("a cut-over", func(t *testing.T) { moveCutOver(t, c.handle(t)) })
@@ -99,6 +100,7 @@ from accounts a, lateral (select count(*) as n, coalesce(sum(delta), 0) as sum f
 func TestACommitBehindASlowMoverCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{})
+	c.keepFromResting() // no mover has locks on a shard at rest
 	app, mover := connect(t, c.endpoint()), connect(t, c.direct(0, "ringside"))
 	app.exec(`insert into users values (1)`)
 	const (

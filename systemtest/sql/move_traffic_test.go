@@ -270,9 +270,11 @@ func (tx *shopTx) one(sql string, values ...int64) int64 {
 	return n
 }
 
-// moveBesideLocks moves a key beside two long transactions. One has used the key, and must not hold the move up. The
-// other has only a session on the source, and afterwards locks rows whose keys the sidecar does not know.
+// moveBesideLocks moves a key beside two long transactions. One has used the key, and must not hold the move up, since
+// it has no fence. The other has only a session on the source, and afterwards locks rows whose keys the sidecar does
+// not know.
 func moveBesideLocks(c *cluster) {
+	c.keepFromResting()
 	key := c.keysOn(0, 1, 1)[0]
 	doomed, spared := connect(c, c.endpoint()), connect(c, c.endpoint())
 	doomed.exec(`begin`)

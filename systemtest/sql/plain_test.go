@@ -28,6 +28,7 @@ create function rekeys() returns trigger language plpgsql as
 	'begin new.tenant := (select tenant from foreign_key); return new; end';
 create function renames_all() returns trigger language plpgsql as
 	'begin update users set name = new.name where id <> new.id; return new; end';
+create table marks (tenant bigint, n bigint, primary key (tenant, n));
 create table epochs (n int);
 create table last_view (name text); insert into last_view values ('0/0/0')`
 
@@ -44,7 +45,7 @@ type plainRig struct {
 func startPlain(t *testing.T) *plainRig {
 	p := &interposer{}
 	c := start(t, plan{
-		shards: 2, schema: plainTables, sharded: map[string]string{"items": "tenant"}, tap: p.tap,
+		shards: 2, schema: plainTables, sharded: map[string]string{"items": "tenant", "marks": "tenant"}, tap: p.tap,
 		config: "invalidation: off", // the WAL reader would mend what a commit has left stale
 	})
 	keys := c.keysOn(1, 1, 2)
@@ -96,6 +97,7 @@ func (r *plainRig) write(form plainForm) error {
 func (r *plainRig) awaitPlain(form plainForm) {
 	r.Helper()
 	r.app.exec(fmt.Sprintf("alter table epochs alter n set default %d", r.serial)) // the sidecar forgets its doubts
+	r.awaitFenced(r.First(), fmt.Sprint(r.key))
 	// The second write has all its statements prepared.
 	for range 2 {
 		rig.Await(r, "the write is plain", func() bool {
@@ -206,7 +208,7 @@ func (r *plainRig) try(u upheaval) {
 	}
 	for shard := range r.shards {
 		const definitions = `select string_agg(pg_get_functiondef(oid), ';') || ';create or replace view ringside.held_view as '
-|| pg_get_viewdef('ringside.held_view') from pg_proc where proname in ('is_plain', 'admit_unguarded')`
+|| pg_get_viewdef('ringside.held_view') from pg_proc where proname in ('is_plain', 'rest_holder', 'name_rest')`
 		defer r.admin(shard, r.admin(shard, definitions))
 		r.admin(shard, u.blind)
 	}
@@ -219,8 +221,6 @@ func (r *plainRig) try(u upheaval) {
 const (
 	allArePlain = `create or replace function ringside.is_plain(tbl regclass, assumed jsonb) returns boolean
 language plpgsql as 'begin return true; end'; alter function ringside.is_plain_once immutable`
-	allAreAdmitted = `create or replace function ringside.admit_unguarded(vnode int, key bytea, unguarded boolean)
-returns void language plpgsql as 'begin end'`
 	viewLags = `create or replace view ringside.held_view as select name from public.last_view`
 )
 
@@ -290,11 +290,14 @@ func (r *plainRig) shardOfKey() int {
 	return 1
 }
 
-// holdsWritersLock reports whether a transaction of the client keeps moves and changes of the ring waiting.
+// holdsWritersLock reports whether a transaction of the client keeps cut-overs and changes of the ring waiting.
 func (r *plainRig) holdsWritersLock(shard int) bool {
 	return r.admin(shard, fmt.Sprintf(`select count(*) from pg_locks l join pg_stat_activity a using (pid)
 where l.classid = %d and a.usename = 'app'`, origin.LockGlobal)) != "0"
 }
+
+// waitsForFenceSQL says that the rest has ended, and that its holder keeps a move from beginning.
+const waitsForFenceSQL = `select ringside.rest_holder() is not null and not (` + restsSQL + `)`
 
 // moveBy returns the beginning of a command that takes the key to the other shard.
 func moveBy(command func(r *plainRig, to string) []string) func(*plainRig) func() {
@@ -304,35 +307,29 @@ func moveBy(command func(r *plainRig, to string) []string) func(*plainRig) func(
 		source := connect(r, r.direct(from, "ringside"))
 		rig.Await(r, "the key has left, or the move has to wait", func() bool {
 			_, err := source.try(fmt.Sprintf("select ringside.serves_key(ringside.vnode('%d'), '%[1]d')", r.key))
-			return sqlState(err) == "RS002" || r.holdsWritersLock(from)
+			return sqlState(err) == "RS002" || r.holdsWritersLock(from) || source.exec(waitsForFenceSQL) == "t"
 		})
 		source.close()
 		return func() { wait().Succeeds() }
 	}
 }
 
-// Promise P4.
+// Promise P4. Before its fence the transaction holds nothing, as one whose sidecar is paused, so the whole move passes.
+// After it the move must wait.
 func TestAMoveBeforeEachMessageOfAPlainWrite(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
+	move := moveBy(func(r *plainRig, to string) []string {
+		vnode := ring.Vnode(fmt.Append(nil, r.key))
+		return []string{"move", "start", "--vnodes", fmt.Sprintf("%d-%[1]d", vnode), "--to", to}
+	})
+	pin := moveBy(func(r *plainRig, to string) []string { return []string{"override", "set", fmt.Sprint(r.key), to} })
 	for _, u := range []upheaval{
-		{name: "a move", begin: moveBy(func(r *plainRig, to string) []string {
-			vnode := ring.Vnode(fmt.Append(nil, r.key))
-			return []string{"move", "start", "--vnodes", fmt.Sprintf("%d-%[1]d", vnode), "--to", to}
-		})},
-		{name: "a pin", begin: func(r *plainRig) (end func()) {
-			pinned := moveBy(func(r *plainRig, to string) []string {
-				return []string{"override", "set", fmt.Sprint(r.key), to}
-			})(r)
-			return func() { // the writes of a pinned key keep the guard
-				pinned()
-				r.First().MustRun("override", "clear", fmt.Sprint(r.key), "--wait")
-			}
-		}},
+		{name: "a move", begin: move, blind: nobodyIsAwaited, forms: []plainForm{bothInBlock, itemAlone}},
+		{name: "a pin", begin: pin, blind: restNeverEnds, forms: []plainForm{itemInBlock, itemAlone}},
 	} {
 		t.Run(u.name, func(t *testing.T) {
 			t.Parallel()
-			u.forms, u.blind = []plainForm{itemAlone, bothInBlock}, allAreAdmitted
 			startPlain(t).try(u)
 		})
 	}
@@ -393,6 +390,7 @@ func TestAClientCannotTurnTriggersOff(t *testing.T) {
 		"select set_config('ringside.loading', '1', true)", "set local ringside.endpoint = '0123456789abcdef'",
 		"do $$ begin perform set_config('ringside.endpoint', 'x', true); end $$",
 		"do $$ begin execute 'set local ringside.loading = 1'; end $$",
+		"do $$ begin perform set_config('ringside.load_open', '', true); end $$",
 		"create function f() returns int language sql set ringside.loading = 1 as 'select 1'",
 		"update orders set item = set_config('ringside.loading', '1', true) where tenant = 'a'",
 	} {
@@ -402,7 +400,23 @@ func TestAClientCannotTurnTriggersOff(t *testing.T) {
 	app.wantError("42501", "select set_config($1, '1', true)", "ringside.loading")
 }
 
-// The guard is off for one statement, whatever follows it or is rolled back.
+// The guards of several tables are off together only for writes of tables that are plain. The sidecar does not know
+// that marks has ceased to be so.
+func TestTheGuardIsOnForATriggerBetweenPlainWrites(t *testing.T) {
+	t.Parallel()
+	r := startPlain(t)
+	const mark = "insert into marks values (KEY, SERIAL + %d)"
+	form := plainForm{"begin", fmt.Sprintf(mark, 0), insertItem, fmt.Sprintf(mark, 1000), "commit"}
+	r.awaitPlain(form)
+	connect(t, r.direct(1, "app")).exec(
+		"create trigger x after insert on marks for each row when (new.n > 1000) execute function strays()")
+	err := r.write(form)
+	if harm := r.harm(form, err); harm != "" || sqlState(err) != "0A000" {
+		t.Errorf("%v; %s", err, harm)
+	}
+}
+
+// The guard is off only for plain writes, whatever follows them or is rolled back.
 func TestTheGuardIsOnAgainAfterAPlainWrite(t *testing.T) {
 	t.Parallel()
 	r := startPlain(t)
@@ -413,6 +427,7 @@ func TestTheGuardIsOnAgainAfterAPlainWrite(t *testing.T) {
 		{"savepoint a", "update items set memo = '' where tenant = KEY", "rollback to a"},
 		{"select count(*) from notes"},
 		{"reset all"},
+		{"insert into marks values (KEY, SERIAL)", "update items set memo = '' where tenant = KEY"},
 	} {
 		r.awaitPlain(itemInBlock)
 		form := slices.Concat(plainForm{"begin", insertItem}, between, plainForm{stray, "commit"})

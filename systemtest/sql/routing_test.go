@@ -362,7 +362,7 @@ create trigger audit after update on accounts for each row execute function audi
 	for shard := range c.shards {
 		connect(t, c.direct(shard, "app")).exec(trigger)
 	}
-	r.exec("comment on table audit is null") // the sidecar reads the catalogs after any DDL
+	r.exec("do $$ begin end $$") // the sidecar reads the catalogs after it, since it may have run DDL
 	update := fmt.Sprintf("update accounts set balance = 1 where aid = %d", id)
 	r.refuses("may use the home table public.audit", update)
 	r.exec("alter table accounts disable trigger audit")

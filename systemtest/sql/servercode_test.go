@@ -56,7 +56,7 @@ func (a *accounts) directly(sql string) {
 	for shard := range a.shards {
 		a.admin(shard, "set role app; set search_path = public;"+sql)
 	}
-	a.port.exec("comment on table audit is null") // the sidecar reads the catalogs after any DDL
+	a.port.exec("do $$ begin end $$") // the sidecar reads the catalogs after it, since it may have run DDL
 }
 
 func (a *accounts) exec(sql string) string {
@@ -368,8 +368,8 @@ func TestMigrationsAreRightOrRefused(t *testing.T) {
 		{"the home table public.blocked", `create function f() returns int language sql as 'select count(*)::int from blocked';
 			alter table item alter n type int using f()`},
 		{"which is not sharded", `create table note (acct int references acct)`},
-		{"does not include the shard key", `alter table item add foreign key (peer) references acct not valid`},
-		{"cannot hold", `update item set peer = 21 - acct; alter table item add foreign key (peer) references acct`},
+		{"item_peer_fkey of table public.item cannot hold", `update item set peer = 21 - acct;
+			alter table item add foreign key (peer) references acct`},
 		{"only the home shard has", `alter table blocked add primary key (id); alter table item add foreign key (n) references blocked`},
 		{"the trigger pay of public.item", rowTrigger("pay", "after insert on item for each row",
 			`begin update acct set bal = 1 where id = new.peer; return null; end`)},

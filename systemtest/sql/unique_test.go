@@ -36,14 +36,19 @@ create table signups (k bigint primary key, email text);
 create function enrol() returns trigger language plpgsql as
 	$$begin insert into people (k, email) values (new.k, new.email); return null; end$$;
 create trigger enrol after insert on signups for each row execute function enrol();
+create function add_person(bigint, text) returns void language sql as 'insert into people values ($1, $2)';
+create function seems_to_read(bigint, text) returns void stable language plpgsql as
+	$$begin execute 'select add_' || 'person($1, $2)' using $1, $2; end$$;
 create table teams (k bigint, code text, primary key (k, code));
 create table badges (k bigint primary key, code text unique, foreign key (k, code) references teams on update cascade);
+create table nodes (id text primary key, k bigint not null, parent text references nodes);
 create table secrets (k bigint primary key, word text unique, owner name default current_user);
 alter table secrets enable row level security;
 create policy own on secrets using (owner = current_user);
 grant insert, select on secrets to other`
 
-var uniqueTables = strings.Fields("people posts tokens handles slots stays ranks events logins signups teams badges secrets")
+var uniqueTables = strings.Fields(`people posts tokens handles slots stays ranks events logins signups teams badges
+	nodes secrets`)
 
 // A uniqueCluster has three shards, and a spare server that gets the same statements.
 type uniqueCluster struct {
@@ -117,6 +122,11 @@ func outcome(c *client, step string, extended bool) string {
 
 // uniqueScripts have one step in each line. One that begins with a SQLSTATE must end with that.
 var uniqueScripts = map[string]string{
+	"a table that refers to itself": `insert into nodes values ('root', :a1, null), ('leaf', :a1, 'root')
+		23505 insert into nodes values ('root', :b1, null)
+		insert into nodes values ('leaf', :b1, null) on conflict do nothing
+		insert into nodes values ('other', :b1, null)
+		23505 update nodes set id = 'leaf' where k = :b1`,
 	"by key": `insert into people values (:a1, 'x'), (:b1, 'y') returning k
 		23505 insert into people values (:b2, 'x') returning k
 		23505 insert into people values (:a2, 'y')
@@ -127,6 +137,10 @@ var uniqueScripts = map[string]string{
 		23505 with one as (insert into people values (:c3, 'x') returning k) select * from one
 		23505 merge into people p using (select :c3 as k) s on p.k = s.k and p.k = :c3 when not matched then insert values (:c3, 'z')
 		23505 /* ringside: shard=s3 */ insert into people values (:c3, 'z')`,
+	"by a call that is not expected to write": `insert into people values (:a1, 'x')
+		23505 /* ringside: key=:b1 */ select seems_to_read(:b1, 'x')
+		/* ringside: key=:b1 */ select seems_to_read(:b1, 'y') is null
+		23505 insert into people values (:c1, 'y')`,
 	"on several shards": `insert into people values (:a1, 'a'), (:b1, 'b'), (:c1, 'c')
 		23505 insert into people values (:a2, 'd'), (:b2, 'c') returning k
 		23505 insert into people values (:a2, 'd'), (:b2, 'd')
