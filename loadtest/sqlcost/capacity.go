@@ -44,11 +44,16 @@ type keyedRequest struct {
 type capacity struct {
 	application
 	shards int
-	target float64
+	target float64 // 0: none
 }
 
 func capacities(r *bench.Runner, o *options) []gauge.Measure {
-	all := []capacity{{tpcc(), 2, 0}, {tpcc(), 8, 4.5}, {orm(), 2, 1.1}, {orm(), 8, 3}}
+	inBlocks, inOrder := orm("orm", 100), orm("orm-cache1", 1)
+	all := []capacity{
+		{tpcc(), 2, 1.25}, {tpcc(), 8, 3.8},
+		{inBlocks, 2, 1.1}, {inBlocks, 8, 3},
+		{inOrder, 2, 0}, {inOrder, 8, 0},
+	}
 	return each.Map(all, func(c capacity) gauge.Measure {
 		name := fmt.Sprintf("capacity-%s-%d", c.name, c.shards)
 		return r.Scoped(name, func(ctx context.Context) ([]gauge.Figure, error) { return c.measure(ctx, r, o) })
@@ -65,7 +70,7 @@ func (c capacity) measure(ctx context.Context, r *bench.Runner, o *options) ([]g
 		return nil, err
 	}
 	ours, direct, err := t.compare(ctx, "", func(round int) []send {
-		return c.deal(keysByShard, o.Scaled(c.perTurn), round)
+		return c.deal(keysByShard, c.requestsOf(round, o), round)
 	})
 	if err != nil {
 		return nil, err
@@ -78,6 +83,15 @@ func (c capacity) measure(ctx context.Context, r *bench.Runner, o *options) ([]g
 		return nil, err
 	}
 	return c.figures(ours, direct, idle), c.check(ctx, t.ours.dsn)
+}
+
+// requestsOf returns how many requests a round has at least. The first one only warms up, and is longer with more
+// shards: each session of each shard plans a prepared statement anew for its first five executions.
+func (c capacity) requestsOf(round int, o *options) int {
+	if round == 1 {
+		return max(o.Scaled(c.perTurn), c.perTurn*c.shards)
+	}
+	return o.Scaled(c.perTurn)
 }
 
 // load fills both sides with the same rows, and returns the shard keys of each shard. It keeps equally many on each:
@@ -150,10 +164,14 @@ func (c capacity) figures(ours, direct bench.Series[spent], idle []serverTime) [
 	withoutIdle := func(s spent) float64 {
 		return s.servers[busiest].whole - idle[busiest].per(s.requests).whole*s.took.Seconds()/idleTurn.Seconds()
 	}
+	ofOthers := func(s spent) float64 {
+		return (s.total().whole - s.servers[0].whole) / float64(c.shards-1)
+	}
 	const format = "%.0f : %.0f us a request"
 	bare := direct.Each(costOf(0))
 	headline := bench.Compare("capacity", gauge.Limit{Least: c.target}, bare, ours.Each(costOf(busiest)), format)
 	headline.Detail += fmt.Sprintf("; by shard %.0f", medians)
 	return bench.Against(directPeer, headline,
-		bench.Compare("the same, less an idle shard's time", gauge.Limit{}, bare, ours.Each(withoutIdle), format))
+		bench.Compare("the same, less an idle shard's time", gauge.Limit{}, bare, ours.Each(withoutIdle), format),
+		bench.Compare("the home shard : another", gauge.Limit{}, ours.Each(costOf(0)), ours.Each(ofOthers), format))
 }

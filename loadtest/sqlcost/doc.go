@@ -22,6 +22,8 @@
 //
 // The measures named capacity (capacity.go) and write (writes.go) give a cluster and an untouched server the same fixed
 // work, and compare the servers' processor time (trial.go). So they need no free cores. --ringside chooses the build.
+// The sequences of capacity-orm have CACHE 100. Those of capacity-orm-cache1 keep their ids in order, which costs the
+// home shard a transaction for each insert.
 //
 // Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends. The sidecar is asked over
 // the wire only.

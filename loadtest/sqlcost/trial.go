@@ -69,6 +69,12 @@ func newDatabase(ctx context.Context, r *bench.Runner, dsn string, servers ...*r
 	return database{dsn, servers, meters}, err
 }
 
+// bypassingSidecar returns the trial with clients that connect to the cluster's home shard.
+func (t trial) bypassingSidecar() (_ *trial, err error) {
+	t.ours.dsn, err = bench.AsRole(t.ours.servers[0].DSN(), role)
+	return &t, err
+}
+
 // compare has the two sides take turns at the same requests. deal returns those of a round.
 // parameters are added to the clients' DSN.
 func (t *trial) compare(ctx context.Context, parameters string, deal func(round int) []send) (

@@ -35,19 +35,27 @@ type write struct {
 	send       send
 	perTurn    int     // at --scale 1
 	target     float64 // for the clients' sessions; 0: none
+	bypasses   bool    // the clients connect to the home shard itself, which must have all rows
 }
 
 func writeCosts(r *bench.Runner, o *options) []gauge.Measure {
-	updates := func(target float64) []write { return inBothModes(updateCounter, 2000, target) }
-	transfers := inBothModes(transfer, 400, 1.6)
+	updates := func(asText, prepared float64) []write { return inBothModes(updateCounter, 2000, asText, prepared) }
+	transfers := func(prepared float64) []write { return inBothModes(transfer, 400, 1.6, prepared) }
+	oneShard := layout{shards: 1, sharded: true}
 	all := []writeCost{
-		{"update-home", countersAtHome(), cached, updates(1.6)},
-		{"update-sharded", counters(), sharded, updates(2.1)},
-		{"update-cached", counters(), cached, updates(2.8)},
+		{"update-home", countersAtHome(), cached, updates(1.6, 0)},
+		{"update-sharded", counters(), sharded, append(updates(2.1, 1.7),
+			write{name: "its SELECT, prepared", send: readCounter, perTurn: 4000, target: 1.3},
+			write{name: "both in a transaction, prepared", send: readAndUpdateCounter, perTurn: 1000, target: 1.55},
+		)},
+		{"update-direct", counters(), oneShard, []write{
+			{name: "prepared", send: updateCounter, perTurn: 2000, target: 1.2, bypasses: true},
+		}},
+		{"update-cached", counters(), cached, updates(2.8, 0)},
 		// On several shards, most of TPC-B's transactions would commit in two phases.
-		{"tpcb-sharded", tpcb(), layout{shards: 1, sharded: true}, transfers},
-		{"tpcb-cached", tpcb(), cached, transfers},
-		{"tpcb-results", tpcb(), layout{shards: 1, results: true}, transfers},
+		{"tpcb-sharded", tpcb(), oneShard, transfers(1.55)},
+		{"tpcb-cached", tpcb(), cached, transfers(0)},
+		{"tpcb-results", tpcb(), layout{shards: 1, results: true}, transfers(0)},
 		{"unique", members(), layout{shards: 8, sharded: true}, []write{
 			{name: "a new e-mail", send: addMember, perTurn: 200},
 			{name: "an unchanged e-mail", send: saveMember, perTurn: 800},
@@ -58,8 +66,12 @@ func writeCosts(r *bench.Runner, o *options) []gauge.Measure {
 	})
 }
 
-func inBothModes(s send, perTurn int, target float64) []write {
-	return []write{{"unprepared", unprepared, s, perTurn, target}, {"prepared", "", s, perTurn, 0}}
+// inBothModes takes a target for each mode.
+func inBothModes(s send, perTurn int, asText, prepared float64) []write {
+	return []write{
+		{name: "unprepared", parameters: unprepared, send: s, perTurn: perTurn, target: asText},
+		{name: "prepared", send: s, perTurn: perTurn, target: prepared},
+	}
 }
 
 func (w writeCost) measure(ctx context.Context, r *bench.Runner, o *options) (figures []gauge.Figure, _ error) {
@@ -83,6 +95,11 @@ func (w writeCost) measure(ctx context.Context, r *bench.Runner, o *options) (fi
 func (w writeCost) compare(ctx context.Context, t *trial, kind write, count int) (_, _ []serverTime, err error) {
 	if w.layout.results { // this ends a pause that the last kind has earned
 		if err := t.sidecar.cluster.Change(ctx, "table", "cache", "--all"); err != nil {
+			return nil, nil, err
+		}
+	}
+	if kind.bypasses {
+		if t, err = t.bypassingSidecar(); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -133,6 +150,18 @@ func countersAtHome() workload {
 
 func updateCounter(ctx context.Context, c *client) {
 	c.ask(ctx, "update counters set n = n + 1 where id = $1", c.draw(counterRows))
+}
+
+func readCounter(ctx context.Context, c *client) {
+	c.askID(ctx, "select n from counters where id = $1", c.draw(counterRows))
+}
+
+func readAndUpdateCounter(ctx context.Context, c *client) {
+	id := c.draw(counterRows)
+	c.ask(ctx, "begin")
+	c.askID(ctx, "select n from counters where id = $1", id)
+	c.ask(ctx, "update counters set n = n + 1 where id = $1", id)
+	c.ask(ctx, "commit")
 }
 
 // transfer is pgbench's default script. pgbench itself would not do, because its sessions end with each turn.
