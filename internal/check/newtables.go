@@ -156,11 +156,18 @@ func (p *Placed) obstacle(t NewTable) (cure string) {
 func (p *Placed) cureToSharded(f Finding) string {
 	t := p.Find(f.Table)
 	if !p.isHome(t) {
-		return "Leave the key out, or first run " + DetachCommand(f.Table) + " and shard that table by the same key."
+		return CureReference(f.Table)
 	}
 	table, cure := p.withParent(t)
 	if cure == "" {
 		return "First run " + display.Command("table", "shard", f.Table, "--by", table.Key.Name) + "."
 	}
 	return cure
+}
+
+// CureReference says how a migration can give a reference table a foreign key to a sharded one.
+func CureReference(table string) string {
+	return "A reference table cannot refer to a sharded one. Leave the key out, or first run " + DetachCommand(table) +
+		", and then " + display.Command("table", "shard", table, "--by", "COLUMN") +
+		" with the column that has its parent's shard key."
 }

@@ -154,6 +154,7 @@ func TestOrdinaryMigrationsCommit(t *testing.T) {
 		{"forms", (*teams).testForms},
 		{"a waiting writer", (*teams).testWaitingWriter},
 		{"refusals", (*teams).testRefusals},
+		{"a reference table", (*teams).testReferenceTable},
 		{"links", (*teams).testLinks},
 		{"several tables", (*teams).testSeveralTables},
 	} {
@@ -270,6 +271,22 @@ func (m *teams) testRefusals() {
 	m.wantPlaced("memo", 1)
 
 	m.refuses("on record as a home table", "alter table notes add foreign key (id) references team")
+}
+
+// testReferenceTable checks that a reference table gets the same cure with rows as without, and that the cure works.
+func (m *teams) testReferenceTable() {
+	const cure = "first run ringside table detach public.score, and then ringside table shard public.score"
+	const scoreKey = "alter table score add foreign key (team_id) references team"
+	m.migrate("create table score (id int primary key, team_id bigint not null)")
+	m.First().MustRun("table", "reference", "score", "--wait")
+	m.refuses(cure, scoreKey)
+	m.migrate("insert into score select i, i from generate_series(1, 20) i")
+	m.refuses(cure, scoreKey)
+
+	m.First().MustRun("table", "detach", "public.score", "--wait")
+	m.First().MustRun("table", "shard", "public.score", "--by", "team_id", "--wait")
+	m.migrate(scoreKey)
+	m.wantPlaced("score", 20)
 }
 
 // testLinks adds foreign keys between sharded tables that do not join their shard keys.

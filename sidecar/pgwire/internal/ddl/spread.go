@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/check"
 	"ringside/internal/sql/bind"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
@@ -37,7 +38,7 @@ type Definition struct {
 	begin   *wire.Statement              // of LockReferences
 	remote  bind.Effects                 // that it has on the other shards
 	numbers bool                         // it may fill a column of a sharded table, which no shard's own sequence may do
-	atHome  string                       // the table that it alters, unless that is a sharded or reference table
+	keyCure string                       // for a foreign key of the table that it alters, unless that is sharded
 }
 
 // Define returns the Definition of a DDL statement that is to run first in home.
@@ -86,8 +87,11 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	}
 	table, known := schema.Lookup(path, alteration.Table.Schema, alteration.Table.Name)
 	d.numbers = table.Placement == bind.PlacedSharded || (!known && d.change.namedSharded)
-	if known && table.Placement == bind.PlacedHome {
-		d.atHome = table.Schema + "." + table.Name
+	switch {
+	case known && table.Placement == bind.PlacedHome:
+		d.keyCure = cureFilled(table.Schema+"."+table.Name, "COLUMN")
+	case known && table.Placement == bind.PlacedReference:
+		d.keyCure = check.CureReference(table.Schema + "." + table.Name)
 	}
 	code := d.Statement.Plan.Code(schema, path)
 	if i := slices.IndexFunc(code.Called, func(c bind.Code) bool { return c.Need == bind.NeedsAllRows || d.numbers }); i >= 0 {
@@ -112,12 +116,9 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 
 // RefuseForeignKey returns the error that replaces a shard's 23503, if PrepareAlteration has reported such a key.
 func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
-	cure := "Let it join the shard keys of both tables, or refer to a reference table. " +
+	const cureSharded = "Let it join the shard keys of both tables, or refer to a reference table. " +
 		"Change shard keys by UPDATE, not by USING."
-	if d.atHome != "" {
-		cure = cureFilled(d.atHome, "COLUMN")
-	}
-	return sqlerr.Refuse(sqlerr.NotSupported, cure,
+	return sqlerr.Refuse(sqlerr.NotSupported, cmp.Or(d.keyCure, cureSharded),
 		"the foreign key %s of table %s.%s cannot hold, since its rows may be on different shards",
 		violation.ConstraintName, violation.SchemaName, violation.TableName)
 }
