@@ -107,6 +107,8 @@ func (f Finding) MigrationCure() string {
 	case Link:
 		return "A row must have the shard key of the row that it refers to, or its write may be refused. If that always " +
 			"holds, COMMENT ON CONSTRAINT " + f.Object + " ... IS 'ringside: local' makes a missing parent 23503."
+	case NullShardKey:
+		return "Until it is NOT NULL again, a row with a null key is refused, and no rows move."
 	case ToSharded, ToHome:
 		return f.Cure
 	}

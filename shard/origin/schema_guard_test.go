@@ -134,7 +134,8 @@ func TestTheGuardFollowsMigrations(t *testing.T) {
 		{`alter table T drop id, add primary key (spare, tenant)`, `T["2", "7"]`, "tenant t", true},
 		{`alter table T add wide bigint not null default 7; alter table T rename tenant to former;
 			alter table T rename wide to tenant; alter table T drop former`, `T["1"]`, "tenant t", false},
-		{`alter table T alter tenant drop not null; insert into T values (9, null)`, `T["1"]`, "tenant f", false},
+		{`alter table T alter tenant drop not null; set local ringside.mover = on; insert into T values (9, null)`,
+			`T["1"]`, "tenant f", false},
 		{`alter table T drop id`, lost, "tenant f", true},
 		{`alter table T drop tenant cascade`, lost, "f", true},
 	} {

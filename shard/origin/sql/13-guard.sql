@@ -74,6 +74,24 @@ begin
 		and not exists (select from pg_catalog.pg_class c where c.oid = note_unknown.tbl and c.relpersistence = 't');
 end $$;
 
+-- judge_null_key(table, column) refuses to give a row a null shard key, unless this shard has all rows. No shard owns
+-- such a row, so a statement that reads only each shard's share would miss it. No move starts while the key may be null.
+create or replace function ringside.judge_null_key(tbl regclass, col text) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+begin
+	if ringside.at_rest() then
+		begin
+			perform ringside.serves_all();
+			return;
+		exception when sqlstate 'RS002' or sqlstate 'RS004' then
+			null; -- another shard has rows
+		end;
+	end if;
+	raise feature_not_supported using
+		message = format('a row of table %s needs a value in its shard key %I, since several shards have rows', tbl, col),
+		hint = 'Give such rows a value that no tenant has, and make the column NOT NULL.';
+end $$;
+
 -- guard() refuses a change of a row that this shard does not own, and notes it while the row is being moved away.
 -- For its arguments see 11-tables.sql. The mover's transactions do not fire it: they set ringside.mover, and hold the
 -- row of the part instead. Nor has it anything to do for the vnode in ringside.fenced, for which a sidecar's
@@ -114,6 +132,9 @@ begin
 			end if;
 			execute format('select case when ($1).%1$I is not null then concat(($1).%1$I) end,
 				case when ($2).%1$I is not null then concat(($2).%1$I) end', col) into old_text, new_text using old, new;
+		end if;
+		if new_text is null and (tg_op = 'INSERT' or tg_op = 'UPDATE' and old_text is not null) then
+			perform ringside.judge_null_key(tg_relid, col);
 		end if;
 		if '=' || coalesce(new_text, old_text) = current_setting('ringside.admitted', true)
 			and (old_text = new_text) is not false then

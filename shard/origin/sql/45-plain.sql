@@ -107,6 +107,11 @@ begin
 			where s.tbl = is_plain.tbl and s.shard_by is distinct from shard_column) then
 			return false;
 		end if;
+		-- A sidecar routes a write by its other keys, so only the guard can refuse a null one.
+		if exists (select from pg_attribute a where a.attrelid = tbl and a.attname = shard_column::name
+			and not a.attnotnull) then
+			return false;
+		end if;
 	end if;
 	if assumed ? 'silent' and exists (select from pg_trigger t where t.tgrelid = tbl and t.tgenabled <> 'D'
 		and t.tgfoid = any ('{ringside.report(),ringside.report_change(),ringside.report_values()}'::regprocedure[])) then

@@ -69,7 +69,8 @@ const catalogSQL = `select json_build_object('relations', (
 		'parents', array(select inhparent::int8 from pg_inherits where inhrelid = c.oid),
 		'primary_key', array(select attname from pg_constraint, pg_attribute
 			where conrelid = c.oid and contype = 'p' and attrelid = c.oid and attnum = any (conkey)),
-		'columns', array(select json_build_object('name', attname, 'type', atttypid::int8, 'uses_sequence', atthasdef)
+		'columns', array(select json_build_object('name', attname, 'type', atttypid::int8, 'uses_sequence', atthasdef,
+				'not_null', attnotnull)
 			from pg_attribute where attrelid = c.oid and attnum > 0 order by attnum),
 		'uses', json_build_object('relations', array(select refobjid::int8 from pg_depend where refclassid = c.tableoid
 			and objid in (select oid from pg_rewrite where ev_class = c.oid

@@ -7,6 +7,7 @@ import (
 	"github.com/sqlc-dev/oliphant/ast"
 
 	"ringside/internal/each"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/bind"
 )
 
@@ -32,9 +33,12 @@ type key struct {
 	nullable bool
 }
 
-// keysOf returns the keys of a mention of a sharded table.
+// keysOf returns the keys of a mention of a sharded table. If a migration has made the shard key nullable, any shard
+// may have rows without one, which the guards of earlier releases let in.
 func keysOf(alias string, table bind.Relation, a *anchor) keys {
-	ks := keys{{alias, table.Column}: {anchor: a, table: table}}
+	isNullableKey := func(c pgcatalog.Column) bool { return c.Name == table.Column && !c.NotNull }
+	nullable := slices.ContainsFunc(table.Columns, isNullableKey)
+	ks := keys{{alias, table.Column}: {anchor: a, table: table, nullable: nullable}}
 	if primary := table.PrimaryKey; len(primary) == 1 && primary[0] != table.Column {
 		ks[columnID{alias, primary[0]}] = key{anchor: a, table: table, primary: true}
 	}
