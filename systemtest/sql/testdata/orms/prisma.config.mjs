@@ -43,6 +43,7 @@ globalThis.setTimeout = (action, ms, ...args) => {
 }
 
 // With a driver adapter, and engineType "client" in the schemas, Prisma needs none of the programs that it downloads.
+// Prisma 7 and later take no adapter here, so package.json stays at 6.
 export default {
   experimental: { adapter: true },
   engine: 'js',
