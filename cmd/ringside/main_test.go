@@ -350,7 +350,7 @@ func TestFailures(t *testing.T) {
 			"HOST answers /ring with something that is not JSON: is it the admin address of a sidecar?"},
 		{"another version", answering(t, 200, `{"epoch":"seven"}`), nil, nil,
 			"the answer to /ring is not understood (is the sidecar of another version?): " +
-				"json: cannot unmarshal string into Go struct field Ring.Ring.epoch of type uint64"},
+				"json: cannot unmarshal string into Go struct field Ring.epoch of type uint64"},
 		{"no address", "", nil, nil, `--admin is "": it must be host:port or the URL of a sidecar's admin interface`},
 		{"another scheme", "redis://h:1", nil, nil, `--admin is "redis://h:1": it must be host:port or the URL of a sidecar's admin interface`},
 	} {

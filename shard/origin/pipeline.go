@@ -63,8 +63,8 @@ func newPipeline(ctx context.Context, conn *pgx.Conn) *pipeline {
 	return &pipeline{Pipeline: conn.PgConn().StartPipeline(ctx), conn: conn}
 }
 
-// queue adds a statement. Nothing of it is sent when its arguments do not fit. The shard is asked for the columns of the answer each time: pgx loses step (v5.13) when
-// it is told of them and a statement is left out because one before it has failed.
+// queue adds a statement, and asks the shard for the columns of its answer. Nothing of it is sent when its arguments do
+// not fit.
 func (p *pipeline) queue(sd *pgconn.StatementDescription, args ...any) error {
 	if err := p.values.Build(p.conn.TypeMap(), sd, args); err != nil {
 		return err

@@ -71,7 +71,7 @@ func TestRequestLimits(t *testing.T) {
 		"GET \"k\r\n":                                                    "-ERR Protocol error: unbalanced quotes in request\r\n",
 		"*1\r\n$" + strings.Repeat("1", 200):                             "-ERR Protocol error: too big bulk count string\r\n",
 		"*" + strings.Repeat("1", 200):                                   "-ERR Protocol error: too big mbulk count string\r\n",
-		"*4\r\n" + bulk(big) + bulk(big) + bulk(big[:900]) + "$200\r\n": "-ERR Protocol error: too big request\r\n",
+		"*4\r\n" + bulk(big) + bulk(big) + bulk(big[:900]) + "$200\r\n":  "-ERR Protocol error: too big request\r\n",
 	} {
 		w := b.dial()
 		w.write(request)
