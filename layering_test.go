@@ -355,7 +355,7 @@ func outsides() []outside {
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/dial", "internal/local/childproc", "internal/local/realredis", "internal/local/realpg", "cmd/ringside/internal/top", "cmd/ringside/internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop, in the dialer and in what runs child processes; a test may open sockets by the thousand"},
 		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
-		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"systemtest/internal/keying", "internal/rig", "internal/rig/bubble", "internal/rig/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
+		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"systemtest/internal/keying", "internal/rig", "internal/rig/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
 	}
 }
 

@@ -9,16 +9,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"ringside/internal/rig/bubble"
 )
 
 // inVirtualTime runs a test whose nodes have memorySockets. It fails if they leave a goroutine.
 func inVirtualTime(t *testing.T, test func(*testing.T)) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Hour) }) // memberlist's probes and suspicions outlive its Shutdown
 		test(t)
 	})

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 )
 
 func TestMain(m *testing.M) { rig.Main(m) }
@@ -91,7 +91,7 @@ func TestEveryAddressIsTriedAndALostSYNIsMadeUpFor(t *testing.T) {
 		{"only the last answers", []string{"", "", "", "a"}, ipD, nil, 3 * (connectTimeout / 7)},
 		{"the silent one may be alive", []string{"r", ""}, "", context.DeadlineExceeded, connectTimeout},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ips := []string{ipA, ipB, ipC, ipD}[:len(c.scripts)]
 			n := &network{scripts: map[string]string{}}
 			for i, ip := range ips {
@@ -111,7 +111,7 @@ func TestEveryAddressIsTriedAndALostSYNIsMadeUpFor(t *testing.T) {
 }
 
 func TestAFailureNamesTheResolversPart(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, known := &network{scripts: map[string]string{ipA: "rr"}}, &names{resolve: answer(time.Second, nil, ipA)}
 		if _, err := n.dial(known); !isDNS(err) || !os.IsTimeout(err) {
 			t.Errorf("without an answer: %v", err)

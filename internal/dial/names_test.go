@@ -6,10 +6,10 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 )
 
 var (
@@ -36,7 +36,7 @@ func isDNS(err error) bool {
 }
 
 func TestANameOutlastsItsNameServerAndFollowsAChange(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var n names
 		for _, step := range []struct {
 			name    string
@@ -76,7 +76,7 @@ func TestANameOutlastsItsNameServerAndFollowsAChange(t *testing.T) {
 }
 
 func TestPreloadWaitsOnceForAllNames(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n, began := names{resolve: answer(5*time.Second, errSilent)}, time.Now()
 		for range 2 {
 			rig.Must(t, n.preload(t.Context(), []string{"a", "b", ipA, "a", ""}))
@@ -88,7 +88,7 @@ func TestPreloadWaitsOnceForAllNames(t *testing.T) {
 }
 
 func TestASilentAddressComesLastForAWhile(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := names{resolve: answer(0, nil, ipA, ipB)}
 		ctx, cancel := context.WithTimeout(t.Context(), connectTimeout)
 		defer cancel()

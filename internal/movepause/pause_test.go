@@ -5,9 +5,8 @@ import (
 	"encoding/json"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 const (
@@ -94,7 +93,7 @@ func begin(ctx context.Context, t *testing.T, want time.Duration) *Pause {
 }
 
 func TestOnlyUsersOfTheMovingRowsWaitAndAreWaitedFor(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, b, ctx := twoSidecars(t)
 		a.use(&Transaction{}, staying)
 		user := b.use(&Transaction{}, moving)
@@ -113,7 +112,7 @@ func TestOnlyUsersOfTheMovingRowsWaitAndAreWaitedFor(t *testing.T) {
 }
 
 func TestAWaitingHolderOfALockIsLetThrough(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, b, ctx := twoSidecars(t)
 		blocked, holder := a.use(&Transaction{}, moving), b.use(&Transaction{}, staying)
 		time.AfterFunc(time.Millisecond, func() {
@@ -128,7 +127,7 @@ func TestAWaitingHolderOfALockIsLetThrough(t *testing.T) {
 }
 
 func TestALongTransactionIsWaitedForOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, _, ctx := twoSidecars(t)
 		a.use(&Transaction{}, moving)
 		begin(ctx, t, Short).End(ctx, 1)
@@ -137,7 +136,7 @@ func TestALongTransactionIsWaitedForOnce(t *testing.T) {
 }
 
 func TestAWaitDoesNotMakeATransactionLong(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, _, ctx := twoSidecars(t)
 		tx, thawed := a.use(&Transaction{}, staying), begin(ctx, t, 0)
 		time.AfterFunc(2*Short, func() { thawed.End(ctx, 1) })
@@ -147,7 +146,7 @@ func TestAWaitDoesNotMakeATransactionLong(t *testing.T) {
 }
 
 func TestThePauseOfADeadMoverExpires(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, _, ctx := twoSidecars(t)
 		begin(ctx, t, 0)
 		time.Sleep(block + leaseMargin)
@@ -158,7 +157,7 @@ func TestThePauseOfADeadMoverExpires(t *testing.T) {
 }
 
 func TestALateOrderDoesNotRenewAPause(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a, _, ctx := twoSidecars(t)
 		p := begin(ctx, t, 0)
 		late := p.order
@@ -169,7 +168,7 @@ func TestALateOrderDoesNotRenewAPause(t *testing.T) {
 }
 
 func TestNoSidecarHoldsTheMoverUp(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		begin(WithSidecars(t.Context(), func(ctx context.Context, _ []byte) [][]byte {
 			<-ctx.Done()
 			return nil

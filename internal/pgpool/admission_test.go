@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/shard"
 )
 
@@ -17,7 +16,7 @@ func admissionOf(capacity, queue int, wait time.Duration) *admission {
 
 // Guards P6: first in, first out; what is over the bound is refused before it waits.
 func TestAdmissionIsFIFOAndBounded(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 3, time.Hour)
 		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
@@ -54,7 +53,7 @@ func TestAdmissionIsFIFOAndBounded(t *testing.T) {
 }
 
 func TestAdmissionGivesUpInTime(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 10, 500*time.Millisecond)
 		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
@@ -76,7 +75,7 @@ func TestAdmissionGivesUpInTime(t *testing.T) {
 }
 
 func TestControlGoesFirst(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 1, time.Hour)
 		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
@@ -101,7 +100,7 @@ func TestControlGoesFirst(t *testing.T) {
 }
 
 func TestAdmissionRefusesWhileDown(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 10, time.Hour)
 		if err := a.enter(t.Context(), Request); err != nil {
 			t.Fatal(err)
@@ -132,7 +131,7 @@ func TestAdmissionRefusesWhileDown(t *testing.T) {
 }
 
 func TestAdmissionResizes(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(2, 10, time.Hour)
 		admitted := make(chan struct{}, 10)
 		for range 5 {
@@ -191,7 +190,7 @@ func TestAdmissionDoesNotLoseASessionToALeavingCaller(t *testing.T) {
 
 // How long sessions have been in use is known at any time, also of those that still are.
 func TestAdmissionKnowsHowLongSessionsWereHeld(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(2, 10, time.Minute)
 		held := func(want time.Duration) {
 			t.Helper()
@@ -220,7 +219,7 @@ func TestAdmissionKnowsHowLongSessionsWereHeld(t *testing.T) {
 // Guards P6: a Batch has waited in another queue before. If it queued anew it would always time out first, and under
 // overload only Requests would be served.
 func TestABatchKeepsItsTurnAmongRequests(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const wait = 500 * time.Millisecond
 		a := admissionOf(1, 2, wait)
 		if err := a.enter(t.Context(), Request); err != nil {
@@ -275,7 +274,7 @@ func TestBackgroundWorkHasWhatRequestsLeave(t *testing.T) {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(2, 10, time.Hour)
 		if err := a.enter(t.Context(), Background); err != nil {
 			t.Fatal(err)

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/shard"
 )
 
@@ -61,7 +61,7 @@ func TestAPoolGrowsByWhatIsWorthIt(t *testing.T) {
 		need        time.Duration
 		least, most int64
 	}{{time.Millisecond, 1, 3}, {time.Minute, 10, 20}} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			_, there, call := pool50(t, 20)
 			if err := call(0); err != nil {
 				t.Fatal(err)
@@ -93,7 +93,7 @@ func TestAPoolGrowsWhenARequestAlwaysWaits(t *testing.T) {
 		think       time.Duration // between two requests
 		least, most int64
 	}{{4, 0, 4, 4}, {1, 0, 1, 1}, {2, 500 * time.Millisecond, 1, 1}} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			_, there, call := pool50(t, 20)
 			if err := call(0); err != nil {
 				t.Fatal(err)

@@ -8,14 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/shard"
 )
 
 // Guards P6: at five times the capacity, the queue serves all that it can and sheds the rest on arrival, once it is
 // clear that they would wait in vain. Shedding ends with the load.
 func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const service, lasting, warmUp = 100 * time.Millisecond, 20 * time.Second, 2 * time.Second
 		a := admissionOf(1, 1000, 500*time.Millisecond)
 		var mu sync.Mutex
@@ -74,7 +73,7 @@ func TestAQueueThatDoesNotKeepUpRefusesAtOnce(t *testing.T) {
 // No request is shed by prediction before one has timed out: the first sessions take long to open, and then the queue
 // moves fast.
 func TestAQueueThatOnlyGrowsIsLeftAlone(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := admissionOf(1, 1000, 10*time.Second)
 		var callers sync.WaitGroup
 		for i := range 200 {

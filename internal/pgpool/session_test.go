@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 	"ringside/shard"
 )
 
@@ -163,7 +163,7 @@ func TestASessionThatFailsVerificationTakesNoSlot(t *testing.T) {
 func TestControlGivesUp(t *testing.T) {
 	for name, occupied := range map[string]bool{"every connect permit is refused": false, "no permit is free": true} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				p := newPool(t, "postgres://127.0.0.1:1/app?sslmode=disable", Config{
 					Budget: 2, QueueWait: time.Second,
 					Semaphore: func(ctx context.Context, _ string, _ int) (func(), bool) {

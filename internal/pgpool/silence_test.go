@@ -6,9 +6,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestOnlyAPunctualProbeWithoutAnAnswerIsSilence(t *testing.T) {
@@ -25,7 +24,7 @@ func TestOnlyAPunctualProbeWithoutAnAnswerIsSilence(t *testing.T) {
 		"the session advances":    {takes: lastProbeTimeout, err: os.ErrDeadlineExceeded, advanced: true},
 		"this process was paused": {takes: lastProbeTimeout + 2*probeEvery, err: os.ErrDeadlineExceeded},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			end, _ := net.Pipe()
 			conn := &probedConn{Conn: end, ctx: t.Context()}
 			conn.advanced.Store(c.advanced)

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/failpoint"
-	"ringside/internal/rig/bubble"
 	"ringside/internal/rig/internal/slots"
 )
 
@@ -87,7 +87,7 @@ func TestATestLeavesNothingOnTheSharedServer(t *testing.T) {
 }
 
 func TestPollGivesUpWithTheLastError(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		err := Poll(time.Minute, func() error { return fmt.Errorf("at %v", time.Since(began).Truncate(time.Second)) })
 		if fmt.Sprint(err) != "waited 1m0s in vain: at 1m0s" {

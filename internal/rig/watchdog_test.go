@@ -4,9 +4,8 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestWatchdogCountsOutputAsProgress(t *testing.T) {
@@ -18,7 +17,7 @@ func TestWatchdogCountsOutputAsProgress(t *testing.T) {
 		{3, "5m0s: no output for 2m0s"},
 		{20, "10m0s: still running after 10m0s"},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			ctx, progress, stop := watch(t.Context(), 2*time.Minute, 10*time.Minute)
 			defer stop()

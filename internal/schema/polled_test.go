@@ -2,13 +2,12 @@ package schema
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestWhichPollsTellOfAChange(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var w Watcher
 		for _, step := range []struct {
 			name    string

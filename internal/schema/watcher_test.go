@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 
 	"ringside/internal/pgcatalog"
-	"ringside/internal/rig/bubble"
 )
 
 // fakeShard has one built-in function, and notes the steps that it is asked for.
@@ -68,7 +67,7 @@ func TestAReadingStopsAtTheFirstStepThatFindsNoChange(t *testing.T) {
 }
 
 func TestASlowReadingNeitherHoldsUpNorReplacesALaterOne(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		slow := &fakeShard{stamp: 1, held: make(chan struct{})}
 		w := &Watcher{Shards: slow}
 		check := func(s *Snapshot, err error) {

@@ -5,9 +5,8 @@ import (
 	"math"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestSleepEndsWithItsTimeOrItsContext(t *testing.T) {
@@ -20,7 +19,7 @@ func TestSleepEndsWithItsTimeOrItsContext(t *testing.T) {
 		"a negative pause":       {-time.Second, time.Hour, 0, nil},
 		"both have ended":        {0, 0, 0, context.DeadlineExceeded},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			defer cancel()
 			began := time.Now()
@@ -32,7 +31,7 @@ func TestSleepEndsWithItsTimeOrItsContext(t *testing.T) {
 }
 
 func TestBackoffDoublesUpToItsLimit(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const first, limit = time.Second, 5 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()

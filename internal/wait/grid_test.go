@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestAligned(t *testing.T) {
@@ -24,7 +22,7 @@ func TestAligned(t *testing.T) {
 }
 
 func TestTicker(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began, ticker := time.Now(), NewTicker(time.Second)
 		want := func(at time.Duration) {
 			t.Helper()

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestStallMeterSumsLongPauses(t *testing.T) {
@@ -19,7 +17,7 @@ func TestStallMeterSumsLongPauses(t *testing.T) {
 		"at the end":   {[]time.Duration{300 * ms}, 300 * ms},
 		"two of three": {[]time.Duration{300 * ms, 200 * ms, 50 * ms}, 500 * ms},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			m := StartStallMeter(time.Now())
 			for _, pause := range c.pauses {
 				time.Sleep(50 * stallTick)

@@ -5,9 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestEachRankWaitsLongerUpToTheLimit(t *testing.T) {
@@ -39,7 +38,7 @@ func TestEachRankWaitsLongerUpToTheLimit(t *testing.T) {
 }
 
 func TestEachDeadSidecarDelaysTheWorkByOneStep(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		for dead := range 4 {
 			start := time.Now()
 			var done atomic.Bool
@@ -61,7 +60,7 @@ func TestEachDeadSidecarDelaysTheWorkByOneStep(t *testing.T) {
 }
 
 func TestTheWaitForATurnEndsWithItsContext(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		start := time.Now()

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/local/realpgbouncer"
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 	"ringside/shard/internal/pollsql"
 	"ringside/shard/keyspace"
 )
@@ -105,7 +105,7 @@ func TestARelayedAnswer(t *testing.T) {
 		"relayed": {pollsql.Relayed(won, 3*time.Second), 3500 * time.Millisecond, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				f := newFollower(Shard{Name: "s1"}, Config{}.WithDefaults(), Deps{}, nil, slog.New(slog.DiscardHandler))
 				f.probe().Answer(c.answer, nil)
 				if lag := f.snapshot(time.Now()).Lag; lag != c.lag || f.holds() != c.holds {

@@ -5,10 +5,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 	"ringside/shard/catalog"
 )
 
@@ -117,7 +117,7 @@ func TestCopyingKeepsToTheRateOfTheLog(t *testing.T) {
 
 // Marking vnodes and deleting rows rest too, and must learn as copying does whether anybody uses the shards.
 func TestWhateverRestsLearnsWhetherTheShardsAreUsed(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var use Use
 		j := &job{deps: Deps{Use: func(string) Use { return use }}, from: &side{}, to: &side{}}
 		p := &throttle{job: j, toll: &toll{}}

@@ -6,9 +6,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 // histogram has buckets up to 1, 10 and 100 ms, and one beyond.
@@ -97,7 +96,7 @@ func TestFiguresOfTheCluster(t *testing.T) {
 
 // TestPageDoesNotWaitForASidecar runs on the clock of a synctest bubble.
 func TestPageDoesNotWaitForASidecar(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSetup(t, small(t))
 		var asked atomic.Int64
 		s.deps.Samples = func(ctx context.Context) (map[string]Sample, []string) {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/sidecar/topology"
 )
 
@@ -71,7 +71,7 @@ func TestMoving(t *testing.T) {
 
 // TestPageDoesNotWaitForTheCatalog: at night, when it hangs, the page is what one looks at (promise P6).
 func TestPageDoesNotWaitForTheCatalog(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSetup(t, small(t))
 		var asked atomic.Int64
 		var hang atomic.Bool

@@ -3,9 +3,9 @@ package admin
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/sidecar/topology"
 )
 
@@ -27,7 +27,7 @@ func TestAListThatWaitsAsksTheShardsOnce(t *testing.T) {
 			return TableList{}, nil
 		}
 		server := s.server(t)
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()
 			get(server, c.target)
 			if took := time.Since(begun); took != c.takes || lists != 1 {

@@ -3,8 +3,8 @@ package proxy
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 
-	"ringside/internal/rig/bubble"
 	"ringside/resp"
 )
 
@@ -33,7 +33,7 @@ func TestSamplesTellReadsFromWrites(t *testing.T) {
 }
 
 // One key among many is found, and its share is right; what is not sampled costs nothing, and what is does not allocate for a key that is known.
-func TestHotKeysAreSampled(t *testing.T) { bubble.Test(t, hotKeysAreSampled) }
+func TestHotKeysAreSampled(t *testing.T) { synctest.Test(t, hotKeysAreSampled) }
 
 func hotKeysAreSampled(t *testing.T) {
 	w := samplingWorker()

@@ -7,11 +7,11 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 
-	"ringside/internal/rig/bubble"
 	"ringside/loadtest/gauge"
 )
 
@@ -133,7 +133,7 @@ func TestAroundStopsAtAnError(t *testing.T) {
 }
 
 func TestTogetherWaitsForTheSlowestPart(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		took, err := Together(3, func(i int) error {
 			time.Sleep(time.Duration(i) * time.Second)
 			return []error{nil, errBroken, nil}[i]

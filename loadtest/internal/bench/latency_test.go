@@ -3,13 +3,12 @@ package bench
 import (
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestLatencyDelaysEachChunkOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const text, gap = "abc", 100 * time.Microsecond
 		l := &Latency{RoundTrip: time.Millisecond}
 		src, client := io.Pipe()

@@ -4,9 +4,9 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -35,7 +35,7 @@ func TestPlaceOutlastsRivals(t *testing.T) {
 	caches := []topology.Cache{{Name: "c1", Addr: "127.0.0.1:1", Weight: 1, RunID: "r1", Gen: 1}}
 	proposed := ok(ok(topology.Found("id", caches, nil, false)).ProposeDatabase(1, "c1"))
 	for rivals, placed := range map[int]bool{2: true, feed.CommitTries: false} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := &contestedStore{rivals: rivals}
 			s.Publish(proposed)
 			p := &Placer{

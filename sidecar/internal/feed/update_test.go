@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/shard/catalog"
 	"ringside/sidecar/topology"
 )
@@ -102,7 +102,7 @@ func TestAnUpdateIsRepeatedOnlyAfterAConflict(t *testing.T) {
 
 // One update wins each round, so as many as there are attempts all succeed, with no pause between the rounds.
 func TestConcurrentUpdatesEachTakeEffectOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		c, start := newMemoryCatalog(t), time.Now()
 		slowCommit := func(ctx context.Context, from, next *topology.Topology) error {
 			time.Sleep(time.Second)

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 )
@@ -106,7 +106,7 @@ func TestAShardThatLetsNoSessionInIsDownOnce(t *testing.T) {
 }
 
 func TestCallersShareOneFetchAndDoNotWaitForAFrozenOne(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var s shared[int64]
 		var fetches atomic.Int64
 		fetch := func() int64 { return fetches.Add(1) }

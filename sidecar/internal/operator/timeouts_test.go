@@ -6,9 +6,8 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestOnlyTimeoutsAreRepeated(t *testing.T) {
@@ -19,7 +18,7 @@ func TestOnlyTimeoutsAreRepeated(t *testing.T) {
 		"refused":       {timeout, syscall.ECONNREFUSED},
 		"out of time":   {timeout, timeout, timeout},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 			defer cancel()
 			calls := 0

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
-	"ringside/internal/rig/bubble"
 	"ringside/membership"
 )
 
@@ -26,7 +26,7 @@ func TestWitnessesAreAskedByPackets(t *testing.T) {
 		"most are silent":           {losesPackets: "abc", wantAnswers: "de"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := roster{}
 				for _, name := range strings.Split("abcde", "") {
 					m := membership.Member{Name: name, State: membership.Alive, Meta: membership.Meta{Revision: revision}}

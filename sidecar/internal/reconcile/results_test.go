@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/internal/tabletoken"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/rowroute"
@@ -35,7 +34,7 @@ func (f heldFeed) Commit(_ context.Context, _, next *topology.Topology) error {
 
 // Writers keep their part for a whole hold after the last change, and a pause ends by itself.
 func TestCachedTablesSettleAfterTheHoldAndResume(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		held := &topology.Holder{}
 		f := heldFeed{Inbox: feed.NewInbox(feed.InboxDeps{Topology: held}), held: held}
 		commit := func(next *topology.Topology, err error) {

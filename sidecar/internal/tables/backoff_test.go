@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/internal/tabletoken"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
@@ -83,7 +83,7 @@ func TestOnlyTheFirstSidecarAsksAndOnlyWhileTablesAreCached(t *testing.T) {
 		"the second":        {1, []string{"public.t"}, 0, topology.CacheOn},
 		"nothing is cached": {0, nil, 0, ""},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			top, err := topology.Found("id", nil, nil, false)
 			if err == nil {
 				top, err = topology.FoundResults(top, test.cached)

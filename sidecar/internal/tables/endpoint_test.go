@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -62,7 +62,7 @@ func (l *lackingShard) supply(_ context.Context, _ string, needs []origin.Endpoi
 var oneShard = []topology.Shard{{Name: "s1", DSN: "postgres://pg/app", Weight: 1, MaxConnections: 9}}
 
 func TestTheSupplierRepeatsAndWarnsOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &lackingShard{needs: []origin.EndpointNeed{{What: "busy"}, {What: "free"}, {What: "foreign", Cure: "grant it"}}}
 		of, err := topology.Found(topology.NewID(), nil, oneShard, false)
 		s := l.supplier(t, of, err)
@@ -91,7 +91,7 @@ func TestTheSupplierRepeatsAndWarnsOnce(t *testing.T) {
 }
 
 func TestASuppliedShardIsAskedAgainOnlyAfterAChange(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		of, err := topology.Found(topology.NewID(), nil, oneShard, false)
 		s := new(lackingShard).supplier(t, of, err)
 		stamp, asked := "first", 0
@@ -153,7 +153,7 @@ func TestWhatTheSupplierAdds(t *testing.T) {
 }
 
 func TestALaterSidecarAsksOnlyUntilItsOwnNeedsAreMet(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := &lackingShard{needs: []origin.EndpointNeed{{What: "free"}}}
 		of, err := topology.Found(topology.NewID(), nil, oneShard, false)
 		s := l.supplier(t, of, err)

@@ -11,7 +11,6 @@ import (
 
 	"ringside/internal/enrolment"
 	"ringside/internal/rig"
-	"ringside/internal/rig/bubble"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
@@ -64,7 +63,7 @@ func TestAMigrationTakesFewEpochsAndAnIdleShardNoSurvey(t *testing.T) {
 		{step: time.Millisecond, downFor: time.Minute, tables: migrationSteps, epochs: 1},
 		{step: time.Millisecond, rank: 1},
 	} {
-		bubble.Test(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			first := clusterWith(t, enrolment.Results{Follows: true})
 			m := &migration{began: time.Now(), step: test.step, downFor: test.downFor}
 			m.held.Publish(first)

@@ -4,13 +4,12 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestAnOverloadedMachineRunsOneTestPerProcessor(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		dir, processors := Dir(t.TempDir()), runtime.NumCPU()
 		var overloaded atomic.Bool
 		overloaded.Store(true)

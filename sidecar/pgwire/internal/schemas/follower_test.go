@@ -7,9 +7,9 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"ringside/internal/rig/bubble"
 	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/internal/wait"
@@ -61,7 +61,7 @@ func watchTwoShards(t *testing.T, test func(*watched)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &watched{t: t, top: top, board: fakeBoard{stamps: map[string]string{}, described: map[string][]byte{}}}
 		w.shards.stamp.Store("first")
 		test(w)
@@ -166,7 +166,7 @@ func TestANewSidecarStartsWithoutTheHomeShard(t *testing.T) {
 
 func TestDeferredDDLIsReadOnceItPauses(t *testing.T) {
 	top := oneShard(t)
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &watched{t: t, top: top}
 		s, stop := w.start(0)
 		defer stop()

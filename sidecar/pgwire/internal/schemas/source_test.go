@@ -13,7 +13,6 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
-	"ringside/internal/rig/bubble"
 	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/sidecar/topology"
@@ -107,7 +106,7 @@ func TestTheSchemaFollowsTheTopologyAtOnce(t *testing.T) {
 
 func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 	top := oneShard(t, users)
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		var callers sync.WaitGroup
@@ -133,7 +132,7 @@ func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 
 func TestRunNoticesMigrationsAndOutlastsFailures(t *testing.T) {
 	top := oneShard(t, users)
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -174,7 +173,7 @@ func TestWhichTablesAreSharded(t *testing.T) {
 
 func TestAnExpiredSchemaNeedsALaterLoadThatSucceeds(t *testing.T) {
 	top := oneShard(t, users)
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var shards fakeShards
 		s := newSource(t, top, &shards)
 		reload(t, s)

@@ -5,12 +5,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
-
-	"ringside/internal/rig/bubble"
 )
 
 func TestGoroutinesAreReusedButNeverWaitedFor(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		g := newGoroutines(ctx)
 		defer g.wait()
