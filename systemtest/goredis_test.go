@@ -146,10 +146,7 @@ func TestGoRedisPipelines(t *testing.T) {
 			t.Errorf("reply %d of the pipeline is %q", i, r.Val())
 		}
 	}
-	var found []string
-	for it := client.Scan(ctx, 0, "go:p:*", 50).Iterator(); it.Next(ctx); {
-		found = append(found, it.Val())
-	}
+	found := slices.Collect(client.Scan(ctx, 0, "go:p:*", 50).Iterator().Vals(ctx))
 	if slices.Sort(found); len(slices.Compact(found)) != 200 {
 		t.Errorf("SCAN found %d of 200 keys", len(found))
 	}

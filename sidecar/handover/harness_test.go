@@ -194,9 +194,9 @@ func (f *fleet) moving(prefix string, n int) []string {
 func (f *fleet) plain(name string) []string {
 	var out []string
 	it := f.db[name].Scan(ctxb, 0, "", 1000).Iterator()
-	for it.Next(ctxb) {
-		if !strings.HasPrefix(it.Val(), cache.Prefix) {
-			out = append(out, it.Val())
+	for key := range it.Vals(ctxb) {
+		if !strings.HasPrefix(key, cache.Prefix) {
+			out = append(out, key)
 		}
 	}
 	rig.Must(f.t, it.Err())
