@@ -103,15 +103,15 @@ func TestAReplacedFunctionLeavesNothingForTheNextClient(t *testing.T) {
 		grant usage on schema hidden to other; grant all on all tables in schema hidden to other`)
 	defer a.exec("reset role; drop schema hidden cascade")
 	const (
-		sets = "perform set_config('timezone', 'Asia/Tokyo', false), set_config('work_mem', '7MB', false), " +
-			"set_config('role', 'other', false)"
-		show = "select current_user, current_setting('work_mem') = '7MB'"
+		setsZone = "perform set_config('timezone', 'Asia/Tokyo', false)"
+		sets     = setsZone + ", set_config('work_mem', '7MB', false), set_config('role', 'other', false)"
+		show     = "select current_user, current_setting('work_mem') = '7MB'"
 	)
-	replaceAndRun := func(sql string) {
+	replaceAndRun := func(body, sql string) {
 		a.exec("reset all; reset role;" + define("null"))
 		a.exec(sql)
 		b.exec(show)
-		direct.exec(define(sets))
+		direct.exec(define(body))
 		a.exec(sql)
 	}
 	for _, sql := range []string{
@@ -119,15 +119,17 @@ func TestAReplacedFunctionLeavesNothingForTheNextClient(t *testing.T) {
 		"table hidden.calling", "insert into hidden.with_check values (1)", "insert into hidden.with_default values (1)",
 		"insert into hidden.with_domain values (1)", "insert into hidden.with_index values (1)",
 	} {
-		replaceAndRun(sql)
+		replaceAndRun(sets, sql)
 		if got := b.exec(show); got != "app|f" {
 			t.Errorf("after %s, the next client has %s", sql, got)
 		}
 	}
 
 	// A server reads a literal when it parses, and the clients of a session share its prepared statements.
+	// The role stays, since a change of it would make the server parse them again.
 	const midnight = "select extract(epoch from timestamptz '2024-01-01')::int8 + $1"
-	replaceAndRun("select hidden.of_int(1)")
+	b.exec(midnight, 0) // its next run then sends no Parse
+	replaceAndRun(setsZone, "select hidden.of_int(1)")
 	a.exec(midnight, 0)
 	b.want(direct.exec(midnight, 0), midnight, 0)
 }
