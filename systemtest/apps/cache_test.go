@@ -80,7 +80,7 @@ func TestCacheManagerAndKeyvWorkFromTheFileOfInit(t *testing.T) {
 	program := startApp(t, nodeCommand(t, "batches.mjs"), "REDIS_URL="+redisURL(c.redis, 0))
 	program.wait()
 	const want = "mget after mset 20\nmget after mdel 5\n" +
-		"getMany after setMany 20\nhasMany 20\ndeleteMany true\ngetMany after deleteMany 0\n"
+		"getMany after setMany 20\nhasMany 20\ndeleteMany 20\ngetMany after deleteMany 0\n"
 	if got := program.output.String(); got != want {
 		t.Errorf("got:\n%swant:\n%s", got, want)
 	}

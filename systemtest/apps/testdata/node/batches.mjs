@@ -19,6 +19,6 @@ const keyv = newKeyv();
 await keyv.setMany(entries);
 console.log('getMany after setMany', countRight(await keyv.getMany(keys)));
 console.log('hasMany', (await keyv.hasMany(keys)).filter(Boolean).length);
-console.log('deleteMany', await keyv.deleteMany(keys));
+console.log('deleteMany', (await keyv.deleteMany(keys)).filter(Boolean).length);
 console.log('getMany after deleteMany', countRight(await keyv.getMany(keys)));
 await keyv.disconnect();
