@@ -22,12 +22,16 @@ func detectorFlags() []string {
 	flags := []string{"-race"}
 	for _, pattern := range []string{
 		"ringside/ring", "ringside/sidecar/internal/vnodetable", "ringside/sidecar/internal/rowroute", "ringside/sidecar/topology",
-		"compress/flate", "encoding/json", "encoding/base64", "github.com/sqlc-dev/oliphant/...",
+		"compress/flate", "encoding/json/...", "encoding/base64", "github.com/sqlc-dev/oliphant/...",
 	} {
 		flags = append(flags, "-gcflags="+pattern+"=-race=false -dwarf=false -d=ssa/intrinsics/off")
 	}
 	return flags
 }
+
+// detectorExperiment makes the packages that detectorFlags leave out allocate as the others do. The allocators for one
+// size do not tell the detector that memory is reused, so it would report races with the memory's former objects.
+const detectorExperiment = "GOEXPERIMENT=nosizespecializedmalloc"
 
 // binary is the path of a suite's test binary. It outlasts the run, since go links only what has changed.
 func (s suite) binary() string {
@@ -50,13 +54,16 @@ func build(ctx context.Context, suites []suite) error {
 	}
 	for _, folder := range slices.Sorted(maps.Keys(byFolder)) {
 		args := []string{"test", "-c", "-vet=off", "-ldflags=-s", "-o", folder + "/"}
+		env := os.Environ()
 		if byFolder[folder][0].race {
 			args = append(args, detectorFlags()...)
+			env = append(env, detectorExperiment)
 		}
 		for _, s := range byFolder[folder] {
 			args = append(args, "./"+s.dir)
 		}
 		cmd := exec.CommandContext(ctx, "go", args...)
+		cmd.Env = env
 		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 		if err := cmd.Run(); err != nil {
 			return fmt.Errorf("building the tests: %w", err)
