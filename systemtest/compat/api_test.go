@@ -78,6 +78,10 @@ func TestTheAPICheckTellsBreakingChangesFromHarmlessOnes(t *testing.T) {
 		{"not comparable", `type T struct{ A int }`, `type T struct{ A int; b []int }`, "T"},
 		{"interface gains", `type I interface{ M() }`, `type I interface{ M(); N() }`, "I"},
 		{"interface loses", `type I interface{ M(); N() }`, `type I interface{ M() }`, "I"},
+		{"interface embeds more", `type j interface{}; type I interface{ j }`,
+			`type j interface{ error }; type I interface{ j }`, "I"},
+		{"interface embeds less", `type I interface{ error; M() }`, `type I interface{ M() }`, "I"},
+		{"interface gains beside an embedded one", `type I interface{ error }`, `type I interface{ error; M() }`, "I"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			internal := typeCheck(t, "ringside/internal/moved", moved, nil)
@@ -93,6 +97,17 @@ func TestTheAPICheckTellsBreakingChangesFromHarmlessOnes(t *testing.T) {
 				t.Errorf("got %q, want a fault of %q", faults, c.broken)
 			}
 		})
+	}
+}
+
+// Guards that a library's new release may add to an interface that ringside embeds, as go-redis does to Cmdable.
+func TestTheAPICheckLetsALibraryGrow(t *testing.T) {
+	with := func(library string) packages {
+		const source = `import "example.com/library"; type I interface{ library.I; Own() }`
+		return packages{"ringside/p": typeCheck(t, "ringside/p", source, typeCheck(t, "example.com/library", library, nil))}
+	}
+	if faults := incompatibilities(with(`type I interface{ M() }`), with(`type I interface{ M(); N() }`)); faults != nil {
+		t.Errorf("got %q, want no fault", faults)
 	}
 }
 

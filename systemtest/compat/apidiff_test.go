@@ -128,13 +128,33 @@ func (d *apiDiff) sameStruct(old, now *types.Struct) bool {
 }
 
 // sameInterface allows no change: a lost method breaks callers, and a gained one breaks implementations.
+// An embedded interface of a library counts by its name, as every type of a library does.
 func (d *apiDiff) sameInterface(old, now *types.Interface) bool {
 	if !old.IsMethodSet() || !now.IsMethodSet() { // a constraint
 		return slices.EqualFunc(slices.Collect(old.EmbeddedTypes()), slices.Collect(now.EmbeddedTypes()), d.same) &&
 			old.NumMethods() == now.NumMethods()
 	}
-	return slices.EqualFunc(slices.Collect(old.Methods()), slices.Collect(now.Methods()),
+	had := slices.Collect(old.Methods())
+	has := slices.Collect(now.Methods())
+	if slices.Equal(d.librariesIn(old), d.librariesIn(now)) {
+		isOfLibrary := func(method *types.Func) bool { return !d.inModule(method.Pkg()) }
+		had = slices.DeleteFunc(had, isOfLibrary)
+		has = slices.DeleteFunc(has, isOfLibrary)
+	}
+	return slices.EqualFunc(had, has,
 		func(a, b *types.Func) bool { return a.Name() == b.Name() && d.same(a.Type(), b.Type()) })
+}
+
+// librariesIn names the interfaces of other modules that i embeds, at any depth.
+func (d *apiDiff) librariesIn(i *types.Interface) (names []string) {
+	for embedded := range i.EmbeddedTypes() {
+		if named, ok := types.Unalias(embedded).(*types.Named); ok && !d.inModule(named.Obj().Pkg()) {
+			names = append(names, named.String())
+		} else if inner, ok := embedded.Underlying().(*types.Interface); ok {
+			names = append(names, d.librariesIn(inner)...)
+		}
+	}
+	return names
 }
 
 // succeeds reports whether now stands for old. It compares their members when it meets the two for the first time.
