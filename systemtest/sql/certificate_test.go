@@ -24,25 +24,13 @@ func TestAShardThatDemandsClientCertificates(t *testing.T) {
 	rig.Must(t, err)
 
 	admin := connect(t, c.direct(0, "postgres"))
-	data := admin.exec("show data_directory")
-	install := func(name, text string) { // the server may run as another user than the test
-		object := admin.exec("select lo_from_bytea(0, $1)", []byte(text))
-		admin.exec("select lo_export($1, $2)", object, filepath.Join(data, name))
-	}
-	files := map[string]string{"root.crt": authority.CA, "server.crt": server.Cert, "server.key": server.Key}
-	for name, path := range files {
-		text, err := os.ReadFile(path)
-		rig.Must(t, err)
-		install(name, string(text))
-	}
-	rig.Must(t, os.Chmod(filepath.Join(data, "server.key"), 0o600))
-	install("pg_hba.conf", `host all postgres 127.0.0.1/32 trust
+	installCertificate(t, admin, authority, server)
+	installFile(admin, "pg_hba.conf", `host all postgres 127.0.0.1/32 trust
 hostssl all batch 127.0.0.1/32 scram-sha-256 clientcert=verify-ca
 hostssl all all 127.0.0.1/32 cert map=sidecars
 `)
-	install("pg_ident.conf", "sidecars ringside ringside\nsidecars ringside app\n")
+	installFile(admin, "pg_ident.conf", "sidecars ringside ringside\nsidecars ringside app\n")
 	admin.exec(fmt.Sprintf("alter role batch password '%s'", password))
-	admin.exec("alter system set ssl = on")
 	admin.exec("alter system set ssl_ca_file = 'root.crt'")
 	admin.exec("select pg_reload_conf()")
 	secure := strings.Replace(c.shards[0].DSN(), "sslmode=disable",
@@ -56,4 +44,52 @@ hostssl all all 127.0.0.1/32 cert map=sidecars
 			"select current_user, client_dn from pg_stat_ssl where pid = pg_backend_pid()")
 	}
 	rig.Must(t, loginRefused(dsn(s.Postgres, "other", "app"), "28000", "pg_ident.conf"))
+}
+
+// A set-up that a release has served keeps starting: the system trusts the issuer, and the DSN has another host name.
+func TestVerifyCAWithoutAnIssuerConnectsWithAWarning(t *testing.T) {
+	t.Parallel()
+	c := startServers(t, plan{}, 1)
+	authority, err := realredis.NewAuthority(t.TempDir(), "authority")
+	rig.Must(t, err)
+	server, err := authority.Issue("server", "db.test")
+	rig.Must(t, err)
+	admin := connect(t, c.direct(0, "postgres"))
+	installCertificate(t, admin, authority, server)
+	admin.exec("select pg_reload_conf()")
+	withMode := func(mode string) string { return strings.Replace(c.shards[0].DSN(), "=disable", "="+mode, 1) }
+	rig.Eventually(t, func() error { return tryLogin(withMode("require")) })
+
+	initWith := func(mode string, env ...string) rig.Result {
+		args := []string{rig.Program(t), "init", "--redis", c.Plan.Caches[0].Addr, "--postgres", withMode(mode)}
+		return rig.Command{Env: env}.Run(t, args...)
+	}
+	trustsIssuer := "SSL_CERT_FILE=" + authority.CA
+	initWith("verify-ca").Fails("unknown authority")
+	initWith("verify-full", trustsIssuer).Fails("cannot validate certificate for 127.0.0.1")
+
+	c.Plan.Catalog, c.Plan.Shards[0].DSN = withMode("verify-ca"), withMode("verify-ca")
+	c.Plan.Env = append(c.Plan.Env, trustsIssuer)
+	s := c.Add().MustStart()
+	connect(t, dsn(s.Postgres, "app", "app")).want("t", "select ssl from pg_stat_ssl where pid = pg_backend_pid()")
+	s.Run("status").Succeeds("name the server's issuer in sslrootcert")
+}
+
+// installCertificate makes a server offer TLS after its next reload. The authority's certificate becomes root.crt.
+func installCertificate(t *testing.T, admin *client, authority *realredis.Authority, server realredis.Certificate) {
+	t.Helper()
+	files := map[string]string{"root.crt": authority.CA, "server.crt": server.Cert, "server.key": server.Key}
+	for name, path := range files {
+		text, err := os.ReadFile(path)
+		rig.Must(t, err)
+		installFile(admin, name, string(text))
+	}
+	rig.Must(t, os.Chmod(filepath.Join(admin.exec("show data_directory"), "server.key"), 0o600))
+	admin.exec("alter system set ssl = on")
+}
+
+// installFile has a server write a file into its data directory, since it may run as another user than the test.
+func installFile(admin *client, name, text string) {
+	object := admin.exec("select lo_from_bytea(0, $1)", []byte(text))
+	admin.exec("select lo_export($1, $2)", object, filepath.Join(admin.exec("show data_directory"), name))
 }
