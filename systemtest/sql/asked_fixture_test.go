@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/rig"
 )
@@ -31,10 +32,22 @@ func startTapped(t *testing.T, p plan) tappedCluster {
 	c.startSidecars(p, map[string][]string{"id": {"users"}})
 	var pairs []string
 	for shard, name := range []string{"$a", "$b", "$c"} {
-		pairs = append(pairs, name, fmt.Sprint(c.keysOn(shard, 1, 1)[0]))
+		key := fmt.Sprint(c.keysOn(shard, 1, 1)[0])
+		pairs = append(pairs, name, key)
+		c.awaitFenced(c.First(), key)
 	}
 	c.ids = strings.NewReplacer(pairs...)
+	c.awaitSchemaLoaded()
 	return c
+}
+
+// awaitSchemaLoaded returns when the only sidecar routes by the home shard's present catalogs. The beginning of that
+// shard's rest changes them, and the load that follows drops the kept plans, without which a lookup asks all shards.
+func (c tappedCluster) awaitSchemaLoaded() {
+	c.Helper()
+	admin := connect(c, c.direct(0, "postgres"))
+	defer admin.close()
+	admin.await("t", "select stamp = ("+pgcatalog.StampSQL+") from ringside.home_catalog")
 }
 
 // countingTap leaves out what a pool does at times of its own: it checks that the role can log in, and it opens and
