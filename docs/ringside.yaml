@@ -48,6 +48,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   max_statements: 10000           # prepared statements of one client
   consistent_reads: false         # true: no read sees half of a transaction, for two more round trips in a statement on
                                   # several shards
+  replica_reads: false            # true: a shard's replicas run the slower SELECTs that miss the cache
   result_ttl: 10m                 # life of a cached result; it bounds staleness only where direct writes are not followed
   result_rate: 512KiB             # of the results that this sidecar stores in a second
 

@@ -34,6 +34,9 @@ type Postgres struct {
 	// ConsistentReads keeps every read from seeing half of a transaction.
 	ConsistentReads bool `yaml:"consistent_reads"`
 
+	// ReplicaReads lets a shard's replicas run the statements whose results the cache lacks.
+	ReplicaReads bool `yaml:"replica_reads"`
+
 	ResultTTL  time.Duration `yaml:"result_ttl"`  // of a cached result
 	ResultRate Size          `yaml:"result_rate"` // of the results that this sidecar stores in a second
 }
