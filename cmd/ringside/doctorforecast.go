@@ -25,7 +25,7 @@ func (c *doctorCmd) forecast(ctx context.Context, env *environment) error {
 	if err != nil {
 		return fmt.Errorf("PostgreSQL at %s: %s", deployment.Location(config.DSN(dsn)), shard.Cause(err))
 	}
-	life := cachepolicy.DefaultResultTTL
+	life := cachepolicy.FollowedResultTTL // init caches tables only where it follows the WAL, and then writes this
 	if cfg.Postgres != nil {
 		life = cfg.Postgres.ResultTTL
 	}

@@ -22,7 +22,8 @@ func TestForecastByAFlagOrAFile(t *testing.T) {
 	}
 
 	runSQL(t, db.SuperuserDSN, "create extension pg_stat_statements")
-	runSQL(t, db.DSN, "create table flags (name text);"+strings.Repeat("select * from flags;", 5000))
+	// These reads outweigh the upkeep of several minutes, so the speed of the machine does not decide the verdict.
+	runSQL(t, db.DSN, "create table flags (name text);"+strings.Repeat("select * from flags;", 50_000))
 	env := map[string]string{"DATABASE": db.DSN}
 	got = ringside(t, env, "doctor", "--forecast", "--postgres", "env:DATABASE")
 	if got.code != exitDone || !rig.ContainsAll(got.stdout, "select * from flags", "Verdict: worth it.") {

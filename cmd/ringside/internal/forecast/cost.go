@@ -11,6 +11,8 @@ const (
 	commitCost = 0.1
 	// connectionCost is that of a new server process, until it has filled its caches of the catalogs.
 	connectionCost = 7
+	// positionCost is that of asking the primary for its WAL position, before a standby runs a read.
+	positionCost = 0.05
 
 	// The statistics do not show whether a client prepares its statements, so plannedShare of the calls are taken to be
 	// parsed and planned.
@@ -38,11 +40,16 @@ const lastingSessions = 20
 
 // costOfConnecting returns the time that went into opening short-lived sessions, while the server had so many calls.
 func costOfConnecting(sample *Sample, calls float64) float64 {
+	return connectionCost * max(sessionsOf(sample, calls)-lastingSessions, 0)
+}
+
+// sessionsOf estimates how many sessions were opened while the server had so many calls.
+func sessionsOf(sample *Sample, calls float64) float64 {
 	// The server may have counted sessions for longer than calls. Unless it says for how long, its transactions give a
 	// bound: a call makes at most two, since some drivers prepare it in one of its own.
 	share := min(2*calls/max(sample.Transactions, 1), 1)
 	if sample.SessionSeconds > 0 {
 		share = sample.Seconds / sample.SessionSeconds
 	}
-	return connectionCost * max(min(sample.Sessions*share, calls)-lastingSessions, 0)
+	return min(sample.Sessions*share, calls)
 }

@@ -9,6 +9,21 @@
 //     each read finds its result.
 //  4. outcome.go sums that up, once for each set of assumptions in assumptions.go. Those stand for what the statistics
 //     cannot show, such as whether values repeat. The two sums give the range.
+//  5. standby.go moves the slow misses to a standby, for a second range.
+//
+// # The model
+//
+// A read has as many results as its most selective compared column has values. At the low end, the values of several
+// columns multiply, and a list, a search term or the bound of a timestamp never repeats (inputs.go). Each result is
+// read by Zipf's law, and lost by the writes of its tables or keyed values, and at the end of its life. Writes are
+// followed through views, cascading deletes, triggers and functions. cost.go has the times that the model assumes.
+//
+// A read hits only at READ COMMITTED. The statistics do not link statements to transactions or sessions, so
+// transactions.go estimates the share of the reads under a level that BEGIN or SET TRANSACTION names, and isolation.go
+// the default of each role. A level that a client gives in its start-up packet or by set_config is not seen.
+//
+// SHOW, and SET, RESET and set_config for a session, cost the database nothing, unless they change the role. BEGIN,
+// COMMIT and local settings are spared with the reads of their transaction.
 //
 // # Invariants
 //

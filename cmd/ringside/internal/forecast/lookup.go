@@ -1,6 +1,7 @@
 package forecast
 
 import (
+	"cmp"
 	"slices"
 
 	"ringside/internal/each"
@@ -17,8 +18,18 @@ type lookup struct {
 	uses []use
 	// results is how many different ones it has: the values of the most selective column that it compares with one.
 	results float64
-	// timed says that it compares a timestamp with a bound, which the application may take from its clock.
-	timed bool
+	// combinations is how many it has if its compared values are independent. It is at least results.
+	combinations float64
+	// unbounded says why its values may never repeat, whatever its tables hold. It is empty if they must.
+	unbounded string
+}
+
+// resultsUnder returns how many different results the statement has under some assumptions.
+func (l *lookup) resultsUnder(a assumptions) float64 {
+	if a.inputsRepeat {
+		return l.results
+	}
+	return l.combinations
 }
 
 // use is a table that a statement reads.
@@ -30,45 +41,65 @@ type use struct {
 
 func newLookup(s *schema, verdict *cacheable.Verdict, dependencies []plan.Dependency, text *syntax.Scanned) *lookup {
 	l := &lookup{results: 1}
-	var confined []string
 	for _, d := range dependencies {
 		confining := each.Map(d.Mentions, func(m plan.ConfinedMention) enrolment.Columns { return m.Columns })
 		u := use{s.tables[d.Table], confining}
 		l.uses = append(l.uses, u)
 		for _, column := range each.FlatMap(u.confining, enrolment.Columns.Names) {
 			l.results = max(l.results, u.table.values(column))
-			confined = append(confined, column)
 		}
 	}
 	named := each.Map(verdict.Named, func(n cacheable.Named) *pgcatalog.Relation {
 		return s.relation(bind.Name{Schema: n.Schema, Name: n.Name})
 	})
 	isColumn := func(name string) bool { return len(having(named, comparison{column: name})) > 0 }
+	var inputs []input
 	for _, c := range comparisonsIn(text.Text, isColumn) {
-		if !slices.Contains(confined, c.column) {
-			l.addComparison(s, c, having(named, c))
+		in := l.inputOf(s, c, having(named, c))
+		l.unbounded = cmp.Or(l.unbounded, in.whyUnbounded())
+		if !in.isTimeBound {
+			l.results = max(l.results, in.values)
+			inputs = append(inputs, in)
 		}
 	}
+	l.combinations = max(l.results, combinationsOf(inputs))
 	return l
 }
 
 const oidTimestamp, oidTimestamptz = 1114, 1184
 
-// addComparison takes one that confines no table. Its column belongs to one of the relations.
-func (l *lookup) addComparison(s *schema, c comparison, relations []*pgcatalog.Relation) {
+// inputOf adds the statistics to a comparison whose column belongs to one of the relations. Of several tables that it
+// may belong to, it takes the one in which it has most values.
+func (l *lookup) inputOf(s *schema, c comparison, relations []*pgcatalog.Relation) input {
+	in := input{comparison: c}
+	var candidates []*table
 	for _, r := range relations {
 		column, _ := each.Find(r.Columns, func(column pgcatalog.Column) bool { return column.Name == c.column })
-		switch t := s.tableOf[r.OID]; {
-		case c.ranged && (column.Type == oidTimestamp || column.Type == oidTimestamptz):
-			l.timed = true
-		case t != nil:
-			l.results = max(l.results, t.values(c.column))
-		default: // a view has no statistics, but its tables may have the column
-			for _, u := range l.uses {
-				l.results = max(l.results, u.table.values(c.column))
-			}
+		if c.ranged && (column.Type == oidTimestamp || column.Type == oidTimestamptz) {
+			in.isTimeBound = true
+		}
+		if t := s.tableOf[r.OID]; t != nil {
+			candidates = append(candidates, t)
+		} else { // a view has no statistics, but its tables may have the column
+			candidates = append(candidates, l.tablesWhere(func(u use) bool { return u.table.has(c.column) })...)
 		}
 	}
+	hasColumn := func(columns enrolment.Columns) bool { return columns.Has(c.column) }
+	isConfined := func(u use) bool { return slices.ContainsFunc(u.confining, hasColumn) }
+	if confined := l.tablesWhere(isConfined); len(confined) > 0 {
+		candidates = confined
+	}
+	for _, t := range candidates {
+		if values := t.values(c.column); values > in.values {
+			in.table = t
+			in.values = values
+		}
+	}
+	return in
+}
+
+func (l *lookup) tablesWhere(match func(use) bool) []*table {
+	return each.Map(each.Filter(l.uses, match), func(u use) *table { return u.table })
 }
 
 // having returns the relations to which the column of a comparison may belong.

@@ -2,10 +2,10 @@ package forecast
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/sql/syntax"
 )
 
@@ -43,8 +43,9 @@ func shortageOf(sample *Sample, w *workload) *Obstacle {
 
 func grantOfStatistics(role string) string { return "grant pg_read_all_stats to " + syntax.Quote(role) }
 
-// notesOn returns the doubts about a forecast, whose two sets of assumptions have given ends.
-func notesOn(sample *Sample, w *workload, ends Range) []string {
+// notesOn returns the doubts about a forecast, whose two sets of assumptions have given low and high.
+func notesOn(sample *Sample, low, high *outcome) []string {
+	w := low.workload
 	notes := []string{}
 	note := func(applies bool, format string, args ...any) {
 		if applies {
@@ -57,6 +58,10 @@ func notesOn(sample *Sample, w *workload, ends Range) []string {
 		return st.kind == read && slices.ContainsFunc(st.lookup.uses, func(u use) bool { return u.table.hidden })
 	}) / w.calls
 	connecting, busy := w.connecting/w.cost, w.cost/1000/w.seconds
+	unboundedReads := each.Filter(w.ofKind(read), func(st *statement) bool { return st.lookup.unbounded != "" })
+	unbounded := each.Sum(unboundedReads, func(st *statement) float64 { return st.cost }) / w.cost
+	ends := rangeOf(low.saving(), high.saving())
+	strict := rangeOf(low.strictShare(), high.strictShare())
 
 	note(w.hasSidecar,
 		"ringside is installed here. Hits are not in these statistics; `ringside statements` counts them.")
@@ -66,14 +71,17 @@ func notesOn(sample *Sample, w *workload, ends Range) []string {
 	note(guessed >= notableShare,
 		"This role may not see the statistics of some tables, so their values are guessed. The tables' owner may.")
 	note(ends.High-ends.Low > widestRange,
-		"Much depends on how often values repeat. The extremes are %s; the range is their middle.", ends)
+		"Much depends on what the statistics do not show. The extremes are %s; the range is their middle.", ends)
+	note(unbounded >= notableShare,
+		"%.0f%% of the time is in reads by lists, searches or times that need not repeat. At worst they never hit.",
+		100*unbounded)
 	note(100*connecting >= worthwhileSaving,
 		"A plain connection pooler would save about %.0f%% too.", 100*connecting)
 	note(keeping >= notableShare,
 		"%.0f%% of the calls make a client keep its session, as temporary tables do. Such a client gets no hits.",
 		100*keeping)
-	note(slices.ContainsFunc(sample.Entries, raisesDefaultIsolation),
-		"Some sessions make a level above READ COMMITTED their default. Those get no hits, which the range ignores.")
+	note(strict.High >= 100*notableShare,
+		"%s of the cacheable reads run above READ COMMITTED. Those get no hits, and no standby runs them.", strict)
 	note(lost >= notableShare,
 		"%.0f%% of the time is in texts that are lost or cut off. They count as misses.", 100*lost)
 	note(sample.Evictions > 0,
@@ -83,11 +91,9 @@ func notesOn(sample *Sample, w *workload, ends Range) []string {
 	note(busy < idleShare,
 		"On average these statements take less than %.0f%% of one processor, so there is little to save.",
 		100*idleShare)
-	return notes
+	// SQL shows neither the server's processors nor their load, so this note has no condition.
+	return append(notes, shortOfProcessors)
 }
 
-var strictSetting = regexp.MustCompile(
-	`(?is)^set\b.*(session\s+characteristics|default_transaction_isolation).*(repeatable|serializable)`)
-
-// raisesDefaultIsolation reports whether an entry does so for its session. How much such sessions read is not known.
-func raisesDefaultIsolation(e Entry) bool { return strictSetting.MatchString(e.Text) }
+const shortOfProcessors = "On a server that is short of processors, waits inflate slow statements, " +
+	"and the saving may exceed the range."

@@ -14,17 +14,21 @@ type outcome struct {
 	traffics     traffics
 	transactions transactions
 
-	hitRates map[*statement]float64 // also of framing statements
+	hitRates map[*statement]float64 // also of framing statements and settings
 	// The time that hits save, that writes of cached tables add, and that the other statements add.
 	spared, writeCost, slowdown float64
 	firstWriteCost              float64 // until tables are paused
+
+	standbyRates map[*statement]float64 // the share of a read's calls that a standby would run
+	// moved is the time of those calls, and standbyGain is what the primary saves by them, net.
+	moved, standbyGain float64
 }
 
 // outcomeOf takes the life of a cached result.
 func outcomeOf(w *workload, a assumptions, life time.Duration) *outcome {
 	o := &outcome{
 		workload: w, assumptions: a, traffics: trafficsOf(w), transactions: transactionsOf(w, a),
-		hitRates: map[*statement]float64{},
+		hitRates: map[*statement]float64{}, standbyRates: map[*statement]float64{},
 	}
 	reads, busySeconds := w.ofKind(read), w.seconds*a.busyShare
 	o.traffics.key(busySeconds)
@@ -36,37 +40,64 @@ func outcomeOf(w *workload, a assumptions, life time.Duration) *outcome {
 	o.firstWriteCost = o.costOfWrites()
 	o.traffics.pause(reads, o.hitRates)
 
-	var calls, hits float64
 	for _, st := range reads {
 		if o.traffics.pausedTableOf(st) != nil {
 			o.hitRates[st] = 0
 		}
-		calls += st.calls
-		hits += st.calls * o.hitRates[st]
 	}
+	hitRate := w.meanOfReads(func(st *statement) float64 { return o.hitRates[st] })
 	for _, st := range w.ofKind(framing) {
-		o.hitRates[st] = o.transactions.spared(hits / max(calls, 1))
+		o.hitRates[st] = o.transactions.spared(st, hitRate)
+	}
+	for _, st := range w.ofKind(setting) {
+		o.hitRates[st] = 1
 	}
 	for _, st := range w.statements {
 		o.spared += st.cost * o.hitRates[st]
 	}
 	o.writeCost = o.costOfWrites()
 	o.slowdown = (w.cost - w.connecting - o.spared) * (a.remainder - 1)
+	o.moveToStandby()
 	return o
 }
 
 // saving returns the share of the database's time that is saved. It is negative if the database works harder.
 func (o *outcome) saving() float64 {
-	return (o.spared + o.workload.connecting - o.writeCost - o.slowdown) / o.workload.cost
+	return (o.spared+o.workload.connecting-o.writeCost-o.slowdown)/o.workload.cost - o.upkeep()
+}
+
+// upkeep returns the time of ringside's polls and its WAL reader, as a share of the database's present time.
+func (o *outcome) upkeep() float64 {
+	return o.assumptions.upkeep * o.workload.seconds / o.workload.cost
+}
+
+// qualifying returns the share of the database's time that the sidecar could answer. It leaves out the reads above
+// READ COMMITTED, and their part of the framing statements.
+func (o *outcome) qualifying() float64 {
+	w := o.workload
+	cost := w.costOf(setting)
+	for _, st := range w.ofKind(read) {
+		cost += st.cost * o.transactions.readCommitted(st)
+	}
+	strict := o.strictShare()
+	for _, st := range w.ofKind(framing) {
+		cost += st.cost * max(1-strict, o.hitRates[st])
+	}
+	return cost / w.cost
+}
+
+// strictShare returns the share of the reads' calls that run above READ COMMITTED.
+func (o *outcome) strictShare() float64 {
+	return o.workload.meanOfReads(func(st *statement) float64 { return 1 - o.transactions.readCommitted(st) })
 }
 
 // hitRateOf returns that of a read while none of its tables is paused.
 func (o *outcome) hitRateOf(st *statement, expiries float64) float64 {
 	eligible := o.transactions.eligible(st)
-	if eligible == 0 || st.lookup.timed && !o.assumptions.boundsRepeat {
+	if eligible == 0 || st.lookup.unbounded != "" && !o.assumptions.inputsRepeat {
 		return 0
 	}
-	d := demand{reads: st.calls * eligible, results: st.lookup.results, expiries: expiries}
+	d := demand{reads: st.calls * eligible, results: st.lookup.resultsUnder(o.assumptions), expiries: expiries}
 	for _, u := range st.lookup.uses {
 		flushes, narrowLosses := o.lossesBy(st, u)
 		d.flushes += flushes
@@ -94,7 +125,7 @@ func (o *outcome) lossesBy(st *statement, u use) (flushes, narrowLosses float64)
 			return t.commits(), 0
 		}
 		written := max(t.commits(), t.rows/rowsPerValue)
-		narrowLosses += written * listed * st.lookup.results / values
+		narrowLosses += written * listed * st.lookup.resultsUnder(o.assumptions) / values
 	}
 	return 0, narrowLosses
 }

@@ -1,9 +1,20 @@
 package forecast
 
 import (
+	"regexp"
+
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/syntax"
 )
+
+// shortenedList matches what PostgreSQL 18 leaves of a list of values.
+var shortenedList = regexp.MustCompile(`(\$\d+) /\*, \.\.\. \*/`)
+
+// scanEntry is scan for the text of an entry. It gives a shortened list a second element, since the comment that stands
+// for the others would be lost.
+func scanEntry(e Entry) (*syntax.Scanned, bool) {
+	return scan(shortenedList.ReplaceAllString(e.Text, "$1, $1"))
+}
 
 // scan returns the first statement of a text. It reports false if the text ends within a string or a comment.
 func scan(text string) (*syntax.Scanned, bool) {

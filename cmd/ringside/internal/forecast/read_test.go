@@ -38,6 +38,7 @@ func forecastOf(t testing.TB, conn *pgx.Conn) *Report {
 	t.Helper()
 	sample, err := Read(t.Context(), conn, rig.Limit)
 	rig.Must(t, err)
+	sample.Seconds = 1 // the upkeep would otherwise depend on the speed of the machine
 	return Of(sample, life)
 }
 
@@ -167,6 +168,50 @@ func TestAnOrdinaryRoleGetsAForecastInOneReadOnlyTransaction(t *testing.T) {
 	run(t, db.SuperuserDSN, "alter role "+db.Owner+" set default_transaction_isolation = 'repeatable read'")
 	if strict := forecastOf(t, conn); statementWith(t, strict, "where shelf").Hits.High != 0 {
 		t.Errorf("at REPEATABLE READ: %+v", strict.Estimate)
+	}
+}
+
+// Guards that no "worth it" rests on lists of values, or on reads that can never hit.
+func TestListsAndLevelsDoNotFoolTheForecast(t *testing.T) {
+	t.Parallel()
+	server := countingServer(t)
+	const countPosts = "select author, count(*) from post where author %s group by 1;"
+	single := func(n int) string { return fmt.Sprintf(countPosts, fmt.Sprint("= ", n%1000)) }
+	for name, c := range map[string]struct {
+		first   string
+		read    func(n int) string
+		verdict Verdict
+		reason  string
+	}{
+		"one value": {"", single, WorthIt, ""},
+		"lists": {"", func(n int) string {
+			return fmt.Sprintf(countPosts, fmt.Sprintf("in (%d%s)", n%1000, strings.Repeat(", 7", 8+n%3)))
+		}, WorthATry, "several values"},
+		"transactions at repeatable read": {"", func(n int) string {
+			return "begin isolation level repeatable read;" + single(n) + "commit;"
+		}, NotWorthIt, "it runs above READ COMMITTED"},
+		"a session at repeatable read": {
+			"set session characteristics as transaction isolation level repeatable read;",
+			single, NotWorthIt, "it runs above READ COMMITTED",
+		},
+	} {
+		db := server.OwnedDatabase(t, realpg.OwnedOptions{})
+		run(t, db.SuperuserDSN, "create extension pg_stat_statements")
+		run(t, db.DSN, "create table post as select n as id, n % 1000 as author from generate_series(1, 2000) n",
+			"create index on post (author); analyze post")
+		var load strings.Builder
+		for n := range 4000 {
+			load.WriteString(c.read(n))
+		}
+		for range 4 { // so that most of the database's sessions are the application's
+			run(t, db.DSN, c.first)
+		}
+		run(t, db.DSN, c.first, load.String())
+		r := forecastOf(t, rig.Connect(t, db.DSN))
+		st := statementWith(t, r, "from post")
+		if r.Verdict != c.verdict || !strings.Contains(st.Reason, c.reason) || (st.Hits.Low == 0) != (c.reason != "") {
+			t.Errorf("%s: %s (%s), %+v", name, r.Verdict, r.Saving, st)
+		}
 	}
 }
 

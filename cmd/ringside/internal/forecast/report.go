@@ -39,8 +39,14 @@ type Estimate struct {
 	Saving         Range   `json:"saving_percent"`           // net; below 0, the database works harder
 	WriteCost      Range   `json:"write_cost_percent"`       // that writes of cached tables add
 	FirstWriteCost Range   `json:"first_write_cost_percent"` // the same, until tables are paused
-	Qualifying     float64 `json:"qualifying_percent"`       // in cacheable reads, and in BEGIN and the like
+	Qualifying     float64 `json:"qualifying_percent"`       // in cacheable reads at READ COMMITTED, BEGIN and the like
 	Connections    float64 `json:"connections_percent"`      // in opening sessions, which the sidecar's pool spares
+	Upkeep         Range   `json:"upkeep_percent"`           // that ringside's polls and WAL reader add
+
+	// Standby is the time of the misses that a standby would run under postgres.replica_reads. SavingWithStandby is
+	// what the primary then saves in all, in place of Saving.
+	Standby           Range `json:"standby_percent"`
+	SavingWithStandby Range `json:"saving_with_standby_percent"`
 
 	Statements []Statement `json:"statements"` // the costliest first
 	Tables     []Table     `json:"tables"`     // that are written, the busiest first
@@ -60,7 +66,8 @@ type Statement struct {
 	Calls     int64    `json:"calls"`
 	Time      float64  `json:"time_percent"`
 	Qualifies bool     `json:"qualifies"`
-	Hits      Range    `json:"hit_percent"` // of its calls
+	Hits      Range    `json:"hit_percent"`     // of its calls
+	Standby   Range    `json:"standby_percent"` // of its calls, that a standby would run
 	// Reason says why it does not qualify, or what costs it most hits.
 	Reason string `json:"reason,omitempty"`
 }
@@ -99,14 +106,18 @@ func Of(sample *Sample, life time.Duration) *Report {
 		Calls:          int64(w.calls),
 		WriteCost:      rangeOf(low.writeCost/w.cost, high.writeCost/w.cost),
 		FirstWriteCost: rangeOf(low.firstWriteCost/w.cost, high.firstWriteCost/w.cost),
-		Qualifying:     percent((w.costOf(read) + w.costOf(framing)) / w.cost),
+		Qualifying:     percent(max(low.qualifying(), high.qualifying())),
 		Connections:    percent(w.connecting / w.cost),
+		Upkeep:         rangeOf(low.upkeep(), high.upkeep()),
+		Standby:        rangeOf(low.moved/w.cost, high.moved/w.cost),
 		Statements:     each.Map(w.statements, func(st *statement) Statement { return describe(st, low, high) }),
 		Tables:         writtenTables(high),
 	}
 	ends := rangeOf(low.saving(), high.saving())
-	e.Saving = ends.withMargin(int(math.Ceil(e.Qualifying + e.Connections)))
-	e.Notes = notesOn(sample, w, ends)
+	most := int(math.Ceil(e.Qualifying+e.Connections)) - e.Upkeep.Low
+	e.Saving = ends.withMargin(most)
+	e.SavingWithStandby = rangeOf(low.savingWithStandby(), high.savingWithStandby()).withMargin(most)
+	e.Notes = notesOn(sample, low, high)
 	return &Report{Database: sample.Database, Verdict: verdictOn(e.Saving, ends), Estimate: e}
 }
 
@@ -148,28 +159,40 @@ func describe(st *statement, low, high *outcome) Statement {
 	s := Statement{
 		Text: st.text, Calls: int64(st.calls), Time: percent(st.cost / low.workload.cost),
 		Qualifies: st.refusal == "", Hits: rangeOf(low.hitRates[st], high.hitRates[st]), Reason: st.refusal,
+		Standby: rangeOf(low.standbyRates[st], high.standbyRates[st]),
 	}
 	tables := st.writes
 	if st.kind == read {
 		tables = each.Map(st.lookup.uses, func(u use) *table { return u.table })
 	}
 	s.Tables = each.Map(tables, func(t *table) string { return t.name })
-	if mostlyMisses := s.Hits.Low < 50; st.kind == read && mostlyMisses {
+	if st.kind != read {
+		return s
+	}
+	readCommitted := max(low.transactions.readCommitted(st), high.transactions.readCommitted(st))
+	if readCommitted < notableShare {
+		s.Qualifies = false
+		s.Reason = "it runs above READ COMMITTED"
+	} else if mostlyMisses := s.Hits.Low < 50; mostlyMisses {
 		s.Reason = whyItMisses(st, low, high)
 	}
 	return s
 }
 
-// whyItMisses names the main cause of a read's misses.
+// whyItMisses names the main cause of a read's misses. Eligibility comes first, since a table whose reads may not look
+// into the cache is paused for that reason.
 func whyItMisses(st *statement, low, high *outcome) string {
-	if paused := high.traffics.pausedTableOf(st); paused != nil {
-		return paused.name + " would be paused: it has too few hits for its writes"
-	}
 	if low.transactions.eligible(st) < 0.5 {
 		return "its transaction may have written, or run above READ COMMITTED"
 	}
-	if st.lookup.timed {
-		return "it compares a timestamp with a value that may never repeat"
+	if paused := high.traffics.pausedTableOf(st); paused != nil {
+		return paused.name + " would be paused: it has too few hits for its writes"
+	}
+	if st.lookup.unbounded != "" {
+		return st.lookup.unbounded
+	}
+	if st.lookup.combinations > st.lookup.results {
+		return "it compares several columns, whose values together may repeat too rarely"
 	}
 	losses := func(u use) float64 {
 		flushes, narrowLosses := low.lossesBy(st, u)

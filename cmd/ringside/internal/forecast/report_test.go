@@ -38,6 +38,15 @@ func TestVerdicts(t *testing.T) {
 		"a bound that may never repeat": {
 			[]Entry{quick(1e6, "select * from posts where made_at > $1")}, WorthATry, "may never repeat",
 		},
+		"a list of values": {
+			[]Entry{quick(1e6, "select * from posts where author in ($1 /*, ... */)")}, WorthATry, "several values",
+		},
+		"a search": {[]Entry{quick(1e6, "select * from posts where author::text like $1")}, WorthATry, "searches"},
+		"independent values": {
+			[]Entry{quick(1e6, "select from posts p, comments c where p.author = $1 and c.post = $2")},
+			WorthATry, "several columns",
+		},
+		"less work than the upkeep": {[]Entry{quick(1e5, userByID)}, NotWorthIt, ""},
 		"too few values to key": {
 			[]Entry{quick(1e6, "select * from posts where state = $1"), quick(5e5, insertPost)},
 			NotWorthIt, "would be paused",
@@ -111,6 +120,37 @@ func TestSessionsThatAPoolWouldSpareCount(t *testing.T) {
 	}
 }
 
+func TestUpkeepIsTakenFromTheSaving(t *testing.T) {
+	busy, light := estimate(t, blog(quick(1e8, userByID))), estimate(t, blog(quick(1e6, userByID)))
+	if busy.Upkeep != (Range{0, 0}) || busy.Saving.Low < 85 {
+		t.Errorf("a busy database saves %s after an upkeep of %s", busy.Saving, busy.Upkeep)
+	}
+	if light.Upkeep != (Range{14, 32}) || light.Saving.High > 100-light.Upkeep.Low {
+		t.Errorf("a light load saves %s after an upkeep of %s", light.Saving, light.Upkeep)
+	}
+}
+
+func TestSettingsOfASessionAreSparedThoughNoReadHits(t *testing.T) {
+	const setConfig = "select set_config($1, $2, $3)"
+	for _, c := range []struct {
+		text   string
+		begins float64
+		want   int
+	}{
+		{"set search_path = site", 0, 100},
+		{"show search_path", 0, 100},
+		{setConfig, 0, 100},
+		{setConfig, 1e5, 0},
+		{"set local search_path = site", 1e5, 0},
+		{"set role clerk", 0, 0},
+	} {
+		r := estimate(t, blog(quick(1e5, c.text), quick(c.begins, "begin"), quick(1e5, "select now() from users")))
+		if got := statementWith(t, r, c.text[:9]).Hits; got != (Range{c.want, c.want}) {
+			t.Errorf("%s with %v transactions: got %s, want %d%%", c.text, c.begins, got, c.want)
+		}
+	}
+}
+
 func TestTheRangeHasAMarginAndABound(t *testing.T) {
 	for _, c := range []struct {
 		ends Range
@@ -155,6 +195,9 @@ func TestDoubtsGetNotes(t *testing.T) {
 			s.Entries = append(s.Entries, quick(1e5, "select pg_advisory_lock($1)"))
 		},
 		"pooler": func(s *Sample) { s.Sessions = 1e5 },
+		"need not repeat": func(s *Sample) {
+			s.Entries = append(s.Entries, quick(1e5, "select from users where id = any ($1)"))
+		},
 		"above READ COMMITTED": func(s *Sample) {
 			s.Entries = append(s.Entries, quick(1, "SET default_transaction_isolation TO 'repeatable read'"))
 		},
@@ -164,8 +207,8 @@ func TestDoubtsGetNotes(t *testing.T) {
 	} {
 		s := blog(quick(1e6, userByID))
 		change(s)
-		notes := strings.Join(estimate(t, s).Notes, "\n")
-		if !strings.Contains(notes, want) || want == "" && notes != "" {
+		notes, hasLast := strings.CutSuffix(strings.Join(estimate(t, s).Notes, "\n"), shortOfProcessors)
+		if !hasLast || !strings.Contains(notes, want) || want == "" && notes != "" {
 			t.Errorf("got %q, want %q", notes, want)
 		}
 	}

@@ -26,7 +26,7 @@ type Entry struct {
 	Text   string // empty if the server has lost it
 	Role   string // that has run it, after any SET ROLE
 	Hidden bool   // it is another role's, and the server withholds the text
-	// Strict says that its role's transactions run above READ COMMITTED unless they name a level.
+	// Strict says that its role's sessions start with a default level above READ COMMITTED.
 	Strict             bool
 	Calls, Rows        float64
 	ExecTime, PlanTime float64

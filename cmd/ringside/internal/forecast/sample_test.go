@@ -47,7 +47,7 @@ func blog(entries ...Entry) *Sample {
 	add(pgcatalog.Relation{OID: secrets, Name: "secrets", RowSecurity: true}, 10, map[string]float64{"id": 10})
 	s.Catalog.Functions = []pgcatalog.Function{
 		{OID: 1, Name: "count", Volatility: "i"}, {OID: 2, Name: "now", Volatility: "s"},
-		{OID: 3, Name: "set_config", Volatility: "v"},
+		{OID: 3, Name: "set_config", Volatility: "v"}, {OID: 4, Name: "unnest", Volatility: "i"},
 		{OID: 30001, Name: "log", Volatility: "v", Source: "begin insert into audit values (1); return old; end"},
 		{OID: 30002, Name: "ban", Volatility: "v", Source: "delete from users where id = $1; select ban($1)"},
 	}

@@ -27,6 +27,9 @@ func (t *table) values(column string) float64 {
 	return max(min(t.distinct[column], t.rows), t.referred[column], 1)
 }
 
+// has reports whether the table has a column.
+func (t *table) has(column string) bool { return t.distinct[column] > 0 }
+
 // schema is a database as a sidecar would see it with all tables cached.
 type schema struct {
 	cached  *cacheable.Schema

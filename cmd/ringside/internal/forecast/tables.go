@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"time"
 
 	"ringside/internal/cachepolicy"
 	"ringside/internal/each"
@@ -104,7 +103,7 @@ func (all traffics) pause(reads []*statement, hitRates map[*statement]float64) {
 			if all.pausedTableOf(st) != nil {
 				continue
 			}
-			worth := cacheable.Worth(time.Duration(st.cost / st.calls * float64(time.Millisecond)))
+			worth := cacheable.Worth(st.meanTime())
 			for _, u := range st.lookup.uses {
 				hits[u.table] += st.calls * hitRates[st] * float64(worth)
 			}

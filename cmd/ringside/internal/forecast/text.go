@@ -38,7 +38,7 @@ func (r *Report) writeSummary(b *strings.Builder) {
 	fmt.Fprintf(b, "Forecast for %s, from %s of %s in %s\n\n", display.Printable(r.Database),
 		display.Count(r.Calls, "call"), display.Count(len(r.Statements), "statement"), duration(r.Seconds))
 	line := func(label, figure, meaning string) { fmt.Fprintf(b, "  %-12s %-12s %s\n", label, figure, meaning) }
-	line("Saving", r.Saving.String(), "of the database's time, once the cache is warm and after the cost of writes")
+	line("Saving", r.Saving.String(), "of the database's time, once the cache is warm and after writes and upkeep")
 	line("Qualifies", whole(r.Qualifying), "is in statements that the cache can answer")
 	if r.Connections >= 100*notableShare {
 		line("Connections", whole(r.Connections), "is in opening sessions, which the sidecar's pool spares")
@@ -47,6 +47,13 @@ func (r *Report) writeSummary(b *strings.Builder) {
 	if r.FirstWriteCost != r.WriteCost {
 		line("", r.FirstWriteCost.String(), "until the sidecar has paused the tables whose hits do not pay for that")
 	}
+	line("Upkeep adds", r.Upkeep.String(), "for ringside's polls and WAL reader, which cost the same at any traffic")
+	if r.Standby.High == 0 {
+		line("Standby", r.Standby.String(), "is in misses that a standby could run")
+		return
+	}
+	line("Standby", r.Standby.String(), "is in misses that a standby would run, with postgres.replica_reads")
+	line("", r.SavingWithStandby.String(), "is then the primary's saving")
 }
 
 func (r *Report) writeStatements(b *strings.Builder) {
@@ -101,12 +108,16 @@ func (r *Report) writeVerdict(b *strings.Builder) {
 		fmt.Fprintf(b, "Note: %s\n", note)
 	}
 	fmt.Fprintf(b, "Verdict: %s. %s\n", r.Verdict, r.advice())
+	standbyDecides := r.Saving.Low < worthwhileSaving && r.SavingWithStandby.Low >= worthwhileSaving
+	if standbyDecides {
+		fmt.Fprintf(b, "With a standby, it should spare the primary about %d%%.\n", r.SavingWithStandby.middle())
+	}
 }
 
 func (r *Report) advice() string {
 	switch {
 	case r.Verdict == WorthIt:
-		return fmt.Sprintf("ringside should spare the database about %d%% of its work.", (r.Saving.Low+r.Saving.High)/2)
+		return fmt.Sprintf("ringside should spare the database about %d%% of its work.", r.Saving.middle())
 	case r.Verdict == WorthATry:
 		return fmt.Sprintf("Only a run with your load can tell whether ringside saves %d%% or more.", worthwhileSaving)
 	case r.Saving.High > 0:
@@ -115,6 +126,8 @@ func (r *Report) advice() string {
 		return "ringside would spare the database nothing."
 	}
 }
+
+func (r Range) middle() int { return (r.Low + r.High) / 2 }
 
 // String gives "20% to 45%".
 func (r Range) String() string {

@@ -2,8 +2,10 @@ package forecast
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"ringside/internal/each"
 	"ringside/internal/sql/bind"
@@ -18,7 +20,8 @@ const (
 	other      kind = iota // it goes to the database
 	read                   // its result can be cached
 	write                  // it changes tables
-	framing                // it begins or ends a transaction, or changes settings, and can be spared with the reads
+	framing                // it begins, ends or sets up a transaction, and can be spared with the reads
+	setting                // it changes or shows a setting of the session, which the sidecar answers once it has seen it
 	unreadable             // its text is lost or cut off
 	irrelevant             // it is a migration, maintenance, or ringside's own, and so no part of the usual load
 )
@@ -29,15 +32,21 @@ type statement struct {
 	calls, rows float64
 	cost        float64 // of all calls, in milliseconds
 	kind        kind
-	refusal     string // why it goes to the database, unless it is a read or framing
+	refusal     string // why it goes to the database, unless it is a read, framing or a setting
 
 	lookup *lookup  // of a read
 	writes []*table // of a write
 
-	begins       bool
-	isolation    plan.Isolation // that it names
-	strict       bool           // see Entry.Strict
-	keepsSession bool
+	begins         bool
+	isolation      plan.Isolation // that it names
+	level          defaultLevel   // of the roles that have run it
+	keepsSession   bool
+	callsSetConfig bool
+}
+
+// meanTime returns the server's time for one call.
+func (st *statement) meanTime() time.Duration {
+	return time.Duration(st.cost / st.calls * float64(time.Millisecond))
 }
 
 // workload is the statements of a Sample, each with the sidecar's verdict.
@@ -57,13 +66,15 @@ func newWorkload(sample *Sample) *workload {
 	hasSidecar := s.relation(bind.Name{Schema: ownSchema, Name: "view"}) != nil
 	w := &workload{seconds: max(sample.Seconds, 1), hasSidecar: hasSidecar}
 
+	changes := levelChangesByRole(sample.Entries)
+	sessions := sessionsOf(sample, each.Sum(sample.Entries, func(e Entry) float64 { return e.Calls }))
 	groups := map[groupKey][]Entry{}
 	for _, e := range sample.Entries {
 		if e.Hidden {
 			w.hiddenCalls += e.Calls
 			w.hiddenCost += costOf(e, 1)
 		} else if e.Calls > 0 {
-			key := groupKeyOf(e)
+			key := groupKeyOf(e, changes[e.Role].defaultLevel(e.Strict, sessions))
 			groups[key] = append(groups[key], e)
 		}
 	}
@@ -91,22 +102,32 @@ func (w *workload) costOf(k kind) float64 {
 	return each.Sum(w.ofKind(k), func(st *statement) float64 { return st.cost })
 }
 
+// meanOfReads returns the mean of a rate over the calls of the reads, or 0 if there are none.
+func (w *workload) meanOfReads(rate func(*statement) float64) float64 {
+	var calls, sum float64
+	for _, st := range w.ofKind(read) {
+		calls += st.calls
+		sum += st.calls * rate(st)
+	}
+	return sum / max(calls, 1)
+}
+
 func (w *workload) ofKind(k kind) []*statement {
 	return each.Filter(w.statements, func(st *statement) bool { return st.kind == k })
 }
 
 // groupKey is equal for the entries of one statement.
 type groupKey struct {
-	text   string // normalized; empty if the entry's text is lost, or ends within a string
-	strict bool
+	text  string // normalized; empty if the entry's text is lost, or ends within a string
+	level defaultLevel
 }
 
-func groupKeyOf(e Entry) groupKey {
-	text, ok := scan(e.Text)
+func groupKeyOf(e Entry, level defaultLevel) groupKey {
+	text, ok := scanEntry(e)
 	if !ok {
 		return groupKey{}
 	}
-	return groupKey{string(text.AppendNormalized(nil)), e.Strict}
+	return groupKey{string(text.AppendNormalized(nil)), level}
 }
 
 // judge applies the sidecar's rules to statements.
@@ -117,13 +138,13 @@ type judge struct {
 
 func (j judge) statement(key groupKey, entries []Entry) *statement {
 	st := &statement{
-		text: key.text, strict: key.strict,
+		text: key.text, level: key.level,
 		calls: each.Sum(entries, func(e Entry) float64 { return e.Calls }),
 		rows:  each.Sum(entries, func(e Entry) float64 { return e.Rows }),
 	}
 	commonest := slices.MaxFunc(entries, func(a, b Entry) int { return cmp.Compare(a.Calls, b.Calls) })
 	var analysis *plan.Statement
-	text, scanned := scan(commonest.Text)
+	text, scanned := scanEntry(commonest)
 	if scanned {
 		analysis = analyze(text)
 	}
@@ -148,8 +169,13 @@ func (j judge) classify(st *statement, analysis *plan.Statement, text *syntax.Sc
 	switch {
 	case analysis.Kind == plan.DDL, isOwn(analysis, st.text):
 		st.kind = irrelevant
+	case changesRole.MatchString(st.text):
+		st.refusal = "it changes the session's role"
+	case isSetting(analysis, st.text):
+		st.kind = setting
 	case isFraming(analysis, st.text):
 		st.kind = framing
+		st.callsSetConfig = analysis.Calls("set_config")
 	case len(st.writes) > 0:
 		st.kind, st.refusal = write, "it writes"
 	case analysis.Select != nil:
@@ -182,6 +208,17 @@ func isOwn(analysis *plan.Statement, text string) bool {
 	names := analysis.Names()
 	return strings.Contains(text, ownMark) ||
 		slices.ContainsFunc(names.Relations, inOwnSchema) || slices.ContainsFunc(names.Functions, inOwnSchema)
+}
+
+// changesRole matches the normalized text of a SET or RESET that the sidecar always leaves to the server.
+var changesRole = regexp.MustCompile(`(?i)^(re)?set (session )?"?(role|(session[ _])?authorization)\b`)
+
+// isSetting reports whether a statement is SHOW, or a SET or RESET for the session.
+func isSetting(analysis *plan.Statement, text string) bool {
+	if analysis.Kind == plan.Set {
+		return analysis.Effects.Has(bind.ChangesSettings) && analysis.Modes == plan.Modes{}
+	}
+	return strings.HasPrefix(syntax.LowerASCII(text), "show ")
 }
 
 // isFraming reports whether a statement only surrounds the reads, as BEGIN and a pool's reset do.

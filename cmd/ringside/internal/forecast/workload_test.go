@@ -29,6 +29,17 @@ func TestStatementsAreJudgedByTheSidecarsRules(t *testing.T) {
 		{"SET LOCAL role = $1", framing, ""},
 		{"select set_config($1, $2, $3)", framing, ""},
 		{"UNLISTEN *", framing, ""},
+		{"set transaction isolation level serializable", framing, ""},
+		{"SET search_path = site", setting, ""},
+		{"set session datestyle to $1", setting, ""},
+		{"SET default_transaction_read_only TO DEFAULT", setting, ""},
+		{"RESET ALL", setting, ""},
+		{"/* a */ SHOW search_path", setting, ""},
+		{"SET ROLE clerk", other, "role"},
+		{"set session role = 'clerk'", other, "role"},
+		{"reset role", other, "role"},
+		{"SET SESSION AUTHORIZATION clerk", other, "role"},
+		{"reset session_authorization", other, "role"},
 		{"select * from users where id in ($1, $", unreadable, "cut off"},
 		{"select 'Hush", unreadable, "cut off"},
 		{"", unreadable, "lost"},
@@ -50,8 +61,9 @@ func TestMigrationsAndOwnStatementsAreLeftOut(t *testing.T) {
 
 func TestListsOfAnyLengthAreOneStatement(t *testing.T) {
 	w := newWorkload(blog(quick(1, "select from users where id in ($1, $2)"),
-		quick(2, "select from users where id in ($1, $2, $3)")))
-	if len(w.statements) != 1 || w.statements[0].calls != 3 {
+		quick(2, "select from users where id in ($1, $2, $3)"),
+		quick(4, "select from users where id in ($1 /*, ... */)")))
+	if len(w.statements) != 1 || w.statements[0].calls != 7 {
 		t.Errorf("got %d statements, the first with %v calls", len(w.statements), w.statements[0].calls)
 	}
 }
@@ -77,21 +89,56 @@ func TestWritesAreFollowedThroughKeysTriggersAndFunctions(t *testing.T) {
 func TestHowManyResultsAReadHas(t *testing.T) {
 	for from, want := range map[string]string{
 		"posts limit $1": "1",
-		"posts where state = $1 order by id limit $2":           "3",
-		"posts where state <> $1":                               "3",
-		"posts where state = $1 and $2 = author":                "500",
-		"posts where id > $1":                                   "20000",
-		"posts, users where users.id > $1":                      "500",
-		"posts where author = $1 and made_at >= $2":             "500 timed",
-		"posts where made_at between $1 and $2":                 "1 timed",
-		"posts where made_at <> $1":                             "20000",
-		"posts p join users u on u.id = p.author limit $1":      "1",
-		"posts where state in ($1, $2) and made_at is not null": "3",
+		"posts where state = $1 order by id limit $2":      "3",
+		"posts where state <> $1":                          "3",
+		"posts where state = $1 and $2 = author":           "500",
+		"posts where id > $1":                              "20000",
+		"posts, users where users.id > $1":                 "500",
+		"posts where made_at <> $1":                        "20000",
+		"posts p join users u on u.id = p.author limit $1": "1",
+
+		"posts where author = $1 and made_at >= $2": "500 timestamp",
+		"posts where made_at between $1 and $2":     "1 timestamp",
+		"posts p where $1::timestamptz < p.made_at": "1 timestamp",
+
+		"posts where author in ($1)":                                 "500",
+		"posts where author in ($1, $2)":                             "500 several",
+		"posts where author not in ($1, $2)":                         "500 several",
+		"posts where author in ($1 /*, ... */)":                      "500 several",
+		"posts where author = any ($1)":                              "500 several",
+		"posts where author = any (array[$1 /*, ... */])":            "500 several",
+		"posts where author <> all ($1)":                             "500 several",
+		"posts where author = $1 or author = $2":                     "500 several",
+		"posts where (author, state) in (($1, $2), ($3, $4))":        "500 several",
+		"posts where author = $1 and state = $2 or author = $3":      "500 several",
+		"posts where author between $1 and $2":                       "500 several",
+		"posts where author >= $1 and author < $2":                   "500 several",
+		"posts join (values ($1), ($2)) v (a) on a = author":         "500 several",
+		"posts where author in (select unnest($1))":                  "1 several",
+		"posts where state in ($1, $2) and made_at is not null":      "3",
+		"posts where author in (select id from users order by 1, 2)": "1",
+
+		"posts where author::text like $1":        "500 searches",
+		"posts where author::text ~* $1 limit $2": "500 searches",
+		"posts where state::text like $1":         "3",
+
+		"posts p, comments c where p.author = $1 and c.post = $2": "20000 to 10000000",
+		"posts p, comments c where p.author = $1 and c.post = $1": "20000",
+		"posts where id = $1 and author = $2":                     "20000",
+		"posts where id > $1 and author = $2":                     "20000 to 10000000",
+		"posts p join users u on u.id = p.author where u.id = $1": "500",
+
+		"posts where author = $1 or exists (select from posts where author = $2)": "500",
 	} {
 		l := newWorkload(blog(quick(1, "select from "+from))).statements[0].lookup
-		got := fmt.Sprint(l.results)
-		if l.timed {
-			got += " timed"
+		got := fmt.Sprintf("%.0f", l.results)
+		if l.combinations != l.results {
+			got += fmt.Sprintf(" to %.0f", l.combinations)
+		}
+		for _, cause := range []string{"timestamp", "several", "searches"} {
+			if strings.Contains(l.unbounded, cause) {
+				got += " " + cause
+			}
 		}
 		if got != want {
 			t.Errorf("%s: got %s, want %s", from, got, want)
