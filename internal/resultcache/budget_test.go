@@ -19,7 +19,7 @@ func TestTheBudgetBoundsWhatIsStored(t *testing.T) {
 	} {
 		b, stored := Budget{Rate: c.rate}, 0
 		for ms := range seconds * 1000 {
-			if b.Take(time.UnixMilli(int64(ms)), size, "c1", c.used, c.limit) == "" {
+			if _, refusal := b.Take(time.UnixMilli(int64(ms)), size, Server{Used: c.used, Limit: c.limit}); refusal == "" {
 				stored++
 			}
 		}

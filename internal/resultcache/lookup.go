@@ -48,9 +48,8 @@ type Lookup struct {
 	Vnode    uint16
 	HomeOnly bool  // no other shard's view counts
 	Seal     *Seal // nil before cluster format 4
-	// Admit returns why a server may not get one more token of a value, or "". That token lives for ValueLife.
-	Admit     func(server string) string
-	ValueLife time.Duration
+	// Admit returns the life of one more token of a value on a server, or why the server may not get it.
+	Admit func(server string) (life time.Duration, refusal string)
 
 	Outcome Outcome
 	Reason  string

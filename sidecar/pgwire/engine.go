@@ -84,7 +84,7 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	})
 	if reader, ok := e.reader.(ResultReader); ok && deps.Results != nil {
 		e.results = results.New(results.Config{
-			TTL: cfg.ResultTTL, VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
+			VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
 		}, results.Deps{
 			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
 			Budget: all.storing, Catalogs: all.catalogs, RenewSessions: e.txns.Pools.Renew,

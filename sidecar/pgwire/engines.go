@@ -51,7 +51,7 @@ type engines struct {
 func newEngines(cfg Config, deps Deps) (*engines, error) {
 	all := &engines{
 		memory:  memory.NewBudget(cmp.Or(cfg.MaxMemory, math.MaxInt), cfg.QueryWait),
-		storing: &resultcache.Budget{Rate: cfg.ResultRate},
+		storing: &resultcache.Budget{Rate: cfg.ResultRate, TTL: cfg.ResultTTL},
 		panics:  panics.NewReporter(deps.Registerer, deps.Log),
 	}
 	watcher := schema.WatcherOf(deps.Shards, deps.Shards)

@@ -193,7 +193,7 @@ func (l *resultLink) stampOf(token int) []byte {
 // write. So it gets a value that it has never had, unless another reader or a writer has been faster.
 func (l *resultLink) makeTokens() {
 	for i := 0; i < len(l.lookup.Tokens) && l.lookup.Outcome != resultcache.Bypass; i++ {
-		if why := l.whyNotMade(i); why != "" {
+		if why := l.admit(i); why != "" {
 			l.bypass(why)
 		}
 	}
@@ -205,10 +205,7 @@ func (l *resultLink) makeTokens() {
 			l.begin((*resultLink).takeMade, (*resultLink).conclude)
 		}
 		_, _ = rand.Read(l.stampOf(i)) // never fails
-		now, life := l.worker.loop.Now(), tokenLife
-		if l.isValue(i) {
-			life = l.lookup.ValueLife
-		}
+		now, life := l.worker.loop.Now(), l.entries[i].life
 		entry := cache.AppendValue(nil, now, now.Add(life), l.stampOf(i))
 		l.ask(i, i, []byte("SET"), l.name(i), entry, []byte("NX"), []byte("GET"), []byte("PX"), millisecondsOf(life))
 	}
@@ -221,16 +218,18 @@ func (l *resultLink) isValue(token int) bool {
 	return !tabletoken.HasCopies(&l.lookup.Tokens[token].Key)
 }
 
-// whyNotMade returns what keeps an absent token from being made, or "".
-func (l *resultLink) whyNotMade(token int) string {
-	switch e := l.entries[token]; {
+// admit gives an absent token its life, or returns what keeps it from being made.
+func (l *resultLink) admit(token int) (refusal string) {
+	switch e := &l.entries[token]; {
 	case e.has:
 	case !l.usable(e.up):
-		return unreachableToken
+		refusal = unreachableToken
 	case l.isValue(token):
-		return l.lookup.Admit(e.up.name)
+		e.life, refusal = l.lookup.Admit(e.up.name)
+	default:
+		e.life = tokenLife
 	}
-	return ""
+	return refusal
 }
 
 func (l *resultLink) decode(entry []byte) (resultcache.Result, bool) {

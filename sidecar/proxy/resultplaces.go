@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"encoding/base64"
+	"time"
 
 	"ringside/cache"
 	"ringside/internal/enrolment"
@@ -26,6 +27,8 @@ type resultEntry struct {
 	target     int  // the first of its targets
 	from, to   int  // its name in names
 	asked, has bool // has: the token's value is among the stamps
+
+	life time.Duration // that an absent token is to be made with
 }
 
 // locate applies the freshness rule to the result and to each token, and names them. It sets q.Server and q.Place.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/redisinfo"
+	"ringside/internal/resultcache"
 	"ringside/internal/wait"
 	"ringside/sidecar/config"
 	"ringside/sidecar/topology"
@@ -132,7 +133,7 @@ func (h *Health) Version(server string) string {
 }
 
 // Memory returns the bytes that a server used at its last probe, and the limit that it must not be made to reach. That
-// is its maxmemory, or 0 if it evicts freely.
+// is its maxmemory, which may be 0, or resultcache.EvictsFreely.
 func (h *Health) Memory(t *topology.Topology, server string) (used, limit int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -141,8 +142,8 @@ func (h *Health) Memory(t *topology.Topology, server string) (used, limit int64)
 		return 0, 0
 	}
 	usage, disposable := r.facts.Usage, i >= 0 && !t.KeepsPlainKeys(&t.Caches[i])
-	if redisinfo.EvictsFreely(usage.Policy, disposable) {
-		return usage.Used, 0
+	if usage.Max > 0 && redisinfo.EvictsFreely(usage.Policy, disposable) {
+		return usage.Used, resultcache.EvictsFreely
 	}
 	return usage.Used, usage.Max
 }

@@ -15,7 +15,6 @@ import (
 
 // Config has the limits of cached results.
 type Config struct {
-	TTL        time.Duration
 	VerifyRate int // hits a second that are compared with the shards; 0: none
 	// ConsistentReads keeps the results apart from those of sidecars whose statements may see half of a transaction.
 	ConsistentReads bool
@@ -26,7 +25,7 @@ type Services struct {
 	Shards Shards // not used: Catalogs has the sidecar's watcher
 	// Degraded reports whether direct writes on a shard may be noticed late.
 	Degraded func(shard string) bool
-	// Memory returns the bytes that a cache server uses, and its maxmemory; 0 if it has none, or evicts freely.
+	// Memory returns the bytes that a cache server uses, and its limit, as resultcache.Server has them.
 	Memory func(server string) (used, limit int64)
 	// HasOlderPeer reports whether a sidecar of a released build has the SQL port. It may be nil.
 	HasOlderPeer func() bool
@@ -81,9 +80,15 @@ func New(cfg Config, deps Deps) *Cache {
 func (c *Cache) EndCatalog(ctx context.Context) error { return c.deps.EndCatalog(ctx) }
 
 // admitToken is resultcache.Lookup.Admit.
-func (c *Cache) admitToken(server string) string {
-	used, limit := c.deps.Memory(server)
-	return c.deps.Budget.TakeToken(c.deps.Runner.Now(), server, used, limit)
+func (c *Cache) admitToken(server string) (life time.Duration, refusal string) {
+	return c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))
+}
+
+// server returns what the budget goes by for the cache server of that name.
+func (c *Cache) server(name string) resultcache.Server {
+	s := resultcache.Server{Name: name, Among: len(c.deps.Topology.Current().Caches)}
+	s.Used, s.Limit = c.deps.Memory(name)
+	return s
 }
 
 // shareWait is how long after its start a load may keep other statements waiting.

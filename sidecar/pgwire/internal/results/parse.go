@@ -35,9 +35,8 @@ func (r *Read) KeepDescription(out *wire.Output, messages []byte) {
 	if messages == nil || r.capture.Spoiled || len(messages) > resultcache.MaxSize {
 		return
 	}
-	now := r.cache.deps.Runner.Now()
-	result := resultcache.Result{Messages: messages, Expires: now.Add(r.cache.cfg.TTL)}
-	if r.takeRoom(now, messages) == "" {
+	result := resultcache.Result{Messages: messages}
+	if r.takeRoom(&result) == "" {
 		r.link.Store(result)
 	}
 }

@@ -86,8 +86,7 @@ type Read struct {
 // NewRead returns the memory for one worker's lookups.
 func (c *Cache) NewRead() *Read {
 	r := &Read{cache: c}
-	// A token must outlast most of the results that are stamped with it.
-	r.lookup.Admit, r.lookup.ValueLife = c.admitToken, 2*c.cfg.TTL
+	r.lookup.Admit = c.admitToken
 	r.link = c.deps.NewLink(&r.lookup, func() {
 		if r.pending = false; r.waiter != nil {
 			r.waiter.Wake()
@@ -429,8 +428,8 @@ func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 }
 
 func (r *Read) store() (bypass string) {
-	cache, now := r.cache, r.cache.deps.Runner.Now()
-	result := resultcache.Result{Took: now.Sub(r.began), Expires: now.Add(cache.cfg.TTL)}
+	cache := r.cache
+	result := resultcache.Result{Took: cache.deps.Runner.Now().Sub(r.began)}
 	var whole bool
 	result.Messages, result.Rows, whole = answerIn(r.capture.Messages)
 	switch {
@@ -444,7 +443,7 @@ func (r *Read) store() (bypass string) {
 		if r.cached != nil {
 			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
 		}
-		bypass = r.takeRoom(now, result.Messages)
+		bypass = r.takeRoom(&result)
 	}
 	if r.shape.History.Ran(result.Took, bypass == ""); bypass == "" {
 		r.link.Store(result)
@@ -453,11 +452,12 @@ func (r *Read) store() (bypass string) {
 	return bypass
 }
 
-// takeRoom returns why the lookup's server is not to be given an entry, or "".
-func (r *Read) takeRoom(now time.Time, messages []byte) (bypass string) {
-	deps, server := &r.cache.deps, r.lookup.Server
-	used, limit := deps.Memory(server)
-	return deps.Budget.Take(now, len(messages)+len(r.lookup.Stamps)+entryOverhead, server, used, limit)
+// takeRoom sets a result's expiry, or returns why the lookup's server is not to be given it.
+func (r *Read) takeRoom(result *resultcache.Result) (bypass string) {
+	now, size := r.cache.deps.Runner.Now(), len(result.Messages)+len(r.lookup.Stamps)+entryOverhead
+	life, bypass := r.cache.deps.Budget.Take(now, size, r.cache.server(r.lookup.Server))
+	result.Expires = now.Add(life)
+	return bypass
 }
 
 // entryOverhead is about what a cache server needs for an entry besides its stamps and messages.

@@ -66,7 +66,7 @@ func (v *verifier) compare(cached, fresh []byte, of *resultcache.Lookup, shape [
 		v.link = deps.NewLink(&v.lookup, v.conclude)
 	}
 	v.suspect, v.shape = bytes.Clone(of.Stamps), shape
-	v.lookup = resultcache.Lookup{Vnode: of.Vnode, HomeOnly: of.HomeOnly, Admit: of.Admit, ValueLife: of.ValueLife}
+	v.lookup = resultcache.Lookup{Vnode: of.Vnode, HomeOnly: of.HomeOnly, Admit: of.Admit}
 	for _, token := range of.Tokens {
 		own := *token
 		own.Key.Text = bytes.Clone(own.Key.Text) // the reader uses its memory again
