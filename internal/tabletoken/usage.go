@@ -21,7 +21,8 @@ type Counts struct {
 	Misses   uint64 `json:"misses,omitempty"`
 }
 
-// Reads counts the lookups of a table by the columns that confine them, keyed or not, which may be none.
+// Reads counts the lookups of a table by the columns that confine them, keyed or not, which may be none. It leaves
+// out statements whose values do not repeat.
 type Reads map[enrolment.Columns]uint64
 
 // Counter counts for one table. It is safe for concurrent use.

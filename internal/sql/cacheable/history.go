@@ -8,6 +8,9 @@ import "time"
 //   - The trial soon stops a shape whose keys never repeat, or whose results do not last. A few hits pay for many cold
 //     misses, since a cache that is filling has few.
 //   - The balance lets a shape fill the cache once, and from then on asks one hit for missesPerHit misses.
+//
+// Time pays for all misses of a shape that is rarely run. So a shape also backs off while its values never repeat
+// (repeats.go).
 const (
 	missRate     = 20 // a second, for nothing
 	missesPerHit = 3
@@ -29,6 +32,8 @@ type History struct {
 	refilled       time.Time // when time last paid
 	cold           bool      // its last miss has found no result at all
 	quick          bool      // its last execution was, or left nothing to share
+
+	repeats repeats
 }
 
 // Wants reports whether a key of the shape is worth a lookup. sample returns the key's hash, if that is needed.
@@ -38,15 +43,30 @@ func (h *History) Wants(now time.Time, sample func() uint32) bool {
 		h.balance = max(h.balance, min(h.balance+earned, 0))
 		h.refilled = now
 	}
-	return !h.BackedOff() || sample()%sampleOf == 0
+	if !h.BackedOff() {
+		return true
+	}
+	hash := sample()
+	h.repeats.see(hash)
+	return !h.BackedOff() || hash%sampleOf == 0
 }
 
 // BackedOff reports whether only a sample of the keys is looked up.
-func (h *History) BackedOff() bool { return h.trial <= -trialMisses || h.balance <= -warmingMisses }
+func (h *History) BackedOff() bool {
+	return h.trial <= -trialMisses || h.balance <= -warmingMisses || h.NeverRepeats()
+}
+
+// NeverRepeats reports whether the shape has backed off because nobody asks again for the results that it stores.
+func (h *History) NeverRepeats() bool { return h.repeats.never() }
+
+// Repeats reports whether a lookup has lately found an earlier result, valid or not. Otherwise the shape would gain
+// nothing if its results outlasted more writes.
+func (h *History) Repeats() bool { return h.repeats.lately() }
 
 // Hit notes a hit. A sample's hit in a cold cache begins a new trial, since it stands for the keys that were passed
 // over.
 func (h *History) Hit() {
+	h.repeats.note()
 	if h.cold && h.trial <= -trialMisses {
 		h.trial = 0
 	}
@@ -58,7 +78,10 @@ func (h *History) Hit() {
 func (h *History) Miss() { h.pay(1) }
 
 // Invalidated notes a lookup that has found a result from before a write.
-func (h *History) Invalidated() { h.pay(coldMissesPerHit / missesPerHit) }
+func (h *History) Invalidated() {
+	h.repeats.note()
+	h.pay(coldMissesPerHit / missesPerHit)
+}
 
 func (h *History) pay(fromTrial int) {
 	h.cold = fromTrial == 1
@@ -70,7 +93,12 @@ func (h *History) pay(fromTrial int) {
 func (h *History) forgive() { h.trial, h.balance = max(h.trial, 0), max(h.balance, 0) }
 
 // Ran notes how long an execution took, and whether its result was stored.
-func (h *History) Ran(took time.Duration, stored bool) { h.quick = took < slowFrom || !stored }
+func (h *History) Ran(took time.Duration, stored bool) {
+	h.quick = took < slowFrom || !stored
+	if stored {
+		h.repeats.stored()
+	}
+}
 
 // Slow reports whether readers that miss one key should wait for one execution. It is true of a new shape.
 func (h *History) Slow() bool { return !h.quick }

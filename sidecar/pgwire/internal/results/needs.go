@@ -145,9 +145,12 @@ func (n *needs) size() int {
 }
 
 // count adds the lookup to what the choice of keyed columns and of pauses goes by. hits is 0 unless it has hit.
-func (n *needs) count(hits uint64) {
-	for _, read := range n.reads {
-		read.usage.Read(read.confining)
+// Its columns count only if the statement's values repeat, since otherwise no keyed column could give it a hit.
+func (n *needs) count(hits uint64, repeats bool) {
+	if repeats {
+		for _, read := range n.reads {
+			read.usage.Read(read.confining)
+		}
 	}
 	for _, t := range n.tables {
 		if hits == 0 {

@@ -231,7 +231,7 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	deps, shape := &r.cache.deps, q.Statement.Plan.Select
 	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
 	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
-		return Answer{Bypass: "it has backed off, since few of its lookups hit"}, nil
+		return Answer{Bypass: whyBackedOff(&shape.History)}, nil
 	}
 	p, a, err := r.fetch(c, q)
 	if err != nil || a.Bypass != "" {
@@ -243,12 +243,12 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	r.cached = nil
 	switch outcome := r.lookup.Outcome; outcome {
 	case resultcache.Bypass:
-		r.needs.count(0)
+		r.needs.count(0, shape.History.Repeats())
 		a.Bypass = r.lookup.Reason
 		return a, nil
 	case resultcache.Hit, resultcache.NearHit:
 		shape.History.Hit()
-		r.needs.count(cacheable.Worth(r.lookup.Result.Took))
+		r.needs.count(cacheable.Worth(r.lookup.Result.Took), true)
 		if outcome == resultcache.NearHit || !r.cache.verifier.wants(r.lookup.Result.Took) {
 			if deps.Counts.ResultHits++; outcome == resultcache.NearHit {
 				deps.Counts.ResultNearHits++
@@ -277,18 +277,6 @@ func (r *Read) Missed() bool { return r.shape != nil }
 // only if all of them have replied that its definitions are unchanged.
 func (r *Read) Confirm(be *backend.Backend) { r.confirmation.ask(be, r.shape) }
 
-// countMiss returns Answer.InvalidatedBy.
-func (r *Read) countMiss(shape *cacheable.Select) string {
-	r.needs.count(0)
-	ended := r.lookup.Ended
-	if ended == nil || ended.Table == "" {
-		shape.History.Miss()
-		return ""
-	}
-	shape.History.Invalidated()
-	return ended.Table
-}
-
 // fetchTries bounds the lookups of one statement while the catalogs keep changing.
 const fetchTries = 3
 
@@ -303,7 +291,8 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 		}
 		r.findNeeds(c, q, p, &a)
 		if a.Bypass != "" {
-			r.needs.count(0)
+			// Only a lookup could show that its values repeat, and it gets none before its table has other tokens.
+			r.needs.count(0, !q.Statement.Plan.Select.History.NeverRepeats())
 			return p, a, nil
 		}
 		confirmed := r.lookUp(c, p)
