@@ -24,6 +24,15 @@ type Statement struct {
 // Is reports whether the statement is of a kind.
 func (st *Statement) Is(kind plan.Kind) bool { return st.Plan != nil && st.Plan.Kind == kind }
 
+// AppendLiterals appends the text of each literal after its length. With the shape, they are all that the statement
+// says outside of its comments.
+func (st *Statement) AppendLiterals(dst []byte) []byte {
+	for i := range st.Scanned.Literals {
+		dst = wire.AppendValue(dst, st.Scanned.LiteralText(int32(i)))
+	}
+	return dst
+}
+
 // Dialect is what the scanner and the planners must know of a client's settings.
 type Dialect struct {
 	bind.Session

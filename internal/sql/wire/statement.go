@@ -13,7 +13,7 @@ type Statement struct {
 
 	Named     bool      // sessions keep it prepared
 	Key       Key       // of a named statement
-	ResultKey Key       // is Key without the client's custom settings
+	ResultKey Key       // of a named SELECT: like Key, without comments and the client's custom settings
 	Inferred  []uint32  // the types of its parameters, as a server has described them
 	Signature Signature // that the client was told at its Parse; 0 until the server has answered
 	Added     int       // parameters at the end that are the sidecar's own, and no part of the signature

@@ -353,16 +353,14 @@ func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 
 // append appends all that the answer depends on, besides the client and the database. It leaves out comments.
 func (q Request) append(dst []byte) []byte {
-	st, text := q.Statement, &q.Statement.Scanned
+	st := q.Statement
 	if st.Named && !q.parses {
 		// The key has the settings under which a server has read the literals. The signature keeps a client from the
 		// columns that a migration has given the statement since, which a server would refuse it.
 		dst = binary.BigEndian.AppendUint64(append(append(dst, 'N'), st.ResultKey[:]...), uint64(st.Signature))
 	} else {
-		dst = wire.AppendValue(wire.AppendTypes(append(dst, 'U'), st.Types), text.Shape)
-		for i := range text.Literals {
-			dst = wire.AppendValue(dst, text.LiteralText(int32(i)))
-		}
+		dst = wire.AppendValue(wire.AppendTypes(append(dst, 'U'), st.Types), st.Scanned.Shape)
+		dst = st.AppendLiterals(dst)
 	}
 	if !st.Named && st.Signature != 0 { // likewise, if the statement was described in a round trip of its own
 		dst = binary.BigEndian.AppendUint64(append(dst, 'S'), uint64(st.Signature))

@@ -107,9 +107,9 @@ func (c *Client) giveKeys(st *exec.Statement) {
 		sharedBy = rand.Text()
 	}
 	st.Key = wire.KeyOf(st.SQL, st.Types, sharedBy)
-	st.ResultKey = st.Key
-	if c.settings.custom != nil {
-		st.ResultKey = wire.KeyOf(st.SQL, st.Types, c.settings.builtIn+st.ParsedUnder)
+	if st.Plan != nil && st.Plan.Select != nil {
+		withoutComments := st.AppendLiterals(slices.Clip(st.Scanned.Shape))
+		st.ResultKey = wire.KeyOf(withoutComments, st.Types, c.settings.builtIn+st.ParsedUnder)
 	}
 	c.m.noteParse(st)
 }
