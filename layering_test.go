@@ -232,7 +232,7 @@ func floors() map[string]place {
 		"cmd/ringside/internal/propose": {4, []string{
 			"internal/topologycopy", "internal/twempool", "internal/check", "internal/pgcatalog/fetch",
 			"cache", "shard", "shard/cdc", "shard/keyspace", "shard/origin", "sidecar/config", "sidecar/topology",
-			"internal/deployment", "internal/display", "internal/sentinel",
+			"internal/deployment", "internal/display", "internal/sentinel", "internal/cachepolicy",
 		}, offline},
 		"cmd/ringside/internal/fork": {5, []string{
 			"ring", "cache", "shard", "shard/cdc", "shard/origin", "sidecar/config", "sidecar/topology", "sidecar/handover",

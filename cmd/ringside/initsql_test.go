@@ -42,7 +42,7 @@ func TestInitForASQLApplication(t *testing.T) {
 			"billing.invoice", "Accounts", "audit", "coupon", "customer", "event", "film", "film_actor", "optional",
 			"order items", "payment", "tag",
 		}
-		if !cfg.Postgres.CacheNewTables || len(cfg.Postgres.CachedTables) > 0 {
+		if p := cfg.Postgres; !p.CacheNewTables || len(p.CachedTables) > 0 || p.ResultTTL != 6*time.Hour {
 			t.Errorf("%v", got)
 		}
 		wantSaid(t, got.stdout, "scratch: it is unlogged", "secret: it has row security", "lent: ringside's role may not")
@@ -105,7 +105,7 @@ func TestInitForASQLApplication(t *testing.T) {
 
 	t.Run("not followed", func(t *testing.T) {
 		_, _, got, cfg := propose(t, withTables(t, pg.OwnedDatabase(t, realpg.OwnedOptions{})))
-		if cfg.Postgres.CacheNewTables || len(cfg.Postgres.CachedTables) > 0 {
+		if p := cfg.Postgres; p.CacheNewTables || len(p.CachedTables) > 0 || p.ResultTTL != 10*time.Minute {
 			t.Errorf("%v", got)
 		}
 		wantSaid(t, got.stderr, "replication;", "ringside table cache --all --follow --wait -c ringside.yaml")

@@ -61,7 +61,7 @@ type plan struct {
 func (p plan) withSettingsOfInit() plan {
 	p.defaultLimits = true
 	p.maxConnections = 79
-	p.endpoint = slices.Concat(p.endpoint, []string{"query_wait: 60s", "lock_wait: 3s"})
+	p.endpoint = slices.Concat(p.endpoint, []string{"query_wait: 60s", "lock_wait: 3s", "result_ttl: 6h"})
 	p.config += "\nwhen_shard_unreachable: refuse"
 	return p
 }

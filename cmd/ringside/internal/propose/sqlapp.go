@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/cachepolicy"
 	"ringside/internal/deployment"
 	"ringside/shard/cdc"
 	"ringside/shard/origin"
@@ -140,6 +141,11 @@ func (db *database) renderSQL(p *page) {
 	p.linef("    - { name: %s, password: %s }", word(a.role), a.password)
 	p.linef("  query_wait: 60s  # for a free connection, so that a burst is slow rather than refused")
 	p.linef("  lock_wait: 3s    # for a commit on several shards that is in doubt; deadlocks end without it")
+	if db.unfollowed == "" {
+		p.comment("  ", "Direct writes are followed, so a result may be kept for this long. It gets a shorter life while "+
+			"its cache server has little memory to spare. With `invalidation: off`, this is how stale it can be.")
+		p.linef("  result_ttl: %gh", cachepolicy.FollowedResultTTL.Hours())
+	}
 	if db.cachesFromStart() {
 		p.comment("  ", "SELECTs are answered from the cache (docs/guides/caching.md). Each table gets a trigger, also those "+
 			"made later. This counts at the first start; then use `ringside table cache` and `table uncache`.")
