@@ -17,6 +17,7 @@ type Server struct {
 	Encoding       string
 
 	Replication, CreatesSchemas bool       // the role's rights
+	ReadsAllStats               bool       // the role has the rights of pg_read_all_stats
 	MayMute                     bool       // as of Role; ServerSQL leaves it out
 	Withheld                    Withheld   // likewise
 	Schema                      *OwnSchema // nil: there is none
@@ -27,6 +28,7 @@ type Server struct {
 	MaxSlots, MaxSenders, Senders   int
 	MaxPrepared                     int
 	Slots                           []Slot
+	Standbys                        []Standby
 	// Connections is max_connections, of which Reserved are not for ringside, and Others in use by other programs.
 	Connections, Reserved, Others int
 	RoleLimit, DatabaseLimit      int // of connections; -1: none
@@ -54,12 +56,19 @@ type Slot struct {
 	Active, Here bool   // Here: it is of this database
 }
 
+// Standby is a physical standby that streams from the server.
+type Standby struct {
+	Name    string // its application_name
+	Address string // from which it has connected; empty for a Unix socket, or without Server.ReadsAllStats
+}
+
 // InstanceSQL is the expression for Server.Instance.
 const InstanceSQL = `concat(extract(epoch from pg_postmaster_start_time()), ':', current_setting('port'))`
 
 // ServerSQL gives a Server as JSON. $1 are the names of its Users. It looks ringside's relations up in pg_class, since
 // to_regclass fails without USAGE on their schema. A stream of ringside's without a slot is not counted: it is the
-// trial of another shard of the same server.
+// trial of another shard of the same server. Standbys leave out logical replication, whose senders have a database,
+// and backups and WAL archivers, which replay nothing. Without pg_read_all_stats only their names tell the latter.
 const ServerSQL = `select json_build_object(
 	'instance', ` + InstanceSQL + `,
 	'address', host(inet_server_addr()), 'port', current_setting('port')::int,
@@ -90,6 +99,14 @@ const ServerSQL = `select json_build_object(
 	'maxPrepared', current_setting('max_prepared_transactions')::int,
 	'senders', (select count(*) from pg_stat_replication s where s.application_name <> 'ringside changes'
 		or exists (select from pg_replication_slots where active_pid = s.pid)),
+	'readsAllStats', pg_has_role('pg_read_all_stats', 'usage'),
+	'standbys', (select json_agg(json_build_object('name', s.application_name, 'address', host(s.client_addr))
+			order by s.application_name, s.client_addr)
+		from pg_stat_replication s
+		where exists (select from pg_stat_activity a where a.pid = s.pid and a.datid is null)
+			and (s.state is null or s.state = 'streaming' and s.replay_lsn is not null)
+			and s.application_name not in ('pg_basebackup', 'pg_receivewal', 'barman_receive_wal',
+				'barman_streaming_backup')),
 	'slots', (select json_agg(json_build_object('name', slot_name, 'plugin', plugin, 'active', active,
 		'here', database = d.datname) order by slot_name) from pg_replication_slots),
 	'connections', current_setting('max_connections')::int,

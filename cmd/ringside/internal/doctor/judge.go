@@ -35,6 +35,7 @@ func (f *facts) judge() *Report {
 	}
 	f.judgeTopology(&all)
 	f.judgeFormat(&all)
+	f.judgeReplicaReads(&all)
 	for _, db := range usable {
 		f.judgeConnections(&all, db, usable)
 		f.judgeFollowing(&all, db, usable)
@@ -54,6 +55,7 @@ func (f *facts) judge() *Report {
 			f.judgeRoles(&all, db, usable[0])
 			db.judgeSpareGrants(&all)
 			f.judgePreparation(&all, db)
+			f.proposeStandbys(&all, db)
 			r.Tables = append(r.Tables, f.judgeSharding(&all, db, l)...)
 			if l != nil {
 				r.Proposal = f.propose(db, l)

@@ -213,7 +213,7 @@ func (db *database) judgeHost(all *findings, earlier []*database) {
 	}
 	for i, err := range db.replicas {
 		if err != nil {
-			all.add(Warning, "replicas", db.name, "replicas cannot be used, so the primary loads all rows",
+			all.add(Warning, "replicas", db.name, "replicas cannot be used, so all misses go to the primary",
 				fmt.Sprintf("replicas[%d]: %s", i, shard.Cause(err))).
 				file(db.entry, "replicas: []").remark("unless you bring them back as standbys")
 		}

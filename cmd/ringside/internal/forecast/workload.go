@@ -21,7 +21,7 @@ const (
 	read                   // its result can be cached
 	write                  // it changes tables
 	framing                // it begins, ends or sets up a transaction, and can be spared with the reads
-	setting                // it changes or shows a setting of the session, which the sidecar answers once it has seen it
+	setting                // it changes or shows a session's setting, and the sidecar remembers its answer
 	unreadable             // its text is lost or cut off
 	irrelevant             // it is a migration, maintenance, or ringside's own, and so no part of the usual load
 )
