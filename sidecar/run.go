@@ -77,6 +77,7 @@ func (s *Sidecar) Run(ctx context.Context) error {
 	if s.postgres != nil {
 		s.supplier.Now(preparing)
 		start(s.postgres.Run)
+		start(s.lives.Run)
 	}
 	start(s.supplier.Run)
 	start(s.announceReady)

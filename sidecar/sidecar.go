@@ -56,6 +56,7 @@ type Sidecar struct {
 	events   *reconcile.EventsKeeper
 	near     *reconcile.NearReconciler
 	results  *reconcile.ResultsReconciler
+	lives    *reconcile.Shortener // nil: there is no SQL port
 	placer   *databases.Placer
 	follower *rows.Follower
 	backlog  *rows.Backlog

@@ -308,6 +308,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return s.postgres.Answer(question)
 	})
 	if cfg.Postgres != nil {
+		s.lives = &reconcile.Shortener{
+			TTL: cfg.Postgres.ResultTTL, Topology: held, Servers: s.servers, Health: health, Rank: s.peers.SQLRank, Log: log,
+		}
 		migrations := &tables.Follower{
 			Registry: registry, ReadCatalogs: s.fleet.ReadCatalogs, AllHave: s.peers.AllHave,
 			KeyspacesDiffer: s.peers.KeyspacesDiffer,

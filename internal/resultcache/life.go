@@ -21,7 +21,8 @@ import (
 //   - Without, the three columns hold at most a third, a half and a tenth of the quota.
 //
 // Long lives go by the memory that the server reports, and by no account of this sidecar. So the bounds hold for any
-// number of sidecars, however often they are replaced. The price is that plain keys count too.
+// number of sidecars, however often they are replaced. The price is that plain keys count too. If those grow later,
+// reconcile.Shortener takes the long lives back.
 const (
 	ordinaryLife = cachepolicy.DefaultResultTTL
 	shortLife    = ordinaryLife / 10
@@ -31,6 +32,14 @@ const (
 	spareShare = 64
 )
 
+// BelowHalf reports whether a server that has a limit is empty enough for long lives.
+func (s Server) BelowHalf() bool { return s.Used < s.ceiling()/2 }
+
+// NearCeiling reports whether a server has a limit, and has reached the last eighth of what results may fill.
+func (s Server) NearCeiling() bool { return s.Limit > 0 && s.Used > s.lastEighth() }
+
+func (s Server) lastEighth() int64 { return s.ceiling() / 8 * 7 }
+
 // life returns that of an entry of size bytes. added is what the server has been given in this second, with the entry.
 // The caller holds b.mu.
 func (b *Budget) life(now time.Time, size int, added int64, s Server) time.Duration {
@@ -39,7 +48,7 @@ func (b *Budget) life(now time.Time, size int, added int64, s Server) time.Durat
 		return b.TTL
 	case s.Used > 0 && added <= b.spare(s)/spareShare:
 		return b.TTL
-	case s.Limit > 0 && s.Used+added <= s.ceiling()/8*7:
+	case s.Limit > 0 && s.Used+added <= s.lastEighth():
 		return ordinaryLife
 	case s.Limit == 0 && b.ordinary.take(now, float64(b.Rate)/2, size, 0):
 		return ordinaryLife

@@ -6,7 +6,8 @@
 // change, and warms the new servers with the entries of the former ones. Agreement tells when a cluster without a
 // catalog has settled on one topology. EventsKeeper gives the servers the recorded notify-keyspace-events.
 // AddressReconciler makes a server's address follow its primary after a failover. RestoreReconciler flushes a shard
-// whose database has started again, unless package cleanrestart can keep its cache.
+// whose database has started again, unless package cleanrestart can keep its cache. Shortener ends the long lives of
+// cached results on a server that is short of memory.
 //
 // Only the pollers always probe in full. An idle sidecar's probes are brief until Alerts calls for more.
 //
