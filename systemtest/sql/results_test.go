@@ -22,6 +22,7 @@ func TestCachedResults(t *testing.T) {
 		{"writes", resultWrites}, {"transactions", resultTransactions}, {"refusals", resultRefusals},
 		{"tenants", resultsOfTenants},
 		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"keys", resultKeys},
+		{"comments", resultsIgnoreComments},
 		{"a late store", resultStoredLate}, {"during a commit", resultDuringACommit},
 		{"hanging cache servers", resultWithoutCacheServers}, {"migrations", resultMigrations},
 	} {
@@ -328,4 +329,23 @@ func resultMigrations(t *testing.T, c *cluster) {
 	r.hit("0", labelCount)
 	owner.exec("alter table labels enable row level security")
 	r.neverHit(labelCount)
+}
+
+// Tracing libraries give each statement a comment of its own, and some drivers name every statement.
+func resultsIgnoreComments(t *testing.T, c *cluster) {
+	w, traces := newTwins(c, c.Sidecars[1], 0, "app"), 0
+	for _, form := range []string{
+		"select label from labels where note = $1 and label <> 'blue' /*trace=%d*/",
+		"select label from labels where note = $1 and label <> 'red' /*trace=%d*/", // the literals do count
+		"/*trace=%d*/ select count(*) from labels where note = $1",
+		"select max(label) -- trace=%d\nfrom labels where note = $1",
+	} {
+		rig.Await(t, "a hit under a new comment: "+form, func() bool {
+			traces++
+			name, before := fmt.Sprint("traced", traces), resultHits(w.sidecar)
+			w.same(msgParse(name, fmt.Sprintf(form, traces)), msgSync)
+			w.same(msgBind("", name, "1"), msgExecute("", 0), msgSync)
+			return resultHits(w.sidecar) > before
+		})
+	}
 }
