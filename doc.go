@@ -58,6 +58,7 @@
 //	   sidecar/pgwire/internal/sqlpool    the sessions and queues of SQL clients
 //	2  cache                              the coherence protocol over Redis
 //	   internal/check                     the rules that a shard's tables and server must meet
+//	   internal/resultcache               lookups, entries, lives and the budget of cached results
 //	   internal/sql/memory                the SQL port's budget of memory
 //	   internal/sql/plan                  a statement in, its effects and its route out
 //	   internal/sql/plan/copying          the data of COPY, split into rows
@@ -83,7 +84,6 @@
 //	   internal/pgcatalog/fetch           the statements of pgcatalog, run on a connection
 //	   internal/pgpool                    PostgreSQL sessions: set-up, admission, budget
 //	   internal/pollrelay                 the answers of a few sidecars' polls, passed to the others
-//	   internal/resultcache               lookups, entries and the budget of cached results
 //	   internal/schema                    the one watcher of the shards' system catalogs
 //	   internal/sentinel                  what Redis Sentinels say
 //	   internal/sql/bind                  what the names and values of a statement stand for
