@@ -12,8 +12,8 @@ import (
 // auditEvery is how often a sidecar checks that its client sessions still have their locks.
 const auditEvery = 2 * time.Second
 
-// serverSQL is an expression that identifies a database of one running server. Every role may evaluate it.
-const serverSQL = `extract(epoch from pg_catalog.pg_postmaster_start_time())::text || '/' ||
+// ServerSQL is an expression that identifies a database of one running server. Every role may evaluate it.
+const ServerSQL = `extract(epoch from pg_catalog.pg_postmaster_start_time())::text || '/' ||
 (select oid from pg_catalog.pg_database where datname = pg_catalog.current_database())::text`
 
 // relocateSQL exchanges slot $2 for a free one of the first $3, and returns the session's slot.
@@ -163,12 +163,12 @@ func relocate(ctx context.Context, conn *pgx.Conn, reserved int) error {
 	return err
 }
 
-// identify returns the value of serverSQL. It asks once per connection, unless a pooler may change the server.
+// identify returns the value of ServerSQL. It asks once per connection, unless a pooler may change the server.
 func identify(ctx context.Context, conn *pgx.Conn) (string, error) {
 	l := linkOf(conn.PgConn())
 	if l.server != "" && !Shared(conn) {
 		return l.server, nil
 	}
-	err := conn.QueryRow(ctx, "select "+serverSQL, pgx.QueryExecModeExec).Scan(&l.server)
+	err := conn.QueryRow(ctx, "select "+ServerSQL, pgx.QueryExecModeExec).Scan(&l.server)
 	return l.server, err
 }

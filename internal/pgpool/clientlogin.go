@@ -20,7 +20,7 @@ const ClientApplicationName = "ringside sql"
 
 // clientHelloSQL shows whether a client session is fit for use, and gives ClientSession.HasPlainWrites. That needs no
 // right on the schema.
-const clientHelloSQL = NoSlotYet + ` select ` + serverSQL + `, pg_catalog.current_setting('ringside.endpoint', true),
+const clientHelloSQL = NoSlotYet + ` select ` + ServerSQL + `, pg_catalog.current_setting('ringside.endpoint', true),
 exists (select from pg_catalog.pg_proc p where p.proname operator(pg_catalog.=) 'is_plain_once'
 	and p.pronamespace operator(pg_catalog.=) pg_catalog.to_regnamespace('ringside'))`
 
@@ -60,7 +60,8 @@ func (l Login) parameters(inOptions bool) map[string]string {
 // clientDialer logs in to a shard for SQL clients.
 type clientDialer struct {
 	dsn            string
-	server         string        // the value of serverSQL that a session must have
+	server         string        // the value of ServerSQL that a session must have
+	standby        bool          // that server is a standby
 	connectTimeout time.Duration // for one host
 	pool           *Pool         // gives connect permits and more time for a slow server; nil outside a sidecar
 	// inOptions is true if the last login has needed its settings inside the parameter "options".
@@ -74,7 +75,8 @@ func (c *Clients) dialer() clientDialer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return clientDialer{
-		dsn: c.dsn, server: c.server, connectTimeout: c.connectTimeout, pool: c.pool, inOptions: &c.inOptions,
+		dsn: c.dsn, server: c.server, standby: c.pool.cfg.Standby,
+		connectTimeout: c.connectTimeout, pool: c.pool, inOptions: &c.inOptions,
 	}
 }
 
@@ -120,7 +122,7 @@ func (d clientDialer) configure(login Login, inOptions bool) (*pgx.ConnConfig, e
 		extendConnectTimeout(cc, p.cfg.Patience)
 	}
 
-	cc.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error { return checkClient(ctx, conn, d.server) }
+	cc.ValidateConnect = d.checkClient
 	sharing := sharingProbe{second: cc.Config.Copy()}
 	var connected atomic.Bool // afterwards, pgx dials only to cancel a statement
 	cc.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
@@ -151,7 +153,7 @@ func (d clientDialer) configure(login Login, inOptions bool) (*pgx.ConnConfig, e
 // checkClient implements pgconn.Config.ValidateConnect. A client's role need not be allowed to read which shard of
 // which cluster the database is. The probes check that, and that it is a primary, so it is enough that this is their
 // database.
-func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error {
+func (d clientDialer) checkClient(ctx context.Context, conn *pgconn.PgConn) error {
 	said, err := sayHello(ctx, conn)
 	if err != nil {
 		return err
@@ -160,9 +162,9 @@ func checkClient(ctx context.Context, conn *pgconn.PgConn, server string) error 
 	switch {
 	case result.Err != nil:
 		return result.Err
-	case said.standby:
+	case said.standby && !d.standby:
 		return pgconn.ErrReadOnlyConnection
-	case len(result.Rows) != 1 || string(result.Rows[0][0]) != server:
+	case len(result.Rows) != 1 || string(result.Rows[0][0]) != d.server:
 		return ErrOtherServer
 	case string(result.Rows[0][1]) != "on":
 		return errSettingsDropped

@@ -18,6 +18,7 @@ type Clients struct {
 	connectTimeout time.Duration // for one host
 	generation     atomic.Uint64 // rises when the open sessions should not be used again
 	inOptions      atomic.Bool   // see clientDialer
+	replicas       []Replica
 
 	mu           sync.Mutex
 	dsn          string

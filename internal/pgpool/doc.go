@@ -36,6 +36,8 @@
 // (stranded.go, orphans.go). A sidecar ends its own sessions if their connections have died unnoticed by the server
 // (deadpath.go).
 //
+// A standby has a Pool of its own, with a class for clients too. Those of a primary find it as a Replica.
+//
 // # More sidecars than slots
 //
 // Sidecars then take turns, and idle sessions stay only in the first slots (rest.go). So under a light load the other

@@ -51,7 +51,7 @@ func AwaitDurable(ctx context.Context, conn *pgx.Conn) error {
 		return FirstOffered(conn, func(write string) error {
 			_, err := conn.Exec(ctx, durableSQL+write)
 			return err
-		}, `pg_catalog.pg_logical_emit_message(true, 'ringside_durable', '')`, WriteWALSQL)
+		}, EmitMessageSQL, WriteWALSQL)
 	})
 }
 

@@ -57,7 +57,7 @@ type link struct {
 
 	slot       int         // that the session holds; 0 if it has none
 	translator *translator // of a shared connection in a pool
-	server     string      // the value of serverSQL; empty until it is needed
+	server     string      // the value of ServerSQL; empty until it is needed
 
 	hasPlainWrites bool     // see ClientSession
 	formerHolders  []uint32 // of a client session: the processes that had a slot when it began to wait for one

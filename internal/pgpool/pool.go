@@ -23,6 +23,8 @@ const (
 type Config struct {
 	// Name identifies the server in errors, in the log and to the connect semaphore.
 	Name string
+	// Standby says that the server is a standby, as client sessions must then find it. Otherwise it is a primary.
+	Standby bool
 	// Budget is the initial value of what Pool.SetBudget sets.
 	Budget int
 	// Share is the initial value of what Pool.SetShare sets.

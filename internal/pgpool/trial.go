@@ -22,7 +22,7 @@ type Trial struct {
 
 // Identify returns a text that is the same for all sessions of one database, until its server restarts.
 func Identify(ctx context.Context, conn *pgx.Conn) (server string, err error) {
-	err = conn.QueryRow(ctx, "select "+serverSQL, pgx.QueryExecModeExec).Scan(&server)
+	err = conn.QueryRow(ctx, "select "+ServerSQL, pgx.QueryExecModeExec).Scan(&server)
 	return server, err
 }
 

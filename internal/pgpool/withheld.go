@@ -10,6 +10,9 @@ import (
 	"ringside/internal/pgcatalog"
 )
 
+// EmitMessageSQL is the cheapest expression that writes to the WAL.
+const EmitMessageSQL = `pg_catalog.pg_logical_emit_message(true, 'ringside_durable', '')`
+
 // WriteWALSQL is an expression that writes to the WAL and leaves nothing behind, so that its transaction's commit waits
 // for the disk and the standbys. It stands in for a withheld pg_logical_emit_message, which costs less.
 const WriteWALSQL = `pg_catalog.lo_unlink(pg_catalog.lo_create(0))`

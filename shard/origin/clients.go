@@ -26,6 +26,6 @@ func (f *Fleet) SetFleet(sidecars pgpool.Fleet) {
 	defer f.mu.Unlock()
 	f.sidecars = sidecars
 	for _, p := range f.pools {
-		p.sessions.SetFleet(sidecars)
+		p.setFleet(sidecars)
 	}
 }

@@ -167,7 +167,7 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		direct := cmp.Or(wanted[name].DirectDSN, wanted[name].DSN)
 		p.directDSN.Store(&direct)
 		p.sessions.Clients().SetDSN(direct)
-		p.sessions.SetFleet(f.sidecars)
+		p.setFleet(f.sidecars)
 		if budget := wanted[name].MaxConnections; budget != p.sessions.Budget() {
 			p.setBudget(budget)
 			p.setLimit(f.limitLocked(wanted[name]))

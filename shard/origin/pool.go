@@ -119,6 +119,7 @@ func (p *pool) connectionOptions() pgpool.Options {
 func (p *pool) sessionsConfig(limit int) pgpool.Config {
 	return pgpool.Config{
 		Name:           p.name,
+		Standby:        p.conf.standby,
 		Budget:         p.conf.MaxConnections,
 		Share:          limit,
 		QueueLimit:     p.cfg.QueueLimit,
@@ -141,6 +142,14 @@ func (p *pool) setLimit(n int) {
 		r.pool.setLimit(n)
 	}
 	p.sessions.SetShare(n)
+}
+
+// setFleet implements Fleet.SetFleet, for the shard and for each of its replicas.
+func (p *pool) setFleet(sidecars pgpool.Fleet) {
+	for _, r := range p.replicas {
+		r.pool.setFleet(sidecars)
+	}
+	p.sessions.SetFleet(sidecars)
 }
 
 // setBudget changes the budget of the shard and of each of its replicas.

@@ -41,7 +41,7 @@ func (p *position) columns(more ...any) []any {
 }
 
 var (
-	errBehind       = errors.New("lags behind the primary")
+	errBehind       = pgpool.ErrBehind
 	errNotStreaming = errors.New("is no standby that streams from a primary")
 	errConcealed    = errors.New("does not tell this role which timeline it follows: grant pg_read_all_stats to the role")
 )

@@ -37,8 +37,8 @@ const (
 const awaitSQL = `select from generate_series(1, $2::int)
 where case when pg_last_wal_replay_lsn() - '0/0' >= $1::bigint then true else pg_sleep(0.001) is null end limit 1`
 
-// replicaAskSQL is askSQL for a replica.
-var replicaAskSQL = `select ` + replayedSQL + `, ` + pgpool.NoneStarvingSQL
+// replicaAskSQL is askSQL for a replica. pgpool.Monitor.NoDemandSQL must be appended.
+var replicaAskSQL = `select ` + replayedSQL + `, ` + pgpool.NoneStarvingSQL + `, `
 
 // errUnusual is about an answer of a replica that is not wrong, but is left to the primary: the view has changed since the mark, or rows are not the shard's.
 var errUnusual = errors.New("the view or the owner of a row has changed")
@@ -54,6 +54,9 @@ type replica struct {
 	rests    time.Time  // until then it is given no load
 	fault    error      // of the last load
 	loads    ReplicaLoads
+
+	pollFault error // of the last answer to the poller
+	sqlFault  error // of the last statement of a SQL client that was meant for the replica
 
 	wantedAt  time.Time // by a load
 	suspended bool      // it is not polled: see restsReplica
@@ -80,6 +83,7 @@ func (p *pool) addReplicas(limit int) error {
 	cfg := p.cfg
 	cfg.LoadTimeout, cfg.QueueWait = cfg.LoadTimeout/replicaLoadPart, cfg.QueueWait/replicaQueuePart
 	unrecorded := poolTimings{poll: prometheus.ObserverFunc(func(float64) {})}
+	var forSQL []pgpool.Replica
 	for i := range p.conf.Replicas {
 		r := &replica{relay: pollrelay.Of(cfg.Layout)}
 		var err error
@@ -87,16 +91,20 @@ func (p *pool) addReplicas(limit int) error {
 			return err
 		}
 		r.pool.standby = r
+		r.pool.sessions.Clients().SetDSN(p.conf.Replicas[i])
 		p.replicas = append(p.replicas, r)
+		forSQL = append(forSQL, sqlReplica{replica: r, primary: p})
 	}
+	p.sessions.Clients().SetReplicas(forSQL)
 	return nil
 }
 
-// question is what the poller of a replica asks. crowded: a sidecar without any session waits for one.
-func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, err error) {
+// question is what the poller of a replica asks. noDemand is the expression of pgpool.Monitor.NoDemandSQL.
+func (r *replica) question(ctx context.Context, conn *pgx.Conn, noDemand string) (pgpool.Signals, error) {
 	var at position
-	calm := true
-	if err = explainPosition(conn.QueryRow(ctx, replicaAskSQL).Scan(at.columns(&calm)...)); err == nil {
+	noneStarves, noneWaits := true, true
+	err := explainPosition(conn.QueryRow(ctx, replicaAskSQL+noDemand).Scan(at.columns(&noneStarves, &noneWaits)...))
+	if err == nil {
 		err = at.follows()
 	}
 	if err != nil {
@@ -105,7 +113,8 @@ func (r *replica) question(ctx context.Context, conn *pgx.Conn) (crowded bool, e
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.replayed, r.suspended = at.lsn, false
-	return !calm, err
+	r.pollFault = err
+	return pgpool.Signals{Starving: !noneStarves, Demand: !noneWaits}, err
 }
 
 // nextReplica returns the replica whose turn it is, of those that are worth trying, and how far it is known to have replayed; nil: there is none.
@@ -203,24 +212,37 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 	return got.rows, nil
 }
 
-// note takes note of how a load has ended. After a failure the replica rests, the longer the more there were: each costs its readers time.
+// note takes note of how a load has ended.
 func (r *replica) note(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.loads.count(err)
+	if !errors.Is(err, errUnusual) {
+		r.restAfter(err)
+	}
+}
+
+func (l *ReplicaLoads) count(err error) {
 	switch {
 	case err == nil:
-		r.loads.Served++
-		r.failures, r.fault = 0, nil
-		return
+		l.Served++
 	case errors.Is(err, errUnusual):
-		r.loads.Changed++
-		return
+		l.Changed++
 	case errors.Is(err, errBehind):
-		r.loads.Behind++
+		l.Behind++
 	default:
-		r.loads.Failed++
+		l.Failed++
 	}
+}
+
+// restAfter makes the replica rest after a failure, the longer the more there were: each costs its readers time. The
+// caller holds r.mu.
+func (r *replica) restAfter(err error) {
 	r.fault = err
+	if err == nil {
+		r.failures = 0
+		return
+	}
 	if now := time.Now(); !now.Before(r.rests) { // those that were under way together fail once
 		r.failures++
 		r.rests = now.Add(nextQuestion(r.pool.cfg.ViewTTL, r.failures, rand.Float64()))
@@ -237,9 +259,11 @@ func (r *replica) stats(now time.Time) ReplicaStats {
 		s.Fault = "" // what was last found may be long past
 	case s.Fault != "":
 	case r.replayed == 0:
-		s.Fault = "has not answered yet"
+		s.Fault = errUnheard.Error()
 	case r.fault != nil:
 		s.Fault = r.fault.Error()
+	case r.sqlFault != nil:
+		s.Fault = r.sqlFault.Error()
 	}
 	return s
 }

@@ -381,8 +381,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		return err
 	}
 	if p.standby != nil {
-		var err error
-		q.crowded, err = p.standby.question(ctx, conn)
+		signals, err := p.standby.question(ctx, conn, q.monitor.NoDemandSQL())
+		q.crowded = signals.Starving
+		if err == nil {
+			q.arbitrate(ctx, conn, signals)
+		}
 		return err
 	}
 	installed := p.installed.Load()
