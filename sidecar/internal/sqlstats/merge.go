@@ -64,6 +64,7 @@ func (s *Sums) merge(more Sums) {
 	addNumbers(reflect.ValueOf(s).Elem(), reflect.ValueOf(more))
 	s.Longest = longest
 	s.State, s.Refusal, s.Bypass = cmp.Or(s.State, more.State), cmp.Or(s.Refusal, more.Refusal), cmp.Or(s.Bypass, more.Bypass)
+	s.NotOnReplica = cmp.Or(s.NotOnReplica, more.NotOnReplica)
 }
 
 func (s *Shape) merge(more *Shape) {

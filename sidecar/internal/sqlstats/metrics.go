@@ -94,6 +94,11 @@ func emit(s Snapshot, m metrics) {
 	} {
 		m.add("errors_total", "Errors 40001, 0A000, 53300 and 08007 sent to clients.", float64(n), prometheus.Labels{"code": code})
 	}
+	for outcome, n := range c.ReplicaReads {
+		m.add("replica_reads_total", "Cacheable queries without a result, under replica_reads: served by a replica, or "+
+			"left to the primary as quick, ineligible, unavailable, behind or failed.",
+			float64(n), prometheus.Labels{"outcome": ReplicaOutcome(outcome).String()})
+	}
 	m.addStatements(&c.Statements)
 	for _, shard := range s.Shards {
 		sum := s.Sum(func(p Pool) bool { return p.Shard == shard })

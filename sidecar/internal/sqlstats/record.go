@@ -19,12 +19,34 @@ const (
 	DDL                   // every shard has run it
 	Control               // BEGIN, COMMIT, SET and their like
 	Refused               // the sidecar has answered 0A000
+	Replica               // a replica of one shard has run it
 	Routes                // how many there are
 )
 
 // String returns the route's name in metrics, logs and JSON.
 func (r Route) String() string {
-	return [Routes]string{"cache", "shard", "streamed", "gathered", "split", "two_phase", "ddl", "control", "refused"}[r]
+	return [Routes]string{
+		"cache", "shard", "streamed", "gathered", "split", "two_phase", "ddl", "control", "refused", "replica",
+	}[r]
+}
+
+// ReplicaOutcome is what has become of a statement that the cache lacked, while replicas may run such statements.
+type ReplicaOutcome uint8
+
+// The outcomes. After all but the first, the primary has run the statement.
+const (
+	ReplicaServed      ReplicaOutcome = iota
+	ReplicaQuick                      // it does not repay the question to the primary
+	ReplicaIneligible                 // no replica can run it, as one that needs several shards
+	ReplicaUnavailable                // no replica was worth waiting for, or had a free session
+	ReplicaBehind                     // the replica has not replayed enough in time
+	ReplicaFailed                     // the replica has failed, or its answer was of no use
+	ReplicaOutcomes                   // how many there are
+)
+
+// String returns the outcome's name in metrics.
+func (o ReplicaOutcome) String() string {
+	return [ReplicaOutcomes]string{"served", "quick", "ineligible", "unavailable", "behind", "failed"}[o]
 }
 
 // Lookup is what has come of looking for a statement's answer in the cache.
@@ -53,6 +75,7 @@ type Record struct {
 
 	Narrowed      string // the keyed columns that its lookup has used
 	InvalidatedBy string // the table whose write has caused its miss
+	NotOnReplica  string // why no replica has run it after its miss
 
 	Keys     int // how many shard keys it has named
 	firstKey [64]byte

@@ -16,6 +16,8 @@ const (
 	textHead, textTail = 400, 600
 	// maxReason bounds a reason, which may name what a client has chosen.
 	maxReason = 300
+	// mostlyOnReplicas is the ratio of calls on replicas to those on the primary from which the rest need no reason.
+	mostlyOnReplicas = 9
 )
 
 // Shape is what the statements with one normalized text have come to.
@@ -49,7 +51,7 @@ type Sums struct {
 	ByRoute              [Routes]uint64
 
 	// These are of the last record that had one.
-	State, Refusal, Bypass string
+	State, Refusal, Bypass, NotOnReplica string
 }
 
 func (s *Sums) add(r *Record) {
@@ -74,6 +76,12 @@ func (s *Sums) add(r *Record) {
 		s.Bypass = cutReason(reason)
 	case r.Lookup != NoLookup && s.Hits+s.Misses > s.Calls/2:
 		s.Bypass = "" // it is cached by now
+	}
+	switch {
+	case r.NotOnReplica != "":
+		s.NotOnReplica = cutReason(r.NotOnReplica)
+	case r.Route == Replica && s.ByRoute[Replica] > mostlyOnReplicas*s.ByRoute[OneShard]:
+		s.NotOnReplica = ""
 	}
 }
 

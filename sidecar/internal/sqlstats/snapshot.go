@@ -60,6 +60,8 @@ type Counts struct {
 	ResultsVerified, ResultsStale            uint64
 	ResultFaults                             uint64 // failed readings of a profile or of the catalogs
 
+	ReplicaReads [ReplicaOutcomes]uint64
+
 	Statements Statements
 }
 

@@ -21,6 +21,8 @@ type Statement struct {
 	NarrowedBy string `json:"narrowed_by,omitempty"`
 	// InvalidatedBy is the table whose writes have caused a large share of the recent misses.
 	InvalidatedBy string `json:"invalidated_by,omitempty"`
+	// NotOnReplica is why the primary has run a recent miss, although postgres.replica_reads is on.
+	NotOnReplica string `json:"not_on_replica,omitempty"`
 }
 
 // StatementSums are the sums over some statements.
@@ -46,8 +48,8 @@ func (s Statement) Route() string {
 	}), ", ")
 }
 
-// Remark says why the statement is refused, fails or is not cached, and what narrows or invalidates its results. It may
-// be empty.
+// Remark says why the statement is refused, fails, is not cached or is not run by a replica, and what narrows or
+// invalidates its results. It may be empty.
 func (s Statement) Remark() string {
 	var remarks []string
 	if s.Refused != "" {
@@ -65,6 +67,9 @@ func (s Statement) Remark() string {
 	}
 	if s.InvalidatedBy != "" {
 		remarks = append(remarks, "invalidated by writes to "+s.InvalidatedBy)
+	}
+	if s.NotOnReplica != "" {
+		remarks = append(remarks, "left to the primary: "+s.NotOnReplica)
 	}
 	return strings.Join(remarks, "; ")
 }
