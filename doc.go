@@ -19,6 +19,7 @@
 //	   sidecar/pgwire/internal/commit     commits that invalidate, on one shard or on several
 //	   sidecar/pgwire/internal/ddl        DDL on all shards: review, fences, audit
 //	   sidecar/pgwire/internal/listen     LISTEN: sessions that many clients share
+//	   sidecar/pgwire/internal/replicas   SELECTs that have missed, run on standbys
 //	   sidecar/pgwire/internal/rest       one fence for a transaction, while its shard is in no move
 //	   sidecar/pgwire/internal/results    SELECTs answered from cached results
 //	   sidecar/pgwire/internal/sequences  ids for new rows; currval and lastval

@@ -163,6 +163,9 @@ func floors() map[string]place {
 		"sidecar/pgwire/internal/plain": {6, append([]string{
 			"shard/keyspace", "shard/origin", "sidecar/topology", "internal/enrolment", "internal/tabletoken",
 		}, onSessions...), partOfTxn},
+		"sidecar/pgwire/internal/replicas": {6, append([]string{
+			"shard", "internal/evloop", "internal/pgpool", "sidecar/internal/sqlstats", "sidecar/pgwire/internal/sqlpool",
+		}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/rest": {6, append([]string{"ring", "sidecar/topology"}, onSessions...), partOfTxn},
 		"sidecar/pgwire/internal/sequences": {6, append([]string{
 			"shard", "sidecar/topology", "internal/check", "internal/evloop", "internal/ids", "internal/sql/exec", "internal/sql/plan",
@@ -176,6 +179,7 @@ func floors() map[string]place {
 			"sidecar/pgwire/internal/commit", "sidecar/pgwire/internal/ddl", "sidecar/pgwire/internal/sequences", "sidecar/pgwire/internal/listen",
 			"internal/unique", "internal/sql/cacheable", "internal/movepause",
 			"sidecar/pgwire/internal/deadlock", "sidecar/pgwire/internal/plain", "sidecar/pgwire/internal/rest",
+			"sidecar/pgwire/internal/replicas",
 			"shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "internal/pgpool",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/insert", "internal/sql/sqlerr", "internal/sql/wire",
@@ -183,6 +187,7 @@ func floors() map[string]place {
 		}, bound...), "it knows statements and sessions, and no message of a client"},
 		"sidecar/pgwire": {8, append([]string{
 			"internal/schema", "internal/resultcache", "sidecar/pgwire/internal/results", "internal/movepause",
+			"sidecar/pgwire/internal/replicas", "internal/cachepolicy",
 			"ring", "shard", "shard/keyspace", "shard/origin", "sidecar/topology", "sidecar/internal/sqlstats",
 			"internal/evloop", "internal/failpoint", "internal/ids", "internal/panics", "sidecar/internal/rowroute",
 			"internal/sql/exec", "internal/sql/memory", "internal/sql/plan", "internal/sql/plan/point", "internal/sql/sqlerr", "internal/sql/wire",

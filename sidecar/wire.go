@@ -325,8 +325,9 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			PoisonEarly: service.PoisonEarly, EndCatalog: service.EndCatalog,
 			Results: &pgwire.ResultServices{
 				Degraded: s.follower.Degraded, Usage: usage, HasOlderPeer: s.peers.HasOlderSQL,
-				Memory:     func(server string) (int64, int64) { return health.Memory(held.Current(), server) },
-				EndCatalog: func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
+				ReplicaReads: cfg.Postgres.ReplicaReads,
+				Memory:       func(server string) (int64, int64) { return health.Memory(held.Current(), server) },
+				EndCatalog:   func(ctx context.Context) error { return service.EndCatalog(ctx, &origin.Report{}) },
 			},
 			Down: s.fleet.Down, Load: rowHeat, SlowLog: s.proxy,
 			HomeCatalog: origin.HomeCatalog{Fleet: s.fleet}, Rank: s.peers.SQLRank,

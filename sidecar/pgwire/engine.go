@@ -87,7 +87,7 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 			VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
 		}, results.Deps{
 			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
-			Budget: all.storing, Catalogs: all.catalogs, RenewSessions: e.txns.Pools.Renew,
+			Budget: all.storing, Catalogs: all.catalogs, RenewSessions: e.txns.RenewSessions,
 			Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		})
 	}
@@ -198,6 +198,7 @@ func (e *engine) stop() {
 	e.closing = true
 	e.runner.Abandon()
 	e.txns.Pools.Close()
+	e.txns.Replicas.Close()
 	for _, c := range e.clients {
 		if c.worker != nil {
 			c.worker.co.Stop()
@@ -214,4 +215,5 @@ func (e *engine) stop() {
 func (e *engine) wait() {
 	e.runner.Wait()
 	e.txns.Pools.Wait()
+	e.txns.Replicas.Wait()
 }

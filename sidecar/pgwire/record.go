@@ -163,6 +163,18 @@ func (r *recorder) loaded(rows int) {
 	r.served(rows)
 }
 
+// ranOnReplica says that a replica has answered the statement with so many rows.
+func (r *recorder) ranOnReplica(rows int) {
+	e := r.last()
+	bypass := e.Reason
+	r.served(rows)
+	e.Route = sqlstats.Replica
+	e.Reason = bypass
+}
+
+// notOnReplica says why no replica runs a statement that has missed. reason must hold no literal of the statement.
+func (r *recorder) notOnReplica(reason string) { r.last().NotOnReplica = reason }
+
 // served ends a statement whose answer the worker writes itself, since that answer may not pass through Answered.
 func (r *recorder) served(rows int) {
 	e, n := r.last(), len(r.entries)

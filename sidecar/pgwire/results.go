@@ -3,6 +3,7 @@ package pgwire
 import (
 	"bytes"
 
+	"ringside/internal/resultcache"
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
@@ -11,8 +12,8 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// resultRead answers the last statement of a batch from a cached result, for one worker. Like cachedRead it consumes no
-// message and writes none until it has the answer, so the caller can always go on to the shard.
+// resultRead answers the last statement of a batch from a cached result or a replica, for one worker. Like cachedRead
+// it consumes no message and writes none until it has the answer, so the caller can always go on to the shard.
 type resultRead struct {
 	w       *worker
 	read    *results.Read // nil until it is needed
@@ -42,12 +43,12 @@ func (r *resultRead) query(st *exec.Statement) (served bool, err error) {
 	if !st.Is(plan.Query) || !r.applies(st) {
 		return false, nil
 	}
-	a, err := r.find(results.Request{Statement: st})
-	if a.Hit {
+	result, served, err := r.obtain(results.Request{Statement: st})
+	if served {
 		r.w.c.portals.dropUnnamed()
-		r.write(&a)
+		r.write(&result)
 	}
-	return a.Hit, err
+	return served, err
 }
 
 // execute is cachedRead.execute for a result.
@@ -67,8 +68,9 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 		}
 		return false, nil
 	}
-	a, err := r.find(results.Request{Statement: st, Binding: &r.binding, Describes: end.describes, Limit: end.limit})
-	if !a.Hit {
+	q := results.Request{Statement: st, Binding: &r.binding, Describes: end.describes, Limit: end.limit}
+	result, served, err := r.obtain(q)
+	if !served {
 		return false, err
 	}
 	w.in.read += end.offset
@@ -78,12 +80,29 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
 		p := portal{statement: st, exhausted: bytes.Clone(r.binding.Arguments), executed: true}
 		if end.limit > 0 {
-			p.served, p.locals = servedRowsOf(a.Result.Messages), len(w.c.Locals())
+			p.served, p.locals = servedRowsOf(result.Messages), len(w.c.Locals())
 		}
 		w.c.portals.set(nil, p)
 	}
-	r.write(&a)
+	r.write(&result)
 	return true, nil
+}
+
+// obtain returns the answer from the cache or else from a replica, unless the primary must give it.
+func (r *resultRead) obtain(q results.Request) (result sourcedResult, served bool, err error) {
+	a, err := r.find(q)
+	if a.Hit || err != nil || !r.w.e.deps.Results.ReplicaReads {
+		return sourcedResult{Result: a.Result}, a.Hit, err
+	}
+	result.Result, served, err = replicaRead{r.w, r.read}.serve(q)
+	result.fromReplica = true
+	return result, served, err
+}
+
+// sourcedResult is an answer that no session of the client's transaction has given.
+type sourcedResult struct {
+	resultcache.Result
+	fromReplica bool // otherwise it is a hit
 }
 
 func (r *resultRead) find(q results.Request) (results.Answer, error) {
@@ -102,15 +121,19 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	return a, nil
 }
 
-func (r *resultRead) write(a *results.Answer) {
+func (r *resultRead) write(result *sourcedResult) {
 	w, counts := r.w, &r.w.e.counts
-	w.record.Hit(a.Result.Rows, a.Result.Took)
+	if result.fromReplica {
+		w.record.ranOnReplica(result.Rows)
+	} else {
+		w.record.Hit(result.Rows, result.Took)
+	}
 	if counts.Queries++; w.c.Current() == nil {
 		counts.Transactions++
 		counts.TransactionTime += w.e.runner.Now().Sub(w.c.requested)
 	}
 	w.Unmark()
-	w.Out.Write(a.Result.Messages)
+	w.Out.Write(result.Messages)
 }
 
 // missed reports whether the batch's statement has missed, so that its answer may be stored.

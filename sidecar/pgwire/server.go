@@ -72,7 +72,7 @@ func (s *Server) Reload(cfg Config) {
 }
 
 // RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
-func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.Pools.Renew() }) }
+func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.RenewSessions() }) }
 
 // Receive takes a message of Deps.Broadcast, and returns when it is in force.
 func (s *Server) Receive(message []byte) { s.engines.receive(message) }

@@ -27,6 +27,8 @@ type Verdict struct {
 	// Pure says that it does nothing but read tables, whether or not these are cached. So it takes no lock that the
 	// client could rely on, and changes no setting.
 	Pure bool
+	// Paused says that the only reason for the Refusal is that some of its tables are paused.
+	Paused bool
 	// Guarded says that one of its tables has the guard. That makes a table sharded, even if no topology records it.
 	Guarded bool
 
@@ -97,6 +99,7 @@ func (j *judge) verdict() *Verdict {
 	slices.Sort(v.Tables)
 	switch v.Tables = slices.Compact(v.Tables); {
 	case v.Refusal != "":
+		v.Paused = !slices.ContainsFunc(j.reached, func(r *relation) bool { return r.obstacle != "" && !r.paused })
 	case len(v.Tables) == 0:
 		v.Refusal = "it reads no table" // a health check must reach the server
 	case len(v.Tables) > MaxTables:

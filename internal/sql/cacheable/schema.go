@@ -14,6 +14,7 @@ type Enrolled struct {
 	Name     string // schema.table
 	Token    string // its id
 	Obstacle string // why readers may not use it now, to follow its name; empty: they may
+	Paused   bool   // that is the Obstacle
 	Keyed    enrolment.Keying
 }
 
@@ -51,6 +52,7 @@ type relation struct {
 	children []*relation
 	enrolled int    // the index of the record of its tree's root
 	obstacle string // why a statement that reads it is not cached
+	paused   bool   // the obstacle is only that its record is paused
 	version  int64  // the sum of those of its tree, on all shards
 	guarded  bool   // a part of its tree is
 	impure   bool   // reading it may run code, or change the session
@@ -120,13 +122,18 @@ func index(c *Catalog, enrolled []Enrolled) *Schema {
 				record = &enrolled[at]
 			}
 			tree := root.tree()
-			obstacle, impure := judgeTree(tree, record)
+			obstacle, impure := judgeTree(tree)
+			paused := obstacle == "" && known && record.Paused
+			if obstacle == "" {
+				obstacle = judgeRecord(tree, record)
+			}
 			for _, partition := range tree[1:] {
 				root.version += partition.Version
 			}
 			guarded := slices.ContainsFunc(tree, func(r *relation) bool { return r.Guarded })
 			for _, r := range tree {
 				r.guarded = guarded
+				r.paused = paused
 				r.enrolled, r.obstacle, r.impure, r.version = at, obstacle, impure, root.version
 				if known {
 					reported := enrolment.Keying{Columns: enrolment.Columns(r.Keyed), Only: r.KeyedOnly}
@@ -155,8 +162,8 @@ func (r *relation) tree() []*relation {
 	return tree
 }
 
-// judgeTree decides for a table and its partitions, the first of which is the root. record may be nil.
-func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool) {
+// judgeTree decides for a table and its partitions, the first of which is the root.
+func judgeTree(tree []*relation) (obstacle string, impure bool) {
 	root := tree[0]
 	for _, rule := range []struct {
 		why    string
@@ -178,15 +185,21 @@ func judgeTree(tree []*relation, record *Enrolled) (obstacle string, impure bool
 			return root.qualified() + " " + rule.why, rule.impure
 		}
 	}
+	return "", false
+}
+
+// judgeRecord returns why the record of such a tree keeps it from the cache, or "". record may be nil.
+func judgeRecord(tree []*relation, record *Enrolled) (obstacle string) {
+	root := tree[0]
 	switch {
 	case record == nil:
-		return root.qualified() + " is not a cached table: see `ringside table cache`", false
+		return root.qualified() + " is not a cached table: see `ringside table cache`"
 	case record.Obstacle != "":
-		return root.qualified() + " " + record.Obstacle, false
+		return root.qualified() + " " + record.Obstacle
 	case slices.ContainsFunc(tree, func(r *relation) bool { return r.Token != record.Token }):
-		return root.qualified() + " lacks its trigger on a shard", false
+		return root.qualified() + " lacks its trigger on a shard"
 	}
-	return "", false
+	return ""
 }
 
 // lookup resolves a name as a server does. path has the schemas that the role may use, in their order.

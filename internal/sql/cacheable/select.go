@@ -18,6 +18,7 @@ type Select struct {
 	// ASCII says that its names mean the same in every encoding.
 	ASCII   bool
 	History History
+	Cost    Cost
 	// ParamUses says how often it has each parameter, by its number.
 	ParamUses map[int32]int
 	// BeyondHome says that it has last read a table that is not only on the home shard. The caller keeps it.

@@ -32,6 +32,8 @@ type Services struct {
 	// EndCatalog ends the token of the catalogs.
 	EndCatalog func(ctx context.Context) error
 	Usage      *tabletoken.Usage
+	// ReplicaReads lets the shards' replicas run the statements that miss.
+	ReplicaReads bool
 }
 
 // Shards reads the system catalogs of a shard. *origin.Fleet is one.

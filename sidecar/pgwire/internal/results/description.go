@@ -115,6 +115,7 @@ func enrolledOf(record enrolment.Table) cacheable.Enrolled {
 	case enrolment.Leaving:
 		e.Obstacle = "is being taken out of the cache"
 	default:
+		e.Paused = true
 		e.Obstacle = "is paused, since its writes cost more than its hits saved"
 	}
 	return e

@@ -56,6 +56,9 @@ type profile struct {
 	patience      time.Duration // how long a statement may wait for another's execution
 	digest        [32]byte      // of all this, the key and the snapshot's versions
 
+	shaping          [32]byte // a digest of the settings and rights that shape an answer
+	statementTimeout string
+
 	shown   []string // what set_config returns for each local setting of the key
 	reports bool     // those change a parameter that a server reports; then shown is nil
 }
@@ -222,6 +225,7 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 	var said struct {
 		Path, Timeouts  []string
 		Isolation, Zone string
+		Digest          string
 	}
 	if err := json.Unmarshal(answer, &said); err != nil {
 		return nil, fmt.Errorf("reading a session's settings: %w", err)
@@ -233,6 +237,10 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 		readCommitted: said.Isolation == "read committed" || said.Isolation == "read uncommitted",
 		patience:      longestPatience,
 		digest:        sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", key.user, key.settings, versions, answer)),
+	}
+	p.shaping = sha256.Sum256(fmt.Appendf(nil, "%q %q %q", said.Path, said.Zone, said.Digest))
+	if len(said.Timeouts) > 0 {
+		p.statementTimeout = said.Timeouts[0]
 	}
 	for _, timeout := range said.Timeouts {
 		if d := durationOf(timeout); d > 0 {

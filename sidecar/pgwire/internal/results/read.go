@@ -204,23 +204,31 @@ func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q R
 		return p, a, err
 	}
 	p.verdict = st.Plan.Select.Judge(p.snapshot.schema, &p.profile.session)
+	a.Pure = p.verdict.Pure
+	a.Bypass = p.verdict.Refusal
+	if a.Bypass == "" {
+		a.Bypass = cache.obstacle(c, q, p)
+	}
+	return p, a, nil
+}
+
+// obstacle returns why this execution must go to the primary although its shape may be cacheable, or "".
+func (c *Cache) obstacle(client Client, q Request, p plan) string {
 	var params [][]byte
 	if q.Binding != nil {
 		params = q.Binding.Params.Values
 	}
-	switch a.Pure = p.verdict.Pure; {
-	case p.verdict.Refusal != "":
-		a.Bypass = p.verdict.Refusal
-	case !c.ReadsCommitted(p.profile.readCommitted):
-		a.Bypass = "its isolation level is above READ COMMITTED"
-	case cacheable.ReadsClock(&st.Scanned, params):
-		a.Bypass = cacheable.UsesClock
-	case c.HasSessionBefore(snapshots.sessionsFrom):
-		a.Bypass = "its session may have outdated defaults"
+	switch snapshots := c.snapshots[p.snapshot.scope]; {
+	case !client.ReadsCommitted(p.profile.readCommitted):
+		return "its isolation level is above READ COMMITTED"
+	case cacheable.ReadsClock(&q.Statement.Scanned, params):
+		return cacheable.UsesClock
+	case client.HasSessionBefore(snapshots.sessionsFrom):
+		return "its session may have outdated defaults"
 	case snapshots.anyDegraded():
-		a.Bypass = "the WAL reader of a shard is absent or late"
+		return "the WAL reader of a shard is absent or late"
 	}
-	return p, a, nil
+	return ""
 }
 
 // Find looks a statement up. After a miss it has begun to capture out. The error is the statement's.
@@ -231,7 +239,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	deps, shape := &r.cache.deps, q.Statement.Plan.Select
 	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
 	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
-		return Answer{Bypass: whyBackedOff(&shape.History)}, nil
+		_, judged, err := r.judge(c, q) // so that the later reads of its transaction can still hit
+		return Answer{Bypass: whyBackedOff(&shape.History), Pure: judged.Pure}, err
 	}
 	p, a, err := r.fetch(c, q)
 	if err != nil || a.Bypass != "" {

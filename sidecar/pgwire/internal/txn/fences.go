@@ -42,6 +42,7 @@ func Receive(managers []*Manager, encoded []byte) {
 func (m *Manager) applyFence(message ddl.FenceMessage) {
 	if message.Defaults {
 		m.Pools.OutdateDefaults()
+		m.Replicas.RenewSessions()
 		clear(m.greetings)
 	}
 	m.Fences.Apply(message)

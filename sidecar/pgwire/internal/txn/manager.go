@@ -21,6 +21,7 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 	"ringside/sidecar/pgwire/internal/listen"
 	"ringside/sidecar/pgwire/internal/plain"
+	"ringside/sidecar/pgwire/internal/replicas"
 	"ringside/sidecar/pgwire/internal/rest"
 	"ringside/sidecar/pgwire/internal/schemas"
 	"ringside/sidecar/pgwire/internal/sequences"
@@ -81,6 +82,7 @@ type Shards interface {
 // Manager is what the transactions of all clients of one event loop share.
 type Manager struct {
 	Pools     *sqlpool.Pools[*Session]
+	Replicas  *replicas.Reader
 	Schemas   *schemas.Source // any goroutine
 	Fences    *ddl.Fences
 	LockWaits *LockWaits
@@ -126,7 +128,16 @@ func NewManager(cfg Config, deps Deps) *Manager {
 	m.Pools = sqlpool.New(cfg.Config, sqlpool.Deps[*Session]{
 		Loop: deps.Runner.Loop, Shards: deps.Shards, Password: deps.Password, Attach: m.attach, Log: deps.Log,
 	})
+	m.Replicas = replicas.New(cfg.Config, replicas.Deps{
+		Runner: deps.Runner, Shards: deps.Shards, Types: m.types, Password: deps.Password, Log: deps.Log,
+	})
 	return m
+}
+
+// RenewSessions has each session, on a shard or on a replica, replaced as soon as no client uses it.
+func (m *Manager) RenewSessions() {
+	m.Pools.Renew()
+	m.Replicas.RenewSessions()
 }
 
 // Sessions iterates over the sessions whose connections are open.

@@ -93,12 +93,16 @@ func (s *Session) checkKeys(keys []bind.Key) {
 		s.Run(servesKeyStatement, *scratch, backend.Verify)
 		return
 	}
+	s.Run(servesKeysStatement, keysArguments(keys), backend.Verify)
+}
+
+// keysArguments returns those of servesKeysStatement.
+func keysArguments(keys []bind.Key) []byte {
 	vnodes, texts := make([][]byte, len(keys)), make([][]byte, len(keys))
 	for i, key := range keys {
 		vnodes[i], texts[i] = wire.Int4(uint32(key.Vnode)), key.Text
 	}
-	arguments := wire.BinaryArguments(wire.Array(wire.OIDInt4, vnodes), wire.Array(wire.OIDBytea, texts))
-	s.Run(servesKeysStatement, arguments, backend.Verify)
+	return wire.BinaryArguments(wire.Array(wire.OIDInt4, vnodes), wire.Array(wire.OIDBytea, texts))
 }
 
 // sendRecheck checks all claims of the transaction again.

@@ -33,6 +33,6 @@ func (m *Manager) noteRun(st *exec.Statement) {
 func (m *Manager) renewShadowed() {
 	if at := m.Schemas.ShadowedAt(); at.After(m.renewedAt) {
 		m.renewedAt = at
-		m.Pools.Renew()
+		m.RenewSessions()
 	}
 }

@@ -1,0 +1,82 @@
+package pgwire
+
+import (
+	"errors"
+
+	"ringside/internal/cachepolicy"
+	"ringside/internal/resultcache"
+	"ringside/sidecar/internal/sqlstats"
+	"ringside/sidecar/pgwire/internal/replicas"
+	"ringside/sidecar/pgwire/internal/results"
+	"ringside/sidecar/pgwire/internal/txn"
+)
+
+var (
+	errTooQuick = &replicas.Refusal{
+		Outcome: sqlstats.ReplicaQuick, Cause: errors.New("it is too quick to repay the question to the primary"),
+	}
+	errOversized = &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: replicas.ErrTooLarge}
+	errUnjudged  = &replicas.Refusal{
+		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
+	}
+)
+
+// replicaRead has a replica answer a statement for which the cache has no result.
+type replicaRead struct {
+	w    *worker
+	read *results.Read // whose Find has just given no hit
+}
+
+// serve returns the answer, unless the primary must run the statement. It writes nothing to the client.
+func (r replicaRead) serve(q results.Request) (result resultcache.Result, served bool, err error) {
+	w := r.w
+	premises, err := r.read.Premises(w.c.Client, q)
+	if premises == nil {
+		return result, false, err
+	}
+	w.Pure = true
+	answer, err := r.run(q, premises)
+	if refusal, refused := errors.AsType[*replicas.Refusal](err); refused {
+		w.e.counts.ReplicaReads[refusal.Outcome]++
+		w.record.notOnReplica(refusal.Error())
+		return result, false, nil
+	}
+	if err != nil {
+		return result, false, err
+	}
+	w.e.counts.ReplicaReads[sqlstats.ReplicaServed]++
+	r.read.Confirmed(premises)
+	return resultcache.Result{Messages: answer.Messages, Rows: answer.Rows}, true, nil
+}
+
+func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
+	e, cost := r.w.e, &q.Statement.Plan.Select.Cost
+	switch {
+	case cost.Oversized(e.runner.Now()):
+		return replicas.Answer{}, errOversized
+	case !cost.Repays(cachepolicy.StandbyFrom):
+		return replicas.Answer{}, errTooQuick
+	}
+	params := &txn.NoParams
+	if q.Binding != nil {
+		params = &q.Binding.Params
+		params.Types = q.Statement.ParameterTypes()
+	}
+	query, err := r.w.Router().ReplicaQuery(q.Statement, params)
+	if err != nil {
+		return replicas.Answer{}, err
+	}
+	if !premises.Covers(query.Shard) {
+		return replicas.Answer{}, errUnjudged
+	}
+	query.Premises = premises
+	query.Binding = q.Binding
+	query.Describes = q.Describes
+	query.Limit = q.Limit
+	answer, err := e.txns.Replicas.Run(query)
+	cost.Measured(answer.ServerTime)
+	if errors.Is(err, replicas.ErrTooLarge) {
+		cost.NoteOversized(e.runner.Now())
+	}
+	return answer, err
+}
