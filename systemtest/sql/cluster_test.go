@@ -43,6 +43,7 @@ type plan struct {
 	sidecars       int
 	shards         int               // each is a server of its own; the first is the home shard and has the catalog
 	spares         int               // further servers with the same roles and tables, for `shard add`
+	replicas       bool              // each shard has a standby, and postgres.replica_reads is on
 	maxConnections int               // of each shard; default 40
 	schema         string            // more SQL that app runs on every server before the first start
 	sharded        map[string]string // more tables to shard: the column by table
@@ -147,7 +148,12 @@ func startBeside(t testing.TB, p plan, caches int, servers []*realpg.Server) *cl
 		if p.tap != nil {
 			_, path = rig.RelayDSN(t, path, p.tap)
 		}
-		config.Shards = append(config.Shards, rig.Shard{DSN: path, MaxConnections: cmp.Or(p.maxConnections, 40)})
+		entry := rig.Shard{DSN: path, MaxConnections: cmp.Or(p.maxConnections, 40)}
+		if p.replicas {
+			shard.Replica = shard.Standby(t)
+			entry.Keys = []string{fmt.Sprintf("replicas: [%q]", shard.Replica.DSN())}
+		}
+		config.Shards = append(config.Shards, entry)
 	}
 	config.Catalog = config.Shards[0].DSN
 	for range caches {
@@ -171,6 +177,9 @@ func (p plan) withoutServers() rig.Plan {
 		SQL:       append([]string{users, "database: app"}, p.endpoint...),
 		Config:    p.config,
 		Limits:    p.limits,
+	}
+	if p.replicas {
+		config.SQL = append(config.SQL, "replica_reads: true")
 	}
 	if !p.defaultLimits {
 		config.Limits = rig.Patient()

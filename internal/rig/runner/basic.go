@@ -24,6 +24,7 @@ var basicSystemTests = selection{
 		"idle", // a sidecar at rest
 		"results_lives",
 		"TestAMoveWaitsForAFencedTransaction",
+		"TestMissesRunOnReplicas",
 		"TestTextsAndEpochsLeaveASidecarSmall",
 
 		// Together with package tests, these fail when an invariant of pgwire, txn or results is broken.
