@@ -321,7 +321,7 @@ func (w *worker) execute(m wire.Message) error {
 		if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
 			return err
 		}
-		w.Out.WriteComplete("SELECT 0")
+		w.Out.WriteComplete(rowsTag(settingFormOf(st), 0))
 		return nil
 	case p.watch != nil && first:
 		err := w.runWatched(p, wire.AppendExecute(nil, string(name), limit), limit)

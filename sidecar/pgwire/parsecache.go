@@ -43,7 +43,8 @@ func (w *worker) recall(name []byte, st *exec.Statement) (description []byte, ke
 		return nil, false, nil
 	}
 	if setter := (localSetter{w}); setter.applies(st) {
-		return setter.describe(st), false, nil
+		description, err = setter.describe(st)
+		return description, false, err
 	}
 	if !w.results.applies(st) {
 		return nil, false, nil
@@ -66,7 +67,7 @@ func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte
 	if st.Named {
 		w.c.Identify(st)
 	}
-	if st.Named || st.Plan.Locals == nil { // no DDL changes the columns of set_config
+	if st.Named || settingFormOf(st) == nil { // no DDL changes the columns of set_config or SHOW
 		st.Adopt(description)
 		st.Recalled = w.e.runner.Now()
 	}

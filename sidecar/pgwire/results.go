@@ -23,7 +23,7 @@ type resultRead struct {
 
 // applies reports whether a statement is worth a look by query or execute.
 func (r *resultRead) applies(st *exec.Statement) bool {
-	return !r.looked && st.Plan != nil && st.Plan.Select != nil && st.Plan.Locals == nil && r.ready()
+	return !r.looked && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
 }
 
 // ready reports whether the cluster caches results, and then r has its read.

@@ -47,6 +47,11 @@ func (w *worker) query(m wire.Message) error {
 		return w.runSimple(&w.current)
 	}
 	w.Block = true
+	if setter := (localSetter{w}); setter.applies(&w.current) {
+		if served, err := setter.queryAll(sql); served || err != nil {
+			return err
+		}
+	}
 	if served, err := serveCaughtInsert(w, sql); served {
 		return err
 	}

@@ -51,6 +51,7 @@ func TestCachedResultsAnswerAsOneServer(t *testing.T) {
 				}
 			}
 			d.playLocals(rig.Size(40, 400))
+			d.playSettings(rig.Size(30, 400))
 			for range rounds {
 				d.changeAtRandom()
 			}

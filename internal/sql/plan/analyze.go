@@ -74,6 +74,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 	case *ast.Node_ConstraintsSetStmt:
 		a.Kind, a.Tag, a.Effects = Set, "SET CONSTRAINTS", bind.LocalSettings
 	case *ast.Node_VariableShowStmt:
+		a.noteShow(n.VariableShowStmt)
 	case *ast.Node_DiscardStmt:
 		a.discard(n.DiscardStmt.Target)
 	case *ast.Node_DeallocateStmt:
@@ -247,6 +248,9 @@ func (a *analyzer) set(set *ast.VariableSetStmt) {
 		if len(set.Args) == 1 && a.Modes.set(a.settings[0], set.Args[0]) {
 			a.Cacheable = false // the value may be a literal
 		}
+	}
+	if a.Effects == bind.ChangesSettings {
+		a.Session = &SettingForm{names: a.settings}
 	}
 }
 

@@ -17,21 +17,29 @@ import (
 // Setting is a value that a client has given a run-time parameter.
 type Setting struct {
 	Name  string // in lower case
-	Value string // in UTF-8; for SET LOCAL, the shape of the statement
-	Set   string // the text of SET LOCAL; empty for any other form
+	Value string // in UTF-8; for SET, RESET and SHOW, the shape of the statement
+	Set   string // the text of such a statement; empty for set_config
 	// Plain says that a server takes the value as it is, if the name is an application's own.
 	Plain bool
 }
 
-// LocalForm describes a statement that does nothing but give settings values for its transaction:
+// SettingForm describes a statement that does nothing but give settings values, or show one. These forms concern its
+// transaction:
 //
 //	SET LOCAL name = value
 //	SELECT set_config(name, value, true), ...
 //	SELECT set_config(el->>0, el->>1, true) FROM json_array_elements($1::json) el
-type LocalForm struct {
-	Columns []string // the names of the result's columns; nil for SET LOCAL
+//
+// And these its session:
+//
+//	SET and RESET
+//	SELECT set_config(name, value, false), ...
+//	SHOW name
+type SettingForm struct {
+	Columns []string // the names of the result's columns; nil for SET and RESET
+	Shows   bool     // it is SHOW
 
-	name     string            // of SET LOCAL
+	names    []string          // the settings of SET, RESET or SHOW
 	oneValue bool              // SET LOCAL has one constant
 	calls    [][2]bind.Operand // a name and a value for each column
 	pairs    bool              // $1 is a JSON array of names with their values
@@ -42,21 +50,33 @@ type LocalForm struct {
 func (a *analyzer) noteSetLocal(set *ast.VariableSetStmt) {
 	if set.IsLocal && set.Kind == ast.VariableSetKind_VAR_SET_VALUE {
 		oneValue := len(set.Args) == 1 && set.Args[0].GetAConst() != nil
-		a.Locals = &LocalForm{name: syntax.LowerASCII(set.Name), oneValue: oneValue}
+		a.Locals = &SettingForm{names: a.settings, oneValue: oneValue}
+	}
+}
+
+// capitalized has the built-in settings whose names a server writes with capitals.
+var capitalized = map[string]string{"datestyle": "DateStyle", "intervalstyle": "IntervalStyle", "timezone": "TimeZone"}
+
+// noteShow analyzes SHOW.
+func (a *analyzer) noteShow(show *ast.VariableShowStmt) {
+	if name := syntax.LowerASCII(show.Name); name != "all" {
+		column := cmp.Or(capitalized[name], name)
+		a.Session = &SettingForm{Columns: []string{column}, Shows: true, names: []string{name}}
 	}
 }
 
 // noteSetConfig follows the analysis of a SELECT.
 func (a *analyzer) noteSetConfig(query *ast.SelectStmt) {
-	if a.Effects != bind.LocalSettings || !hasOnlyTargetsAndFrom(query) {
+	local := a.Effects == bind.LocalSettings
+	if !local && a.Effects != bind.ChangesSettings || !hasOnlyTargetsAndFrom(query) {
 		return
 	}
-	form := &LocalForm{params: a.Parameters}
+	form := &SettingForm{params: a.Parameters}
 	element := jsonElementOf(query.FromClause)
 	var used []int32
 	for _, node := range query.TargetList {
 		column, args := callOf(node.GetResTarget(), "set_config")
-		if len(args) != 3 || !args[2].GetAConst().GetBoolval().GetBoolval() {
+		if len(args) != 3 || args[2].GetAConst().GetBoolval() == nil { // the effects tell its value
 			return
 		}
 		form.Columns = append(form.Columns, column)
@@ -72,8 +92,12 @@ func (a *analyzer) noteSetConfig(query *ast.SelectStmt) {
 		form.calls = append(form.calls, [2]bind.Operand{name, value})
 	}
 	usesEachParameter := len(used) == a.Parameters // a server cannot tell the type of another one
-	if form.pairs || (len(query.FromClause) == 0 && usesEachParameter) {
+	onlyCalls := len(query.FromClause) == 0 && usesEachParameter
+	switch {
+	case local && (onlyCalls || form.pairs):
 		a.Locals = form
+	case onlyCalls:
+		a.Session = form
 	}
 }
 
@@ -177,12 +201,12 @@ func (a *analyzer) isMember(node *ast.Node, element string, index int) bool {
 }
 
 // HasOneRow reports whether the result has one row, whatever the parameters are.
-func (f *LocalForm) HasOneRow() bool { return f.calls != nil }
+func (f *SettingForm) HasOneRow() bool { return !f.pairs }
 
 const oidText, oidJSON, oidVarchar = 25, 114, 1043
 
 // ParameterTypes returns the types that a server gives the parameters. It reports false if a declared one is unusual.
-func (f *LocalForm) ParameterTypes(declared []uint32) ([]uint32, bool) {
+func (f *SettingForm) ParameterTypes(declared []uint32) ([]uint32, bool) {
 	inferred := uint32(oidText)
 	if f.pairs {
 		inferred = oidJSON
@@ -205,7 +229,7 @@ func (f *LocalForm) ParameterTypes(declared []uint32) ([]uint32, bool) {
 
 // Read returns the settings of one execution in their order, or nil if they are not certain. allUTF8 says that both the
 // client and the database have that encoding; otherwise only ASCII is understood.
-func (f *LocalForm) Read(text *syntax.Scanned, params *bind.Params, allUTF8 bool) []Setting {
+func (f *SettingForm) Read(text *syntax.Scanned, params *bind.Params, allUTF8 bool) []Setting {
 	var settings []Setting
 	_, usualTypes := f.ParameterTypes(params.Types)
 	switch {
@@ -217,7 +241,9 @@ func (f *LocalForm) Read(text *syntax.Scanned, params *bind.Params, allUTF8 bool
 	default:
 		set := string(text.Text)
 		plain := f.oneValue && !strings.Contains(set, `\`)
-		settings = []Setting{{Name: f.name, Value: string(text.Shape), Set: set, Plain: plain}}
+		for _, name := range f.names {
+			settings = append(settings, Setting{Name: name, Value: string(text.Shape), Set: set, Plain: plain})
+		}
 	}
 	understood := func(s string) bool {
 		return !strings.Contains(s, "\x00") && (isASCII(s) || (allUTF8 && utf8.ValidString(s)))
@@ -225,7 +251,8 @@ func (f *LocalForm) Read(text *syntax.Scanned, params *bind.Params, allUTF8 bool
 	for i := range settings {
 		s := &settings[i]
 		s.Name = syntax.LowerASCII(s.Name)
-		if !settingName.MatchString(s.Name) || !understood(cmp.Or(s.Set, s.Value)) {
+		resetsAll := s.Set != "" && s.Name == AnySetting
+		if !resetsAll && !settingName.MatchString(s.Name) || !understood(cmp.Or(s.Set, s.Value)) {
 			return nil
 		}
 	}
@@ -235,7 +262,7 @@ func (f *LocalForm) Read(text *syntax.Scanned, params *bind.Params, allUTF8 bool
 // settingName matches the names that every version of the server reads alike.
 var settingName = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,61}(\.[a-z_][a-z0-9_]{0,61})*$`)
 
-func (f *LocalForm) readCalls(text *syntax.Scanned, params *bind.Params, allUTF8 bool) []Setting {
+func (f *SettingForm) readCalls(text *syntax.Scanned, params *bind.Params, allUTF8 bool) []Setting {
 	var reader bind.KeyReader
 	reader.Reset(text, params, allUTF8)
 	settings := make([]Setting, len(f.calls))

@@ -66,6 +66,44 @@ func TestLocalSettingsAreReadOnlyWhereCertain(t *testing.T) {
 	}
 }
 
+func TestSessionSettingsAreReadOnlyWhereCertain(t *testing.T) {
+	for sql, want := range map[string]string{
+		"set session timezone to 'UTC'": "timezone",
+		"set time zone local":           "timezone",
+		"set names 'utf8'":              "client_encoding",
+		"reset App.User_ID":             "app.user_id",
+		"reset all":                     AnySetting,
+		"set session characteristics as transaction read only, deferrable": "default_transaction_read_only " +
+			"default_transaction_deferrable",
+		"show time zone":                   "timezone as TimeZone",
+		"show transaction isolation level": "transaction_isolation as transaction_isolation",
+		"select set_config('a.b', 'c', false) as x, set_config('Jit', 'on', false)": "a.b jit as x set_config",
+
+		"show all":                                     "",
+		"set local jit = on":                           "",
+		"set transaction read only":                    "",
+		"set constraints all deferred":                 "",
+		"select set_config('*', '', false)":            "",
+		"select set_config('jit', 'on', 'f')":          "",
+		"select set_config('jit', 'on', false) from t": "",
+		"select set_config('jit', 'on', false), set_config('geqo', 'on', true)": "",
+	} {
+		st, text := analyzeText(t, sql)
+		var got []string
+		if st.Session != nil {
+			for _, s := range st.Session.Read(text, &bind.Params{}, true) {
+				got = append(got, s.Name)
+			}
+		}
+		if got != nil && st.Session.Columns != nil {
+			got = append(got, "as", strings.Join(st.Session.Columns, " "))
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s: got %q, want %q", sql, got, want)
+		}
+	}
+}
+
 func TestResetsOfPools(t *testing.T) {
 	for sql, want := range map[string]Reset{
 		"SELECT pg_advisory_unlock_all()": UnlockAll, "CLOSE ALL": CloseAll, "UNLISTEN *": UnlistenAll,

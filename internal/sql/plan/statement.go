@@ -64,7 +64,8 @@ type Statement struct {
 	Point      *syntax.Point     // of a SELECT that has that form, also within EXPLAIN (ROUTE); else nil
 	Select     *cacheable.Select // of any SELECT, likewise
 	Modes      Modes             // that BEGIN or SET names
-	Locals     *LocalForm        // nil unless it has that form
+	Locals     *SettingForm      // nil unless it only gives its transaction settings
+	Session    *SettingForm      // likewise, if it sets or shows settings of the session
 	Reset      Reset
 	Procedural bool // CALL or DO
 	// BlocksWriters says that it is a LOCK in SHARE mode or a stronger one.

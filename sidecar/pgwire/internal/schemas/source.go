@@ -87,6 +87,18 @@ func (s *Source) current(t *topology.Topology) *bind.Schema {
 // ShadowedAt is that of the sidecar's watcher.
 func (s *Source) ShadowedAt() time.Time { return s.watcher.ShadowedAt() }
 
+// Stamp changes when a poll tells of other catalogs, roles or configuration files on a shard, or of its restart.
+type Stamp struct {
+	Catalogs string // schema.Stamps.Whole
+	Logins   uint64 // schema.Polled.Logins
+}
+
+// Stamp returns that of a shard.
+func (s *Source) Stamp(shard string) Stamp {
+	polled := s.watcher.Polled(shard)
+	return Stamp{Catalogs: polled.Whole, Logins: polled.Logins}
+}
+
 // Want has the catalogs read from now on, even if no name decides where a statement runs. They also tell which
 // functions are harmless. Until the next load, and whenever one fails to fit, Current gives a schema without names.
 func (s *Source) Want() { s.wanted.Store(true) }

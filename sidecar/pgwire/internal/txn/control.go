@@ -261,6 +261,7 @@ func (x controller) finish() error {
 	}
 	if commits {
 		tag = "COMMIT"
+		x.settings.beforeRecall = nil
 	}
 	if chains {
 		err = x.chain()

@@ -25,6 +25,8 @@
 //     Before another client's statement it gets that client's settings, and loses what functions may have left.
 //   - Settings follow their client, whatever code has made them. If their names are unknown, the client keeps its
 //     session and gets none on another shard (codesettings.go).
+//   - SET and SHOW are answered without a session only as a server has answered them for the same role under the same
+//     settings, and only if no privilege or object decides that (outcomes.go, recall.go).
 //   - A session goes unsurveyed after a VOLATILE function only if its shard has confirmed the functions (calls.go).
 //   - What a function leaves in a session is judged by its definition on the shard that runs it (variants.go).
 //   - A session that has run a user's code is reset before it gives an answer that is cached (unread.go).

@@ -43,7 +43,7 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 	if message.Defaults {
 		m.Pools.OutdateDefaults()
 		m.Replicas.RenewSessions()
-		clear(m.greetings)
+		clear(m.outcomes)
 	}
 	m.Fences.Apply(message)
 	for c := range m.clients {

@@ -2,28 +2,9 @@ package txn
 
 import (
 	"cmp"
-	"time"
 
 	"ringside/internal/sql/exec"
 )
-
-const (
-	// greetingLife is how long a role's defaults count as known.
-	greetingLife = 10 * time.Second
-	// maxGreetings bounds greetings.
-	maxGreetings = 256
-)
-
-// greetings remember what a session reports under the start-up settings of recent clients, so that a login needs no
-// session while all are busy.
-type greetings map[greetingKey]greeting
-
-type greetingKey struct{ user, shard, settings string }
-
-type greeting struct {
-	settings *settings
-	learnt   time.Time
-}
 
 // Greet ends the client's start-up, so that it has settings.
 func (c *Client) Greet() error {
@@ -74,12 +55,6 @@ func (c *Client) loginShard() string {
 	return c.defaultShard()
 }
 
-// validGreeting returns a greeting, unless the shard has refused its user or changed the user's defaults since.
-func (m *Manager) validGreeting(key greetingKey, shard string) (greeting, bool) {
-	g, ok := m.greetings[key]
-	return g, ok && !m.Pools.Refused(shard, key.user) && !m.Pools.Outdated(shard, key.user, g.settings.dialect.asOf)
-}
-
 func (c *Client) awaitLoginCheck(shard string) {
 	done := false
 	c.m.Pools.AwaitCheck(shard, c.User, func() {
@@ -116,26 +91,27 @@ func (c *Client) FollowDefaults() {
 	c.settings, c.dialect, c.ParametersChanged = &next, next.dialect, true
 }
 
-// learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so.
+// learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so. An
+// outcome that is due serves while no session is idle, so that a login needs none while all are busy.
 func (c *Client) learnStartupSettings() error {
 	m := c.m
-	key := greetingKey{user: c.User, shard: c.Shard, settings: c.startup.sql}
+	key := outcomeKey{user: c.User, shard: c.Shard, before: c.startup.sql}
 	shard := c.loginShard()
-	if _, ok := m.greetings[key]; ok {
+	if m.outcomes[key] != nil {
 		c.awaitLoginCheck(shard)
 	}
 	if err := m.Pools.Admit(c.User); err != nil {
 		return err
 	}
-	known, ok := m.validGreeting(key, shard)
-	if ok && m.now().Sub(known.learnt) >= greetingLife {
+	known, due := m.outcomeOf(key, shard)
+	if known != nil && due {
 		if s, idle := c.tryAcquire(shard, nil, nil); idle {
 			c.hold(s)
-			ok = false
+			known = nil
 		}
 	}
-	if ok {
-		c.startup = known.settings
+	if known != nil {
+		c.startup = known.after
 		return nil
 	}
 	s, err := c.acquireWith(shard, c.startup, request{shared: true})
@@ -145,17 +121,16 @@ func (c *Client) learnStartupSettings() error {
 	defer c.Release(s)
 	defer func() { c.watchdog.setDefaults(c.startup.defaults) }() // before Release, which goes by them
 
-	if known, ok := m.validGreeting(key, shard); ok && m.now().Sub(known.learnt) < greetingLife { // during the wait
-		c.startup = known.settings
+	if known, due := m.outcomeOf(key, shard); !due { // another client has learnt it during the wait
+		c.startup = known.after
 		return nil
 	}
+	learnt := s.newOutcome()
 	if c.startup.dialect, c.startup.defaults, err = s.fetchDefaults(); err != nil {
 		return err
 	}
 	c.startup.reported = s.parameters()
-	if len(m.greetings) >= maxGreetings {
-		clear(m.greetings)
-	}
-	m.greetings[key] = greeting{settings: c.startup, learnt: m.now()}
+	learnt.after = c.startup
+	m.outcomes.put(key, learnt)
 	return nil
 }

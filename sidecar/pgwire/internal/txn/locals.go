@@ -32,12 +32,16 @@ func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Settin
 	if st.ParsedUnder != "" && st.ParsedUnder != c.settings.literals {
 		return nil // a server has read its literals by other rules than the sidecar would
 	}
-	allUTF8 := c.dialect.UTF8 && c.settings.reported["server_encoding"] == "UTF8"
-	locals := st.Plan.Locals.Read(&st.Scanned, params, allUTF8)
+	locals := st.Plan.Locals.Read(&st.Scanned, params, c.allUTF8())
 	if slices.ContainsFunc(locals, isUnfollowed) {
 		return nil
 	}
 	return locals
+}
+
+// allUTF8 reports whether both the client and the database have that encoding.
+func (c *Client) allUTF8() bool {
+	return c.dialect.UTF8 && c.settings.reported["server_encoding"] == "UTF8"
 }
 
 // Locals returns the known settings of the client's transaction, in their order. They are all that it has, unless there

@@ -94,7 +94,7 @@ type Manager struct {
 	moves     movepause.Gate
 	types     *backend.Types
 	shared    exec.Shared
-	greetings greetings
+	outcomes  outcomes
 	ddl       *ddl.Deps
 	committer *commit.Committer
 	plain     plain.Writes
@@ -112,7 +112,7 @@ type Manager struct {
 // NewManager returns a Manager without clients and sessions.
 func NewManager(cfg Config, deps Deps) *Manager {
 	m := &Manager{
-		cfg: cfg, deps: deps, planner: newPlanner(), greetings: greetings{},
+		cfg: cfg, deps: deps, planner: newPlanner(), outcomes: outcomes{},
 		Schemas: deps.Schemas, committer: newCommitter(cfg, deps),
 		shared:  exec.Shared{Now: deps.Runner.Now, MaxMessage: cfg.MaxMessage},
 		clients: map[*Client]struct{}{}, sessions: map[*Session]struct{}{},

@@ -33,11 +33,12 @@ type Session struct {
 	User            string
 	Connected, Used time.Time
 
-	m      *Manager
-	client *Client            // nil while it is in the pool
-	relay  func(wire.Message) // of the relay that has it instead of a client
-	kept   bool               // the client has it between transactions too
-	quiet  bool               // notices and changes of parameters are not the client's business
+	m       *Manager
+	client  *Client            // nil while it is in the pool
+	relay   func(wire.Message) // of the relay that has it instead of a client
+	kept    bool               // the client has it between transactions too
+	quiet   bool               // notices and changes of parameters are not the client's business
+	noticed bool               // a notice has been kept from the client
 
 	settings   *settings // nil: those of its start; unknownSettings: any
 	hasUnnamed bool      // it may have settings of its client that settings lacks
@@ -182,6 +183,7 @@ func (l *listener) Receive(m wire.Message) {
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
+		l.noticed = l.noticed || m.Kind() == wire.Notice
 	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
 		// With debug_print_plan it would show the sidecar's key.
 	case m.Kind() == wire.Notice:

@@ -48,6 +48,9 @@ type settingsChange struct {
 	literals     literalRules
 	// namesOwnSchema says that they may have put the schema ringside into the search path.
 	namesOwnSchema bool
+	// beforeRecall has the client's settings from before the first that Recall has changed in its block, until the block
+	// commits. Otherwise it is nil.
+	beforeRecall *settings
 
 	missing    []string          // names in them that the schema lacks
 	ranNewCode bool              // one has followed DDL of the transaction

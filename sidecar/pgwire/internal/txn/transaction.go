@@ -249,6 +249,7 @@ func (tx *Transaction) end() (err error) {
 	if len(c.held) == 0 {
 		c.forgetSessionState()
 	}
+	tx.undoRecalled()
 	c.dialect, c.tx = c.settings.dialect, nil
 	c.watchdog.end()
 	c.front.TransactionEnded()

@@ -1,0 +1,188 @@
+package txn
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ringside/internal/sql/bind"
+	"ringside/internal/sql/exec"
+	"ringside/internal/sql/plan"
+	"ringside/internal/sql/wire"
+	"ringside/sidecar/pgwire/internal/backend"
+)
+
+// settable are the built-in settings whose outcomes are remembered, besides the planner's enable_ flags. Any role may
+// set them, no value names an object that must exist, and none changes by itself. So no GRANT, REVOKE or DROP alters
+// what a server says. The two of dumpHeader are left out, and so are the timeouts that can end a pooled session.
+var settable = []string{
+	applicationName, "array_nulls", "backslash_quote", "bytea_output", clientEncoding, "client_min_messages",
+	"cursor_tuple_fraction", "datestyle", "default_transaction_deferrable", "default_transaction_isolation",
+	"default_transaction_read_only", "effective_cache_size", "escape_string_warning", "extra_float_digits",
+	"from_collapse_limit", "geqo", timeoutNames[idleInTransaction], "intervalstyle", "jit", "join_collapse_limit",
+	"lc_monetary", "lc_numeric", "lc_time", lockTimeout, "maintenance_work_mem", "max_parallel_workers_per_gather",
+	"plan_cache_mode", "random_page_cost", "row_security", searchPath, "seq_page_cost", conformingStrings,
+	"statement_timeout", "synchronous_commit", "timezone", "transform_null_equals", "work_mem", "xmlbinary",
+}
+
+// constants are the settings that only a restart of the server can change.
+var constants = []string{
+	"block_size", "integer_datetimes", "lc_collate", "lc_ctype", "max_identifier_length", "max_index_keys",
+	"server_encoding", "server_version", "server_version_num",
+}
+
+func isSettable(name string) bool {
+	return slices.Contains(settable, name) || strings.HasPrefix(name, "enable_") && !isCustom(name)
+}
+
+// settingStep is one execution of a statement that has a plan.Statement.Session.
+type settingStep struct {
+	given         []plan.Setting
+	shows, resets bool
+	startup       *settings // of the client, to which a reset goes back
+}
+
+// stepOf reports false if the statement's values are not certain, or the client has chosen its shard.
+func (c *Client) stepOf(st *exec.Statement, params *bind.Params) (settingStep, bool) {
+	form, hint := st.Plan.Session, st.Scanned.Hint
+	step := settingStep{shows: form.Shows, resets: st.Plan.Resets, startup: c.startup}
+	step.given = form.Read(&st.Scanned, params, c.allUTF8())
+	return step, step.given != nil && hint.Shard == nil && hint.Key == nil
+}
+
+// names returns the settings that the step sets or shows in a session that has before.
+func (p settingStep) names(before *settings) (names []string) {
+	for _, s := range p.given {
+		if s.Name == plan.AnySetting {
+			return slices.Collect(maps.Keys(before.values))
+		}
+		names = append(names, s.Name)
+	}
+	return names
+}
+
+// isPredictable reports whether a server answers the step alike in each session of the role that has before. alone says
+// that it is a whole transaction.
+func (p settingStep) isPredictable(before *settings, alone bool) bool {
+	names := p.names(before)
+	if p.shows {
+		return isSettable(names[0]) || slices.Contains(constants, names[0]) || alone && names[0] == "transaction_isolation"
+	}
+	needsServer := func(name string) bool {
+		return !isSettable(name) && !isCustom(name) || strings.HasPrefix(name, "ringside.")
+	}
+	recodesOthers := len(p.given) > 1 && slices.Contains(names, clientEncoding) // the other columns of its row
+	fits := len(before.values)+len(p.given) <= maxSetNames
+	mayCallUsers := p.given[0].Set == "" && slices.Index(before.dialect.SearchPath, "pg_catalog") > 0
+	return fits && !recodesOthers && !mayCallUsers && !slices.ContainsFunc(names, needsServer)
+}
+
+// key is equal for steps that do the same, whatever their comments say.
+func (p settingStep) key() string {
+	var key []byte
+	for _, s := range p.given {
+		key = strconv.AppendBool(key, s.Set != "")
+		key = strconv.AppendQuote(key, s.Name)
+		key = strconv.AppendQuote(key, s.Value)
+	}
+	if p.resets {
+		key = append(key, p.startup.sql...)
+	}
+	return string(key)
+}
+
+var (
+	showStatement       = wire.Own("select pg_catalog.current_setting($1)")
+	setSessionStatement = wire.Own("select pg_catalog.set_config($1, $2, false)")
+	// placeholderStatement says whether a custom setting is an application's own. A library's may need a privilege.
+	placeholderStatement = wire.Own(
+		"select 'NO_SHOW_ALL' operator(pg_catalog.=) any (pg_catalog.pg_settings_get_flags($1))")
+)
+
+// try runs the step in a session that has before, and returns what has come of it. That is nil if the server has sent
+// an error or a notice, which the client must get from its own statement. general says that others may have it too.
+func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general bool) {
+	learnt = s.newOutcome()
+	s.noticed = false
+	columns := p.send(s)
+	var read readings
+	if !p.shows {
+		read = p.askReadings(s, before)
+		s.settings = unknownSettings
+	}
+	if s.Settle() != nil || s.noticed {
+		return nil, false
+	}
+	learnt.shown = make([]string, len(columns))
+	for i, column := range columns {
+		learnt.shown[i] = string(column.Rows[0][0])
+	}
+	if p.shows {
+		return learnt, true
+	}
+	after := newSettings(p.valuesAfter(before, read.values))
+	after.dialect = s.dialectOf(read.dialect.Rows[0])
+	after.reported = s.parameters()
+	s.settings = after
+	learnt.after = after
+	ofLibrary := func(placeholder *backend.Answer) bool { return !wire.IsTrue(placeholder.Rows[0][0]) }
+	return learnt, !slices.ContainsFunc(read.placeholders, ofLibrary)
+}
+
+// send sends the step, and returns an answer for each column of its result.
+func (p settingStep) send(s *Session) (columns []*backend.Answer) {
+	switch first := p.given[0]; {
+	case p.shows:
+		return []*backend.Answer{s.Ask(showStatement, []byte(first.Name))}
+	case first.Set != "":
+		s.Post(&wire.Statement{SQL: []byte(first.Set)}, wire.NoArguments)
+		return nil
+	}
+	for _, call := range p.given {
+		columns = append(columns, s.Ask(setSessionStatement, []byte(call.Name), []byte(call.Value)))
+	}
+	return columns
+}
+
+// readings are the questions about what a step has set.
+type readings struct {
+	values       map[string]*backend.Answer // of settingStatement, by name
+	placeholders []*backend.Answer
+	dialect      *backend.Answer
+}
+
+// askReadings follows send. After a reset it first gives the session the client's start-up values again.
+func (p settingStep) askReadings(s *Session, before *settings) readings {
+	names := p.names(before)
+	restore := setSQL(p.startup.values, false, func(name string) bool { return p.resets && slices.Contains(names, name) })
+	if restore != "" {
+		s.Post(&wire.Statement{SQL: []byte(restore)}, wire.NoArguments)
+	}
+	r := readings{values: map[string]*backend.Answer{}}
+	for _, name := range names {
+		r.values[name] = s.Ask(settingStatement, []byte(name))
+		if isCustom(name) {
+			r.placeholders = append(r.placeholders, s.Ask(placeholderStatement, []byte(name)))
+		}
+	}
+	r.dialect = s.Ask(searchPathStatement)
+	return r
+}
+
+// valuesAfter takes readings.values.
+func (p settingStep) valuesAfter(before *settings, read map[string]*backend.Answer) map[string]string {
+	values := map[string]string{}
+	maps.Copy(values, before.values)
+	for name, answer := range read {
+		switch atStartup, had := p.startup.values[name]; {
+		case p.resets && had:
+			values[name] = atStartup
+		case p.resets && !isCustom(name): // a custom setting goes on existing
+			delete(values, name)
+		default:
+			values[name] = string(answer.Rows[0][1])
+		}
+	}
+	return values
+}
