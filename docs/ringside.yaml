@@ -49,7 +49,8 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   consistent_reads: false         # true: no read sees half of a transaction, for two more round trips in a statement on
                                   # several shards
   replica_reads: false            # true: a shard's replicas run the slower SELECTs that miss the cache
-  result_ttl: 10m                 # life of a cached result; it bounds staleness only where direct writes are not followed
+  result_ttl: 10m                 # longest life of a cached result; it bounds staleness only where direct writes are not
+                                  # followed. A life above 10m needs spare memory (guides/caching.md)
   result_rate: 512KiB             # of the results that this sidecar stores in a second
 
 admin:
@@ -119,7 +120,7 @@ shards:
     max_connections: 64           # for all sidecars together: 1 to 10000. Later: ringside shard set
     max_size: 0                   # moves may not grow the database beyond this; 0 is unlimited
     max_wal_rate: 64MiB           # WAL per second that a move may cause here: 1MiB to 64GiB
-    replicas:                     # default: none. Standbys that load missed rows
+    replicas:                     # default: none. Standbys that load missed rows, and see postgres.replica_reads
       - "postgres://ringside@pg-1b:5432/app"
 
 keyspaces:                        # must be the same on every sidecar

@@ -145,6 +145,9 @@ func (db *database) renderSQL(p *page) {
 		p.comment("  ", "Direct writes are followed, so a result may be kept for this long. It gets a shorter life while "+
 			"its cache server has little memory to spare. With `invalidation: off`, this is how stale it can be.")
 		p.linef("  result_ttl: %gh", cachepolicy.FollowedResultTTL.Hours())
+	} else {
+		p.comment("  ", "Once direct writes are followed, results may be kept for longer:")
+		p.linef("  # result_ttl: %gh", cachepolicy.FollowedResultTTL.Hours())
 	}
 	if db.cachesFromStart() {
 		p.comment("  ", "SELECTs are answered from the cache (docs/guides/caching.md). Each table gets a trigger, also those "+
