@@ -77,11 +77,29 @@ func testCatalog() (*Catalog, []Enrolled) {
 	sound(Relation{Name: "hooked", ResultRelation: facts{Hooked: true}})
 	sound(Relation{Name: "shifts", Columns: map[string]Class{"starts": ZoneTime}})
 	add(Relation{Name: "renamed", ResultRelation: facts{Token: "another"}}, &Enrolled{Token: "t"})
-	add(Relation{Name: "paused", ResultRelation: facts{Token: "t"}}, &Enrolled{Token: "t", Obstacle: "is paused"})
+	add(Relation{Name: "paused", ResultRelation: facts{Token: "t"}}, &Enrolled{Token: "t", Obstacle: "is paused", Paused: true})
 	add(Relation{Name: "unlisted"}, nil)
 	add(Relation{Name: "totals", Kind: "m"}, nil)
 	add(Relation{Name: "remote", Kind: "f"}, nil)
 	return c, enrolled
+}
+
+func TestWhichStatementsAreOnlyPaused(t *testing.T) {
+	catalog, enrolled := testCatalog()
+	schema := NewSchema(catalog, nil, enrolled)
+	for sql, want := range map[string]bool{
+		"select from paused":           true,
+		"select from paused, ab":       true,
+		"select from a":                false,
+		"select from paused, unlisted": false,
+		"select from paused, secret":   false,
+		"select now() from paused":     false,
+	} {
+		shape, _ := selectOf(t, sql)
+		if got := shape.Judge(schema, &Session{Path: []string{"public"}}).Paused; got != want {
+			t.Errorf("%s: %t, want %t", sql, got, want)
+		}
+	}
 }
 
 func TestJudge(t *testing.T) {
