@@ -21,8 +21,9 @@
 //	internal/backend                 one session, and the replies that it owes
 //
 // A SELECT by the key of a keyspace with sql_reads: cached may end before that, without a session (cached.go). So may
-// any SELECT on cached tables (results.go, internal/results). So that the messages around a hit need no session either,
-// the worker also answers its Parse (parsecache.go), settings (locals.go) and a pool's reset (poolreset.go).
+// any SELECT on cached tables (results.go, internal/results), which a standby may run after a miss (replicas.go).
+// So that the messages around a hit need no session either, the worker also answers its Parse (parsecache.go),
+// settings (locals.go) and a pool's reset (poolreset.go).
 //
 // Each statement leaves one record (record.go) for the metrics, the table of shapes and the slow log (observer.go).
 //

@@ -15,6 +15,9 @@ var (
 	errTooQuick = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaQuick, Cause: errors.New("it is too quick to repay the question to the primary"),
 	}
+	errInPortions = &replicas.Refusal{
+		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its transaction may fetch more rows after the limit"),
+	}
 	errOversized = &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: replicas.ErrTooLarge}
 	errUnjudged  = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
@@ -52,6 +55,8 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
 	e, cost := r.w.e, &q.Statement.Plan.Select.Cost
 	switch {
+	case q.Limit > 0 && r.w.c.InBlock(): // the primary would give the rest, and as of another moment
+		return replicas.Answer{}, errInPortions
 	case cost.Oversized(e.runner.Now()):
 		return replicas.Answer{}, errOversized
 	case !cost.Repays(cachepolicy.StandbyFrom):

@@ -141,11 +141,12 @@ func replicaAnswers(t *testing.T, c *cluster) {
 		return []pgproto3.FrontendMessage{bind(), msgExecute("", 0), msgSync}
 	})
 
-	t.Log("a portal that is fetched in two portions")
-	w.same(msgQuery("begin"))
+	t.Log("a row limit, after which only a transaction can fetch more")
 	served(func() []pgproto3.FrontendMessage {
 		return []pgproto3.FrontendMessage{bind(), msgExecute("", 1), msgSync}
 	})
+	w.same(msgQuery("begin"))
+	untilOutcome(t, w.sidecar, "ineligible", func() { w.same(bind(), msgExecute("", 1), msgSync) })
 	w.same(msgExecute("", 0), msgSync)
 	w.same(msgQuery("commit"))
 
