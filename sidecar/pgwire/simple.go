@@ -2,12 +2,15 @@ package pgwire
 
 import (
 	"errors"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
+	"ringside/internal/sql/sqlerr"
+	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 )
@@ -58,13 +61,32 @@ func (w *worker) query(m wire.Message) error {
 	if err := w.eachStatement(sql, w.checkSyntax); err != nil { // a server runs none of them then
 		return err
 	}
+	backslashes := w.c.Dialect().Backslashes
 	return w.eachStatement(sql, func(st *exec.Statement) error {
 		w.Out.Confirm()
 		w.record.execute(st, 0, false)
+		if w.c.Dialect().Backslashes != backslashes && hasBackslashInString(&st.Scanned) {
+			return errOtherEscapes()
+		}
 		if err := w.runSimple(st); err != nil {
 			return err
 		}
 		return w.drain()
+	})
+}
+
+// errOtherEscapes refuses a statement that would get other values than on a server. That reads all statements of a
+// Query before it runs the first, so a change of standard_conforming_strings counts only from the next Query.
+func errOtherEscapes() error {
+	return sqlerr.Refuse(sqlerr.NotSupported, "Send the SET by itself, or write the string as E'...'.",
+		"a string has a backslash, and an earlier statement of the same message has changed standard_conforming_strings")
+}
+
+// hasBackslashInString reports whether standard_conforming_strings decides the value of one of a text's strings.
+func hasBackslashInString(text *syntax.Scanned) bool {
+	return slices.ContainsFunc(text.Literals, func(l syntax.Literal) bool {
+		plain := l.Kind == syntax.StringLiteral || l.Kind == syntax.NationalStringLiteral
+		return l.Kind == syntax.BackslashStringLiteral || plain && slices.Contains(text.Text[l.Start:l.End], '\\')
 	})
 }
 

@@ -26,6 +26,7 @@ grant select on labels, elsewhere.labels to other`)
 		{"other clients", settingsOfOthers}, {"a kept session", settingsInAKeptSession},
 		{"rights", settingsThatNeedRights}, {"defaults", settingsUnderNewDefaults},
 		{"the sidecar's rules", rulesOfSettings}, {"a user's set_config", ownSetConfig},
+		{"escapes that change within a message", escapesWithinAMessage},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, c.handle(t)) })
 	}
@@ -307,4 +308,19 @@ func ownSetConfig(t *testing.T, c *cluster) {
 	w.hit(msgQuery("select count(*) from labels"))
 	call := msgParse("", "select set_config($1, $2, false)", pgtype.VarcharOID, pgtype.VarcharOID)
 	wantOwn(w.same(call, msgBind("", "", "work_mem", "2048"), msgExecute("", 0), msgSync))
+}
+
+// A server would read the second statement by the old setting.
+func escapesWithinAMessage(t *testing.T, c *cluster) {
+	client := connect(t, c.endpoint())
+	for _, step := range []struct{ before, after string }{{"on", "off"}, {"off", "on"}} {
+		client.exec("set standard_conforming_strings = " + step.before)
+		change := "set standard_conforming_strings = " + step.after
+		_, err := client.PgConn().Exec(t.Context(), change+`; select 'a\\b'`).ReadAll()
+		if sqlState(err) != "0A000" {
+			t.Errorf("%s: a string with a backslash gives %v, want 0A000", change, err)
+		}
+		_, err = client.PgConn().Exec(t.Context(), change+`; select 'ab', E'a\\b'`).ReadAll()
+		rig.Must(t, err)
+	}
 }
