@@ -332,6 +332,7 @@ func replicaIsPromoted(t *testing.T, c *cluster) {
 	c.onStandby(0, "select pg_promote()")
 	c.onStandby(0, "update notes set body = 'foreign'")
 	r.leftToPrimary("is no standby", "one", firstNote)
+	c.awaitStatusLine("s1/replica1 is not used", true)
 }
 
 // Guards P11: whatever becomes of a replica, the primary answers, and the replica serves again when it is back.

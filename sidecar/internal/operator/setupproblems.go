@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ringside/internal/check"
+	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/config"
 )
@@ -12,6 +13,8 @@ import (
 const (
 	// A shard's server withholds a function; only a warning while no statement can fail for it.
 	shardWithholds admin.ProblemKind = "shard_withholds"
+	// Warning: with replica_reads, a replica is not used, so its primary runs the misses.
+	shardReplica admin.ProblemKind = "shard_replica"
 	// Warning: a sidecar's file has a published example secret, or another value that is probably a mistake.
 	sidecarConfig admin.ProblemKind = "sidecar_config"
 )
@@ -44,6 +47,25 @@ func (o *Overseer) inspectFunctions() (f findings) {
 		}
 	}
 	return f
+}
+
+// replicaWarnings names the replicas that are meant to run misses, and do not.
+func replicaWarnings(cfg *config.Config, pools []origin.PoolStats) (warnings []admin.Problem) {
+	if cfg.Postgres == nil || !cfg.Postgres.ReplicaReads {
+		return nil
+	}
+	for _, pool := range pools {
+		for _, replica := range pool.Replicas {
+			if replica.Fault == "" {
+				continue
+			}
+			warnings = append(warnings, admin.Problem{
+				Kind: shardReplica, Subject: replica.Name, What: replica.Name + " is not used: " + replica.Fault,
+				Cure: "the primary runs the misses meanwhile; if this lasts, repair the standby or take it out of replicas",
+			})
+		}
+	}
+	return warnings
 }
 
 // configWarnings returns the warnings of a configuration for /status. They name no sidecar, so that those of a file

@@ -39,6 +39,7 @@ func (f *facts) judge() *Report {
 	for _, db := range usable {
 		f.judgeConnections(&all, db, usable)
 		f.judgeFollowing(&all, db, usable)
+		f.judgeReplicaRole(&all, db)
 		db.judgeOtherReaders(&all)
 		for _, ks := range db.keyspaces {
 			f.judgeKeyspace(&all, db, ks)

@@ -26,6 +26,16 @@ func (f *facts) judgeReplicaReads(all *findings) {
 	}
 }
 
+// judgeReplicaRole warns of replicas that serve nothing, because their role may not see which timeline they follow.
+// Only the rights of the shard's own role are known.
+func (f *facts) judgeReplicaRole(all *findings, db *database) {
+	hasSameRole := func(dsn config.DSN) bool { return endpointOf("replicas", string(dsn)).role == db.at.role }
+	if !db.ReadsAllStats && slices.ContainsFunc(f.cfg.Shard(db.name).Replicas, hasSameRole) {
+		all.add(Warning, "replica_role", db.name, "replicas serve nothing, since their role may not see their timeline").
+			sql(superuser, "grant pg_read_all_stats to "+db.Role+";")
+	}
+}
+
 // proposeStandbys notes the standbys of a shard that the SQL port leaves idle, with the lines that would use them.
 // A file with consistency: strict may list no replicas.
 func (f *facts) proposeStandbys(all *findings, db *database) {

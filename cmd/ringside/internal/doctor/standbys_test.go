@@ -42,6 +42,11 @@ func TestIdleStandbysAreProposed(t *testing.T) {
 			f.databases[1].ReadsAllStats = true
 		}, []string{"note idle_standbys s1,s2: " + switchOn +
 			`; shards[1] replicas: ["postgres://app@10.0.0.9:5432/app"]`}},
+		"listed, with a role that may not see the timeline": {func(f *facts) {
+			list(f)
+			f.cfg.Postgres.ReplicaReads = true
+			f.databases[0].ReadsAllStats = false
+		}, []string{"warning replica_role s1: s1 grant pg_read_all_stats to app;"}},
 		"no standby":         {func(f *facts) { f.databases[0].Standbys = nil }, nil},
 		"no SQL port":        {func(f *facts) { f.cfg.Postgres = nil }, nil},
 		"strict consistency": {func(f *facts) { f.cfg.Consistency = "strict" }, nil},
@@ -53,7 +58,7 @@ func TestIdleStandbysAreProposed(t *testing.T) {
 		c.change(f)
 		var got []string
 		for _, x := range f.judge().Findings {
-			if x.Kind != "idle_standbys" && x.Kind != "replica_reads" {
+			if !slices.Contains([]string{"idle_standbys", "replica_reads", "replica_role"}, string(x.Kind)) {
 				continue
 			}
 			var cures []string
