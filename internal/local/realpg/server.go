@@ -92,6 +92,27 @@ func (s *Server) create(ctx context.Context, o Options) (err error) {
 	return s.createApp(ctx)
 }
 
+// startDerived starts a server of the same installation as s, on the temporary data directory that create makes.
+func (s *Server) startDerived(ctx context.Context, settings map[string]string, create func(dir string) error) (
+	*Server, error,
+) {
+	root, err := s.account.temp()
+	if err != nil {
+		return nil, err
+	}
+	derived := &Server{bin: s.bin, account: s.account, settings: settings, root: root, dir: filepath.Join(root, "data")}
+	if err = s.account.own(root); err == nil {
+		err = create(derived.dir)
+	}
+	if err == nil {
+		err = derived.startOnSomePort(ctx, 0)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("a copy of the PostgreSQL on port %d: %w", s.port, errors.Join(err, derived.Stop()))
+	}
+	return derived, nil
+}
+
 func (s *Server) startOnSomePort(ctx context.Context, wanted int) error {
 	return childproc.OnSomePort(ctx, wanted, func(port int) error {
 		s.port = port
@@ -222,6 +243,19 @@ func (s *Server) start(ctx context.Context) error {
 
 // Programs is the folder of PostgreSQL's programs, psql among them.
 func (s *Server) Programs() string { return s.bin }
+
+// program returns the path of a program of the server's own version.
+func (s *Server) program(name string) (string, error) {
+	postgres, err := filepath.EvalSymlinks(filepath.Join(s.bin, "postgres")) // in PATH may be a link to it alone
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(filepath.Dir(postgres), name)
+	if _, err := os.Stat(path); err != nil {
+		return "", fmt.Errorf("PostgreSQL's %s is not installed beside its server: %w", name, err)
+	}
+	return path, nil
+}
 
 // Command is how a shell starts this server by hand once it has ended, with the same data and settings, as the user that owns the data. Nothing here
 // hears of a server that was started so.

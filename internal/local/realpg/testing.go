@@ -40,25 +40,15 @@ func Attach(ctx context.Context, dir string) (s *Server, err error) {
 func Alone(t childproc.TB, settings map[string]string) *Server {
 	t.Helper()
 	s, err := Start(context.Background(), Options{Settings: TestSettings(settings)})
-	if err != nil {
-		t.Fatalf("%v", err)
-	}
-	t.Cleanup(func() {
-		if err := s.Stop(); err != nil {
-			t.Errorf("stop PostgreSQL: %v", err)
-		}
-	})
-	return s
+	return stopAfter(t, s, err)
 }
 
 // Standby starts a standby that streams from s, for one test, and stops it at the end of that test. Until it is
 // promoted (pg_promote) it answers reads only.
 func (s *Server) Standby(t childproc.TB) *Server {
 	t.Helper()
-	return s.derive(t, s.settings, func(dir string) error {
-		return s.account.run(context.Background(), s.Program(t, "pg_basebackup"), filepath.Dir(dir),
-			"--pgdata", dir, "--dbname", s.AdminDSN(), "--write-recovery-conf", "--checkpoint", "fast", "--no-sync")
-	})
+	standby, err := s.StartStandby(context.Background())
+	return stopAfter(t, standby, err)
 }
 
 // Save ends the server gently, and keeps its data for Copy until Stop.
@@ -71,47 +61,33 @@ func (s *Server) Save() error {
 // Copy is Alone with the data that Save has kept.
 func (s *Server) Copy(t childproc.TB, settings map[string]string) *Server {
 	t.Helper()
-	return s.derive(t, TestSettings(settings), func(dir string) error {
-		return s.account.copy(context.Background(), s.dir, dir)
+	ctx := context.Background()
+	copied, err := s.startDerived(ctx, TestSettings(settings), func(dir string) error {
+		return s.account.copy(ctx, s.dir, dir)
 	})
+	return stopAfter(t, copied, err)
 }
 
-// derive starts a server for one test, on the data directory that create makes.
-func (s *Server) derive(t childproc.TB, settings map[string]string, create func(dir string) error) *Server {
+// stopAfter fails the test if a server has not started, and otherwise stops it at the end of the test.
+func stopAfter(t childproc.TB, s *Server, err error) *Server {
 	t.Helper()
-	derived := &Server{bin: s.bin, account: s.account, settings: settings}
+	if err != nil {
+		t.Fatalf("%v", err)
+	}
 	t.Cleanup(func() {
-		if err := derived.Stop(); err != nil {
+		if err := s.Stop(); err != nil {
 			t.Errorf("stop PostgreSQL: %v", err)
 		}
 	})
-	var err error
-	if derived.root, err = s.account.temp(); err != nil {
-		t.Fatalf("%v", err)
-	}
-	derived.dir = filepath.Join(derived.root, "data")
-	if err = s.account.own(derived.root); err == nil {
-		err = create(derived.dir)
-	}
-	if err == nil {
-		err = derived.startOnSomePort(context.Background(), 0)
-	}
-	if err != nil {
-		t.Fatalf("a copy of the PostgreSQL on port %d: %v", s.port, err)
-	}
-	return derived
+	return s
 }
 
 // Program is the path of a program of the server's own version, such as psql or pg_dump.
 func (s *Server) Program(t childproc.TB, name string) string {
 	t.Helper()
-	postgres, err := filepath.EvalSymlinks(filepath.Join(s.bin, "postgres")) // in PATH may be a link to it alone
+	path, err := s.program(name)
 	if err != nil {
 		t.Fatalf("%v", err)
-	}
-	path := filepath.Join(filepath.Dir(postgres), name)
-	if _, err := os.Stat(path); err != nil {
-		t.Fatalf("PostgreSQL's %s is not installed beside its server: %v", name, err)
 	}
 	return path
 }
