@@ -16,8 +16,8 @@ import (
 const (
 	busyCaches   = 4
 	busySidecars = 2
-	// warmTurns is how many turns precede those that count. They leave ringside the time to pause a table.
-	warmTurns = 30
+	// busyWarmTurns leave ringside the time to key or pause the tables that are written.
+	busyWarmTurns = 30
 	// warmShare is the part of its later hit rate at which a cache counts as warm.
 	warmShare = 0.95
 	// checkedRequests is how many are compared with the database after a load.
@@ -34,15 +34,17 @@ type busyRun struct {
 
 // busySide is a crowd and its database.
 type busySide struct {
-	crowd crowd
-	meter serverMeter
+	crowd  crowd
+	meters serverMeters // of the primary, and then of its standby if it has one
 }
 
 // busyTurn is the result of one turn of a side.
 type busyTurn struct {
-	hits  float64    // in percent of the reads; only for our side
-	cost  serverTime // for each statement
-	ended time.Time
+	hits        float64    // in percent of the reads; only for our side
+	cost        serverTime // of the primary, for each statement
+	standbyCost serverTime // the same of its standby
+	grown       func(metric string) float64
+	ended       time.Time
 }
 
 func (r results) busy(m mix) func(context.Context) ([]gauge.Figure, error) {
@@ -65,22 +67,27 @@ func (b *busyRun) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if b.direct, err = b.connect(ctx, alone, dsn); err != nil {
+	if b.direct, err = b.connect(ctx, []string{dsn}, alone); err != nil {
 		return err
 	}
 	d := b.dropIn(tables)
 	d.caches, d.sidecars = busyCaches, busySidecars
+	d.standby = b.mix.standby
 	if b.first, err = d.start(ctx, b.runner); err != nil {
 		return err
 	}
 	c := b.first.cluster
-	b.ours, err = b.connect(ctx, c.Shards[0].Server, each.Map(c.Sidecars, (*localcluster.Sidecar).DSN)...)
+	servers := []*realpg.Server{c.Shards[0].Server}
+	if d.standby {
+		servers = append(servers, c.Shards[0].Replica)
+	}
+	b.ours, err = b.connect(ctx, each.Map(c.Sidecars, (*localcluster.Sidecar).DSN), servers...)
 	return err
 }
 
-func (b *busyRun) connect(ctx context.Context, server *realpg.Server, dsns ...string) (s busySide, err error) {
+func (b *busyRun) connect(ctx context.Context, dsns []string, servers ...*realpg.Server) (s busySide, err error) {
 	if s.crowd, err = newCrowd(ctx, b.runner, dsns...); err == nil {
-		s.meter, err = newServerMeter(ctx, b.runner, server)
+		s.meters, err = newServerMeters(ctx, b.runner, servers...)
 	}
 	return s, err
 }
@@ -90,7 +97,7 @@ func (b *busyRun) measure(ctx context.Context) ([]gauge.Figure, error) {
 	// PostgreSQL alone gets the warming too, so that its tables grow alike.
 	warming := make([]bench.Series[busyTurn], len(sides))
 	_, err := bench.Together(len(sides), func(i int) (err error) {
-		warming[i], err = bench.Repeat(warmTurns, func() (busyTurn, error) {
+		warming[i], err = bench.Repeat(b.mix.warmTurns, func() (busyTurn, error) {
 			return b.turn(ctx, sides[i], turnSeconds)
 		})
 		return err
@@ -109,26 +116,38 @@ func (b *busyRun) measure(ctx context.Context) ([]gauge.Figure, error) {
 	warmHits := warmShare * got[0].Median(hitsOf)
 	warm, _ := each.Find(append(warming[0], got[0]...), func(t busyTurn) bool { return t.hits >= warmHits })
 	ours, direct := each.Map(got[0], costOf), each.Map(got[1], costOf)
-	return []gauge.Figure{
+	figures := []gauge.Figure{
 		gauge.Judge("% hits", gauge.Limit{Least: b.mix.leastHits}, got[0].Each(hitsOf), "of all SELECTs"),
 		compareSessions("the sessions' processor time", gauge.Limit{Most: b.mix.mostOfDirect}, ours, direct).
 			Against(directPeer),
-		compareWhole("the whole server's", gauge.Limit{}, ours, direct).Against(directPeer),
-		gauge.Judge("seconds of warming", gauge.Limit{}, []float64{warm.ended.Sub(begun).Seconds()},
-			"until %.0f %% hit, at %d requests a second", warmHits, b.mix.rate),
-	}, nil
+		compareWhole("the whole server's", gauge.Limit{Most: b.mix.mostOfWhole}, ours, direct).Against(directPeer),
+	}
+	if b.mix.standby {
+		more, err := b.standbyFigures(ctx, got[0], direct)
+		return append(figures, more...), err
+	}
+	return append(figures, gauge.Judge("seconds of warming", gauge.Limit{}, []float64{warm.ended.Sub(begun).Seconds()},
+		"until %.0f %% hit, at %d requests a second", warmHits, b.mix.rate)), nil
 }
 
-func (b *busyRun) turn(ctx context.Context, s busySide, seconds float64) (t busyTurn, _ error) {
+func (b *busyRun) turn(ctx context.Context, s busySide, seconds float64) (t busyTurn, err error) {
 	reads, statements := s.crowd.reads(), s.crowd.statements()
-	grown, err := b.first.metricsGrowth(ctx, func() (err error) {
-		t.cost, err = s.meter.during(ctx, func() error { return s.crowd.send(ctx, b.mix, seconds*b.o.Scale) })
+	var costs []serverTime
+	t.grown, err = b.first.metricsGrowth(ctx, func() (err error) {
+		costs, err = s.meters.during(ctx, func() error { return s.crowd.send(ctx, b.mix, seconds*b.o.Scale) })
 		return err
 	})
-	t.hits = 100 * grown(resultHitsMetric) / float64(s.crowd.reads()-reads)
-	t.cost = t.cost.per(s.crowd.statements() - statements)
+	if err != nil {
+		return t, err
+	}
+	statements = s.crowd.statements() - statements
+	t.hits = 100 * t.grown(resultHitsMetric) / float64(s.crowd.reads()-reads)
+	t.cost = costs[0].per(statements)
+	if len(costs) > 1 {
+		t.standbyCost = costs[1].per(statements)
+	}
 	t.ended = time.Now()
-	return t, err
+	return t, nil
 }
 
 // logCauses shows, with --verbose, which columns ringside has chosen and which statements miss.

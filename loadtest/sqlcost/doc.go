@@ -20,6 +20,9 @@
 // The measures named busy start from `init --sql` (dropin.go), and leave it to ringside to key the tables. Three
 // compare an application's load with PostgreSQL itself (busy.go, mixes.go), and one what commits cost (commits.go).
 //
+// The measures named standby give that cluster a standby, which runs its misses. Three compare what a load costs the
+// primary with PostgreSQL alone (standby.go), and one what a failed standby costs a client (standbyfaults.go).
+//
 // The measures named capacity (capacity.go) and write (writes.go) give a cluster and an untouched server the same fixed
 // work, and compare the servers' processor time (trial.go). So they need no free cores. --ringside chooses the build.
 // The sequences of capacity-orm have CACHE 100. Those of capacity-orm-cache1 keep their ids in order, which costs the

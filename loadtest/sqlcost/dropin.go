@@ -22,7 +22,9 @@ type dropIn struct {
 	basePort         int
 	caches, sidecars int
 	tables           workload
-	pprof            bool // the only setting that may differ from what init prints
+	// Only these settings may differ from what init prints.
+	pprof   bool
+	standby bool // the shard has one, which runs missed results
 }
 
 // start returns the first sidecar. r stops the cluster.
@@ -43,6 +45,12 @@ func (d dropIn) start(ctx context.Context, r *bench.Runner) (sidecar, error) {
 	}
 	if err := vacuum(ctx, c.Shards[0].Server); err != nil {
 		return sidecar{}, err
+	}
+	if home := c.Shards[0]; d.standby {
+		if home.Replica, err = home.StartStandby(ctx); err != nil {
+			return sidecar{}, err
+		}
+		r.Defer(home.Replica.Stop)
 	}
 	for i := 1; i <= d.sidecars; i++ {
 		s := c.NewSidecar(fmt.Sprint("a", i), i)
@@ -81,8 +89,18 @@ func (d dropIn) propose(ctx context.Context, c *localcluster.Cluster, s *localcl
 	if err != nil {
 		return "", fmt.Errorf("%s: %w: %s", command, err, &warnings)
 	}
+	return d.amend(string(file), c.Shards[0]), nil
+}
+
+// amend adds the settings that init does not write.
+func (d dropIn) amend(file string, home *localcluster.Shard) string {
 	if d.pprof {
-		return strings.Replace(string(file), "\nadmin:\n", "\nadmin:\n  pprof: true\n", 1), nil
+		file = strings.Replace(file, "\nadmin:\n", "\nadmin:\n  pprof: true\n", 1)
 	}
-	return string(file), nil
+	if d.standby {
+		const budget = "\n    max_connections:"
+		file = strings.Replace(file, budget, fmt.Sprintf("\n    replicas: [%q]%s", home.Replica.DSN(), budget), 1)
+		file = strings.Replace(file, "\npostgres:\n", "\npostgres:\n  replica_reads: true\n", 1)
+	}
+	return file
 }

@@ -22,7 +22,7 @@ func main() {
 	r.Main(&bench.Program{
 		Name: "sqlcost", About: "Measures what the SQL port costs, beside PgBouncer.",
 		Ratios: "ringside : its peer", Flags: &r.o, Options: &r.o.Options, ManyClients: true,
-		Groups: append(cellGroups, "results", "busy", "capacity", "write"),
+		Groups: append(cellGroups, "results", "busy", "standby", "capacity", "write"),
 		// The rig's come last, because it keeps its ports until the end.
 		Measures: slices.Concat(scoped, bench.OnDemand(r.start,
 			r.selects("simple"), r.selects("extended"), gauge.Measure{Name: "idle", Run: r.idleClients},

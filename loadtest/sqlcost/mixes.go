@@ -10,12 +10,15 @@ import (
 
 // A mix is the load of an application whose tables are written all the time.
 type mix struct {
-	schema   string
-	requests []request
-	rate     int // requests a second of all clients together, which makes about 1,000 statements
+	schema    string
+	requests  []request
+	rate      int  // requests a second of all clients together
+	warmTurns int  // turns before those that count
+	standby   bool // ringside's database has one
 
 	leastHits    float64 // the target in percent of the reads
 	mostOfDirect float64 // the target for the processor time of the clients' sessions
+	mostOfWhole  float64 // the target for that of the whole server; 0: none
 }
 
 // A request is what the application sends for one action of a user.
@@ -66,7 +69,7 @@ create index on posts (author, id)`
 func timeline() mix {
 	return mix{
 		schema: fmt.Sprintf(timelineSchema, timelineUsers, timelinePosts),
-		rate:   1000, leastHits: 85, mostOfDirect: 0.25,
+		rate:   1000, warmTurns: busyWarmTurns, leastHits: 85, mostOfDirect: 0.25,
 		requests: []request{
 			{weight: 90, send: withDraw(timelineUsers,
 				"select * from posts where author = $1 order by id desc limit 10")},
@@ -139,7 +142,8 @@ func tenants() mix {
 		withDraw(tenantRows, "update tickets set state = (state + 1) % 3 where id = $1"),
 	}
 	return mix{
-		schema: fmt.Sprintf(tenantsSchema, tenantCount, tenantRows), rate: 1000, leastHits: 85, mostOfDirect: 0.25,
+		schema: fmt.Sprintf(tenantsSchema, tenantCount, tenantRows),
+		rate:   1000, warmTurns: busyWarmTurns, leastHits: 85, mostOfDirect: 0.25,
 		requests: []request{
 			{weight: 95, send: func(ctx context.Context, c *client) {
 				c.ask(ctx, panels[c.random.IntN(len(panels))], c.draw(tenantCount))
@@ -188,7 +192,8 @@ create index on revisions (page_id, id)`
 // wiki has the sizes, weights and steps of BenchBase's Wikipedia load.
 func wiki() mix {
 	return mix{
-		schema: fmt.Sprintf(wikiSchema, wikiPages, wikiUsers), rate: 170, leastHits: 65, mostOfDirect: 0.65,
+		schema: fmt.Sprintf(wikiSchema, wikiPages, wikiUsers),
+		rate:   170, warmTurns: busyWarmTurns, leastHits: 65, mostOfDirect: 0.65,
 		requests: []request{
 			{weight: 90, send: func(ctx context.Context, c *client) { visitPage(ctx, c, drawTitle(c)) }},
 			{weight: 1, send: func(ctx context.Context, c *client) {

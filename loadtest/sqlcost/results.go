@@ -44,6 +44,10 @@ func (r results) measures() []gauge.Measure {
 		r.runner.Scoped("busy-tenants", r.busy(tenants())),
 		r.runner.Scoped("busy-wiki", r.busy(wiki())),
 		r.runner.Scoped("busy-commits", r.commits),
+		r.runner.Scoped("standby-search", r.busy(searches())),
+		r.runner.Scoped("standby-tenants", r.busy(tenants().withStandby(0.2))),
+		r.runner.Scoped("standby-wiki", r.busy(wiki().withStandby(0.4))),
+		r.runner.Scoped("standby-faults", r.standbyFaults),
 	}
 }
 
