@@ -107,7 +107,7 @@ staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy'; SQL across shards, SCATTER='--scale 0.1'; changes of a full cache, FULL='--only 100B --phases add'
+bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy', with a standby, SQLCOST='--only standby'; SQL across shards, SCATTER='--scale 0.1'; changes of a full cache, FULL='--only 100B --phases add'
 	@scripts/setup bench pooler
 	missed=; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql -e ringside/systemtest/compat -e ringside/systemtest/engine) || missed=1; \
@@ -121,7 +121,7 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/scattercost $(SCATTER) && \
 	test -z "$$missed" # a benchmark over its bound fails the target, and keeps no other from running
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, with more sidecars than pollers, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results, relay or cutovers chooses
+proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, with misses on standbys, with more sidecars than pollers, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results, standbys, relay or cutovers chooses
 	@scripts/setup race
 	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$/$(RUNS)' $(TESTFLAGS) ./systemtest
 

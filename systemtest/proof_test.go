@@ -78,7 +78,7 @@ func givenSeed(t *testing.T) (seed uint64, given bool) {
 // The near cache has a run of its own, since a writer's wait for the lease would hide the faults of the others. So
 // have cached results (proofresults_test.go), which would never be hits among so many writes, and cut-overs
 // (proofcutover_test.go), of which few finish among so many failures. The relay of polls needs more sidecars
-// (proofrelay_test.go).
+// (proofrelay_test.go), and results from standbys a run in which no client may get an error (proofstandby_test.go).
 func TestProof(t *testing.T) {
 	asked := os.Getenv("RINGSIDE_PROOF") != ""
 	if !asked { // the long run sets variables of the process, for its clocks
@@ -105,12 +105,21 @@ func TestProof(t *testing.T) {
 		// The seed is strict, since serve may return what a bounded write has left behind, and follows no log.
 		prove(t, proofSeeds(t)[0]&^3|2, servingProof, 15*time.Second)
 	})
-	t.Run("results", func(t *testing.T) { proveResults(t, false, rig.Size(4*time.Second, 15*time.Second)) })
+	t.Run("results", func(t *testing.T) { proveResults(t, resultRun{}, rig.Size(4*time.Second, 15*time.Second)) })
 	t.Run("results-near", func(t *testing.T) {
 		if !asked {
 			rig.Soak(t)
 		}
-		proveResults(t, true, 10*time.Second)
+		proveResults(t, resultRun{near: true}, 10*time.Second)
+	})
+	t.Run("standbys", func(t *testing.T) {
+		proveResults(t, resultRun{standbys: true}, rig.Size(4*time.Second, 15*time.Second))
+	})
+	t.Run("standbys-async", func(t *testing.T) {
+		if !asked {
+			rig.Soak(t)
+		}
+		proveResults(t, resultRun{standbys: true, asyncCommit: true}, 15*time.Second)
 	})
 	t.Run("relay", func(t *testing.T) { proveRelay(t, rig.Size(8*time.Second, 30*time.Second)) })
 	t.Run("cutovers", func(t *testing.T) {

@@ -92,6 +92,9 @@ func (l *resultLoad) describeJobs(table string) (points []*counter) {
 		func(i int) sums { return sums{{assigned[i]}} }).quoted = true
 	l.add(totals+" where owner > 0 and owner <> $1",
 		func(i int) sums { return sums{allBut(assigned, i), allBut(points, i)} })
+	if l.standbys {
+		l.addSearches(table, func(i int) sums { return sums{{assigned[i]}, {points[i]}} })
+	}
 	return points
 }
 

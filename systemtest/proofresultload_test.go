@@ -32,6 +32,9 @@ const (
 	// writeNumber in a counter's statements stands for how many of its writes have begun.
 	writeNumber = "$n"
 
+	// nonce is the second parameter of a query that never repeats. It gets a random negative number.
+	nonce = "$2"
+
 	// tags is a home table without a key, and users and orders are sharded.
 	tagsTable  = "create table public.tags (user_id bigint, tag text)"
 	stagedView = "create or replace view public.staged as select %d::bigint as stage, id, visits from public.users"
@@ -62,7 +65,7 @@ type sums [][]*counter
 
 func allBut(all []*counter, i int) []*counter { return slices.Concat(all[:i], all[i+1:]) }
 
-// A resultQuery has one parameter, a user's id, and returns one row.
+// A resultQuery returns one row. Its parameters are a user's id, and perhaps a nonce.
 type resultQuery struct {
 	text     string
 	columns  map[string]sums // by parameter
@@ -73,13 +76,23 @@ type resultQuery struct {
 	narrowed atomic.Int64 // those of sessions that found it cached by a keyed column when they began
 }
 
-// with returns the text with a literal for the parameter.
+// with returns the text with literals for the parameters.
 func (q *resultQuery) with(id string) string {
 	if q.quoted {
 		id = "'" + id + "'"
 	}
-	return strings.Replace(q.text, "$1", id, 1)
+	return strings.Replace(strings.Replace(q.text, "$1", id, 1), nonce, drawNonce(), 1)
 }
+
+// parameters returns the values of a Bind.
+func (q *resultQuery) parameters(id string) [][]byte {
+	if strings.Contains(q.text, nonce) {
+		return [][]byte{[]byte(id), []byte(drawNonce())}
+	}
+	return [][]byte{[]byte(id)}
+}
+
+func drawNonce() string { return strconv.Itoa(-1 - rand.IntN(1<<30)) }
 
 // A staleResult is the first that a run has found.
 type staleResult struct {
@@ -88,8 +101,8 @@ type staleResult struct {
 }
 
 type resultLoad struct {
-	p    *proof
-	near bool
+	resultRun
+	p *proof
 	// readers mostly wait for their round trips, so a long run needs many.
 	readers int
 	// readsPerWrite holds the writers back. A write may end all results of its table, so on a slow machine a fixed
@@ -100,6 +113,8 @@ type resultLoad struct {
 	stage         counter    // the constant in the view
 	queries       []*resultQuery
 	bulkWrites    []bulkWrite
+	searches      []*resultQuery // the slow queries of a run with standbys
+	standbyReads  standbyReads
 
 	hits, nearHits atomic.Int64 // by the sidecars' metrics; the near ones are among the hits
 	bySQL, byRedis atomic.Int64 // acknowledged transactions
@@ -108,9 +123,9 @@ type resultLoad struct {
 }
 
 // newResultLoad creates and enrols the tables. It leaves p only the rows of its users, so that those are moved.
-func newResultLoad(p *proof, near bool) *resultLoad {
+func newResultLoad(p *proof, run resultRun) *resultLoad {
 	p.t.Helper()
-	l := &resultLoad{p: p, near: near, readers: 6}
+	l := &resultLoad{resultRun: run, p: p, readers: 6}
 	there := slices.DeleteFunc(p.rows, func(r *row) bool { return r.id > rows })[:resultUsers]
 	p.rows = slices.Repeat(there, 2)
 	setup := []string{tagsTable, fmt.Sprintf(stagedView, 0)}
@@ -126,6 +141,9 @@ func newResultLoad(p *proof, near bool) *resultLoad {
 	p.c.awaitSettled(p.t)
 	p.c.First().MustRun(l.enrol(resultTables...)...)
 	rig.Must(p.t, l.keyAll())
+	if run.standbys {
+		l.prepareStandbys()
+	}
 	return l
 }
 
@@ -199,6 +217,9 @@ func (l *resultLoad) run() {
 	l.p.addUp(map[string]*atomic.Int64{
 		"ringside_sql_result_hits_total": &l.hits, "ringside_sql_result_near_hits_total": &l.nearHits,
 	})
+	if l.standbys {
+		l.standbyReads.follow(l.p)
+	}
 }
 
 func (l *resultLoad) reads() (n int64) {
@@ -216,8 +237,28 @@ func (l *resultLoad) narrowed() (n int64) {
 }
 
 func (l *resultLoad) String() string {
-	return fmt.Sprintf("%d stale in %d reads, %d narrowed; %d hits, %d near; %d writes by SQL and %d by the Redis port",
+	text := fmt.Sprintf("%d stale in %d reads, %d narrowed; %d hits, %d near; %d writes by SQL and %d by the Redis port",
 		l.stales.Load(), l.reads(), l.narrowed(), l.hits.Load(), l.nearHits.Load(), l.bySQL.Load(), l.byRedis.Load())
+	if l.standbys {
+		text += "; " + l.standbyReads.String()
+	}
+	return text
+}
+
+// foundStale counts a stale result, and keeps the first for report.
+func (l *resultLoad) foundStale(format string, args ...any) {
+	l.stales.Add(1)
+	l.stale.CompareAndSwap(nil, &staleResult{"stale: " + fmt.Sprintf(format, args...), l.p.elapsed()})
+}
+
+// countReadError counts the error of a reader. With standbys none is allowed, since only they fail.
+func (l *resultLoad) countReadError(err error) {
+	if l.standbys && err != nil {
+		now := l.p.elapsed()
+		l.p.fault("a reader got %v\n%s", err, strings.Join(l.p.journal.around(now), "\n"))
+		return
+	}
+	l.p.countSQLError(err)
 }
 
 // report fails the test for what the readers have found.
@@ -329,7 +370,7 @@ func (l *resultLoad) writeBySQL(s *rig.Sidecar, statements []string, counters ..
 // reader reads through one sidecar for a while, then through another one.
 func (l *resultLoad) reader() {
 	for l.p.pause(readThink) {
-		l.p.countSQLError(l.session(l.p.c.Sidecars[rand.IntN(len(l.p.addrs))]))
+		l.countReadError(l.session(l.p.c.Sidecars[rand.IntN(len(l.p.addrs))]))
 	}
 }
 
@@ -394,7 +435,7 @@ func (r *resultSession) readBatch() error {
 			}
 		}
 		if batch[i] = read; r.prepared {
-			r.SendBind(&pgproto3.Bind{PreparedStatement: strconv.Itoa(n), Parameters: [][]byte{[]byte(read.id)}})
+			r.SendBind(&pgproto3.Bind{PreparedStatement: strconv.Itoa(n), Parameters: read.query.parameters(read.id)})
 			r.SendExecute(&pgproto3.Execute{})
 			r.SendSync(&pgproto3.Sync{})
 		} else {
@@ -427,7 +468,7 @@ func (r *resultSession) receive(read resultRead, begun time.Duration) error {
 				r.load.p.fault("%s gave %d rows for %s through %s", read.query.text, rows, read.id, r.sidecar)
 			}
 		case *pgproto3.ErrorResponse:
-			r.load.p.countSQLError(pgconn.ErrorResponseToPgError(m))
+			r.load.countReadError(pgconn.ErrorResponseToPgError(m))
 		case *pgproto3.ReadyForQuery:
 			return nil
 		}
@@ -453,9 +494,7 @@ func (r *resultSession) check(read resultRead, row [][]byte, begun time.Duration
 		case err != nil || value > most:
 			l.p.fault("invented: %s; column %d is at most %d", describe(), i+1, most)
 		case value < read.least[i]:
-			l.stales.Add(1)
-			what := fmt.Sprintf("stale: %s; %d was acknowledged for column %d", describe(), read.least[i], i+1)
-			l.stale.CompareAndSwap(nil, &staleResult{what, l.p.elapsed()})
+			l.foundStale("%s; %d was acknowledged for column %d", describe(), read.least[i], i+1)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/failpoint"
+	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 	"ringside/internal/tabletoken"
 )
@@ -22,6 +23,24 @@ const (
 	tokenEntries = allEntries + ":" + tabletoken.Prefix + "*"
 )
 
+// A resultRun says how a run differs from the plain one, which has keyed tables and no standbys.
+type resultRun struct {
+	near        bool // the tables are near, and so not keyed
+	standbys    bool // each shard has a standby that runs missed results
+	asyncCommit bool // the shards have synchronous_commit = off
+}
+
+// cluster starts the servers and sidecars of the run.
+func (run resultRun) cluster(t *testing.T, config string, changes ...func(*localcluster.Options)) (*cluster, *network) {
+	t.Helper()
+	if !run.standbys {
+		return proofCluster(t, config, changes...)
+	}
+	c, r := proofCluster(t, config, append(changes, run.withReplicaReads)...)
+	replicateShards(t, c, c.Shards)
+	return c, r
+}
+
 // A resultGoal is what a run must have checked. It takes at least length, and gives up at limit.
 type resultGoal struct {
 	long          bool // of minutes
@@ -29,6 +48,7 @@ type resultGoal struct {
 	reads, writes int64
 	readsPerWrite int64   // see resultLoad
 	hits          float64 // the least share of the reads, and that of the near or the narrowed ones
+	served        float64 // the share of the slow misses that standbys must exceed
 	changes       int     // ring changes, cut-overs, kills of cache servers and the like: so many of each
 }
 
@@ -71,9 +91,13 @@ func (g resultGoal) missing(l *resultLoad, s *schedule) (lacks []string) {
 	want("plain commits", l.p.sqlCommits.plain.Load(), 1)
 	want("writes by the Redis port", l.byRedis.Load(), g.writes/4)
 	want("cut-overs", int64(l.p.logged(loggedCutOver)), int64(g.changes))
-	killed := s.succeeded("a Redis is killed") + s.succeeded("a Redis is killed, with a snapshot")
-	want("kills of cache servers", int64(killed), int64(g.changes))
-	want("kills of sidecars", int64(s.succeeded("a sidecar is killed")), int64(g.changes/3))
+	if l.standbys {
+		g.wantOfStandbys(l, s, want)
+	} else {
+		killed := s.succeeded("a Redis is killed") + s.succeeded("a Redis is killed, with a snapshot")
+		want("kills of cache servers", int64(killed), int64(g.changes))
+		want("kills of sidecars", int64(s.succeeded("a sidecar is killed")), int64(g.changes/3))
+	}
 	for _, kind := range kinds {
 		want("times that "+kind, int64(s.succeeded(kind)), int64(g.changes))
 	}
@@ -90,27 +114,31 @@ func resultSeed(t *testing.T) uint64 {
 
 // proveResults guards P3 for cached results: while everything fails, no join, count or view that is read through the
 // SQL port lacks a write or DDL that was acknowledged before.
-func proveResults(t *testing.T, near bool, short time.Duration) {
+func proveResults(t *testing.T, run resultRun, short time.Duration) {
 	rig.Busy(t)
 	seed, wanted := resultSeed(t), resultGoalOf(t, short)
+	if run.standbys {
+		seed |= 1 // strict has no replicas
+		wanted = wanted.withStandbys()
+	}
 	t.Logf("RINGSIDE_SEED=%d (strict: %v, the log is followed: %v)", seed, seed%2 == 0, seed%4 < 2)
 	config := proofConfig(seed%2 == 0) + unhurried.YAML()
 	if seed%4 >= 2 {
 		config += "invalidation: \"off\"\n"
 	}
-	c, r := proofCluster(t, config, keepPlainKeys, withEndpoint)
+	c, r := run.cluster(t, config, keepPlainKeys, withEndpoint)
 	c.First().MustRun("cache", "set", disposableCache, "--plain-keys", "disposable")
 	p := newProof(t, c, r, 0)
 	p.weak = seed%2 != 0
 	defer p.keepOutput()
-	l := newResultLoad(p, near)
+	l := newResultLoad(p, run)
 	if l.readsPerWrite = wanted.readsPerWrite; wanted.long {
 		l.readers = 18
 	}
 	l.run()
 	defer p.end() // also after a Fatal
 	defer p.keepState()
-	rig.Await(t, "results are cached", func() bool { return l.hits.Load() > 0 && (!near || l.nearHits.Load() > 0) })
+	rig.Await(t, "results are cached", func() bool { return l.hits.Load() > 0 && (!l.near || l.nearHits.Load() > 0) })
 
 	s := &schedule{p: p, caches: cachesToHurt(c)}
 	s.start(seed, chosen(t, l.lanes(wanted)))
@@ -143,7 +171,8 @@ const viewReplaced = "a view is replaced"
 
 // lanes has the failures of everyLane, but fewer of most. A result needs all of its tokens and shards, and a dead
 // writer's poison hides a whole table, so with all of them at once the run would check only the shards' answers. A
-// run of seconds meets only evictions, ring changes, moves, DDL, bulk writes and other keyed columns.
+// run of seconds meets only evictions, ring changes, moves, DDL, bulk writes and other keyed columns. A run with
+// standbys adds only their faults to those, so that no other failure can excuse a reader's error.
 func (l *resultLoad) lanes(g resultGoal) []lane {
 	const rarer = 20
 	lanes := []lane{
@@ -153,6 +182,10 @@ func (l *resultLoad) lanes(g resultGoal) []lane {
 	if !l.near {
 		lanes = append(lanes, l.paced(lane{"keys", min(8*second, g.length/2), l.rekey}, g))
 	}
+	if l.standbys {
+		lanes = append(lanes, l.standbyLanes(g)...)
+	}
+	allFaults := g.long && !l.standbys
 	for _, each := range everyLane {
 		switch {
 		case each.name == "evicts":
@@ -163,16 +196,16 @@ func (l *resultLoad) lanes(g resultGoal) []lane {
 		case each.name == "ring", each.name == "moves":
 			each.rest = min(5*each.rest, g.length*2/3)
 			each = l.paced(each, g)
-		case g.long && (each.name == "redis" || each.name == "sidecar"): // the goal counts their kills
+		case allFaults && (each.name == "redis" || each.name == "sidecar"): // the goal counts their kills
 			each.rest = 25 * second
-		case g.long:
+		case allFaults:
 			each.rest = rarer * max(each.rest, 3*second)
 		default:
 			continue
 		}
 		lanes = append(lanes, each)
 	}
-	if g.long {
+	if allFaults {
 		lanes = append(lanes, lane{"enrolment", time.Minute, l.turnOffAndOn})
 	}
 	return lanes
@@ -247,7 +280,7 @@ func TestProofOfResultsCanFail(t *testing.T) {
 		failpoint.SQLCommit: nil,
 	} {
 		t.Run(string(rule), func(t *testing.T) {
-			wantStaleResult(t, func(l *resultLoad) []lane {
+			wantStaleResult(t, resultRun{}, func(l *resultLoad) []lane {
 				rig.Must(t, l.p.network.without(rule))
 				return lanes
 			})
@@ -268,7 +301,7 @@ func TestProofOfKeyedResultsCanFail(t *testing.T) {
 		"bulk":       table.Bulk().ColumnOfValue(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			wantStaleResult(t, func(l *resultLoad) []lane {
+			wantStaleResult(t, resultRun{}, func(l *resultLoad) []lane {
 				rig.Must(t, onShard(l.p.c.Shards[0], fmt.Sprintf(misreport, lost)))
 				return []lane{{"bulk", second, l.writeInBulk}}
 			})
@@ -277,10 +310,11 @@ func TestProofOfKeyedResultsCanFail(t *testing.T) {
 }
 
 // wantStaleResult runs the load on a cluster that damage has changed, with the failures that it returns.
-func wantStaleResult(t *testing.T, damage func(*resultLoad) []lane) {
-	c, r := proofCluster(t, proofConfig(true)+unhurried.YAML()+quickPhases+"invalidation: \"off\"\n", withEndpoint)
+func wantStaleResult(t *testing.T, run resultRun, damage func(*resultLoad) []lane) {
+	config := proofConfig(!run.standbys) + unhurried.YAML() + quickPhases + "invalidation: \"off\"\n"
+	c, r := run.cluster(t, config, withEndpoint)
 	p := newProof(t, c, r, 0)
-	l := newResultLoad(p, false)
+	l := newResultLoad(p, run)
 	lanes := damage(l)
 	l.run()
 	defer p.end()
