@@ -271,15 +271,18 @@ func replicaLags(t *testing.T, c *cluster) {
 	r.onReplica("one", firstNote)
 	c.pauseReplay()
 	connect(t, c.endpoint()).exec("update notes set body = 'new' where id = 1")
+	before := replicaReads(r.sidecar, "behind")
 	r.leftToPrimary("lags behind the primary", "new", firstNote)
-	waits := replicaReads(r.sidecar, "behind")
 	for range 100 {
 		r.search("new", firstNote)
 	}
-	if more := replicaReads(r.sidecar, "behind") - waits; more > 0 {
-		t.Errorf("%v more statements have waited for a replica that is known to lag", more)
+	rig.Await(t, "`nodes` names the lag", func() bool {
+		r.search("new", firstNote)
+		return strings.Contains(r.sidecar.MustRun("nodes"), "lags behind the primary")
+	})
+	if waits := replicaReads(r.sidecar, "behind") - before; waits > 1 {
+		t.Errorf("%v statements have waited for the replica, although the first has found that it lags", waits)
 	}
-	r.sidecar.Run("nodes").Succeeds("lags behind the primary")
 	c.onStandby(0, "select pg_wal_replay_resume()")
 	r.onReplica("new", firstNote)
 }
