@@ -78,7 +78,9 @@ func (r replicaRead) run(q results.Request, premises *results.Premises) (replica
 	query.Binding = q.Binding
 	query.Describes = q.Describes
 	query.Limit = q.Limit
+	began := e.runner.Now()
 	answer, err := e.txns.Replicas.Run(query)
+	r.w.Waited += e.runner.Now().Sub(began) - answer.RoundTrip
 	cost.Measured(answer.ServerTime)
 	if errors.Is(err, replicas.ErrTooLarge) {
 		cost.NoteOversized(e.runner.Now())

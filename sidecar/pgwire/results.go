@@ -108,6 +108,7 @@ type sourcedResult struct {
 func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	w := r.w
 	a, err := r.read.Find(w.c.Client, q, &w.Out)
+	w.Waited = 0
 	switch r.looked, w.Pure = true, a.Pure; {
 	case err != nil:
 		return results.Answer{}, err
@@ -164,6 +165,7 @@ func (r *resultRead) end(succeeded bool) {
 		return
 	}
 	r.looked, r.w.Pure, r.w.Missed = false, false, false
+	r.read.Discount(r.w.Waited)
 	if why := r.read.End(&r.w.Out, succeeded); why != "" {
 		r.w.record.Bypass(why)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -182,4 +183,41 @@ func TestAStatementWhoseValuesNeverRepeat(t *testing.T) {
 		t.Errorf("a column is keyed for values that never repeat: %s", route)
 	}
 	c.reader.hit("1", unique, clock)
+}
+
+// A result may live for hours, and each of its hits is credited with the time of its miss.
+func TestAHitSavesNoWaitForASession(t *testing.T) {
+	t.Parallel()
+	const blocked, held = 8, 500 * time.Millisecond
+	p := resultsPlan(1, 1)
+	p.maxConnections = 6
+	c := install(t, p)
+	r, locker := newResultReader(t, c.First(), "app"), connect(t, c.direct(0, "app"))
+	r.hit("0", "select count(*) from notes")
+	awaitClients := func(n float64) {
+		rig.Await(t, "the clients have sessions, or wait for them", func() bool {
+			return r.sidecar.Metric("ringside_sql_sessions_in_use")+r.sidecar.Metric("ringside_sql_queue_waiting") == n
+		})
+	}
+
+	locker.exec("select pg_advisory_lock(1)")
+	var clients sync.WaitGroup
+	for range blocked {
+		client := connect(t, c.endpoint())
+		clients.Go(func() { client.exec("select pg_advisory_xact_lock_shared(1)") })
+	}
+	awaitClients(blocked)
+	began := time.Now()
+	clients.Go(func() { r.want("0", "select count(*) from labels") })
+	awaitClients(blocked + 1)
+	time.Sleep(held)
+	locker.exec("select pg_advisory_unlock(1)")
+	clients.Wait()
+
+	before := r.sidecar.Metric("ringside_sql_result_saved_seconds_total")
+	r.hit("0", "select count(*) from labels")
+	withoutWait := time.Since(began) - held
+	if saved := r.sidecar.Metric("ringside_sql_result_saved_seconds_total") - before; saved > withoutWait.Seconds() {
+		t.Errorf("a hit has saved %v s, although all but the wait has taken %v", saved, withoutWait)
+	}
 }

@@ -74,6 +74,8 @@ type Premises interface {
 type Answer struct {
 	Messages []byte // those that follow BindComplete
 	Rows     int
+	// RoundTrip is the time from sending the statement to its answer.
+	RoundTrip time.Duration
 	// ServerTime is how long the server has worked on the statement and its checks; 0: that is not known.
 	ServerTime time.Duration
 }

@@ -98,7 +98,9 @@ func (r *replica) run(q *Query) (Answer, error) {
 		return Answer{}, err
 	}
 	x := &execution{query: q, replica: r, session: s}
+	sent := r.runner.Now()
 	answer, err := x.run(caughtUp.replayed)
+	answer.RoundTrip = r.runner.Now().Sub(sent)
 	if errors.Is(err, errOtherSettings) {
 		l.pause(err)
 	}

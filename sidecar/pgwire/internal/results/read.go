@@ -279,6 +279,9 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	return a, nil
 }
 
+// Discount takes a wait out of the time of a miss, which stands for the work that each hit saves.
+func (r *Read) Discount(waited time.Duration) { r.began = r.began.Add(waited) }
+
 // Missed reports whether the statement of a miss is under way.
 func (r *Read) Missed() bool { return r.shape != nil }
 

@@ -172,7 +172,11 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 	if err != nil {
 		c.noteRefusal(shard, err)
 	}
-	c.m.deps.Counts.WaitTime += c.m.now().Sub(c.WaitingSince)
+	waited := c.m.now().Sub(c.WaitingSince)
+	c.m.deps.Counts.WaitTime += waited
+	if c.batch != nil {
+		c.batch.Waited += waited
+	}
 	c.WaitingSince = time.Time{}
 	if !done {
 		withdraw()

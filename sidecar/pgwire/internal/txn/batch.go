@@ -20,6 +20,8 @@ type Batch struct {
 	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
 	Pure      bool // its last statement, which is about to be sent, does nothing but read tables
 	Missed    bool // its present statement has missed the cache of results, which the answer may fill
+	// Waited adds up the waits for sessions and replicas. Whoever measures a statement resets it.
+	Waited time.Duration
 	// Locals are the settings of the statement that is about to be sent, if it is certain to give just those.
 	Locals []plan.Setting
 
