@@ -65,8 +65,8 @@ const (
 var (
 	errOtherServer   = errors.New("has been restarted or promoted, or its DSN leads to several servers")
 	errConflict      = errors.New("has cancelled a statement for the sake of its replay: see hot_standby_feedback")
-	errOtherSettings = errors.New("has other settings than the primary, such as TimeZone, DateStyle or lc_time: " +
-		"make those of postgresql.conf equal")
+	errOtherSettings = errors.New("has other settings than the primary, or a role has just changed: " +
+		"if this lasts, make TimeZone, DateStyle, lc_time and their like equal in postgresql.conf")
 )
 
 // execution is one Query in one session. It is the session's backend.Client meanwhile.
