@@ -74,6 +74,7 @@ type pool struct {
 
 	replicas []*replica    // of a primary
 	turn     atomic.Uint64 // counts through them
+	marks    markReader    // for them
 	standby  *replica      // whose pool this is; nil: a primary's
 }
 

@@ -20,9 +20,6 @@ const (
 	looksAtOnce = 2
 )
 
-// sqlMarkSQL is markSQL, and whether the primary has yet to flush a part of its log.
-const sqlMarkSQL = `select ` + markSQL + `, pg_current_wal_insert_lsn() > pg_current_wal_flush_lsn()`
-
 // flushSQL is a transaction whose commit flushes the log, and waits for no standby. A write must be appended.
 const flushSQL = `select set_config('synchronous_commit', 'local', true), `
 
@@ -63,8 +60,9 @@ func (s sqlReplica) CatchUp(ctx context.Context, marked func()) (pgpool.Replayed
 	}
 	var mark position
 	var unflushed bool
-	err := s.primary.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
-		return explainPosition(conn.QueryRow(ctx, sqlMarkSQL).Scan(mark.columns(&unflushed)...))
+	err := s.primary.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) (err error) {
+		mark, unflushed, err = s.primary.marks.read(ctx, conn)
+		return explainPosition(err)
 	})
 	if err != nil {
 		err = fmt.Errorf("the primary does not say where its log ends: %w", err)
