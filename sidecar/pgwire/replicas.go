@@ -75,6 +75,7 @@ func (r replicaRead) run(q results.Request, premises *results.Premises) (replica
 		return replicas.Answer{}, errUnjudged
 	}
 	query.Premises = premises
+	query.Stores = r.read.Missed()
 	query.Binding = q.Binding
 	query.Describes = q.Describes
 	query.Limit = q.Limit

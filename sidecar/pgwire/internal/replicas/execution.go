@@ -30,6 +30,8 @@ pg_catalog.set_config('statement_timeout', $1, true)`)
 	and (pg_catalog.pg_last_wal_replay_lsn() operator(pg_catalog.-) '0/0'::pg_catalog.pg_lsn)::pg_catalog.int8
 		operator(pg_catalog.>=) $1::pg_catalog.int8,
 pg_catalog.pg_conf_load_time(), pg_catalog.clock_timestamp()`)
+
+	clockStatement = wire.Own("select pg_catalog.clock_timestamp()")
 )
 
 // serverState is what a session says before and after the statement.
@@ -44,8 +46,13 @@ func stateOf(a *backend.Answer) serverState {
 	return serverState{
 		hasReplayed:  len(row[0]) == 1 && row[0][0] == 1,
 		configuredAt: row[1],
-		clock:        time.Duration(binary.BigEndian.Uint64(row[2])) * time.Microsecond,
+		clock:        clockOf(row[2]),
 	}
+}
+
+// clockOf decodes a binary timestamptz.
+func clockOf(value []byte) time.Duration {
+	return time.Duration(binary.BigEndian.Uint64(value)) * time.Microsecond
 }
 
 // statementError is a failure that says nothing of the replica's health.
@@ -78,6 +85,7 @@ type execution struct {
 	answer  answerBuffer
 
 	before, after *backend.Answer // to stateStatement
+	ended         *backend.Answer // to clockStatement, after the work that the primary is spared
 	sameSettings  func() bool     // nil if the session was not asked
 }
 
@@ -114,15 +122,21 @@ func (x *execution) transact(position int64) error {
 	s.Post(beginStatement, wire.NoArguments)
 	x.post(q.Settings)
 	s.Post(limitsStatement, wire.BinaryArguments([]byte(q.Premises.StatementTimeout())))
-	x.before = s.Ask(stateStatement, wire.Int8(position))
 	x.post(q.Ownership)
+	x.before = s.Ask(stateStatement, wire.Int8(position))
 	if err := x.sendStatement(); err != nil {
 		_ = s.Settle()         // err is the first error
 		_ = s.Exec("rollback") // release closes a session that is not idle
 		return err
 	}
+	if q.Stores {
+		q.Premises.AskDefinitions(s.Backend)
+		x.ended = s.Ask(clockStatement)
+	} else {
+		x.ended = s.Ask(clockStatement)
+		q.Premises.AskDefinitions(s.Backend)
+	}
 	x.post(q.Ownership)
-	q.Premises.AskDefinitions(s.Backend)
 	if !s.compared[q.Premises.SettingsID()] {
 		x.sameSettings = q.Premises.AskSettings(s.Backend)
 	}
@@ -199,11 +213,8 @@ func (x *execution) verify() (Answer, error) {
 	if s.hasNotice {
 		return Answer{}, errNotice
 	}
-	answer := Answer{Messages: x.answer.messages, Rows: x.answer.rows()}
-	if x.sameSettings == nil { // that question takes longer than a quick statement
-		answer.ServerTime = after.clock - before.clock
-	}
-	return answer, nil
+	spared := clockOf(x.ended.Rows[0][0]) - before.clock
+	return Answer{Messages: x.answer.messages, Rows: x.answer.rows(), ServerTime: spared}, nil
 }
 
 // withoutValues replaces a server's error, whose message may quote the statement's values.

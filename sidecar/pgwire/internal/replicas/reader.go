@@ -43,6 +43,8 @@ type Query struct {
 	// Ownership fails unless the shard owns the statement's rows.
 	Ownership []Step
 	Premises  Premises
+	// Stores says that the answer may fill the cache, so that the primary would have to confirm the definitions too.
+	Stores bool
 
 	Statement *wire.Statement
 	Binding   *wire.Binding // nil: the statement is sent by the simple protocol
@@ -76,7 +78,7 @@ type Answer struct {
 	Rows     int
 	// RoundTrip is the time from sending the statement to its answer.
 	RoundTrip time.Duration
-	// ServerTime is how long the server has worked on the statement and its checks; 0: that is not known.
+	// ServerTime is how long the replica has taken for what the primary would have done.
 	ServerTime time.Duration
 }
 
