@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/internal/rig"
 )
 
@@ -303,6 +304,10 @@ func onSidecar(ctx context.Context, s *rig.Sidecar, statements ...string) (value
 	return values, nil
 }
 
+// mostSQLPerRedisWrite keeps the Redis port from getting too few writes by chance. On a slow machine a run has few, and
+// the lanes make most of them, by SQL.
+const mostSQLPerRedisWrite = 6
+
 // writer raises counters through any sidecar, by either port.
 func (l *resultLoad) writer() {
 	for l.p.pause(resultThink) {
@@ -310,6 +315,11 @@ func (l *resultLoad) writer() {
 			continue
 		}
 		counters := slices.DeleteFunc(slices.Clone(l.counters), (*counter).spent)
+		ofRows := each.Filter(counters, func(c *counter) bool { return c.command != nil })
+		if l.byRedis.Load()*mostSQLPerRedisWrite < l.bySQL.Load() && len(ofRows) > 0 {
+			l.writeByRedis(l.p.c.Sidecars[rand.IntN(len(l.p.addrs))], ofRows[rand.IntN(len(ofRows))])
+			continue
+		}
 		s, first := l.p.c.Sidecars[rand.IntN(len(l.p.addrs))], rand.IntN(len(counters))
 		switch c, later := counters[first], counters[first+1:]; {
 		case c.command != nil && rand.IntN(3) > 0:
