@@ -48,8 +48,9 @@ type Lookup struct {
 	Vnode    uint16
 	HomeOnly bool  // no other shard's view counts
 	Seal     *Seal // nil before cluster format 4
-	// Admit returns the life of one more token of a value on a server, or why the server may not get it.
-	Admit func(server string) (life time.Duration, refusal string)
+	// Admit returns why a server may not get one more token of a value, or "". It sets ValueLife to that token's life.
+	Admit     func(server string) string
+	ValueLife time.Duration
 
 	Outcome Outcome
 	Reason  string

@@ -168,7 +168,7 @@ func (r *recorder) ranOnReplica(rows int) {
 	e := r.last()
 	bypass := e.Reason
 	r.served(rows)
-	e.Route = sqlstats.Replica
+	e.OnReplica = true
 	e.Reason = bypass
 }
 

@@ -225,7 +225,8 @@ func (l *resultLink) admit(token int) (refusal string) {
 	case !l.usable(e.up):
 		refusal = unreachableToken
 	case l.isValue(token):
-		e.life, refusal = l.lookup.Admit(e.up.name)
+		refusal = l.lookup.Admit(e.up.name)
+		e.life = l.lookup.ValueLife
 	default:
 		e.life = tokenLife
 	}

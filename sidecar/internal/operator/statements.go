@@ -17,7 +17,12 @@ func (r *Reporter) Statements(q admin.StatementQuestion) admin.Statements {
 	out := admin.Statements{All: sumsOf(&shapes.All), Statements: make([]admin.Statement, len(shapes.Kept))}
 	for i := range shapes.Kept {
 		s, routes := &shapes.Kept[i], map[string]uint64{}
-		for route, calls := range s.ByRoute {
+		byRoute := s.ByRoute
+		if s.OnReplicas > 0 {
+			routes["replica"] = s.OnReplicas
+			byRoute[sqlstats.OneShard] -= s.OnReplicas
+		}
+		for route, calls := range byRoute {
 			if calls > 0 {
 				routes[sqlstats.Route(route).String()] = calls
 			}

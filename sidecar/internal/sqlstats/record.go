@@ -19,15 +19,12 @@ const (
 	DDL                   // every shard has run it
 	Control               // BEGIN, COMMIT, SET and their like
 	Refused               // the sidecar has answered 0A000
-	Replica               // a replica of one shard has run it
 	Routes                // how many there are
 )
 
 // String returns the route's name in metrics, logs and JSON.
 func (r Route) String() string {
-	return [Routes]string{
-		"cache", "shard", "streamed", "gathered", "split", "two_phase", "ddl", "control", "refused", "replica",
-	}[r]
+	return [Routes]string{"cache", "shard", "streamed", "gathered", "split", "two_phase", "ddl", "control", "refused"}[r]
 }
 
 // ReplicaOutcome is what has become of a statement that the cache lacked, while replicas may run such statements.
@@ -65,6 +62,7 @@ type Record struct {
 	Form      *Form // nil unless it is a query
 	Route     Route
 	Lookup    Lookup
+	OnReplica bool // its route is OneShard, and a replica of that shard has run it
 	Continued bool // it is a further Execute of a portal, and so no call of its own
 
 	Took   time.Duration

@@ -49,6 +49,7 @@ type Sums struct {
 	Hits, Misses         uint64
 	Time, Longest, Saved time.Duration
 	ByRoute              [Routes]uint64
+	OnReplicas           uint64 // the part of ByRoute[OneShard] that replicas have run
 
 	// These are of the last record that had one.
 	State, Refusal, Bypass, NotOnReplica string
@@ -77,10 +78,13 @@ func (s *Sums) add(r *Record) {
 	case r.Lookup != NoLookup && s.Hits+s.Misses > s.Calls/2:
 		s.Bypass = "" // it is cached by now
 	}
-	switch {
+	if r.OnReplica {
+		s.OnReplicas++
+	}
+	switch onPrimary := s.ByRoute[OneShard] - s.OnReplicas; {
 	case r.NotOnReplica != "":
 		s.NotOnReplica = cutReason(r.NotOnReplica)
-	case r.Route == Replica && s.ByRoute[Replica] > mostlyOnReplicas*s.ByRoute[OneShard]:
+	case r.OnReplica && s.OnReplicas > mostlyOnReplicas*onPrimary:
 		s.NotOnReplica = ""
 	}
 }

@@ -82,8 +82,10 @@ func New(cfg Config, deps Deps) *Cache {
 func (c *Cache) EndCatalog(ctx context.Context) error { return c.deps.EndCatalog(ctx) }
 
 // admitToken is resultcache.Lookup.Admit.
-func (c *Cache) admitToken(server string) (life time.Duration, refusal string) {
-	return c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))
+func (r *Read) admitToken(server string) (refusal string) {
+	c := r.cache
+	r.lookup.ValueLife, refusal = c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))
+	return refusal
 }
 
 // server returns what the budget goes by for the cache server of that name.

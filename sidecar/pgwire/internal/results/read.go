@@ -86,7 +86,7 @@ type Read struct {
 // NewRead returns the memory for one worker's lookups.
 func (c *Cache) NewRead() *Read {
 	r := &Read{cache: c}
-	r.lookup.Admit = c.admitToken
+	r.lookup.Admit = r.admitToken
 	r.link = c.deps.NewLink(&r.lookup, func() {
 		if r.pending = false; r.waiter != nil {
 			r.waiter.Wake()

@@ -108,10 +108,18 @@ func (c *Client) giveKeys(st *exec.Statement) {
 	}
 	st.Key = wire.KeyOf(st.SQL, st.Types, sharedBy)
 	if st.Plan != nil && st.Plan.Select != nil {
-		withoutComments := st.AppendLiterals(slices.Clip(st.Scanned.Shape))
-		st.ResultKey = wire.KeyOf(withoutComments, st.Types, c.settings.builtIn+st.ParsedUnder)
+		st.ResultKey = wire.KeyOf(withoutComments(st), st.Types, c.settings.builtIn+st.ParsedUnder)
 	}
 	c.m.noteParse(st)
+}
+
+// withoutComments returns a text that is equal for statements which differ only in their comments. For one that has
+// none it is the statement's own, under which released builds keep its results too.
+func withoutComments(st *exec.Statement) []byte {
+	if !bytes.Contains(st.SQL, []byte("/*")) && !bytes.Contains(st.SQL, []byte("--")) {
+		return st.SQL
+	}
+	return st.AppendLiterals(slices.Clip(st.Scanned.Shape))
 }
 
 // AsPrepared returns a client's statement as s must have it. That is another one if the client's settings would now
