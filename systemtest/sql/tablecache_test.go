@@ -110,10 +110,11 @@ func TestTablesAreEnrolledOrRefused(t *testing.T) {
 }
 
 // The commits of all sidecars count towards a pause, which takes the trigger away until the table is enrolled again.
+// A replica runs its reads meanwhile.
 func TestATableThatIsOnlyWrittenPauses(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
-	c := start(t, plan{sidecars: 2, schema: "create table log (n int); create table quiet (n int)"})
+	c := start(t, plan{sidecars: 2, replicas: true, schema: "create table log (n int); create table quiet (n int)"})
 	c.First().MustRun("table", "cache", "log", "quiet", "--wait")
 	writer := connect(t, dsn(c.Sidecars[1].Postgres, "app", "app"))
 	stop := rig.Background(t, 10*time.Millisecond, func() { writer.exec("insert into log values (1)") })
@@ -122,6 +123,11 @@ func TestATableThatIsOnlyWrittenPauses(t *testing.T) {
 	c.First().Run("table", "list", "--wait").Succeeds("paused until")
 	c.wantCacheStates(map[string]string{"public.log": "paused", "public.quiet": "cached"})
 	writer.want("0", "select count(*) from pg_trigger where tgrelid = 'log'::regclass")
+	reader := newResultReader(t, c.First(), "app")
+	for _, n := range []string{"2", "3"} {
+		writer.exec("insert into log values (" + n + ")")
+		reader.onReplica(n, "select max(n) from log where")
+	}
 	c.First().MustRun("table", "cache", "log", "--wait")
 	writer.want("1", "select count(*) from pg_trigger where tgrelid = 'log'::regclass")
 }

@@ -3,9 +3,9 @@ package forecast
 import "ringside/internal/cachepolicy"
 
 // standbyRateOf returns the share of a read's calls that a standby would run under postgres.replica_reads: those that
-// may look into the cache and miss, if the read is slow enough and none of its tables is paused.
+// may look into the cache and get no hit, if the read is slow enough. A paused table gives no hits.
 func (o *outcome) standbyRateOf(st *statement) float64 {
-	if st.meanTime() < cachepolicy.StandbyFrom || o.traffics.pausedTableOf(st) != nil {
+	if st.meanTime() < cachepolicy.StandbyFrom {
 		return 0
 	}
 	return max(o.transactions.eligible(st)-o.hitRates[st], 0)

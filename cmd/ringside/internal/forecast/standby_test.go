@@ -26,7 +26,7 @@ func TestAStandbyTakesTheSlowMissesOfCachedTables(t *testing.T) {
 		"slow reads that hit":      {[]Entry{slow(1e6, "select count(*) from posts")}, 0},
 		"reads of the clock":       {[]Entry{slow(1e6, "select now() from posts")}, 0},
 		"above READ COMMITTED":     {[]Entry{strict}, 0},
-		"a paused table":           {[]Entry{slow(1e6, search), quick(1e6, insertPost)}, 0},
+		"a paused table":           {[]Entry{slow(1e6, search), quick(1e6, insertPost)}, 100},
 		"half of them after a write": {
 			[]Entry{slow(1e6, search), quick(5e5, "begin"), quick(5e5, "insert into audit values ($1)")}, 50,
 		},
