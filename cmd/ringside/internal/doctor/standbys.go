@@ -32,7 +32,7 @@ func (f *facts) judgeReplicaRole(all *findings, db *database) {
 	hasSameRole := func(dsn config.DSN) bool { return endpointOf("replicas", string(dsn)).role == db.at.role }
 	if !db.ReadsAllStats && slices.ContainsFunc(f.cfg.Shard(db.name).Replicas, hasSameRole) {
 		all.add(Warning, "replica_role", db.name, "replicas serve nothing, since their role may not see their timeline").
-			sql(superuser, "grant pg_read_all_stats to "+db.Role+";")
+			grant("grant pg_read_all_stats to " + db.Role + ";")
 	}
 }
 

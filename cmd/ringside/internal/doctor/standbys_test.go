@@ -57,7 +57,12 @@ func TestIdleStandbysAreProposed(t *testing.T) {
 		f.databases[0].ReadsAllStats = true
 		c.change(f)
 		var got []string
-		for _, x := range f.judge().Findings {
+		report := f.judge()
+		scripted := report.scripted["s1"].cures
+		for _, x := range report.Findings {
+			if x.Kind == "replica_role" && !slices.Equal(scripted, x.Cures[0].Commands) {
+				t.Errorf("%s: --script has %q, want %q", name, scripted, x.Cures[0].Commands)
+			}
 			if !slices.Contains([]string{"idle_standbys", "replica_reads", "replica_role"}, string(x.Kind)) {
 				continue
 			}
