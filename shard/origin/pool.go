@@ -212,6 +212,8 @@ func (p *pool) markWrong(err error) {
 	p.tellClients()
 	p.state.Unlock()
 	switch {
+	case changed && p.conf.standby && errors.Is(err, errNotSetUp): // `status` warns if that lasts
+		p.log.Info("replica has not replayed its shard's set-up yet", "shard", p.name)
 	case changed && p.conf.standby:
 		p.log.Warn("replica is not used", "shard", p.name, "error", err)
 	case changed && errors.Is(err, errNotSetUp) && !p.installed.Load(): // Install reports its own errors
