@@ -18,9 +18,11 @@ const RolesStampSQL = `select pg_catalog.concat_ws('/',
 			pg_catalog.pg_cast}'::pg_catalog.regclass[]::pg_catalog.oid[])),
 	(select d.datdba from pg_catalog.pg_database d where d.datname operator(pg_catalog.=) pg_catalog.current_database()))`
 
-// StampedProfileSQL gives the value of RolesStampSQL, a space, and that of ProfileSQL.
-const StampedProfileSQL = `select pg_catalog.byteacat(
-	pg_catalog.convert_to(pg_catalog.concat((` + RolesStampSQL + `), ' '), 'UTF8'), (` + ProfileSQL + `))`
+// StampedProfileSQL gives the values of RolesStampSQL, ShapingSettingsSQL and ProfileSQL, each in a line.
+const StampedProfileSQL = `select pg_catalog.string_agg(line, pg_catalog.decode('0a', 'hex') order by n) from (values
+	(1, pg_catalog.convert_to((` + RolesStampSQL + `), 'UTF8')),
+	(2, (` + ShapingSettingsSQL + `)),
+	(3, (` + ProfileSQL + `))) lines (n, line)`
 
 // HasSecretSQL says whether the shard has the secret of cached results, and the role may read it.
 const HasSecretSQL = `select coalesce(has_table_privilege(to_regclass('ringside.result_secret'), 'select'), false)`

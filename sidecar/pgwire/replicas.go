@@ -22,6 +22,10 @@ var (
 	errUnjudged  = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
 	}
+	errIncomparable = &replicas.Refusal{
+		Outcome: sqlstats.ReplicaIneligible,
+		Cause:   errors.New("an extension's immutable function computes the name of a setting, which cannot be compared"),
+	}
 )
 
 // replicaRead has a replica answer a statement for which the cache has no result.
@@ -57,6 +61,8 @@ func (r replicaRead) run(q results.Request, premises *results.Premises) (replica
 	switch {
 	case q.Limit > 0 && r.w.c.InBlock(): // the primary would give the rest, and as of another moment
 		return replicas.Answer{}, errInPortions
+	case !premises.Comparable():
+		return replicas.Answer{}, errIncomparable
 	case cost.Oversized(e.runner.Now()):
 		return replicas.Answer{}, errOversized
 	case !cost.Repays(cachepolicy.StandbyFrom):

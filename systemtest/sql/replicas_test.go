@@ -107,7 +107,7 @@ func TestMissesRunOnReplicas(t *testing.T) {
 		{"stored", replicaResultIsStored}, {"what stays on the primary", replicaRefusals},
 		{"unflushed writes", replicaAfterUnflushedWrites}, {"lag", replicaLags}, {"rights", replicaRights},
 		{"direct DDL", replicaAfterDirectDDL}, {"another configuration", replicaOfOtherConfiguration},
-		{"promotion", replicaIsPromoted},
+		{"an extension's settings", replicaOfOtherExtensionSettings}, {"promotion", replicaIsPromoted},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			h := c.handle(t)
@@ -189,6 +189,7 @@ func replicaSettings(t *testing.T, c *cluster) {
 }
 
 func replicasOfShards(t *testing.T, c *cluster) {
+	c.admin(1, "create role on_one_shard; grant on_one_shard to app") // each server has its own OIDs and row versions
 	r := newResultReader(t, c.First(), "app")
 	for shard := range c.shards {
 		id := c.keysOn(shard, 1, 1)[0]
@@ -324,9 +325,54 @@ func replicaOfOtherConfiguration(t *testing.T, c *cluster) {
 	c.onStandby(0, "alter system set bytea_output = escape")
 	c.onStandby(0, "select pg_reload_conf()")
 	rig.Await(t, "the standby has the setting", func() bool { return c.onStandby(0, "show bytea_output") == "escape" })
-	r.leftToPrimary("has other settings than the primary", `\x00ff`, raw)
+	r.leftToPrimary("make bytea_output equal", `\x00ff`, raw)
 	c.onStandby(0, "alter system reset bytea_output")
 	c.onStandby(0, "select pg_reload_conf()")
+}
+
+// thresholdFunction makes a function that reads the setting of a library an immutable one of its extension. It stands
+// for an index whose answers depend on a setting, as pgvector's do.
+const thresholdFunction = `create extension pg_trgm;
+create function threshold() returns real language c immutable as '$libdir/pg_trgm', 'show_limit';
+alter extension pg_trgm add function threshold`
+
+// configureThreshold changes the setting behind thresholdFunction in a server's configuration. run is its superuser.
+func configureThreshold(t *testing.T, run func(sql string) string, value string) {
+	t.Helper()
+	for _, sql := range []string{
+		"copy (select $$pg_trgm.similarity_threshold = " + value + "$$) to program 'cat >> postgresql.conf'",
+		"select pg_reload_conf()",
+	} {
+		run(sql)
+	}
+	rig.Await(t, "the server has the setting", func() bool { return run("select threshold()") == value })
+}
+
+func replicaOfOtherExtensionSettings(t *testing.T, c *cluster) {
+	const read = "select threshold() from notes where id = 1 and"
+	onPrimary := func(sql string) string { return c.admin(0, sql) }
+	onStandby := func(sql string) string { return c.onStandby(0, sql) }
+	onPrimary(thresholdFunction)
+	r, user := newResultReader(t, c.Sidecars[1], "app"), newResultReader(t, c.Sidecars[1], "app")
+	user.exec("set pg_trgm.similarity_threshold = 0.75")
+	r.onReplica("0.3", read)
+	user.onReplica("0.75", read)
+
+	configureThreshold(t, onStandby, "0.5")
+	r.leftToPrimary("make pg_trgm.similarity_threshold equal", "0.3", read)
+
+	t.Log("the primary's own change invalidates its results")
+	const cached = "select threshold() from notes where id = 1"
+	r.hit("0.3", cached)
+	configureThreshold(t, onPrimary, "0.5")
+	rig.Await(t, "the result has the new value", func() bool { return r.exec(cached) == "0.5" })
+	r.onReplica("0.5", read)
+
+	t.Log("a name that is computed")
+	onPrimary(`create function setting(name text) returns text language sql immutable as 'select current_setting(name)';
+alter extension pg_trgm add function setting`)
+	untilOutcome(t, r.sidecar, "ineligible", func() { r.search("0.5", read) })
+	onPrimary("drop extension pg_trgm")
 }
 
 func replicaIsPromoted(t *testing.T, c *cluster) {

@@ -72,8 +72,7 @@ const (
 var (
 	errOtherServer   = errors.New("has been restarted or promoted, or its DSN leads to several servers")
 	errConflict      = errors.New("has cancelled a statement for the sake of its replay: see hot_standby_feedback")
-	errOtherSettings = errors.New("has other settings than the primary, or a role has just changed: " +
-		"if this lasts, make TimeZone, DateStyle, lc_time and their like equal in postgresql.conf")
+	errOtherSettings = errors.New("has other settings than the primary")
 )
 
 // execution is one Query in one session. It is the session's backend.Client meanwhile.
@@ -86,7 +85,8 @@ type execution struct {
 
 	before, after *backend.Answer // to stateStatement
 	ended         *backend.Answer // to clockStatement, after the work that the primary is spared
-	sameSettings  func() bool     // nil if the session was not asked
+
+	otherSetting func() (string, error) // of Premises.AskSettings; nil if the session was not asked
 }
 
 // run releases the session.
@@ -138,7 +138,7 @@ func (x *execution) transact(position int64) error {
 	}
 	x.post(q.Ownership)
 	if !s.compared[q.Premises.SettingsID()] {
-		x.sameSettings = q.Premises.AskSettings(s.Backend)
+		x.otherSetting = q.Premises.AskSettings(s.Backend)
 	}
 	x.after = s.Ask(stateStatement, wire.Int8(position))
 	s.Sync()
@@ -200,10 +200,10 @@ func (x *execution) verify() (Answer, error) {
 		unfit = errOtherServer
 	case !s.keepsConfiguration(before.configuredAt, after.configuredAt):
 		unfit = errReconfigured
-	case x.sameSettings != nil && !x.sameSettings():
-		unfit = errOtherSettings
 	case !premises.SameDefinitions():
 		unfit = errOtherDefinitions
+	case x.otherSetting != nil:
+		unfit = x.compareSettings()
 	}
 	if unfit != nil {
 		s.Close()
@@ -215,6 +215,14 @@ func (x *execution) verify() (Answer, error) {
 	}
 	spared := clockOf(x.ended.Rows[0][0]) - before.clock
 	return Answer{Messages: x.answer.messages, Rows: x.answer.rows(), ServerTime: spared}, nil
+}
+
+func (x *execution) compareSettings() error {
+	name, err := x.otherSetting()
+	if err != nil || name == "" {
+		return err
+	}
+	return fmt.Errorf("%w: if this lasts, make %s equal in their postgresql.conf", errOtherSettings, name)
 }
 
 // withoutValues replaces a server's error, whose message may quote the statement's values.

@@ -64,8 +64,9 @@ type Premises interface {
 	// statement's relations and functions were the judged ones.
 	AskDefinitions(*backend.Backend)
 	SameDefinitions() bool
-	// AskSettings reads a session's settings. same reports whether they shape answers as the client's do on the primary.
-	AskSettings(*backend.Backend) (same func() bool)
+	// AskSettings reads a session's settings. difference names one that may shape an answer otherwise than the
+	// client's does on the primary, or is empty.
+	AskSettings(*backend.Backend) (difference func() (string, error))
 	// SettingsID is equal for statements for which AskSettings compares the same.
 	SettingsID() [32]byte
 	// StatementTimeout is the client's statement_timeout on the primary.

@@ -1,9 +1,9 @@
 package results
 
 import (
-	"bytes"
 	"slices"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/cacheable"
 	"ringside/sidecar/pgwire/internal/backend"
 )
@@ -58,19 +58,25 @@ func (p *Premises) AskDefinitions(be *backend.Backend) { p.confirmation.ask(be, 
 // SameDefinitions reports whether that session has confirmed the definitions.
 func (p *Premises) SameDefinitions() bool { return p.confirmation.holds() }
 
-// AskSettings asks a session for its profile. Once that has come, same reports whether it shapes answers as the
-// client's profile does.
-func (p *Premises) AskSettings(be *backend.Backend) (same func() bool) {
-	answer := be.Ask(profileStatement)
-	return func() bool {
-		_, said, _ := bytes.Cut(answer.Rows[0][0], []byte(" "))
-		there, err := newProfile(said, profileKey{}, nil)
-		return err == nil && there.shaping == p.profile.shaping
+// AskSettings asks a session for its settings. Once they have come, difference names one that may shape an answer
+// otherwise than the client's does on the home shard, or is empty. Rights need no comparison: a standby enforces those
+// that it has replayed.
+func (p *Premises) AskSettings(be *backend.Backend) (difference func() (string, error)) {
+	answer := be.Ask(shapingStatement)
+	return func() (string, error) {
+		there, err := parseShapingSettings(answer.Rows[0][0])
+		return p.profile.shaping.firstDifference(there), err
 	}
 }
 
-// SettingsID identifies the client's profile.
-func (p *Premises) SettingsID() [32]byte { return p.profile.digest }
+// Comparable reports whether AskSettings covers all settings that the statement may read.
+func (p *Premises) Comparable() bool {
+	_, computed := p.profile.shaping[pgcatalog.ComputedSetting]
+	return !computed
+}
+
+// SettingsID identifies what AskSettings compares with.
+func (p *Premises) SettingsID() [32]byte { return p.profile.shapingID }
 
 // StatementTimeout returns the client's statement_timeout.
 func (p *Premises) StatementTimeout() string { return p.profile.statementTimeout }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -56,7 +57,8 @@ type profile struct {
 	patience      time.Duration // how long a statement may wait for another's execution
 	digest        [32]byte      // of all this, the key and the snapshot's versions
 
-	shaping          [32]byte // a digest of the settings and rights that shape an answer
+	shaping          shapingSettings
+	shapingID        [32]byte // a digest of shaping and of digest, which changes when an extension is installed
 	statementTimeout string
 
 	shown   []string // what set_config returns for each local setting of the key
@@ -188,14 +190,20 @@ func (c *Cache) askProfile(
 	if c.cfg.ConsistentReads {
 		versions = append(slices.Clip(versions), "consistent reads")
 	}
-	roles, answer, _ := bytes.Cut(answer, []byte(" "))
+	roles, answer := cutLine(answer)
+	shaping, answer := cutLine(answer)
 	next, err := newProfile(answer, key, versions)
 	if err != nil {
 		return err
 	}
+	if next.shaping, err = parseShapingSettings(shaping); err != nil {
+		return err
+	}
+	maps.DeleteFunc(next.shaping, func(name, _ string) bool { return !snap.schema.MayRead(name) })
+	next.shapingID = sha256.Sum256(slices.Concat(next.digest[:], shaping))
 	next.shown = shown
 	next.reports = len(shown) < len(locals)
-	if last := entry.last.Load().profile; last != nil && last.digest == next.digest {
+	if last := entry.last.Load().profile; last != nil && last.equals(next) {
 		next = last // by which the verdicts are kept
 	} else if last != nil {
 		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in checker.after
@@ -221,11 +229,21 @@ func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLoca
 	}
 }
 
+// equals reports whether a profile that was read later has the same results. The digest lacks an extension's settings
+// that come from the server's configuration.
+func (p *profile) equals(next *profile) bool {
+	return p.digest == next.digest && p.shaping.firstDifference(next.shaping) == ""
+}
+
+func cutLine(text []byte) (line, rest []byte) {
+	line, rest, _ = bytes.Cut(text, []byte("\n"))
+	return line, rest
+}
+
 func newProfile(answer []byte, key profileKey, versions []string) (*profile, error) {
 	var said struct {
 		Path, Timeouts  []string
 		Isolation, Zone string
-		Digest          string
 	}
 	if err := json.Unmarshal(answer, &said); err != nil {
 		return nil, fmt.Errorf("reading a session's settings: %w", err)
@@ -238,7 +256,6 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 		patience:      longestPatience,
 		digest:        sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", key.user, key.settings, versions, answer)),
 	}
-	p.shaping = sha256.Sum256(fmt.Appendf(nil, "%q %q %q", said.Path, said.Zone, said.Digest))
 	if len(said.Timeouts) > 0 {
 		p.statementTimeout = said.Timeouts[0]
 	}
