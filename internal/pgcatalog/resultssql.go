@@ -129,7 +129,7 @@ select pg_catalog.convert_to(pg_catalog.json_build_object('path', pg_catalog.cur
 	'zone', pg_catalog.current_setting('TimeZone'),
 	'timeouts', array[pg_catalog.current_setting('statement_timeout'), pg_catalog.current_setting('lock_timeout')],
 	'digest', pg_catalog.concat(current_user, array(select pg_catalog.current_setting(name, true) from pg_catalog.unnest(
-		` + shapingNamesSQL + `) name),
+		` + profileNamesSQL + `) name),
 		pg_catalog.current_setting('restrict_nonsystem_relation_kind', true),
 		array(select (r.oid, r.rolname, r.rolsuper, r.rolinherit) from pg_catalog.pg_roles r
 			where r.oid in (select oid from used) order by r.oid),

@@ -127,6 +127,11 @@ func (w *Watcher) FunctionDigests(ctx context.Context, shard string) ([]string, 
 	return slices.Sorted(strings.FieldsSeq(digests)), err
 }
 
+// ConfiguredSettings returns the value of pgcatalog.ConfiguredSettingsSQL.
+func (w *Watcher) ConfiguredSettings(ctx context.Context, shard string) (string, error) {
+	return reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.ConfiguredSettingsSQL)
+}
+
 // ResultSecret returns the secret under which results are sealed. It is in no snapshot, since those are copied.
 func (w *Watcher) ResultSecret(ctx context.Context, home string) (string, error) {
 	secret, err := reader{Shards: w.Shards, shard: home}.text(ctx, pgcatalog.SecretSQL)

@@ -37,15 +37,16 @@ func (s scope) shardsOf(t *topology.Topology) []string {
 
 // description is the part of a snapshot that lasts for as long as the catalogs and the enrolment do.
 type description struct {
-	scope    scope
-	serial   uint64             // is higher in each later description of the scope
-	format   int                // of the cluster
-	since    uint64             // topology.Results.Since
-	shards   []string           // of the scope
-	sources  []*schema.Snapshot // by shard
-	versions []string           // likewise; see pgcatalog.ResultFacts
-	defaults []string           // likewise
-	schema   *cacheable.Schema
+	scope      scope
+	serial     uint64             // is higher in each later description of the scope
+	format     int                // of the cluster
+	since      uint64             // topology.Results.Since
+	shards     []string           // of the scope
+	sources    []*schema.Snapshot // by shard
+	configured []string           // likewise; see configuration.version
+	versions   []string           // likewise; pgcatalog.ResultFacts.Version and configured
+	defaults   []string           // likewise; see pgcatalog.ResultFacts
+	schema     *cacheable.Schema
 	// byStamps gives results the keys that 0360664 does, which any change of the catalogs replaces. Both builds then
 	// share their entries during an upgrade.
 	byStamps bool
@@ -80,6 +81,12 @@ func (d *description) describes(t *topology.Topology) bool {
 	return len(d.shards) == len(t.Shards) && !slices.ContainsFunc(t.Shards, lacks)
 }
 
+// hasInputsOf reports whether derive would give next what d has, under the same topology.
+func (d *description) hasInputsOf(next *description) bool {
+	return d.byStamps == next.byStamps && slices.Equal(d.sources, next.sources) &&
+		slices.Equal(d.configured, next.configured)
+}
+
 // onlyHome reports whether t has all tables of a statement on the home shard and nowhere else.
 func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool {
 	return !d.byStamps && !v.Guarded && !slices.ContainsFunc(v.Tables, func(i int) bool {
@@ -91,13 +98,13 @@ func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool 
 // derive completes d from its sources and t's records.
 func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	var catalogs []*cacheable.Catalog
-	for _, source := range d.sources {
+	for i, source := range d.sources {
 		catalogs = append(catalogs, cacheable.CatalogOf(source.Snapshot))
 		version := source.Results.Version
 		if d.byStamps {
 			version = source.Stamp
 		}
-		d.versions = append(d.versions, version)
+		d.versions = append(d.versions, version+d.configured[i])
 		d.defaults = append(d.defaults, source.Results.Defaults)
 	}
 	records := t.Results().Tables

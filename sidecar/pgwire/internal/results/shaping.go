@@ -16,7 +16,7 @@ var shapingStatement = wire.Own(pgcatalog.ShapingSettingsSQL)
 // loaded different modules, so only the names that both have can be compared.
 type shapingSettings map[string]string
 
-// parseShapingSettings takes the value of shapingStatement.
+// parseShapingSettings takes the value of shapingStatement, or of pgcatalog.ConfiguredSettingsSQL.
 func parseShapingSettings(answer []byte) (shapingSettings, error) {
 	var settings shapingSettings
 	if err := json.Unmarshal(answer, &settings); err != nil {

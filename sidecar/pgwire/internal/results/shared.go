@@ -26,6 +26,15 @@ type snapshot struct {
 
 	checked time.Time     // it heeds all that the polls had told by then
 	home    schema.Polled // what they had told of the home shard
+
+	configurations map[string]configuration // by shard
+}
+
+// reconfigured reports whether the polls have told of a shard's restart or reload since s was made.
+func (s *snapshot) reconfigured(watcher *schema.Watcher) bool {
+	return slices.ContainsFunc(s.shards, func(shard string) bool {
+		return s.configurations[shard].precedes(watcher.Polled(shard))
+	})
 }
 
 // Catalogs derives the snapshots of all event loops from those of the sidecar's watcher. It is safe for concurrent use.
@@ -80,7 +89,7 @@ func (c *checker) after(
 	if early && !c.early.Allowed(began) {
 		return nil, errTooOften
 	}
-	d, err := c.describe(ctx, t, services)
+	d, configurations, err := c.describe(ctx, t, services)
 	if err != nil {
 		return nil, err
 	}
@@ -97,7 +106,7 @@ func (c *checker) after(
 	}
 	next := &snapshot{
 		description: d, copies: seen.with(fetched, t), Freshness: schema.FreshnessOf(began, now, rest),
-		profiles: &profiles{}, seal: seal, checked: began, home: home,
+		profiles: &profiles{}, seal: seal, checked: began, home: home, configurations: configurations,
 	}
 	switch {
 	case unchanged == 0:
@@ -124,7 +133,7 @@ func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) 
 	freshness, confirmed := c.watcher.Confirm(last.shards, last.sources, now)
 	sameSecret := last.seal == nil || home.Secret != "" && home.Secret == c.secretVersion
 	switch {
-	case confirmed && sameSecret && last.byStamps == services.hasOlderPeer():
+	case confirmed && sameSecret && !last.reconfigured(c.watcher) && last.byStamps == services.hasOlderPeer():
 		next.Freshness = freshness
 	case last.Due(now) || c.early.Allowed(now):
 		return nil
@@ -153,27 +162,41 @@ func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schem
 	return c.seal, err
 }
 
-// describe returns the last description if the catalogs and the enrolment are still as it says.
-func (c *checker) describe(ctx context.Context, t *topology.Topology, services Services) (*description, error) {
+// describe returns the last description if the catalogs, the configurations and the enrolment are still as it says.
+func (c *checker) describe(
+	ctx context.Context, t *topology.Topology, services Services,
+) (*description, map[string]configuration, error) {
 	d := &description{scope: c.scope, format: t.Format(), since: t.Results().Since, shards: c.scope.shardsOf(t)}
 	d.sources = make([]*schema.Snapshot, len(d.shards))
+	read := make([]configuration, len(d.shards))
 	var all errgroup.Group
 	for i, shard := range d.shards {
+		if c.last != nil {
+			read[i] = c.last.configurations[shard]
+		}
 		all.Go(func() (err error) {
-			d.sources[i], err = c.watcher.RefreshWithResults(ctx, shard)
+			if d.sources[i], err = c.watcher.RefreshWithResults(ctx, shard); err != nil {
+				return err
+			}
+			read[i], err = read[i].refreshed(ctx, c.watcher, shard, d.sources[i])
 			return err
 		})
 	}
 	if err := all.Wait(); err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	configurations := map[string]configuration{}
+	for i, shard := range d.shards {
+		configurations[shard] = read[i]
+		d.configured = append(d.configured, read[i].version(read[0]))
 	}
 	d.byStamps = services.hasOlderPeer()
-	if last := c.last; last != nil && last.describes(t) && last.byStamps == d.byStamps && slices.Equal(last.sources, d.sources) {
-		return last.description, nil
+	if last := c.last; last != nil && last.describes(t) && last.hasInputsOf(d) {
+		return last.description, configurations, nil
 	}
 	if c.last != nil {
 		d.serial = c.last.serial + 1
 	}
 	d.derive(t, services.Usage)
-	return d, nil
+	return d, configurations, nil
 }
