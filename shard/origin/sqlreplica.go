@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/failpoint"
 	"ringside/internal/pgpool"
+	"ringside/shard"
 )
 
 const (
@@ -39,12 +41,24 @@ func (s sqlReplica) Note(fault error)         { s.replica.noteStatement(fault) }
 func (s sqlReplica) Want() error {
 	replayed := s.replica.want(time.Now())
 	if refusal := s.replica.pool.sessions.Refusal(); refusal != nil {
-		return refusal
+		return causeOf(refusal)
 	}
 	if replayed == 0 {
 		return s.replica.obstacle()
 	}
 	return nil
+}
+
+// causeOf returns why a replica's pool refuses sessions, without the replica's name. A promotion has the same words
+// whether a poll or a login has found it.
+func causeOf(refusal error) error {
+	if errors.Is(refusal, pgconn.ErrPrimaryConnection) {
+		return errNotStreaming
+	}
+	if down, ok := errors.AsType[*shard.DownError](refusal); ok && down.Err != nil {
+		return down.Err
+	}
+	return refusal
 }
 
 func (s sqlReplica) Ping(ctx context.Context) error {

@@ -61,7 +61,8 @@ func replicaWarnings(cfg *config.Config, pools []origin.PoolStats) (warnings []a
 			}
 			warnings = append(warnings, admin.Problem{
 				Kind: shardReplica, Subject: replica.Name, What: replica.Name + " is not used: " + replica.Fault,
-				Cure: "the primary runs the misses meanwhile; if this lasts, repair the standby or take it out of replicas",
+				Cure: "the primary runs the misses meanwhile, and later ones try the standby again; if this lasts, remove that " +
+					"cause, or take the standby out of replicas",
 			})
 		}
 	}
