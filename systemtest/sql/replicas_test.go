@@ -107,7 +107,8 @@ func TestMissesRunOnReplicas(t *testing.T) {
 		{"stored", replicaResultIsStored}, {"what stays on the primary", replicaRefusals},
 		{"unflushed writes", replicaAfterUnflushedWrites}, {"lag", replicaLags}, {"rights", replicaRights},
 		{"direct DDL", replicaAfterDirectDDL}, {"another configuration", replicaOfOtherConfiguration},
-		{"an extension's settings", replicaOfOtherExtensionSettings}, {"promotion", replicaIsPromoted},
+		{"an extension's settings", replicaOfOtherExtensionSettings}, {"timeout", replicaHasThePrimarysTimeout},
+		{"promotion", replicaIsPromoted},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			h := c.handle(t)
@@ -197,6 +198,12 @@ func replicasOfShards(t *testing.T, c *cluster) {
 		r.onReplica("here", fmt.Sprintf("select name from users where id = %d and", id))
 	}
 	r.leftToPrimary("it needs several shards", "2", "select count(*) from users where")
+	untilOutcome(t, r.sidecar, "ineligible", func() { // only the primary can say which table a name means now
+		r.exec("begin")
+		r.exec("set local search_path = elsewhere, public")
+		r.search("one", firstNote)
+		r.exec("rollback")
+	})
 
 	for _, shard := range c.shards {
 		replica := `replica="` + shard.Name + `/replica1"`
@@ -375,6 +382,20 @@ alter extension pg_trgm add function setting`)
 	onPrimary("drop extension pg_trgm")
 }
 
+// Without the primary's statement_timeout, the standby would run the statement for hours.
+func replicaHasThePrimarysTimeout(t *testing.T, c *cluster) {
+	const endless = "select count(*) from notes, generate_series(1, 100000) a, generate_series(1, 1000000) b where "
+	c.admin(0, "alter system set statement_timeout = '300ms'")
+	c.admin(0, "select pg_reload_conf()")
+	t.Cleanup(func() {
+		c.admin(0, "alter system reset statement_timeout")
+		c.admin(0, "select pg_reload_conf()")
+	})
+	r := newResultReader(t, c.Sidecars[1], "app")
+	rig.Await(t, "the sidecar knows of the reload", func() bool { return r.exec("show statement_timeout") == "300ms" })
+	untilOutcome(t, r.sidecar, "failed", func() { r.wantError("57014", endless+slowAndNew()) })
+}
+
 func replicaIsPromoted(t *testing.T, c *cluster) {
 	r := newResultReader(t, c.Sidecars[1], "app")
 	r.onReplica("one", firstNote)
@@ -382,6 +403,21 @@ func replicaIsPromoted(t *testing.T, c *cluster) {
 	c.onStandby(0, "update notes set body = 'foreign'")
 	r.leftToPrimary("is no standby", "one", firstNote)
 	c.awaitStatusLine("s1/replica1 is not used", true)
+
+	t.Log("a sidecar that has to connect again")
+	c.onStandby(0, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'ringside'")
+	c.awaitStatusLine("not in hot standby mode", true)
+	newResultReader(t, c.First(), "app").leftToPrimary("s1/replica1: is no standby", "one", firstNote)
+}
+
+// A standby does not wait for a prepared branch, so it could show half of a transaction.
+func TestConsistentReadsOfSeveralShardsStayOnThePrimary(t *testing.T) {
+	t.Parallel()
+	p := replicaPlan(1, 2)
+	p.endpoint = append(p.endpoint, "consistent_reads: true")
+	r := newResultReader(t, install(t, p).First(), "app")
+	r.exec("insert into notes values (1, 'one')")
+	r.leftToPrimary("consistent_reads is on", "one", firstNote)
 }
 
 // Guards P11: whatever becomes of a replica, the primary answers, and the replica serves again when it is back.

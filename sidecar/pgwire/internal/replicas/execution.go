@@ -72,7 +72,7 @@ const (
 var (
 	errOtherServer   = errors.New("has been restarted or promoted, or its DSN leads to several servers")
 	errConflict      = errors.New("has cancelled a statement for the sake of its replay: see hot_standby_feedback")
-	errOtherSettings = errors.New("has other settings than the primary")
+	errOtherSettings = errors.New("has other settings than the home shard's primary")
 )
 
 // execution is one Query in one session. It is the session's backend.Client meanwhile.
@@ -192,32 +192,32 @@ func (x *execution) await() error {
 // A session that fails for its settings or definitions is closed. It may have prepared statements that have read their
 // literals by those settings, or have run a user's code.
 func (x *execution) verify() (Answer, error) {
-	s, premises := x.session, x.query.Premises
-	before, after := stateOf(x.before), stateOf(x.after)
-	var unfit error
-	switch {
-	case !before.hasReplayed || !after.hasReplayed:
-		unfit = errOtherServer
-	case !s.keepsConfiguration(before.configuredAt, after.configuredAt):
-		unfit = errReconfigured
-	case !premises.SameDefinitions():
-		unfit = errOtherDefinitions
-	case x.otherSetting != nil:
-		unfit = x.compareSettings()
-	}
-	if unfit != nil {
+	s := x.session
+	if err := x.brokenPremise(); err != nil {
 		s.Close()
-		return Answer{}, unfit
+		return Answer{}, err
 	}
-	s.noteCompared(premises.SettingsID())
+	s.noteCompared(x.query.Premises.SettingsID())
 	if s.hasNotice {
 		return Answer{}, errNotice
 	}
-	spared := clockOf(x.ended.Rows[0][0]) - before.clock
+	spared := clockOf(x.ended.Rows[0][0]) - stateOf(x.before).clock
 	return Answer{Messages: x.answer.messages, Rows: x.answer.rows(), ServerTime: spared}, nil
 }
 
-func (x *execution) compareSettings() error {
+// brokenPremise returns why the session may have given another answer than the primary would, or nil.
+func (x *execution) brokenPremise() error {
+	before, after := stateOf(x.before), stateOf(x.after)
+	switch {
+	case !before.hasReplayed || !after.hasReplayed:
+		return errOtherServer
+	case !x.session.keepsConfiguration(before.configuredAt, after.configuredAt):
+		return errReconfigured
+	case !x.query.Premises.SameDefinitions():
+		return errOtherDefinitions
+	case x.otherSetting == nil:
+		return nil
+	}
 	name, err := x.otherSetting()
 	if err != nil || name == "" {
 		return err
