@@ -152,12 +152,15 @@ func replicaAnswers(t *testing.T, c *cluster) {
 	w.same(msgQuery("commit"))
 
 	t.Log("errors, notices and large answers are the primary's")
-	for _, sql := range []string{
-		"select 1 / (id - 2) from notes where ",
-		"select to_tsquery('english', 'the') from notes where ",
-		"select repeat(body, 400000) from notes where id > 0 and ",
+	for reason, sql := range map[string]string{
+		"SQLSTATE 22012": "select 1 / (id - 2) from notes where ",
+		"has a notice":   "select to_tsquery('english', 'the') from notes where ",
+		"exceeds 1 MiB":  "select repeat(body, 400000) from notes where id > 0 and ",
 	} {
-		untilOutcome(t, w.sidecar, "failed", func() { w.same(msgQuery(sql + slowAndNew())) })
+		rig.Await(t, "`statements` says: "+reason, func() bool {
+			w.same(msgQuery(sql + slowAndNew()))
+			return strings.Contains(w.sidecar.Page("/statements?n=100"), reason)
+		})
 	}
 	w.same(msgBind("", "search", "no number"), msgExecute("", 0), msgSync)
 	served(func() []pgproto3.FrontendMessage {
