@@ -101,7 +101,10 @@ func mergeStatements(answers map[string]Statements, silent []string) Statements 
 			}
 			sum.SQLState, sum.Refused = cmp.Or(sum.SQLState, s.SQLState), cmp.Or(sum.Refused, s.Refused)
 			sum.NotCached = cmp.Or(sum.NotCached, s.NotCached)
-			sum.NotOnReplica = cmp.Or(sum.NotOnReplica, s.NotOnReplica)
+			if s.NotOnReplicaAt > sum.NotOnReplicaAt {
+				sum.NotOnReplica = s.NotOnReplica
+				sum.NotOnReplicaAt = s.NotOnReplicaAt
+			}
 			sum.NarrowedBy = cmp.Or(sum.NarrowedBy, s.NarrowedBy)
 			if s.InvalidatedBy != "" && s.Misses > mostMisses[s.ID] {
 				sum.InvalidatedBy = s.InvalidatedBy

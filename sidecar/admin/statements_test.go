@@ -73,6 +73,18 @@ func TestTheSidecarWithMostMissesNamesTheInvalidatingTable(t *testing.T) {
 	}
 }
 
+func TestTheNewestMissNamesWhyThePrimaryHasRunIt(t *testing.T) {
+	answer := func(at int64, why string) Statements {
+		return Statements{Statements: []Statement{{NotOnReplica: why, NotOnReplicaAt: at}}}
+	}
+	merged := mergeStatements(map[string]Statements{
+		"a1": answer(1, "old"), "a2": answer(3, "present"), "a3": answer(2, "old"),
+	}, nil)
+	if got := merged.Statements[0].NotOnReplica; got != "present" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // A quoted identifier may hold anything. It stays text as the page is first sent, and as its script refreshes it.
 func TestStatementsStayTextInABrowser(t *testing.T) {
 	rig.Soak(t)

@@ -173,7 +173,9 @@ func (r *recorder) ranOnReplica(rows int) {
 }
 
 // notOnReplica says why no replica runs a statement that has missed. reason must hold no literal of the statement.
-func (r *recorder) notOnReplica(reason string) { r.last().NotOnReplica = reason }
+func (r *recorder) notOnReplica(reason string) {
+	r.last().NotOnReplica = sqlstats.Reason{Text: reason, At: r.now().UnixMilli()}
+}
 
 // served ends a statement whose answer the worker writes itself, since that answer may not pass through Answered.
 func (r *recorder) served(rows int) {

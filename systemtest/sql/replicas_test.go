@@ -3,6 +3,7 @@ package sql
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"ringside/internal/rig"
+	"ringside/sidecar/admin"
 )
 
 // replicaPlan keeps the WAL that a standby needs after a restart.
@@ -410,7 +412,13 @@ func replicaIsPromoted(t *testing.T, c *cluster) {
 	t.Log("a sidecar that has to connect again")
 	c.onStandby(0, "select pg_terminate_backend(pid) from pg_stat_activity where usename = 'ringside'")
 	c.awaitStatusLine("not in hot standby mode", true)
-	newResultReader(t, c.First(), "app").leftToPrimary("s1/replica1: is no standby", "one", firstNote)
+	first := newResultReader(t, c.First(), "app")
+	rig.Await(t, "a new statement has the same reason", func() bool {
+		first.search("one", "select body as later from notes where id = 1 and")
+		return slices.ContainsFunc(pageAs[admin.Statements](c, "/statements?n=100").Statements, func(s admin.Statement) bool {
+			return strings.Contains(s.Text, "as later") && strings.HasPrefix(s.NotOnReplica, "s1/replica1: is no standby")
+		})
+	})
 }
 
 // A standby does not wait for a prepared branch, so it could show half of a transaction.

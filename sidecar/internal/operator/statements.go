@@ -29,7 +29,8 @@ func (r *Reporter) Statements(q admin.StatementQuestion) admin.Statements {
 		}
 		out.Statements[i] = admin.Statement{
 			ID: fmt.Sprintf("%016x", s.ID), Text: s.Text, StatementSums: sumsOf(&s.Sums), Routes: routes,
-			SQLState: s.State, Refused: s.Refusal, NotCached: s.Bypass, NotOnReplica: s.NotOnReplica,
+			SQLState: s.State, Refused: s.Refusal, NotCached: s.Bypass,
+			NotOnReplica: s.NotOnReplica.Text, NotOnReplicaAt: s.NotOnReplica.At,
 			NarrowedBy: s.Narrowed, InvalidatedBy: s.InvalidatedBy(),
 		}
 	}

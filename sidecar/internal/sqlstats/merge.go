@@ -61,10 +61,14 @@ func addNumbers(sum, more reflect.Value) {
 
 func (s *Sums) merge(more Sums) {
 	longest := max(s.Longest, more.Longest)
+	notOnReplica := s.NotOnReplica
+	if more.NotOnReplica.At > notOnReplica.At {
+		notOnReplica = more.NotOnReplica
+	}
 	addNumbers(reflect.ValueOf(s).Elem(), reflect.ValueOf(more))
 	s.Longest = longest
 	s.State, s.Refusal, s.Bypass = cmp.Or(s.State, more.State), cmp.Or(s.Refusal, more.Refusal), cmp.Or(s.Bypass, more.Bypass)
-	s.NotOnReplica = cmp.Or(s.NotOnReplica, more.NotOnReplica)
+	s.NotOnReplica = notOnReplica
 }
 
 func (s *Shape) merge(more *Shape) {

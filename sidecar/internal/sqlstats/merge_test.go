@@ -36,3 +36,14 @@ func TestMergeShapes(t *testing.T) {
 		t.Errorf("got %+v\nwant %+v", got, want)
 	}
 }
+
+func TestTheNewestReasonForThePrimaryIsShown(t *testing.T) {
+	older, newer := Reason{"lags", 1}, Reason{"is no standby", 2}
+	for _, order := range [][2]Reason{{older, newer}, {newer, older}, {newer, {}}} {
+		sums := Sums{NotOnReplica: order[0]}
+		sums.merge(Sums{NotOnReplica: order[1]})
+		if sums.NotOnReplica != newer {
+			t.Errorf("%v: got %v, want %v", order, sums.NotOnReplica, newer)
+		}
+	}
+}

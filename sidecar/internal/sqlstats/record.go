@@ -73,7 +73,7 @@ type Record struct {
 
 	Narrowed      string // the keyed columns that its lookup has used
 	InvalidatedBy string // the table whose write has caused its miss
-	NotOnReplica  string // why no replica has run it after its miss
+	NotOnReplica  Reason // why no replica has run it after its miss
 
 	Keys     int // how many shard keys it has named
 	firstKey [64]byte
@@ -147,4 +147,10 @@ func (s *Statements) Calls() (n uint64) {
 		n += s.ByRoute[route].calls()
 	}
 	return n
+}
+
+// Reason is a text with its time, so that an idle loop's or sidecar's old one does not hide the present one.
+type Reason struct {
+	Text string
+	At   int64 // Unix time in milliseconds
 }

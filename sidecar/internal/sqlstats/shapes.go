@@ -52,7 +52,8 @@ type Sums struct {
 	OnReplicas           uint64 // the part of ByRoute[OneShard] that replicas have run
 
 	// These are of the last record that had one.
-	State, Refusal, Bypass, NotOnReplica string
+	State, Refusal, Bypass string
+	NotOnReplica           Reason
 }
 
 func (s *Sums) add(r *Record) {
@@ -82,10 +83,10 @@ func (s *Sums) add(r *Record) {
 		s.OnReplicas++
 	}
 	switch onPrimary := s.ByRoute[OneShard] - s.OnReplicas; {
-	case r.NotOnReplica != "":
-		s.NotOnReplica = cutReason(r.NotOnReplica)
+	case r.NotOnReplica.Text != "":
+		s.NotOnReplica = Reason{cutReason(r.NotOnReplica.Text), r.NotOnReplica.At}
 	case r.OnReplica && s.OnReplicas > mostlyOnReplicas*onPrimary:
-		s.NotOnReplica = ""
+		s.NotOnReplica = Reason{}
 	}
 }
 

@@ -23,6 +23,8 @@ type Statement struct {
 	InvalidatedBy string `json:"invalidated_by,omitempty"`
 	// NotOnReplica is why the primary has run a recent miss, although postgres.replica_reads is on.
 	NotOnReplica string `json:"not_on_replica,omitempty"`
+	// NotOnReplicaAt is the Unix time of that miss, in milliseconds.
+	NotOnReplicaAt int64 `json:"not_on_replica_at_ms,omitempty"`
 }
 
 // StatementSums are the sums over some statements.
