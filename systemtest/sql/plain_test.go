@@ -212,9 +212,8 @@ func (r *plainRig) try(u upheaval) {
 		defer r.admin(shard, r.admin(shard, definitions))
 		r.admin(shard, u.blind)
 	}
-	if r.tryEachPlace(u, u.forms[len(u.forms)-1]) == "" {
-		r.Error("the test passes without the check")
-	}
+	// On a busy machine the sidecar may notice DDL and flush its rows before the test has read them.
+	rig.Await(r, "harm without the check", func() bool { return r.tryEachPlace(u, u.forms[len(u.forms)-1]) != "" })
 	r.app.exec("update users set name = '0'; update orders set item = '0'") // which mends the cache
 }
 
