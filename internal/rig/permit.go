@@ -80,12 +80,10 @@ func (p *permits) acquire(t testing.TB) int {
 	slot, release, err := p.wait(ancestor)
 	Must(t, err)
 	p.hold(t, slot, release)
-	if name == "" && soaking() { // a subtest of a holder must not wait for a lock that its ancestor has
+	if name == "" { // a subtest of a holder must not wait for a lock that its ancestor has
 		release, err := p.dir.Throttle(slots.Overloaded)
 		Must(t, err)
 		t.Cleanup(release)
-	}
-	if name == "" {
 		logTime(t)
 	}
 	return slot
