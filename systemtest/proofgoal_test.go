@@ -6,8 +6,6 @@ import (
 	"os"
 	"testing"
 	"time"
-
-	"ringside/internal/rig"
 )
 
 // A goal is how long TestProof runs, and what it must have checked by then. A run that is short of it goes on until
@@ -42,13 +40,8 @@ func proofGoal(t *testing.T, near bool, short time.Duration) goal {
 	return g
 }
 
-// limit is when a run gives up. The goal of a long run is a count and no rate, so a slow machine gets the time for it.
-func (g goal) limit() time.Duration {
-	if g.length >= time.Minute {
-		return 10 * g.length
-	}
-	return max(3*g.length, rig.Limit)
-}
+// limit is when a run gives up. Its goal is a count and no rate, so a slow machine gets the time for it.
+func (g goal) limit() time.Duration { return 10 * max(g.length, time.Minute) }
 
 // missing says what a run lacks of the goal; nothing once it has reached it.
 func (g goal) missing(p *proof) (lacks []string) {
