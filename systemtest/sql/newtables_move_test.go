@@ -86,11 +86,13 @@ func (r migrationRace) holdMove(step shard.MoveStep) {
 
 func (r migrationRace) letGo() { r.points.order(r.First(), nil) }
 
-// commitAround runs a function while the migration's COMMIT stands at a point.
+// commitAround runs a function while the migration's COMMIT stands at a point. Recovery is off meanwhile, since it
+// would soon finish the commit.
 func (r migrationRace) commitAround(at failpoint.Point, meanwhile func()) {
 	r.Helper()
 	r.migrate("begin", inlineMemo, allMemos)
-	r.points.order(r.First(), points{at: holds})
+	r.points.order(r.First(), points{at: holds}, failpoint.Resolver)
+	r.Cleanup(r.letGo) // after a failure, the next order would wait for the commit's locks
 	committed := make(chan error, 1)
 	go func() {
 		_, err := r.app.try("commit")
