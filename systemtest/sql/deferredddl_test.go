@@ -25,9 +25,12 @@ func TestDDLOfHomeTablesHasNoCatalogsDescribed(t *testing.T) {
 	for name, c := range map[string]struct {
 		shards  int
 		sharded map[string][]string
+		// Beside a sharded table the sidecar judges a function's body, so a call waits for a reading if the body's table
+		// has changed.
+		descriptionsPerCall int
 	}{
-		"no sharded table": {1, map[string][]string{}},
-		"two shards":       {2, map[string][]string{"id": {"users"}, "tenant": {"orders"}}},
+		"no sharded table": {1, map[string][]string{}, 0},
+		"two shards":       {2, map[string][]string{"id": {"users"}, "tenant": {"orders"}}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -52,24 +55,30 @@ func TestDDLOfHomeTablesHasNoCatalogsDescribed(t *testing.T) {
 				return n
 			}
 
-			const repetitions = 12
-			before, began := descriptions(), time.Now()
-			for i := range repetitions {
-				for _, sql := range []string{
-					"create table m$ (id serial primary key, o int references old on delete cascade, at date default now())",
-					"create index on m$ (o)", "insert into m$ default values", "select * from m$", "truncate m$",
-					"alter table old add n$ int", "select * from old", "select count_old()",
-					"begin; alter table old drop n$; insert into old values ($); commit",
-					"drop table m$", "drop table if exists never",
-				} {
-					a.exec(strings.ReplaceAll(sql, "$", fmt.Sprint(i)))
+			repeat := func(descriptionsEach int, statements ...string) {
+				t.Helper()
+				const repetitions = 12
+				before, began := descriptions(), time.Now()
+				for i := range repetitions {
+					for _, sql := range statements {
+						a.exec(strings.ReplaceAll(sql, "$", fmt.Sprint(i)))
+					}
+					b.exec("select from old")
 				}
-				b.exec("select from old")
+				needed := descriptionsEach * repetitions
+				periodic := len(cl.Sidecars) * (int(time.Since(began)/time.Second) + 2)
+				if n := descriptions() - before; n > needed+periodic {
+					t.Errorf("%d descriptions, want at most %d, and the %d that the sidecars may make by themselves",
+						n, needed, periodic)
+				}
 			}
-			periodic := len(cl.Sidecars) * (int(time.Since(began)/time.Second) + 2)
-			if n := descriptions() - before; n > periodic {
-				t.Errorf("%d descriptions, want at most the %d that the sidecars may make by themselves", n, periodic)
-			}
+			repeat(0,
+				"create table m$ (id serial primary key, o int references old on delete cascade, at date default now())",
+				"create index on m$ (o)", "insert into m$ default values", "select * from m$", "truncate m$",
+				"alter table old add n$ int", "select * from old",
+				"begin; alter table old drop n$; insert into old values ($); commit",
+				"drop table m$", "drop table if exists never")
+			repeat(c.descriptionsPerCall, "alter table old add n$ int", "select count_old()", "alter table old drop n$")
 		})
 	}
 }
