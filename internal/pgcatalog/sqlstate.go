@@ -22,10 +22,16 @@ func SQLState(err error) string {
 // Recurs reports whether err is a server's error that the same statement will meet again until somebody changes the
 // database. An outage, overload, a timeout, a conflict, and the internal errors that concurrent DDL can cause are not.
 func Recurs(err error) bool {
-	const lockNotAvailable = "55P03"
+	const (
+		lockNotAvailable = "55P03"
+		undefinedFile    = "58P01" // such as an extension's library
+	)
 	state := SQLState(err)
 	if len(state) < 2 || state == lockNotAvailable {
 		return false
+	}
+	if state == undefinedFile {
+		return true
 	}
 	switch state[:2] {
 	case "08", "40", "53", "57", "58", "XX":

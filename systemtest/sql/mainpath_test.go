@@ -198,6 +198,37 @@ func TestStatusAndDoctorNameWhatKeepsAllClientsOutOrAllResultsUncached(t *testin
 	app.hit("0", read)
 }
 
+// Guards P12. The settings of an extension whose library is missing are unknown, so no result can be cached.
+func TestStatusAndDoctorNameAMissingLibrary(t *testing.T) {
+	t.Parallel()
+	c := start(t, resultsPlan(1, 2))
+	s := c.First()
+	app := newResultReader(t, s, "app")
+	const (
+		read    = "select count(*) from users"
+		library = "$libdir/gone"
+		install = "create extension pg_trgm; update pg_proc set probin = '" + library + "' where probin ~ 'pg_trgm'"
+	)
+	rows := app.exec(read)
+	for shard, verdict := range []struct {
+		code int
+		what string
+	}{
+		{1, "no result is cached"},
+		{0, "no result of a sharded or reference table is cached"},
+	} {
+		app.hit(rows, read)
+		c.admin(shard, install)
+		awaitVerdict(t, s, verdict.code, verdict.what, library)
+		wantDiagnosis(t, s, 1, "no result can be cached", library)
+		app.awaitRoute("not cached", read)
+		app.want(rows, read)
+		c.admin(shard, "drop extension pg_trgm")
+		awaitVerdict(t, s, 0, "all is well")
+	}
+	app.hit(rows, read)
+}
+
 // Guards P12 where one shard refuses the logins that another accepts.
 func TestStatusAndDoctorNameWhatKeepsClientsOutOfOneShard(t *testing.T) {
 	t.Parallel()

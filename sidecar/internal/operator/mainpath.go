@@ -139,7 +139,7 @@ func (m *mainPath) tryLogins(ctx context.Context, t *topology.Topology, index in
 	}
 	profile := ""
 	if name == t.Home() && t.CachesResults() {
-		profile = pgcatalog.ProfileSQL
+		profile = pgcatalog.StampedProfileSQL
 	}
 	var trials []userTrial
 	for _, login := range logins {
@@ -190,6 +190,9 @@ func (m *mainPath) tryCatalogs(ctx context.Context, t *topology.Topology, name s
 	}
 	watcher, isHome := m.reporter.Catalogs, name == t.Home()
 	_, err := watcher.RefreshWithResults(ctx, name)
+	if err == nil {
+		_, err = watcher.ConfiguredSettings(ctx, name)
+	}
 	if err == nil && isHome && t.Format() >= enrolment.KeyedFormat {
 		_, err = watcher.ResultSecret(ctx, name)
 	}

@@ -28,7 +28,7 @@ func (db *database) tryMainPath(ctx context.Context, d *deployment.Deployment, c
 	}
 	isHome, profile := db.name == f.topology.Home(), ""
 	if isHome && db.cachesResults() {
-		profile = "begin read only; " + pgcatalog.ProfileSQL
+		profile = "begin read only; " + pgcatalog.StampedProfileSQL
 	}
 	for i, u := range f.cfg.Postgres.Users {
 		if !db.Users[i].MayLogIn || db.noSession {
@@ -48,7 +48,10 @@ func (db *database) tryMainPath(ctx context.Context, d *deployment.Deployment, c
 
 // tryResultQueries reads the catalogs as a sidecar does for cached results, in a form that needs no schema ringside.
 func tryResultQueries(ctx context.Context, conn *pgx.Conn, hasSecret bool) error {
-	queries := []string{"set local search_path = pg_catalog, pg_temp", pgcatalog.StampSQL, pgcatalog.PlainResultsSQL}
+	queries := []string{
+		"set local search_path = pg_catalog, pg_temp",
+		pgcatalog.StampSQL, pgcatalog.PlainResultsSQL, pgcatalog.ConfiguredSettingsSQL,
+	}
 	if hasSecret {
 		queries = append(queries, pgcatalog.SecretSQL)
 	}
