@@ -122,7 +122,16 @@ func TestACopyOfASavedClusterNeedsNoChange(t *testing.T) {
 		connect(t, c.endpoint()).exec("insert into users (id, name) values ($1, 'Ada')", id)
 		c.First().Want("Ada", "GET", fmt.Sprint("user:", id))
 	}
-	c.First().MustRun("status")
+	// A copy's servers have restarted, so their sequences are checked once. No other problem may show meanwhile.
+	rig.Await(t, "the sequences are checked", func() bool {
+		status := c.First().Run("status")
+		onlyChecking := rig.ContainsAll(status.Stdout, "being scanned for their highest ids") &&
+			rig.ContainsAll(status.Stderr, ": 1 to fix")
+		if !onlyChecking {
+			status.Succeeds()
+		}
+		return !onlyChecking
+	})
 	want := savedPlain[2](t).topologyAt(c).Digest().String()
 	rig.Must(t, differ("the topology's digest", c.admin(0, "select digest from ringside.catalog"), want))
 }
