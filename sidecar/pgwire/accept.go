@@ -208,7 +208,8 @@ func (s *Server) handOver(r *login.Request) *login.Error {
 	if refusal != nil {
 		return refusal
 	}
-	e, taken := s.engines.choose(int(s.clients.Load()), s.fairSlots()), make(chan bool, 1)
+	e := s.engines.choose(int(s.clients.Load()), s.fairSlots())
+	taken := make(chan bool, 1)
 	running := e.runner.Submit(func() {
 		if !e.closing {
 			e.adopt(r, shard, s.release)

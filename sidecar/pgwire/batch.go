@@ -45,7 +45,8 @@ func (w *worker) runBatch() {
 func (w *worker) releaseMemory() {
 	c := w.c
 	if w.in.shrink() {
-		w.current, w.binding = exec.Statement{}, wire.Binding{}
+		w.current = exec.Statement{}
+		w.binding = wire.Binding{}
 		w.Router().Shrink()
 	}
 	c.Memory.Set(memory.Input, 0)

@@ -84,7 +84,8 @@ func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 // execute answers the rest of a batch, if it can and that is Bind, perhaps Describe, Execute and Sync. parsed
 // says that the present message is the Parse of st, which it then answers too. Otherwise it is the Bind, m.
 func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
-	w, b := r.w, &r.binding
+	w := r.w
+	b := &r.binding
 	end, ok, err := w.in.peekBatchEnd(m, parsed, b)
 	if !ok {
 		return false, err
@@ -127,7 +128,10 @@ func (r *cachedRead) decide(
 	if ks == nil {
 		return nil, "the name does not stand for the keyspace's table", nil
 	}
-	r.call.Point, r.call.Text, r.call.Params, r.call.Formats = st.Plan.Point, &st.Scanned, params, formats
+	r.call.Point = st.Plan.Point
+	r.call.Text = &st.Scanned
+	r.call.Params = params
+	r.call.Formats = formats
 	var ok bool
 	if r.keyText, ok = r.call.Key(r.keyText[:0], ks); ok {
 		ok, _ = w.e.deps.Keyspaces.Match(w.e.hasher, r.keyText, &r.key) // the key is canonical
@@ -161,7 +165,9 @@ func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int
 	w.e.reader.Read(&r.key, r.done)
 	for r.client != nil {
 		if err := w.c.Task().Interrupted(); err != nil {
-			r.client, w.cached = nil, nil // the reader still has it
+			// the reader still has it
+			r.client = nil
+			w.cached = nil
 			return nil, err
 		}
 		w.c.Task().Suspend()

@@ -28,7 +28,8 @@ type caughtInsert struct {
 // serveCaughtInsert reports false unless a Query has that form, and writes a sharded or reference table in a
 // transaction block. It overwrites w.current, which is the Query's first statement.
 func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
-	c, hint := w.c, w.current.Scanned.Hint
+	c := w.c
+	hint := w.current.Scanned.Hint
 	if c.Status() != wire.StatusOpen || hint.Shard != nil || hint.Key != nil || len(w.e.deps.Topology.Current().Shards) == 1 {
 		return false, nil
 	}

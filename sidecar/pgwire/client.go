@@ -231,7 +231,8 @@ func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	default:
 		c.timer.Reset(limit)
 	}
-	c.timing, c.ownLimit = true, ownLimit
+	c.timing = true
+	c.ownLimit = ownLimit
 }
 
 func (c *client) stopTimer() {

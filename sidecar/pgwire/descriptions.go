@@ -83,7 +83,10 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 func (r *cachedRead) description(
 	st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string,
 ) (description, error) {
-	e, c, now := r.w.e, r.w.c, time.Now() // the loop's clock stands still during a long turn
+	// the loop's clock stands still during a long turn
+	e := r.w.e
+	c := r.w.c
+	now := time.Now()
 	view, confirmed := e.deps.Shards.Confirmation(shard).View()
 	switch {
 	case now.Sub(confirmed) >= e.cfg.ViewTTL:
@@ -119,7 +122,8 @@ func (r *cachedRead) description(
 		return description{}, err
 	}
 	// If the entry has left the map meanwhile, as at the end of DDL, no other client sees this answer.
-	d.asked, d.epoch = now, view.Epoch
+	d.asked = now
+	d.epoch = view.Epoch
 	entry.description = d
 	return d, nil
 }
@@ -138,7 +142,8 @@ func (c *client) askDescription(
 	case err != nil || len(rows) != 3:
 		return refused("the shard rejects it"), nil
 	}
-	params, fields := wire.Message(rows[0][0]), wire.Message(rows[1][0])
+	params := wire.Message(rows[0][0])
+	fields := wire.Message(rows[1][0])
 	types := params.Body()
 	answers := point.Answers{Params: types.Types(nil), Fields: fields[wire.HeaderSize:], Facts: rows[2][0]}
 	d := point.Describe(by, ks, tableOf(c.engine.deps.Topology.Current(), ks), answers)

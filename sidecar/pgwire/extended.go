@@ -18,8 +18,11 @@ import (
 // and Describe itself, and acts at Execute.
 
 func (w *worker) parse(m wire.Message) error {
-	c, body := w.c, m.Body()
-	name, sql, types := body.Text(), body.Text(), body.Types(nil)
+	c := w.c
+	body := m.Body()
+	name := body.Text()
+	sql := body.Text()
+	types := body.Types(nil)
 	if !body.Whole() {
 		return errMalformed
 	}
@@ -163,7 +166,8 @@ func duplicatePortal(name []byte) error {
 
 // bindControl makes the portal of a statement that is no query.
 func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
-	tx, b := w.c.Current(), &wire.Binding{}
+	tx := w.c.Current()
+	b := &wire.Binding{}
 	b.Decode(bytes.Clone(m))
 	b.Params.Types = st.Types
 	if got, want := len(b.Params.Values), parametersOf(st); got != want {

@@ -37,7 +37,8 @@ func (in *input) unread() []byte { return in.buf[in.read:] }
 // on average.
 func (in *input) discardRead() {
 	if unread := in.unread(); len(unread) <= in.read {
-		in.buf, in.read = in.buf[:copy(in.buf, unread)], 0
+		in.buf = in.buf[:copy(in.buf, unread)]
+		in.read = 0
 	}
 }
 
@@ -99,7 +100,8 @@ func (in *input) makeRoom(offset int) (waited bool) {
 	if len(rest) < wire.HeaderSize || wire.Size(rest) < memory.Free/copiesOfInput {
 		return false
 	}
-	size, had := wire.Size(rest), len(in.buf)
+	size := wire.Size(rest)
+	had := len(in.buf)
 	end := in.read + offset + size
 	if err := in.c.Memory.Reserve(memory.Input, copiesOfInput*size); err != nil {
 		in.c.refuseMessage(end-len(in.buf), sqlerr.ForClient(err))
@@ -114,7 +116,8 @@ func (in *input) shrink() bool {
 	if cap(in.buf) < 2*maxRepeatable || len(in.unread()) > maxRepeatable {
 		return false
 	}
-	in.buf, in.read = bytes.Clone(in.unread()), 0
+	in.buf = bytes.Clone(in.unread())
+	in.read = 0
 	return true
 }
 
@@ -200,7 +203,8 @@ func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end
 func executionIn(peek func(offset int) (wire.Message, error), offset int) (end batchEnd, ok bool, err error) {
 	m, err := peek(offset)
 	if err == nil && m.Kind() == wire.Describe && bytes.Equal(m[wire.HeaderSize:], []byte{wire.OfPortal, 0}) {
-		end.describes, offset = true, offset+len(m)
+		end.describes = true
+		offset = offset + len(m)
 		m, err = peek(offset)
 	}
 	if err != nil || m.Kind() != wire.Execute {

@@ -173,7 +173,8 @@ func splice(ctx context.Context, client, server net.Conn, greeting []byte, left 
 		_ = client.SetReadDeadline(time.Now())
 	}()
 
-	in, out := bufio.NewReader(server), bufio.NewWriter(client)
+	in := bufio.NewReader(server)
+	out := bufio.NewWriter(client)
 	defer out.Flush()
 	_, _ = out.Write(greeting) // out keeps its first error
 	for {

@@ -90,7 +90,9 @@ func (r *recorder) advance(st *exec.Statement, from, to byte) {
 		r.begin(st, to)
 		return
 	}
-	r.last().awaits, r.answered, r.unrelated = to, min(r.answered, n-1), false
+	r.last().awaits = to
+	r.answered = min(r.answered, n-1)
+	r.unrelated = false
 }
 
 func (r *recorder) begin(st *exec.Statement, awaits byte) {
@@ -100,9 +102,13 @@ func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	r.entries = append(r.entries, entry{})
 	e := r.last()
 	e.Shape, e.Form = r.observer.shapeOf(st, r.client.Dialect().SearchPath)
-	e.Route, e.statement, e.awaits, e.began = routeOfKind(st), st, awaits, r.arrived
+	e.Route = routeOfKind(st)
+	e.statement = st
+	e.awaits = awaits
+	e.began = r.arrived
 	if r.unrelated = false; !r.repeated.IsZero() {
-		e.began, r.repeated = r.repeated, time.Time{}
+		e.began = r.repeated
+		r.repeated = time.Time{}
 	}
 }
 
@@ -152,14 +158,17 @@ func (r *recorder) twoPhases() {
 // last ran the statement, or 0 if that is not known.
 func (r *recorder) Hit(rows int, saved time.Duration) {
 	e := r.last()
-	e.Route, e.Lookup, e.Saved = sqlstats.Cache, sqlstats.Hit, saved
+	e.Route = sqlstats.Cache
+	e.Lookup = sqlstats.Hit
+	e.Saved = saved
 	r.served(rows)
 }
 
 // loaded says that the row cache has missed, and has answered the statement with so many rows from their shard.
 func (r *recorder) loaded(rows int) {
 	e := r.last()
-	e.Route, e.Lookup = sqlstats.OneShard, sqlstats.Miss
+	e.Route = sqlstats.OneShard
+	e.Lookup = sqlstats.Miss
 	r.served(rows)
 }
 
@@ -179,10 +188,14 @@ func (r *recorder) notOnReplica(reason string) {
 
 // served ends a statement whose answer the worker writes itself, since that answer may not pass through Answered.
 func (r *recorder) served(rows int) {
-	e, n := r.last(), len(r.entries)
-	e.Rows, e.Reason, e.awaits = uint64(rows), "", wire.CommandComplete
+	e := r.last()
+	n := len(r.entries)
+	e.Rows = uint64(rows)
+	e.Reason = ""
+	e.awaits = wire.CommandComplete
 	if r.answered >= n-1 {
-		e.ended, r.answered = r.now(), n
+		e.ended = r.now()
+		r.answered = n
 	}
 }
 
@@ -192,7 +205,8 @@ func (r *recorder) Miss() { r.last().Lookup, r.last().Reason = sqlstats.Miss, ""
 // lookedUp notes what a lookup of the statement's result has found: see results.Answer.
 func (r *recorder) lookedUp(narrowed, invalidatedBy string) {
 	e := r.last()
-	e.Narrowed, e.InvalidatedBy = narrowed, invalidatedBy
+	e.Narrowed = narrowed
+	e.InvalidatedBy = invalidatedBy
 }
 
 // Bypass says why the statement is not looked up in the cache. reason must hold no literal of the statement.
@@ -206,7 +220,8 @@ func (r *recorder) Answered(kind byte, rows uint64) {
 	e := &r.entries[r.answered]
 	switch kind {
 	case wire.PortalSuspended:
-		kind, rows = wire.CommandComplete, uint64(e.limit)
+		kind = wire.CommandComplete
+		rows = uint64(e.limit)
 	case wire.EmptyQuery:
 		kind = wire.CommandComplete
 	}
@@ -227,7 +242,8 @@ func (r *recorder) rewind() {
 	if len(r.entries) > r.marked {
 		r.repeated = r.entries[r.marked].began
 	}
-	r.entries, r.answered = slices.Delete(r.entries, r.marked, len(r.entries)), min(r.answered, r.marked)
+	r.entries = slices.Delete(r.entries, r.marked, len(r.entries))
+	r.answered = min(r.answered, r.marked)
 }
 
 // fail ends the batch's statements with err. It is of the oldest that lacks its answer, and a server skips the rest.
@@ -241,7 +257,8 @@ func (r *recorder) fail(err error) {
 		r.begin(nil, wire.CommandComplete)
 		r.last().Shape, r.last().Route = r.observer.unknown, sqlstats.Control
 	}
-	e, report := r.last(), sqlerr.ForClient(err)
+	e := r.last()
+	report := sqlerr.ForClient(err)
 	if e.State = report.Code; r.client.gone() {
 		e.State = sqlerr.ConnectionFailure
 	}
@@ -251,7 +268,8 @@ func (r *recorder) fail(err error) {
 	if e.ended.IsZero() || r.answered < len(r.entries) {
 		e.ended = r.now()
 	}
-	e.awaits, r.answered = wire.CommandComplete, len(r.entries)
+	e.awaits = wire.CommandComplete
+	r.answered = len(r.entries)
 	r.end()
 }
 
@@ -275,7 +293,9 @@ func (r *recorder) end() {
 		e.Took = r.now().Sub(later(e.ended, r.arrived)) // of the commit
 	}
 	r.count(r.answered)
-	r.entries, r.marked, r.repeated = slices.Delete(r.entries, 0, len(r.entries)), 0, time.Time{}
+	r.entries = slices.Delete(r.entries, 0, len(r.entries))
+	r.marked = 0
+	r.repeated = time.Time{}
 }
 
 // count hands over the first n entries, which are answered.
@@ -287,7 +307,9 @@ func (r *recorder) count(n int) {
 			r.observer.add(&e.Record, r.client, e.ended)
 		}
 	}
-	r.entries, r.answered, r.marked = slices.Delete(r.entries, 0, n), r.answered-n, max(r.marked-n, 0)
+	r.entries = slices.Delete(r.entries, 0, n)
+	r.answered = r.answered - n
+	r.marked = max(r.marked-n, 0)
 }
 
 func later(a, b time.Time) time.Time {

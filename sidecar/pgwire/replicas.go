@@ -57,7 +57,8 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 }
 
 func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
-	e, cost := r.w.e, &q.Statement.Plan.Select.Cost
+	e := r.w.e
+	cost := &q.Statement.Plan.Select.Cost
 	switch {
 	case q.Limit > 0 && r.w.c.InBlock(): // the primary would give the rest, and as of another moment
 		return replicas.Answer{}, errInPortions

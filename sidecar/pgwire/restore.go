@@ -119,14 +119,17 @@ const (
 // call is query for a FunctionCall.
 func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error) {
 	body := m.Body()
-	function, _, arguments := body.Uint32(), body.Formats(nil), body.Values(nil)
+	function := body.Uint32()
+	body.Formats(nil)
+	arguments := body.Values(nil)
 	result := 0
 	switch {
 	case function == oidLoOpen && len(arguments) == 2 && len(arguments[0]) == 4:
 		oid := strconv.FormatUint(uint64(binary.BigEndian.Uint32(arguments[0])), 10)
 		skipped, err = f.useLargeObject(w, oid, true)
 	case function == oidLoWrite && f.open != "" && len(arguments) == 2:
-		skipped, result = true, len(arguments[1])
+		skipped = true
+		result = len(arguments[1])
 		f.discard(result, result > 0 && arguments[1][result-1] == '\n')
 	case function == oidLoClose && f.open != "":
 		skipped, err = true, f.closeLargeObject()
@@ -143,7 +146,8 @@ func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own b
 	if f.largeObjects == nil {
 		f.largeObjects, err = w.c.Transaction().OwnLargeObjects()
 	}
-	f.open, f.size = "", 0
+	f.open = ""
+	f.size = 0
 	if opens && f.largeObjects[oid] {
 		f.open = oid
 	}
@@ -152,7 +156,8 @@ func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own b
 
 func (f *restoreFilter) discard(size int, endsAsOwn bool) {
 	if size > 0 {
-		f.size, f.endsAsOwn = f.size+size, endsAsOwn
+		f.size += size
+		f.endsAsOwn = endsAsOwn
 	}
 }
 

@@ -164,7 +164,9 @@ func (r *resultRead) end(succeeded bool) {
 	if !r.looked {
 		return
 	}
-	r.looked, r.w.Pure, r.w.Missed = false, false, false
+	r.looked = false
+	r.w.Pure = false
+	r.w.Missed = false
 	r.read.Discount(r.w.Waited)
 	if why := r.read.End(&r.w.Out, succeeded); why != "" {
 		r.w.record.Bypass(why)

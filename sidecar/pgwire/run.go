@@ -35,9 +35,11 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	if err != nil {
 		return portal{}, err
 	}
-	params, arguments := &txn.NoParams, wire.NoArguments
+	params := &txn.NoParams
+	arguments := wire.NoArguments
 	if b != nil {
-		params, arguments = &b.Params, b.Arguments
+		params = &b.Params
+		arguments = b.Arguments
 	}
 	s, p, err := router.Choose(st, params)
 	if err == nil {
@@ -52,7 +54,8 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	w.record.placed(st, p.Keys)
 	router.NoteInserted(p)
 	p.Guess.Alone = p.Guess.Alone && w.in.runsOnce(b) // or a later message may need the portal in that session
-	started, spreads := portal{statement: st, shard: s.Shard()}, p.Method != plan.NoMethod
+	started := portal{statement: st, shard: s.Shard()}
+	spreads := p.Method != plan.NoMethod
 	last := spreads && w.in.endsWith(b)
 	if st.Plan.Procedural { // a row limit does not interrupt it
 		last = w.in.runsOnce(b)
@@ -177,7 +180,8 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 
 // deallocate frees the client's own names only. Those of SQL's PREPARE are in the session that it has kept.
 func (w *worker) deallocate(st *exec.Statement) error {
-	c, name := w.c, st.Plan.Name
+	c := w.c
+	name := st.Plan.Name
 	if err := c.Transaction().Usable(); err != nil {
 		return err
 	}

@@ -110,7 +110,8 @@ func (s *Server) Run(ctx context.Context) error {
 func (s *Server) listen() (err error) {
 	at := evloop.ListenConfig{Network: "tcp", Addr: s.cfg.Listen, Mode: s.cfg.SocketMode}
 	if path, ok := strings.CutPrefix(at.Addr, "unix:"); ok {
-		at.Network, at.Addr = "unix", path
+		at.Network = "unix"
+		at.Addr = path
 	}
 	if s.listener, err = s.engines.each[0].runner.Listen(at, s.accept); err != nil {
 		return fmt.Errorf("listening for PostgreSQL clients on %s: %w", s.cfg.Listen, err)

@@ -96,6 +96,7 @@ func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
 	defer s.snapshots.mu.Unlock()
 	out.Recent = s.snapshots.history.Recent(out.At, out.Total)
 	s.snapshots.latest = out
-	s.snapshots.latest.Clients, s.snapshots.latest.Sessions = nil, nil
+	s.snapshots.latest.Clients = nil
+	s.snapshots.latest.Sessions = nil
 	return out, nil
 }

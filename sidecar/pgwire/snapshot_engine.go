@@ -37,7 +37,8 @@ func (e *engine) userStats() []sqlstats.User {
 	users := map[string]sqlstats.User{}
 	for _, c := range e.clients {
 		u := users[c.User]
-		u.Name, u.SessionMode = c.User, c.SessionMode
+		u.Name = c.User
+		u.SessionMode = c.SessionMode
 		u.Clients++
 		if !c.WaitingSince.IsZero() {
 			u.Waiting++

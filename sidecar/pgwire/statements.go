@@ -66,7 +66,8 @@ func (s *statements) set(name string, st *exec.Statement) {
 
 func (s *statements) exchange(name string, st *exec.Statement) (was *exec.Statement) {
 	if name == "" {
-		was, s.unnamed = s.unnamed, st
+		was = s.unnamed
+		s.unnamed = st
 		return was
 	}
 	if was = s.named[name]; was != nil {

@@ -50,7 +50,10 @@ func newWorker(e *engine) *worker {
 }
 
 func (w *worker) assign(c *client) {
-	w.c, w.in.c, w.results.w, w.idle = c, c, w, false
+	w.c = c
+	w.in.c = c
+	w.results.w = w
+	w.idle = false
 	w.Out.Reset(c.conn, &w.e.counts.Sent)
 	w.Out.Watcher = &w.record
 	w.record.assign(w.e.observer, c)
@@ -61,7 +64,8 @@ func (w *worker) assign(c *client) {
 func (w *worker) reset() {
 	large := cap(w.in.buf) > wire.MaxSpare
 	if large { // these alias it, and have grown with it
-		w.current, w.binding = exec.Statement{}, wire.Binding{}
+		w.current = exec.Statement{}
+		w.binding = wire.Binding{}
 	}
 	if r := w.cached; large || r != nil && max(cap(r.row.Body), cap(r.dataRow)) > wire.MaxSpare {
 		w.cached = nil
@@ -107,7 +111,8 @@ func (w *worker) recoverClient() {
 	if recovered == nil {
 		return
 	}
-	e, c := w.e, w.c
+	e := w.e
+	c := w.c
 	if e.runner.Abandoned() {
 		panic(task.Unwind{})
 	}

@@ -67,7 +67,8 @@ func (c *Change) NoteStatement(namesSharded, everywhere bool) {
 
 // NoteAtCommit says that a shard has told of DDL during the commit.
 func (c *Change) NoteAtCommit() {
-	c.possible, c.code = true, true
+	c.possible = true
+	c.code = true
 	c.deferral.refuse()
 }
 
@@ -132,14 +133,19 @@ func (c *Change) JudgeUnknown(
 			return err
 		}
 	}
-	route.Target, route.Method = plan.AllRows, plan.NoMethod
-	route.Reason, route.Hint = "it names what this transaction has created", "Commit first."
+	route.Target = plan.AllRows
+	route.Method = plan.NoMethod
+	route.Reason = "it names what this transaction has created"
+	route.Hint = "Commit first."
 	return nil
 }
 
 // noteHidden follows DDL that code has run. catches is as in bind.CodeRun.
 func (c *Change) noteHidden(catches bool) {
-	c.ran, c.possible, c.everywhere, c.hidden = true, true, true, true
+	c.ran = true
+	c.possible = true
+	c.everywhere = true
+	c.hidden = true
 	c.code = true
 	c.deferral.refuse()
 	c.catches = c.catches || catches
@@ -282,7 +288,8 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 // sidecars have the new schema too, and have lifted the fence.
 func (c *Change) publish(env Env) {
 	t := env.Topology.Current()
-	before, after := env.Schema, env.Schemas.Current(t)
+	before := env.Schema
+	after := env.Schemas.Current(t)
 	concernsOthers := len(t.Shards) > 1 || (after != nil && after.AllSettingChanges().Any())
 	changed := c.possible && after != before && concernsOthers
 	if changed && len(t.Shards) > 1 && before != nil && after != nil {

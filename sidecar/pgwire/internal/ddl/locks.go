@@ -59,7 +59,8 @@ func (d *Definition) TableLocks() ([]TableLock, error) {
 	}
 	locks := make([]TableLock, len(rows))
 	for i, row := range rows {
-		altered, joined := wire.IsTrue(row[1]), wire.IsTrue(row[2])
+		altered := wire.IsTrue(row[1])
+		joined := wire.IsTrue(row[2])
 		locks[i] = TableLock{Table: string(row[0]), Mode: "share row exclusive"}
 		locks[i].Children = altered && known.Children
 		if joined || (altered && known.Exclusive) {

@@ -126,9 +126,11 @@ func cureFilled(table, column string) string {
 func (r *review) findFilled(sessions []*backend.Backend, tables []check.NewTable) (*check.NewTable, error) {
 	for _, table := range tables {
 		for _, part := range table.Tree() {
-			search, rows := strayRowStatement, check.Sharded{Table: part.Quoted, Column: table.Key.Name}
+			search := strayRowStatement
+			rows := check.Sharded{Table: part.Quoted, Column: table.Key.Name}
 			if r.before.Table(part.OID) != nil {
-				search, rows.Column = hasRowStatement, ""
+				search = hasRowStatement
+				rows.Column = ""
 			}
 			switch shard, err := findRow(sessions, search, rows); {
 			case err != nil:

@@ -233,7 +233,8 @@ func findRow(sessions []*backend.Backend, search *wire.Statement, table check.Sh
 
 func (env Env) uncommittedTables(sessions []*backend.Backend) ([]*check.Placed, error) {
 	values, err := describeIn(sessions, definitionsStatement, shardKeysStatement)
-	all, t := make([]*check.Placed, len(sessions)), env.Topology.Current()
+	all := make([]*check.Placed, len(sessions))
+	t := env.Topology.Current()
 	env.Task.Offload(func(context.Context) {
 		for i := 0; i < len(all) && err == nil; i++ {
 			var keys map[uint32]string
@@ -253,7 +254,8 @@ func (env Env) committedTables(shard string) (placed *check.Placed, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t, schema := env.Topology.Current(), env.Schema
+	t := env.Topology.Current()
+	schema := env.Schema
 	keyOf := func(table *pgcatalog.Table) string {
 		r, _ := schema.Lookup(nil, table.Schema, table.Name)
 		return r.GuardedBy

@@ -78,7 +78,8 @@ func (d *Definition) NamesTemporary() (bool, error) {
 // PrepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one
 // shard what needs those of others. It reports whether the statement may leave a foreign key that no shard can check.
 func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
-	alteration, path := &d.Statement.Plan.Alteration, env.SearchPath
+	alteration := &d.Statement.Plan.Alteration
+	path := env.SearchPath
 	schema := cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema)
 	if d.change.possible && env.InBlock && alteration.NeedsSchema(d.change.code) {
 		if schema, err = d.change.Schema(env); err != nil {
@@ -105,7 +106,8 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 		err = d.change.review.remember(env)
 	}
 	if part, _ := schema.Lookup(path, alteration.Attaches.Schema, alteration.Attaches.Name); part.GuardedBy != "" {
-		plain, name := d.send, []byte(syntax.Quote(part.Schema, part.Name))
+		plain := d.send
+		name := []byte(syntax.Quote(part.Schema, part.Name))
 		d.send = func(s *backend.Backend) error {
 			s.Post(unguardStatement, wire.BinaryArguments(name))
 			return plain(s)
@@ -150,7 +152,8 @@ func (d *Definition) RunAtHome() (tag string, err error) {
 // Spread runs the statement on the other shards of t, after the home shard. It returns the reference tables whose
 // copies must be given the home shard's rows.
 func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, err error) {
-	sessions, done := []*backend.Backend{d.home}, []string{d.home.Shard()}
+	sessions := []*backend.Backend{d.home}
+	done := []string{d.home.Shard()}
 	for _, other := range t.Shards {
 		if other.Name == d.home.Shard() {
 			continue

@@ -98,7 +98,9 @@ func (l *Listener) Remove() {
 func (l *Listener) leave() {
 	if r := l.relay; r != nil {
 		r.unsubscribe(l, l.joined)
-		l.relay, l.joined, l.relayed = nil, nil, false
+		l.relay = nil
+		l.joined = nil
+		l.relayed = false
 		r.update()
 	}
 }
@@ -157,13 +159,15 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	r := l.relays.all[key]
 	if r == nil { // a wait for another session could last for ever, if listeners that wait had them all
 		l.relay = l.relays.adopt(key, s, l.channels)
-		l.joined, l.relayed = l.channels, true
+		l.joined = l.channels
+		l.relayed = true
 		l.relay.subscribe(l, l.joined)
 		return Adopted
 	}
 	if l.relay == nil || !slices.Equal(l.joined, l.channels) {
 		r.unsubscribe(l, l.joined)
-		l.relay, l.joined = r, l.channels
+		l.relay = r
+		l.joined = l.channels
 		r.subscribe(l, l.joined)
 		r.update()
 	}
@@ -223,7 +227,8 @@ func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 		return
 	}
 	_, channel, payload := decodeNotification(m)
-	change, fromOld := l.change, l.relayed == (s == nil)
+	change := l.change
+	fromOld := l.relayed == (s == nil)
 	switch {
 	case string(channel) == l.relay.marks:
 		if change != nil && string(payload) == change.mark {
@@ -247,14 +252,16 @@ func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 
 func (l *Listener) passMark(inOld bool) {
 	change := l.change
-	change.oldEnded, change.newBegun = change.oldEnded || inOld, change.newBegun || !inOld
+	change.oldEnded = change.oldEnded || inOld
+	change.newBegun = change.newBegun || !inOld
 	if !change.oldEnded || !change.newBegun {
 		return
 	}
 	for _, m := range change.ahead {
 		l.client.Notify(nil, m)
 	}
-	l.change, l.relayed = nil, !l.relayed
+	l.change = nil
+	l.relayed = !l.relayed
 	l.relays.later(l.task.Wake)
 }
 

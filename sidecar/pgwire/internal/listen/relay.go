@@ -313,7 +313,8 @@ func (r *relay) Wake() {
 			if l.relayed || l.change != nil {
 				r.later(func() { l.client.Disconnect(errMissedNotifications) })
 			} else { // it hears its own session
-				l.relay, l.joined = nil, nil
+				l.relay = nil
+				l.joined = nil
 			}
 		}
 	case s.Busy():

@@ -70,7 +70,8 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, also uint16) {
 		p.link = f.newLink(&p.lookup, func() { f.take(&p.lookup) })
 		f.probes = append(f.probes, p)
 	}
-	f.owed, f.fetched = len(vnodes), nil
+	f.owed = len(vnodes)
+	f.fetched = nil
 	for i, vnode := range vnodes {
 		l := &f.probes[i].lookup
 		l.Vnode, l.HomeOnly, l.Since = vnode, homeOnly, t.Results().Since

@@ -76,7 +76,10 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 func (n *needs) findDefinitions(s *snapshot, version int64) {
 	n.version = version
 	n.tokens = append(n.tokens[:0], &s.catalog)
-	n.values, n.narrowed, n.tables, n.reads = n.values[:0], n.narrowed[:0], n.tables[:0], n.reads[:0]
+	n.values = n.values[:0]
+	n.narrowed = n.narrowed[:0]
+	n.tables = n.tables[:0]
+	n.reads = n.reads[:0]
 }
 
 // narrow adds the tokens of values for all mentions of a table, or for none.
@@ -85,7 +88,9 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 		n.reads = append(n.reads, countedRead{t.usage, ""})
 		return false
 	}
-	values, columns, all := len(n.values), len(n.narrowed), true
+	values := len(n.values)
+	columns := len(n.narrowed)
+	all := true
 	for i := range mentions {
 		read := countedRead{t.usage, mentions[i].Columns}
 		keyed, narrowed := n.narrowMention(t, mentions[i].By)
@@ -96,7 +101,8 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 		all = all && narrowed
 	}
 	if !all {
-		n.values, n.narrowed = n.values[:values], n.narrowed[:columns]
+		n.values = n.values[:values]
+		n.narrowed = n.narrowed[:columns]
 	}
 	return all
 }
@@ -131,7 +137,8 @@ func (n *needs) addValue(t *table, column tabletoken.Column, value []byte) {
 		n.values[known] = &resultcache.Token{}
 	}
 	token := n.values[known]
-	token.Key, token.Table = column.Key(token.Key.Text, value), t.own.Table
+	token.Key = column.Key(token.Key.Text, value)
+	token.Table = t.own.Table
 	same := func(other *resultcache.Token) bool { return bytes.Equal(other.Key.Text, token.Key.Text) }
 	if slices.ContainsFunc(n.values[:known], same) {
 		n.values = n.values[:known]

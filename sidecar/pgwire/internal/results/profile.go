@@ -140,7 +140,8 @@ const noProfile = "its role's settings are being read"
 // home shard, and then fails as the statement would if that is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
-	entry, now := snap.profiles.entry(key), c.deps.Runner.Now()
+	entry := snap.profiles.entry(key)
+	now := c.deps.Runner.Now()
 	freshness := entry.last.Load().freshnessUnder(snap, now)
 	leftToOthers := freshness.Valid(now) && entry.readers.Load() > 0
 	fault := entry.fault.Load()

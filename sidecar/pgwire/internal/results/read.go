@@ -170,7 +170,8 @@ const oidTimetz = 1266
 func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 	shape := q.Statement.Plan.Select
 	for range scopes {
-		t, tried := r.cache.deps.Topology.Current(), homeShard
+		t := r.cache.deps.Topology.Current()
+		tried := homeShard
 		if shape.BeyondHome {
 			tried = allShards
 		}
@@ -191,7 +192,8 @@ func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 }
 
 func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
-	cache, st := r.cache, q.Statement
+	cache := r.cache
+	st := q.Statement
 	p.by = t
 	if p.snapshot, a.Bypass = snapshots.get(t, c.Task()); a.Bypass != "" {
 		return p, a, nil
@@ -236,7 +238,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
 	}
-	deps, shape := &r.cache.deps, q.Statement.Plan.Select
+	deps := &r.cache.deps
+	shape := q.Statement.Plan.Select
 	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
 	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
 		_, judged, err := r.judge(c, q) // so that the later reads of its transaction can still hit
@@ -262,7 +265,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 			if deps.Counts.ResultHits++; outcome == resultcache.NearHit {
 				deps.Counts.ResultNearHits++
 			}
-			a.Hit, a.Result = true, r.lookup.Result
+			a.Hit = true
+			a.Result = r.lookup.Result
 			return a, nil
 		}
 		r.cached, r.text = bytes.Clone(r.lookup.Result.Messages), q.Statement.Scanned.AppendNormalized(nil)
@@ -336,9 +340,13 @@ func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 
 // aim fills in the lookup's question. A result lives with its first value, so that a hit asks one server.
 func (r *Read) aim(p plan) {
-	l, results := &r.lookup, p.by.Results()
-	l.Tokens, l.Seal, l.HomeOnly = r.needs.tokens, p.snapshot.seal, p.homeOnly
-	l.Since, l.Flush = results.Since, results.Flush
+	l := &r.lookup
+	results := p.by.Results()
+	l.Tokens = r.needs.tokens
+	l.Seal = p.snapshot.seal
+	l.HomeOnly = p.homeOnly
+	l.Since = results.Since
+	l.Flush = results.Flush
 	if p.homeOnly {
 		l.Flush = results.HomeFlush()
 	}
@@ -421,7 +429,10 @@ func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 		r.renewal.Stop()
 		r.link.Release()
 	}
-	r.shape, r.renewal, r.cached, r.text = nil, nil, nil, nil
+	r.shape = nil
+	r.renewal = nil
+	r.cached = nil
+	r.text = nil
 	r.confirmation = confirmation{}
 	return bypass
 }
@@ -453,7 +464,8 @@ func (r *Read) store() (bypass string) {
 
 // takeRoom sets a result's expiry, or returns why the lookup's server is not to be given it.
 func (r *Read) takeRoom(result *resultcache.Result) (bypass string) {
-	now, size := r.cache.deps.Runner.Now(), len(result.Messages)+len(r.lookup.Stamps)+entryOverhead
+	now := r.cache.deps.Runner.Now()
+	size := len(result.Messages) + len(r.lookup.Stamps) + entryOverhead
 	life, bypass := r.cache.deps.Budget.Take(now, size, r.cache.server(r.lookup.Server))
 	result.Expires = now.Add(life)
 	return bypass

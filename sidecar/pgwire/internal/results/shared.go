@@ -70,7 +70,8 @@ func (c *checker) after(
 ) (*snapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last, began := c.last, time.Now()
+	last := c.last
+	began := time.Now()
 	var seen catalogCopies
 	if last != nil {
 		seen = last.copies
@@ -97,7 +98,8 @@ func (c *checker) after(
 	if err != nil {
 		return nil, err
 	}
-	now, rest := time.Now(), schema.CheckEvery
+	now := time.Now()
+	rest := schema.CheckEvery
 	if early {
 		c.early.Count(now, now.Sub(began))
 	}
@@ -129,7 +131,8 @@ func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) 
 		return last
 	}
 	next := *last
-	next.checked, next.home = now, home
+	next.checked = now
+	next.home = home
 	freshness, confirmed := c.watcher.Confirm(last.shards, last.sources, now)
 	sameSecret := last.seal == nil || home.Secret != "" && home.Secret == c.secretVersion
 	switch {

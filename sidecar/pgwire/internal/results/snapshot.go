@@ -56,7 +56,8 @@ const degradedLife = 50 * time.Millisecond
 // anyDegraded reports whether direct writes on one of the current snapshot's shards may be noticed late.
 func (s *snapshots) anyDegraded() bool {
 	if now := s.deps.Runner.Now(); now.Sub(s.degradedAsOf) >= degradedLife {
-		s.degraded, s.degradedAsOf = slices.ContainsFunc(s.current.shards, s.deps.Degraded), now
+		s.degraded = slices.ContainsFunc(s.current.shards, s.deps.Degraded)
+		s.degradedAsOf = now
 	}
 	return s.degraded
 }
@@ -66,7 +67,8 @@ const beingRead = "the system catalogs are being read"
 // get returns the snapshot for t, or why there is none. It may wait for a check.
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
-		now, last := s.deps.Runner.Now(), s.current
+		now := s.deps.Runner.Now()
+		last := s.current
 		valid := last != nil && !s.stale && last.describes(t) && last.Valid(now)
 		wanted := !valid || last.Due(now) || s.checkEarly
 		if valid {
@@ -92,7 +94,8 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 // outdate notes that the reader of a result in a vnode has found a copy of the token that old does not confirm.
 func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 	if s.current == old {
-		s.stale, s.staleAt = true, vnode
+		s.stale = true
+		s.staleAt = vnode
 	}
 }
 
@@ -111,7 +114,8 @@ func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	if now.Sub(s.retryAt) > 3*retryAfter {
 		s.obstacle = "" // it is too old to keep a statement from waiting
 	}
-	s.check.began, s.by = now, t
+	s.check.began = now
+	s.by = t
 	s.copies.fetch(t, s.scope == homeShard, s.staleAt)
 }
 
@@ -123,7 +127,8 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 	if s.deps.Runner.Abandoned() {
 		return
 	}
-	t, checker := s.by, &s.deps.Catalogs.checkers[s.scope]
+	t := s.by
+	checker := &s.deps.Catalogs.checkers[s.scope]
 	var refuted *snapshot
 	if s.checkEarly {
 		refuted = s.current
@@ -141,7 +146,8 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 }
 
 func (s *snapshots) fail(obstacle string, pause time.Duration) {
-	s.retryAt, s.obstacle = s.deps.Runner.Now().Add(pause), obstacle
+	s.retryAt = s.deps.Runner.Now().Add(pause)
+	s.obstacle = obstacle
 	s.check.end()
 }
 
@@ -165,6 +171,8 @@ func (s *snapshots) install(next *snapshot, err error) {
 	if s.refuted && s.current.description != next.description {
 		s.refuted = false
 	}
-	s.current, s.stale, s.obstacle = next, false, ""
+	s.current = next
+	s.stale = false
+	s.obstacle = ""
 	s.check.end()
 }

@@ -65,7 +65,8 @@ func (v *verifier) compare(cached, fresh []byte, of *resultcache.Lookup, shape [
 	if v.link == nil {
 		v.link = deps.NewLink(&v.lookup, v.conclude)
 	}
-	v.suspect, v.shape = bytes.Clone(of.Stamps), shape
+	v.suspect = bytes.Clone(of.Stamps)
+	v.shape = shape
 	v.lookup = resultcache.Lookup{Vnode: of.Vnode, HomeOnly: of.HomeOnly, Admit: of.Admit}
 	for _, token := range of.Tokens {
 		own := *token
@@ -81,7 +82,8 @@ func (v *verifier) conclude() {
 		deps.Log.Error("a cached result differs from the shards' answer; it is stale, unless the statement leaves "+
 			"open which rows it returns", "statement", string(v.shape[:min(len(v.shape), 200)]))
 	}
-	v.suspect, v.shape = nil, nil
+	v.suspect = nil
+	v.shape = nil
 }
 
 // sameRows reports whether two answers have the same messages, in any order.
@@ -90,7 +92,8 @@ func sameRows(a, b []byte) bool { return slices.EqualFunc(sorted(a), sorted(b), 
 func sorted(answer []byte) (messages [][]byte) {
 	for len(answer) >= wire.HeaderSize {
 		size := min(max(wire.Size(answer), wire.HeaderSize), len(answer))
-		messages, answer = append(messages, answer[:size]), answer[size:]
+		messages = append(messages, answer[:size])
+		answer = answer[size:]
 	}
 	slices.SortFunc(messages, bytes.Compare)
 	return messages

@@ -32,7 +32,8 @@ type ReadCatalogs func(shard, sql string) ([]byte, error)
 // Require returns 0A000 unless the sequence of each of some needs is apart.
 func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Time, read ReadCatalogs) error {
 	for _, need := range needs {
-		a, shards := known[need.Uses], len(t.Shards)
+		a := known[need.Uses]
+		shards := len(t.Shards)
 		if now.After(a.until) || a.shards != shards {
 			// Other clients go on by the last answer meanwhile, and so does this one if a shard is down.
 			known[need.Uses] = apartness{a.apart, a.shards, now.Add(notApartFor)}

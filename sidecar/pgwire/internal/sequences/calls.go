@@ -89,7 +89,8 @@ func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expres
 		return err
 	}
 	for i, call := range calls {
-		number, sequence := answer.Rows[0][2*i], answer.Rows[0][2*i+1]
+		number := answer.Rows[0][2*i]
+		sequence := answer.Rows[0][2*i+1]
 		if number == nil {
 			expressions[i] = "null::pg_catalog.int8"
 		} else if (call.Function == "lastval" && !draws.None()) || draws.Has(binary.BigEndian.Uint32(sequence)) {

@@ -48,7 +48,8 @@ func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect
 
 // Follow precedes each statement.
 func (q *Client) Follow(s *Session, st Statement) error {
-	draws, effects := st.Draws, st.Plan.Effects
+	draws := st.Draws
+	effects := st.Plan.Effects
 	mayDraw := st.Plan.Kind == plan.Query && effects.Has(bind.Writes|bind.Traces) && st.Method == plan.NoMethod
 	if st.OnHome && (st.Plan.DrawsUnseen() || (st.Unbound && mayDraw)) {
 		draws = &bind.Draws{Any: true}

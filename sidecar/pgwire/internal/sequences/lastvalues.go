@@ -51,7 +51,8 @@ func (v *lastValues) put(sequence uint32, value lastValue) {
 
 func (v *lastValues) putLast(sequence uint32, value lastValue) {
 	if value.at >= v.last.at {
-		v.last, v.lastOf = value, sequence
+		v.last = value
+		v.lastOf = sequence
 	}
 }
 
@@ -97,7 +98,8 @@ func (v *lastValues) loseDraws(d *bind.Draws) {
 func (v *lastValues) take(at uint64, rows [][][]byte) {
 	seen := map[int64][]uint32{}
 	for _, row := range rows {
-		sequence, value := binary.BigEndian.Uint32(row[0]), lastValue{at: at, known: row[1] != nil}
+		sequence := binary.BigEndian.Uint32(row[0])
+		value := lastValue{at: at, known: row[1] != nil}
 		if value.known {
 			value.number = int64(binary.BigEndian.Uint64(row[1]))
 		}

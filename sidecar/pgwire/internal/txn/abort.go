@@ -16,7 +16,8 @@ func (tx *Transaction) freeLocks() bool {
 		return true
 	}
 	defer tx.c.task.Restore(tx.c.task.Shield())
-	last, sessions := tx.prelude.lastSavepoint(), tx.sessions()
+	last := tx.prelude.lastSavepoint()
+	sessions := tx.sessions()
 	for _, s := range sessions {
 		_ = s.Settle() // the client has the first error
 		if s.replayed <= last {

@@ -163,7 +163,9 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 	done := false
 	c.WaitingSince = c.m.now()
 	withdraw := c.loans.Acquire(shard, func(got *Session, failed error) {
-		s, err, done = got, failed, true
+		s = got
+		err = failed
+		done = true
 		c.task.Wake()
 	})
 	for !done && c.task.Interrupted() == nil {
@@ -201,7 +203,9 @@ func refuseVictim(deadlock *sqlpool.DeadlockError) error {
 // Release gives a session back to the pool, or closes it if its state is in doubt.
 func (c *Client) Release(s *Session) {
 	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
-	s.client, s.kept, s.temporary = nil, false, nil
+	s.client = nil
+	s.kept = false
+	s.temporary = nil
 	if failed := s.resetFailed(); !s.TakeBack() || failed {
 		s.Close()
 		c.loans.ReleaseUnused()

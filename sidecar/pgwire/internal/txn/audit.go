@@ -17,8 +17,11 @@ import (
 func (r *Router) judgeCode(
 	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
 ) (exec.Placement, *ddl.Audit, error) {
-	tx, route, t := r.c.tx, &r.route, r.c.m.topology()
-	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
+	tx := r.c.tx
+	route := &r.route
+	t := r.c.m.topology()
+	own := exec.OverrideOf(st.Scanned.Hint)
+	standing := tx.standingOverride()
 	namesShard := own.Shard != "" || (own.Key == nil && standing.Shard != "")
 	if len(t.Shards) == 1 || namesShard || st.Is(plan.DDL) || route.Effects.Has(bind.NoTransaction) {
 		return p, nil, nil

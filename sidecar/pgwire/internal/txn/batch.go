@@ -47,8 +47,15 @@ type mark struct {
 
 // Begin starts the next batch.
 func (b *Batch) Begin() {
-	b.Synced, b.Block, b.Rewritten, b.retry, b.checked = false, false, false, sqlerr.Retry{}, time.Time{}
-	b.Last, b.resetFailed, b.outage, b.c.task.Cancelled = false, false, outage{}, false
+	b.Synced = false
+	b.Block = false
+	b.Rewritten = false
+	b.retry = sqlerr.Retry{}
+	b.checked = time.Time{}
+	b.Last = false
+	b.resetFailed = false
+	b.outage = outage{}
+	b.c.task.Cancelled = false
 	b.Locals = nil
 	b.c.sequences.BeginBatch()
 }
@@ -73,7 +80,8 @@ func (b *Batch) Mark(hasPortals bool) {
 	b.Out.Mark()
 	if tx := b.c.tx; tx != nil {
 		b.mark.valid = !tx.pinned && !tx.failed && tx.abandoned == nil && (tx.explicit || !hasPortals)
-		b.mark.prelude, b.mark.explicit = len(tx.prelude.steps), tx.explicit
+		b.mark.prelude = len(tx.prelude.steps)
+		b.mark.explicit = tx.explicit
 	}
 }
 
@@ -93,7 +101,8 @@ func (b *Batch) Repeatable() bool { return b.mark.valid && !b.Out.Seen() }
 // the messages are repeated. Otherwise it returns the error for the client.
 func (b *Batch) Rewind(err error) (time.Duration, error) {
 	c := b.c
-	b.watch, b.Locals = nil, nil
+	b.watch = nil
+	b.Locals = nil
 	if s := c.Session(); s != nil && !c.task.Gone {
 		// An error of the sidecar may be ahead of one of the server, which then would have kept it from coming so far.
 		if earlier := s.Settle(); earlier != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -111,7 +120,8 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 			}
 		}
 	}
-	pause, again := time.Duration(0), b.avoidOutage(err)
+	pause := time.Duration(0)
+	again := b.avoidOutage(err)
 	if sqlerr.IsConflict(err) {
 		c.m.deps.Suspect()
 		pause, again = b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)
@@ -122,7 +132,10 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 	if tx := c.tx; tx != nil {
 		tx.rollback()
 		tx.detach()
-		tx.explicit, tx.wrapped, tx.committing, tx.pinned = b.mark.explicit, false, false, false
+		tx.explicit = b.mark.explicit
+		tx.wrapped = false
+		tx.committing = false
+		tx.pinned = false
 		tx.prelude.truncate(b.mark.prelude)
 		c.front.TransactionEnded()
 	}
@@ -131,13 +144,16 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 	}
 	c.m.deps.Counts.Retries++
 	b.Out.Retract()
-	b.Synced, b.Last, b.Block = false, false, false
+	b.Synced = false
+	b.Last = false
+	b.Block = false
 	return pause, nil
 }
 
 // Fail tells the client of err, and aborts the transaction as a server does.
 func (b *Batch) Fail(err error) {
-	tx, report := b.c.tx, sqlerr.ForClient(b.c.auditFailure(err))
+	tx := b.c.tx
+	report := sqlerr.ForClient(b.c.auditFailure(err))
 	if b.Rewritten && report.Position > 0 {
 		report.Position = 0
 	}

@@ -28,12 +28,15 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 		return tx.switchTo(shard)
 	case tx.snapshot.fixed:
 		if err = tx.recheck(s); err == nil {
-			tx.current, tx.snapshot.unused = nil, append(tx.snapshot.unused, s)
+			tx.current = nil
+			tx.snapshot.unused = append(tx.snapshot.unused, s)
 		}
 	default:
-		under, missing := tx.snapshot.under, tx.snapshot.missing
+		under := tx.snapshot.under
+		missing := tx.snapshot.missing
 		err = tx.restart()
-		tx.snapshot.under, tx.snapshot.missing = under, missing
+		tx.snapshot.under = under
+		tx.snapshot.missing = missing
 	}
 	if err == nil {
 		tx.current, err = tx.newSession(shard)

@@ -115,7 +115,8 @@ func (c *Client) Task() *task.Task { return &c.task }
 func (c *Client) Employ(co *task.Coroutine, b *Batch) {
 	c.task.RunOn(co)
 	if c.batch = b; b != nil {
-		b.c, b.router.c = c, c
+		b.c = c
+		b.router.c = c
 	}
 }
 
@@ -172,7 +173,9 @@ func (c *Client) noteCursor(name, shard string) {
 
 // forgetSessionState follows the loss of what the client had in its sessions.
 func (c *Client) forgetSessionState() {
-	c.cursors, c.hasPreparedInSQL, c.preparedOnAll = nil, false, false
+	c.cursors = nil
+	c.hasPreparedInSQL = false
+	c.preparedOnAll = false
 	c.sessionCode = bind.SettingChanges{}
 }
 

@@ -18,7 +18,8 @@ import (
 // noteCodeSettings adds to the route what the statement's code may set. s is about to run it.
 func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	c, tx, route := r.c, r.c.tx, &r.route
-	sets, effects := route.Sets, st.Plan.Effects
+	sets := route.Sets
+	effects := st.Plan.Effects
 	switch definesTemporary := effects.Has(bind.SessionState) && effects.Has(bind.Alters); {
 	case effects.Has(bind.Prepares), definesTemporary && !st.Plan.IsBlock():
 		c.sessionCode = c.sessionCode.With(tx.schema.SettingChangesIn(string(st.SQL)))
@@ -86,7 +87,8 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 		return false
 	}
 	if v.stamps == nil || len(v.absent) > maxAbsent {
-		v.stamps, v.absent = map[string]string{}, map[string]bool{}
+		v.stamps = map[string]string{}
+		v.absent = map[string]bool{}
 	}
 	v.stamps[s.Shard()] = cmp.Or(stamp, v.stamps[s.Shard()])
 	return true

@@ -53,7 +53,8 @@ func (tx *Transaction) commit(chain bool) error {
 		return err
 	}
 	described := tx.describe()
-	described.Chain, described.BeginNext = chain, beginNext
+	described.Chain = chain
+	described.BeginNext = beginNext
 	return tx.takeResult(tx.m.committer.Run(described))
 }
 

@@ -134,7 +134,8 @@ func (x controller) rollbackTo() error {
 		s.undone = true
 		s.rest.NoteUndone()
 	}
-	x.failed, x.settings.pathStale = false, x.settings.pathChanged
+	x.failed = false
+	x.settings.pathStale = x.settings.pathChanged
 	x.impure = x.impure || x.effects.Has(bind.LocalSettings) // the prelude has settings that are undone
 	x.ddl.Forget()
 	x.settings.literals.undo()
@@ -166,7 +167,8 @@ func (x controller) set() error {
 		x.settings.namesOwnSchema = true
 	}
 	if slices.Contains(names, plan.AnySetting) {
-		x.settings.resetsAll, x.settings.literals.stale = true, true
+		x.settings.resetsAll = true
+		x.settings.literals.stale = true
 	}
 	// RESET takes the session back to the role's default, but the client means its start-up value.
 	restore := ""
@@ -226,7 +228,8 @@ func (x controller) setAndSurvey(alone bool) error {
 
 // finish serves COMMIT and ROLLBACK.
 func (x controller) finish() error {
-	commits, chains := x.st.Is(plan.Commit) && !x.failed, x.st.Plan.Effects.Has(bind.Chain)
+	commits := x.st.Is(plan.Commit) && !x.failed
+	chains := x.st.Plan.Effects.Has(bind.Chain)
 	if !x.explicit && chains {
 		return sqlerr.NeedsBlock(x.st.Plan.Tag + " AND CHAIN")
 	}
@@ -234,7 +237,8 @@ func (x controller) finish() error {
 		warning := sqlerr.Refuse(sqlerr.NoTransaction, "", "there is no transaction in progress")
 		x.out.Write(wire.AppendReport(nil, "WARNING", warning))
 	}
-	x.committing, x.settings.undone = true, !commits
+	x.committing = true
+	x.settings.undone = !commits
 	if commits && x.abandoned != nil {
 		return x.abandoned
 	}
@@ -244,7 +248,8 @@ func (x controller) finish() error {
 			return err
 		}
 	}
-	tag, err := "ROLLBACK", error(nil)
+	tag := "ROLLBACK"
+	err := error(nil)
 	switch {
 	case x.current == nil:
 	case commits && !x.open():
@@ -285,13 +290,17 @@ func (x controller) chain() error {
 	if err != nil {
 		return fmt.Errorf("%w: the transaction has ended, but the next has not begun: %w", shard.ErrOutcomeUnknown, err)
 	}
-	c, standing, oneShard := x.c, x.override, x.oneShard
+	c := x.c
+	standing := x.override
+	oneShard := x.oneShard
 	x.rollback()
 	if err := x.end(); err != nil {
 		return err
 	}
 	next := c.Transaction()
-	next.explicit, next.override, next.oneShard = true, standing, oneShard
+	next.explicit = true
+	next.override = standing
+	next.oneShard = oneShard
 	next.modes = plan.Modes{Isolation: plan.HigherIsolation, Access: plan.ReadWrite}
 	if bytes.Contains(rows[0][0], []byte("committed")) {
 		next.modes.Isolation = plan.ReadCommitted
@@ -340,7 +349,8 @@ func (c *Client) Deallocate(st *exec.Statement) (passed bool, err error) {
 	x.effects |= bind.SessionState
 	if err = x.pass(); err == nil && st.Is(plan.DeallocateAll) {
 		x.current.ForgetPrepared()
-		c.hasPreparedInSQL, c.preparedOnAll = false, false
+		c.hasPreparedInSQL = false
+		c.preparedOnAll = false
 	}
 	return true, err
 }

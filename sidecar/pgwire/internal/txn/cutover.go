@@ -29,7 +29,8 @@ func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 
 // locateAfterPause is Locate for a statement that is about to run.
 func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
-	m, tx := r.c.m, r.c.tx
+	m := r.c.m
+	tx := r.c.tx
 	for {
 		epoch := m.topology().Epoch // before Locate, or a placement by the old map could pass for one by the new
 		p, err := r.Locate(st, params)

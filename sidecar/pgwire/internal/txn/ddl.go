@@ -49,7 +49,8 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	if p.Every && tx.prelude.overflowed {
 		return errPreludeOverflow
 	}
-	t, alteration := tx.m.topology(), &st.Plan.Alteration
+	t := tx.m.topology()
+	alteration := &st.Plan.Alteration
 	alters := p.Every && !t.HomeOwnsAll() && alteration.Table.Name != ""
 	var refersAcross bool
 	if alters {

@@ -133,7 +133,8 @@ func (e executor) Yielding(on []exec.Session, run func() error) error {
 func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }
 
 func (e executor) Wait(ready func() bool) error {
-	sessions, waiter := e.tx.sessions(), &e.tx.c.task
+	sessions := e.tx.sessions()
+	waiter := &e.tx.c.task
 	for {
 		for _, s := range sessions {
 			if s.Failed() {

@@ -21,7 +21,8 @@ func Receive(managers []*Manager, encoded []byte) {
 	} else if m.Lifts() {
 		first.Schemas.Renew(first.deps.Runner.Context())
 	}
-	done, pending := make(chan struct{}, len(managers)), 0
+	done := make(chan struct{}, len(managers))
+	pending := 0
 	for _, manager := range managers {
 		if manager.deps.Runner.Submit(func() {
 			manager.applyFence(m)

@@ -53,6 +53,7 @@ func explainMissingParent(t *topology.Topology, schema *bind.Schema, pg *pgconn.
 	refusal := sqlerr.Refuse(sqlerr.NotSupported, cure,
 		"foreign key %s of %s does not join the shard keys, so it cannot look for a row on other shards",
 		pg.ConstraintName, pg.TableName)
-	refusal.Detail, refusal.Where = pg.Detail, pg.Where
+	refusal.Detail = pg.Detail
+	refusal.Where = pg.Where
 	return refusal
 }

@@ -34,7 +34,9 @@ func (c *Client) Dialect() *exec.Dialect { return &c.dialect.Dialect }
 func (c *Client) Parsing() string { return c.settings.parsing }
 
 func (c *Client) adoptStartupSettings() {
-	c.settings, c.dialect, c.ParametersChanged = c.startup, c.startup.dialect, true
+	c.settings = c.startup
+	c.dialect = c.startup.dialect
+	c.ParametersChanged = true
 	c.sequences.Discard() // DISCARD ALL forgets currval and lastval too
 }
 
@@ -88,7 +90,9 @@ func (c *Client) FollowDefaults() {
 	if next.reported = s.parameters(); c.startup == c.settings {
 		c.startup = &next
 	}
-	c.settings, c.dialect, c.ParametersChanged = &next, next.dialect, true
+	c.settings = &next
+	c.dialect = next.dialect
+	c.ParametersChanged = true
 }
 
 // learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so. An

@@ -32,7 +32,8 @@ func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Place
 		return p
 	}
 	guess.Alone = isFirst
-	p.Shard, p.Guess = shard, guess
+	p.Shard = shard
+	p.Guess = guess
 	return p
 }
 

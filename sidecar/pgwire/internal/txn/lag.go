@@ -13,7 +13,8 @@ import (
 // heedLag follows the routing of a statement by schema. It reports false if the route may be wrong, so that the schema
 // must be loaded first. reloaded says that it was, so that it lacks only DDL which is concurrent with the statement.
 func (r *Router) heedLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
-	lag, path := r.c.m.Schemas.Lag(schema), r.c.dialect.SearchPath
+	lag := r.c.m.Schemas.Lag(schema)
+	path := r.c.dialect.SearchPath
 	r.lag = lag
 	if lag == nil {
 		return true

@@ -88,7 +88,8 @@ func (r *Router) parsesNearby(st *exec.Statement) bool {
 // attachCopy attaches the transaction to the nearby shard, if the last located statement may read the copies of
 // reference tables there. Otherwise it returns no session.
 func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
-	tx, t := r.c.tx, r.c.m.topology()
+	tx := r.c.tx
+	t := r.c.m.topology()
 	// A cached result must be of the original: it would outlast the lag of a copy, or the repair of one.
 	if !st.Is(plan.Query) || !r.route.ReadsCopies() || r.c.batch.Out.Captures() {
 		return nil, nil
@@ -118,7 +119,8 @@ func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 		return p
 	}
 	if name := r.c.tx.nearbyShard(); name != "" && r.trustsCopies(r.c.m.topology(), name) {
-		p.Shard, p.Reason = name, "the client's last shard has copies of the reference tables"
+		p.Shard = name
+		p.Reason = "the client's last shard has copies of the reference tables"
 	}
 	return p
 }

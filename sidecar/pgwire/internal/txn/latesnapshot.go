@@ -76,6 +76,8 @@ func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, 
 	if err := settleAll(closers); err != nil {
 		return err
 	}
-	v.under, v.fixed, v.missing = t, true, missing
+	v.under = t
+	v.fixed = true
+	v.missing = missing
 	return nil
 }

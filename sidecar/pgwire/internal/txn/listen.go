@@ -81,7 +81,9 @@ func (l listeningSession) ReadLastValues() bool   { return l.s.sequences.ReadVal
 func (l listeningSession) GiveAway(receive func(wire.Message)) {
 	s, c := l.s, l.s.client
 	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
-	s.client, s.kept, s.relay = nil, false, receive
+	s.client = nil
+	s.kept = false
+	s.relay = receive
 }
 
 // relayPool implements listen.Pool.

@@ -61,7 +61,8 @@ func (s *Session) literalRules() (string, error) {
 		if err := s.Await(); err != nil {
 			return "", err
 		}
-		l.sql, l.stale = literalSettingsSQL(c.valuesOf(answer.Rows)), false
+		l.sql = literalSettingsSQL(c.valuesOf(answer.Rows))
+		l.stale = false
 	}
 	if l.sql != "" {
 		return l.sql, nil

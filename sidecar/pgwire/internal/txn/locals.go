@@ -95,7 +95,8 @@ func (tx *Transaction) noteLocals(locals []plan.Setting) {
 
 // takeLocals returns b.Locals, which are of one statement only.
 func (b *Batch) takeLocals() (locals []plan.Setting) {
-	locals, b.Locals = b.Locals, nil
+	locals = b.Locals
+	b.Locals = nil
 	return locals
 }
 

@@ -53,7 +53,8 @@ func (w *LockWaits) watch(c *Client) {
 }
 
 func (w *LockWaits) poll() {
-	now, due := w.m.now(), false
+	now := w.m.now()
+	due := false
 	w.polling = false
 	for c := range w.holders {
 		if len(c.held) < 2 {

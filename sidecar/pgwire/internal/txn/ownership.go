@@ -98,7 +98,8 @@ func (s *Session) checkKeys(keys []bind.Key) {
 
 // keysArguments returns those of servesKeysStatement.
 func keysArguments(keys []bind.Key) []byte {
-	vnodes, texts := make([][]byte, len(keys)), make([][]byte, len(keys))
+	vnodes := make([][]byte, len(keys))
+	texts := make([][]byte, len(keys))
 	for i, key := range keys {
 		vnodes[i], texts[i] = wire.Int4(uint32(key.Vnode)), key.Text
 	}

@@ -26,7 +26,8 @@ func (r *Router) isKnown(st *exec.Statement) bool {
 
 // notePlain follows the judging of a statement's code. It returns nil unless the statement is a plain write.
 func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
-	tx, route := r.c.tx, &r.route
+	tx := r.c.tx
+	route := &r.route
 	tx.likelyTokens = ""
 	known := r.isKnown(st)
 	if known && route.Effects&^readEffects == 0 {
@@ -54,7 +55,8 @@ func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 // mayWritePlainly has the conditions that do not depend on the shard's catalogs. An UPDATE that takes rows to another
 // shard also inserts and deletes, but it then has several writers, and so commits the long way.
 func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
-	tx, route := r.c.tx, &r.route
+	tx := r.c.tx
+	route := &r.route
 	if route.Plain == nil || route.RunsTriggers || !tx.plain.Possible() || tx.aboveReadCommitted() {
 		return false
 	}

@@ -55,7 +55,8 @@ func (p *planner) analyze(ctx context.Context, scanned *syntax.Scanned) *plan.St
 func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error) {
 	failpoint.At(failpoint.SQLPlanning)
 	*st = exec.Statement{Scanned: st.Scanned}
-	r.scanner.Backslashes, r.scanner.ASCIIOnly = r.c.dialect.Backslashes, r.c.dialect.asciiOnly
+	r.scanner.Backslashes = r.c.dialect.Backslashes
+	r.scanner.ASCIIOnly = r.c.dialect.asciiOnly
 	if r.scanner.MaxLiterals = fewLiterals; len(sql) < exec.LongText {
 		rest, err = r.scanner.Next(sql, &st.Scanned)
 	} else {

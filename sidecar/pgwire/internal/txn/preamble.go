@@ -78,7 +78,8 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 		c.noteCursor(st.Plan.Name, s.Shard())
 	}
 	if effects.Has(bind.Prepares) {
-		c.hasPreparedInSQL, c.preparedOnAll = true, c.preparedOnAll || p.Check == exec.CheckAll
+		c.hasPreparedInSQL = true
+		c.preparedOnAll = c.preparedOnAll || p.Check == exec.CheckAll
 	}
 	if effects.Has(bind.Alters) && tx.open() {
 		s.Post(guardNowStatement, wire.NoArguments)

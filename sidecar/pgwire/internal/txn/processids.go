@@ -49,7 +49,8 @@ var (
 // WithProcessIDs serves a statement that asks for the client's process id or signals a client, and returns one that
 // gives the result. b is its Bind, or nil for a Query. Any other statement is returned as it is.
 func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
-	c, params := r.c, &NoParams
+	c := r.c
+	params := &NoParams
 	if !st.Plan.Signals() && !st.Plan.Calls("pg_backend_pid") || c.Transaction().Usable() != nil {
 		return st, nil
 	}
@@ -83,7 +84,8 @@ func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	if len(calls) == 0 {
 		return st, nil
 	}
-	filled, from := &exec.Statement{Plan: st.Plan, Scanned: st.Scanned.Clone()}, 0
+	filled := &exec.Statement{Plan: st.Plan, Scanned: st.Scanned.Clone()}
+	from := 0
 	for _, call := range calls {
 		filled.SQL = fmt.Appendf(filled.SQL, "%s(select %d as pg_backend_pid)", st.Scanned.Text[from:call.Start], c.ID)
 		from = call.End
@@ -159,7 +161,8 @@ func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Stateme
 		c.batch.Out.Write(wire.AppendReport(nil, "WARNING", warning))
 	}
 	// The argument stays for its parameter.
-	text, planned := st.Scanned.Text, exec.Statement{}
+	text := st.Scanned.Text
+	planned := exec.Statement{}
 	sql := fmt.Appendf(nil, "%s(select %t and (%s)::pg_catalog.int4 is not null as %s)%s", text[:call.Start], signalled,
 		text[call.Argument.Start:call.Argument.End], call.Function, text[call.End:])
 	if _, err := r.Analyze(sql, &planned); err != nil {

@@ -61,10 +61,13 @@ func (s *Session) configure(wanted *settings) error {
 		s.sequences.ReadValues()
 		sql += resetRestSQL(s)
 	}
-	s.quiet, s.settings = true, unknownSettings
+	s.quiet = true
+	s.settings = unknownSettings
 	err := s.Exec(sql + wanted.sql)
 	if s.quiet = false; err == nil {
-		s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
+		s.settings = wanted
+		s.dirty = s.dirty && !s.foreign
+		s.foreign = false
 		s.unread = false
 	}
 	return err
@@ -100,7 +103,9 @@ func (s *Session) sendReset(wanted *settings) bool {
 	s.Post(commitStatement, wire.NoArguments)
 	s.reset.until = s.Next()
 	s.client.ParametersChanged = s.client.ParametersChanged || !s.has(wanted)
-	s.settings, s.dirty, s.foreign = wanted, s.dirty && !s.foreign, false
+	s.settings = wanted
+	s.dirty = s.dirty && !s.foreign
+	s.foreign = false
 	s.unread = false
 	return true
 }

@@ -74,7 +74,8 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			}
 			// Functions and triggers are known as of the schema, and under the search path that was last read.
 			if tx.namesAreUnsure() {
-				r.route.Effects, r.route.RunsTriggers = st.Plan.Effects, true
+				r.route.Effects = st.Plan.Effects
+				r.route.RunsTriggers = true
 			}
 			// An unknown name may be of a view that another sidecar has just made.
 			if holds && (!r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() || r.lacksOnlyNewTables()) {
@@ -105,7 +106,9 @@ func needsSchema(t *topology.Topology) bool {
 
 // place is exec.Place with what only the client's history tells.
 func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.Statement) (exec.Placement, error) {
-	c, route, effects := r.c, &r.route, st.Plan.Effects
+	c := r.c
+	route := &r.route
+	effects := st.Plan.Effects
 	switch {
 	case effects.Has(bind.UsesCursor) && c.cursors[st.Plan.Name] != "":
 		return exec.Placement{Shard: c.cursors[st.Plan.Name], Reason: "the cursor is there"}, nil
@@ -113,7 +116,8 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 		return exec.Placement{}, nil // a function has opened it, in the transaction's session
 	case effects.Has(bind.Executes) && c.preparedOnAll:
 		route.Target = plan.AllRows
-		route.Reason, route.Hint = "PREPARE has named a sharded table", "Let the driver prepare it."
+		route.Reason = "PREPARE has named a sharded table"
+		route.Hint = "Let the driver prepare it."
 	case route.Unknown && c.tx.ddl.NamedSharded() && route.Target != plan.EveryShard:
 		if err := c.tx.judgeUnknown(schema, st, route); err != nil {
 			return exec.Placement{}, err
@@ -184,13 +188,15 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 // session may not do: temporary tables and those of CREATE TABLE AS exist on one shard only. hasPortal says that the
 // client's unnamed portal is in that session.
 func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
-	t, tx := r.c.m.topology(), r.c.Transaction()
+	t := r.c.m.topology()
+	tx := r.c.Transaction()
 	if tx.snapshot.locksFirst && st.Is(plan.Query) { // Parse takes the session's snapshot
 		if err := tx.shareSnapshot(st.Plan, exec.Placement{}); err != nil {
 			return nil, err
 		}
 	}
-	own, standing := exec.OverrideOf(st.Scanned.Hint), tx.standingOverride()
+	own := exec.OverrideOf(st.Scanned.Hint)
+	standing := tx.standingOverride()
 	away := standing.Key != nil || tx.current != nil && tx.current.Shard() != t.Home()
 	switch {
 	case hasPortal && !tx.pinned: // Attach would end the session that has the portal

@@ -17,11 +17,14 @@ import (
 // WithLastValues returns a statement whose calls of currval and lastval give what one server would. b is its Bind, or
 // nil for a Query. Any other statement is returned as it is.
 func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
-	c, text, params := r.c, st.Scanned.Text, &NoParams
+	c := r.c
+	text := st.Scanned.Text
+	params := &NoParams
 	if !st.Plan.ReadsLastValues() || !plan.RunsAtOnce(text, c.dialect.Backslashes) {
 		return st, nil
 	}
-	tx, home := c.Transaction(), c.m.topology().Home()
+	tx := c.Transaction()
+	home := c.m.topology().Home()
 	named := cmp.Or(string(st.Scanned.Hint.Shard), tx.standingOverride().Shard, home)
 	if named != home || tx.Usable() != nil { // the client means that shard's own sequences
 		return st, nil
@@ -194,7 +197,8 @@ func (p pooledSession) MarkDirty() { p.s.dirty = true }
 // CollectIfIdle does nothing if the pool refuses. That is about to give the session to another client or to close it,
 // and either reads the values too.
 func (p pooledSession) CollectIfIdle() {
-	wanted, pools := p.s, p.s.m.Pools
+	wanted := p.s
+	pools := p.s.m.Pools
 	if wanted.client != nil {
 		return
 	}

@@ -190,7 +190,8 @@ func (l *listener) Receive(m wire.Message) {
 		c.batch.Out.Pass(m)
 	default:
 		body := m.Body()
-		name, value := string(body.Text()), string(body.Text())
+		name := string(body.Text())
+		value := string(body.Text())
 		c.dialect.follow(name, value)
 		c.ParametersChanged = true
 		if c.tx != nil && (value != c.settings.reported[name] || c.tx.settings.literals.sql != "") {

@@ -80,7 +80,8 @@ func (c *settingsChange) note(names []string, lasts bool, have *settings) error 
 func (c *settingsChange) noteName(name string) {
 	c.literals.note(name)
 	if changesSearchPath(name) {
-		c.pathChanged, c.pathStale = true, true
+		c.pathChanged = true
+		c.pathStale = true
 	}
 	c.lockTimeout = c.lockTimeout || name == lockTimeout
 	c.modesChanged = c.modesChanged || changesModes(name)
@@ -99,7 +100,8 @@ func (c *settingsChange) noteUnrecorded(names []string) {
 // carrySettings adds to the prelude what a function may have set in the current session. Otherwise a tenant that it
 // has set for row security would hold on one shard only.
 func (tx *Transaction) carrySettings() error {
-	change, t := &tx.settings, tx.m.topology()
+	change := &tx.settings
+	t := tx.m.topology()
 	if !change.unrecorded || tx.current == nil || !tx.open() || len(t.Shards) == 1 {
 		return nil
 	}
@@ -146,7 +148,8 @@ func (tx *Transaction) readSearchPath() error {
 	if err := tx.current.Await(); err != nil {
 		return err
 	}
-	tx.c.dialect.SearchPath, tx.settings.pathStale = searchPathOf(tx.current.TakeLastRow()), false
+	tx.c.dialect.SearchPath = searchPathOf(tx.current.TakeLastRow())
+	tx.settings.pathStale = false
 	return nil
 }
 
@@ -185,7 +188,9 @@ func (c *Client) adoptSettings(s *Session) error {
 	if err != nil {
 		return err
 	}
-	old, next, survey := c.settings, newSettings(values), &c.tx.survey
+	old := c.settings
+	next := newSettings(values)
+	survey := &c.tx.survey
 	next.reported = s.parameters()
 	changed := func(name string) bool { return next.values[name] != old.values[name] }
 	switch {
@@ -201,7 +206,8 @@ func (c *Client) adoptSettings(s *Session) error {
 	default:
 		next.dialect = s.dialectWith(old.dialect.SearchPath, old.dialect.modes, old.dialect.asOf)
 	}
-	c.settings, s.settings = next, next
+	c.settings = next
+	s.settings = next
 	return nil
 }
 
@@ -238,7 +244,8 @@ func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 	values := map[string]string{}
 	for _, row := range rows {
-		name, value := string(row[0]), string(row[1])
+		name := string(row[0])
+		value := string(row[1])
 		isDefault := name == role && value == "none" || name == sessionAuthorization && value == c.User
 		if !isDefault && !strings.HasPrefix(name, "ringside.") {
 			values[name] = value
@@ -249,7 +256,8 @@ func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 
 // fetchDefaults finds no timeouts if an operator has revoked the right to read the catalogs.
 func (s *Session) fetchDefaults() (dialect, timeouts, error) {
-	path, limits := s.Ask(searchPathStatement), s.Ask(defaultTimeoutsStatement, []byte(s.User))
+	path := s.Ask(searchPathStatement)
+	limits := s.Ask(defaultTimeoutsStatement, []byte(s.User))
 	if err := s.Settle(); err != nil && (!path.Done || sqlerr.StateOf(err) != sqlerr.NoPrivilege) {
 		return dialect{}, timeouts{}, err
 	}
@@ -267,7 +275,9 @@ func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)
 	}
-	d.SearchPath, d.modes, d.asOf = path, modes, asOf
+	d.SearchPath = path
+	d.modes = modes
+	d.asOf = asOf
 	return d
 }
 

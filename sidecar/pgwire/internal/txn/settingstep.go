@@ -45,7 +45,8 @@ type settingStep struct {
 
 // stepOf reports false if the statement's values are not certain, or the client has chosen its shard.
 func (c *Client) stepOf(st *exec.Statement, params *bind.Params) (settingStep, bool) {
-	form, hint := st.Plan.Session, st.Scanned.Hint
+	form := st.Plan.Session
+	hint := st.Scanned.Hint
 	step := settingStep{shows: form.Shows, resets: st.Plan.Resets, startup: c.startup}
 	step.given = form.Read(&st.Scanned, params, c.allUTF8())
 	return step, step.given != nil && hint.Shard == nil && hint.Key == nil

@@ -31,7 +31,9 @@ type outage struct {
 
 // defaultShard returns the shard for what any can do. That is the home shard, unless it is down and another is not.
 func (c *Client) defaultShard() string {
-	t, shards, known := c.m.topology(), c.m.deps.Shards, &c.batch.outage
+	t := c.m.topology()
+	shards := c.m.deps.Shards
+	known := &c.batch.outage
 	home := t.Home()
 	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.Needs(home) { // it may have state there
 		return home
@@ -66,7 +68,8 @@ func (b *Batch) avoidOutage(err error) bool { return b.avoidNearby(err) || b.avo
 
 // avoidHome reports whether err shows an outage of the home shard that the batch can avoid at its next attempt.
 func (b *Batch) avoidHome(err error) bool {
-	o, m := &b.outage, b.c.m
+	o := &b.outage
+	m := b.c.m
 	if err == nil || o.avoided || !o.avoidable || errors.Is(err, shard.ErrOutcomeUnknown) ||
 		b.c.tx != nil && b.c.tx.effects.Has(pinning) {
 		return false
@@ -91,7 +94,9 @@ func (tx *Transaction) attachDefault() (*Session, error) {
 
 // attachUnplaced attaches the transaction for a statement that the last Locate has given no shard.
 func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
-	tx, route, home := r.c.tx, &r.route, r.c.m.topology().Home()
+	tx := r.c.tx
+	route := &r.route
+	home := r.c.m.topology().Home()
 	chosen := tx.current != nil && !tx.standsIn // by the client's earlier statements
 	switch {
 	case tx.Other(home) != nil:
@@ -113,7 +118,8 @@ func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 // attachForHome attaches the transaction for a statement that the last Locate has placed on the home shard alone. It
 // returns the placement in the session.
 func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, exec.Placement, error) {
-	tx, t := r.c.tx, r.c.m.topology()
+	tx := r.c.tx
+	t := r.c.m.topology()
 	if s, err := r.attachCopy(st); s != nil {
 		p.Shard = s.Shard()
 		return s, p, nil

@@ -60,7 +60,8 @@ func (s *Session) inspect() {
 	case !wire.IsTrue(rows[0][0]):
 		s.End(errors.New("a function has released its slot of the budget"))
 	default:
-		otherState, channels := wire.IsTrue(rows[0][1]) || s.hasUnnamed, splitNames(rows[0][3])
+		otherState := wire.IsTrue(rows[0][1]) || s.hasUnnamed
+		channels := splitNames(rows[0][3])
 		s.kept, s.temporary = otherState || len(channels) > 0, splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
 			c.listening.Learn(s.Backend, channels, otherState)
@@ -98,8 +99,11 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 // discardState does to a kept session what DISCARD ALL does, except that the slot and the shared statements stay.
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
-	s.kept, s.temporary, s.quiet = false, nil, true
-	s.hasUnnamed, s.unread = false, false
+	s.kept = false
+	s.temporary = nil
+	s.quiet = true
+	s.hasUnnamed = false
+	s.unread = false
 	sql := resetSettingsSQL + resetRestSQL(s)
 	if c.hasPreparedInSQL || s.dirty {
 		sql += "deallocate all"
@@ -108,5 +112,7 @@ func (c *Client) discardState(s *Session) {
 	if s.Exec(sql) != nil {
 		s.Close()
 	}
-	s.quiet, s.dirty, s.settings = false, false, noSettings
+	s.quiet = false
+	s.dirty = false
+	s.settings = noSettings
 }

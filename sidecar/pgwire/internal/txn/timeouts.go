@@ -111,7 +111,8 @@ func (w *watchdog) setDefaults(defaults timeouts) { w.defaults, w.of = defaults,
 // between returns the limits outside a transaction.
 func (w *watchdog) between() timeouts {
 	if now := cmp.Or(w.c.settings, w.c.startup); now != w.of {
-		w.of, w.lasting = now, w.defaults
+		w.of = now
+		w.lasting = w.defaults
 		for i, name := range timeoutNames {
 			if value, set := now.values[name]; set {
 				w.lasting[i] = parseTimeout(value)
@@ -131,7 +132,9 @@ func (w *watchdog) begin() {
 
 // end follows the end of a transaction, which may have changed the client's settings.
 func (w *watchdog) end() {
-	w.current, w.stale, w.deadline = timeouts{}, false, time.Time{}
+	w.current = timeouts{}
+	w.stale = false
+	w.deadline = time.Time{}
 	if clear(w.named[:]); len(w.c.held) > 0 {
 		w.arm()
 	}
@@ -205,7 +208,8 @@ func (w *watchdog) arm() {
 	switch due := now.Add(after); {
 	case after == 0:
 	case w.timer == nil:
-		w.timer, w.due = w.c.m.deps.Runner.AfterFunc(after, w.tick), due
+		w.timer = w.c.m.deps.Runner.AfterFunc(after, w.tick)
+		w.due = due
 	case due.Before(w.due):
 		w.timer.Reset(after)
 		w.due = due

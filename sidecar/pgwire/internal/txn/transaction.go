@@ -192,7 +192,10 @@ func (tx *Transaction) detach() {
 	if tx.current != nil {
 		tx.giveBack(tx.current)
 	}
-	tx.current, tx.others, tx.survey, tx.c.batch.checked = nil, nil, survey{}, time.Time{}
+	tx.current = nil
+	tx.others = nil
+	tx.survey = survey{}
+	tx.c.batch.checked = time.Time{}
 	tx.standsIn = false
 	tx.visibility = visibility{}
 }
@@ -224,7 +227,8 @@ func (tx *Transaction) giveBack(s *Session) {
 // end follows the commit or rollback: it learns what the transaction has left in its session, and gives the session
 // back. The error means that the client must not take the transaction for acknowledged. tx is invalid afterwards.
 func (tx *Transaction) end() (err error) {
-	m, c := tx.m, tx.c
+	m := tx.m
+	c := tx.c
 	c.batch.Unmark()
 	tx.preferSetter()
 	if s := tx.current; s != nil {
@@ -250,7 +254,8 @@ func (tx *Transaction) end() (err error) {
 		c.forgetSessionState()
 	}
 	tx.undoRecalled()
-	c.dialect, c.tx = c.settings.dialect, nil
+	c.dialect = c.settings.dialect
+	c.tx = nil
 	c.watchdog.end()
 	c.front.TransactionEnded()
 	ack := tx.ack

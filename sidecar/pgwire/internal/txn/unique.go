@@ -73,7 +73,8 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 		return nil, false
 	}
 	// The schema lacks what the transaction's own DDL has made.
-	unknown, standing := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale, tx.standingOverride()
+	unknown := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
+	standing := tx.standingOverride()
 	unknown = unknown || tx.routed.Watched()
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
 		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
@@ -107,7 +108,8 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 	// Where most executions leave the values alone, the commit tells of one that does not, which saves a round trip.
 	w.leftToCommit = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
 		tx.m.committer.TakesWatch(tx.describe())
-	w.caller, w.spreads = uniqueCaller{tx: tx, began: tx.m.now()}, s == nil
+	w.caller = uniqueCaller{tx: tx, began: tx.m.now()}
+	w.spreads = s == nil
 	var moves sqlerr.Retry
 	for attempt, misdirected := 0, 0; ; attempt++ {
 		w.begin(false)
@@ -138,7 +140,10 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 func (w *UniqueWatch) begin(final bool) {
 	tx := w.tx
 	w.scope = cmp.Or(tx.m.uniques().Scope(tx.m.topology()), w.scope)
-	w.armed, w.shown, w.proposed, tx.c.batch.watch = w.armed[:0], false, nil, w
+	w.armed = w.armed[:0]
+	w.shown = false
+	w.proposed = nil
+	tx.c.batch.watch = w
 	w.check = unique.Check{Scope: w.scope, Caller: &w.caller, Later: w.st == nil, Final: final || w.leftToCommit}
 	if !w.check.Final {
 		w.check.Modes = tx.constraintModes()
@@ -162,7 +167,8 @@ func (w *UniqueWatch) arm(s *Session) {
 	}
 	use := backend.Discard
 	if !w.spreads {
-		use, w.shown = backend.Withhold, true
+		use = backend.Withhold
+		w.shown = true
 	}
 	s.Run(watchUniqueStatement, wire.BinaryArguments(w.argument()), use)
 }
@@ -205,7 +211,8 @@ func (w *UniqueWatch) checkRows() error {
 	if err := settleAll(w.sessions()); err != nil {
 		return withoutParameters(err)
 	}
-	takes, answers := make([]unique.Call, len(w.armed)), make([][]byte, len(w.armed))
+	takes := make([]unique.Call, len(w.armed))
+	answers := make([][]byte, len(w.armed))
 	for i, a := range w.armed {
 		takes[i], answers[i] = a.take, a.taken.Rows[0][0]
 	}
@@ -241,7 +248,8 @@ func (w *UniqueWatch) undo() error {
 		return nil
 	}
 	for _, a := range w.armed {
-		a.later, a.undone = nil, true
+		a.later = nil
+		a.undone = true
 		a.ForgetWrote()
 		a.Post(undoUniqueStatement, wire.NoArguments)
 		a.Post(releaseUniqueStatement, wire.NoArguments)

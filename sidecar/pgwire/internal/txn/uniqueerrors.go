@@ -33,7 +33,8 @@ func writeError(v *unique.Violation, shown bool) *pgconn.PgError {
 func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
 	e := violationError(v, `could not create unique index "`+v.Constraint+`"`)
 	if e.Detail = "Duplicate keys exist."; v.Exclusion {
-		e.Message, e.Detail = `could not create exclusion constraint "`+v.Constraint+`"`, "Key conflicts exist."
+		e.Message = `could not create exclusion constraint "` + v.Constraint + `"`
+		e.Detail = "Key conflicts exist."
 	}
 	switch {
 	case shown && v.Exclusion:

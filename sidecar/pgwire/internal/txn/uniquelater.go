@@ -16,7 +16,8 @@ const setConstraintsTag = "SET CONSTRAINTS"
 
 // ControlChecked is Control with the checks that a statement makes due.
 func (c *Client) ControlChecked(st *exec.Statement) error {
-	tx, defines := c.Transaction(), st.Is(plan.DDL)
+	tx := c.Transaction()
+	defines := st.Is(plan.DDL)
 	if !st.Is(plan.Commit) {
 		tx.endPlainWrite()
 	}

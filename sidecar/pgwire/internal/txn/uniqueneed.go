@@ -66,12 +66,15 @@ func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
 // drawn returns the ids that tell the inserted rows apart in an index. They must be in its first column, by which a
 // shard finds its highest id.
 func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
-	c, ids, scope := n.tx.c, &n.tx.m.uniques().IDs, n.scope
+	c := n.tx.c
+	ids := &n.tx.m.uniques().IDs
+	scope := n.scope
 	i := slices.IndexFunc(n.filled, func(f filling) bool { return f.sequence != 0 && f.column == index.Leads })
 	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.tx.drawsInSession() || n.tx.ids.inSession {
 		return d, false
 	}
-	f, column := n.filled[i], unique.Column{Table: index.Table, Name: index.Leads}
+	f := n.filled[i]
+	column := unique.Column{Table: index.Table, Name: index.Leads}
 	bound, known, due := ids.Bound(scope, column, f.sequence)
 	switch {
 	case !known:

@@ -13,7 +13,8 @@ import (
 
 // heedVariants adds to the route what the statement's code does only on such shards. s is about to run it.
 func (r *Router) heedVariants(s *Session, st *exec.Statement, p exec.Placement) {
-	t, route := r.c.m.topology(), &r.route
+	t := r.c.m.topology()
+	route := &r.route
 	callsCode := r.mayCallUnseen(st) || route.Effects.Has(bind.Opaque) || route.RunsTriggers
 	if len(t.Shards) == 1 || !st.Is(plan.Query) || !callsCode {
 		return

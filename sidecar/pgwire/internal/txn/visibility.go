@@ -47,7 +47,8 @@ type visibility struct {
 
 // place notes a statement.
 func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
-	v.earlier, v.chosen = v.locked, s
+	v.earlier = v.locked
+	v.chosen = s
 	v.lockPending = v.inBatch && s.OwesClient()
 	if route.Effects.Has(locking) || route.HidesCalls || route.CallsUsers {
 		v.locked = lockedShards{first: s.Shard(), several: spreads || v.locked.hasOtherThan(s.Shard())}

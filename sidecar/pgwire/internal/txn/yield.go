@@ -83,7 +83,8 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 }
 
 func (y *yielder) attempt(run func() error) error {
-	y.c.yielder, y.asked = y, false
+	y.c.yielder = y
+	y.asked = false
 	defer func() { y.c.yielder = nil }()
 	if err := y.c.task.Interrupted(); err != nil {
 		return err
@@ -125,14 +126,16 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 // takes reports whether undoing the statement may break a cycle. A wait that has outlasted that is for a lock of an
 // earlier statement, so the cycle is a deadlock on one server too.
 func (y *yielder) takes(cycle *deadlock.Cycle) bool {
-	own, other := cycle.Waits[0], cycle.Waits[len(cycle.Waits)-1]
+	own := cycle.Waits[0]
+	other := cycle.Waits[len(cycle.Waits)-1]
 	if y.asked {
 		return true // the request to cancel has not had its effect yet
 	}
 	if slices.Contains(y.yielded, other.Edge) {
 		return false
 	}
-	y.yielded, y.asked = append(y.yielded, other.Edge), true
+	y.yielded = append(y.yielded, other.Edge)
+	y.asked = true
 	if own.Lock.Table != "" && !slices.Contains(y.locks, own.Lock) {
 		y.locks = append(y.locks, own.Lock)
 	}
