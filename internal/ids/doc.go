@@ -6,8 +6,8 @@
 // one database.
 //
 // A sequence with CACHE 1 gives a later request a higher value, through any sidecar: each request gets its values from
-// a draw that was sent after it arrived. A draw is a writing transaction on the home shard, so the requests that wait
-// for one sequence share the next (draw.go).
+// an allocation that was sent after it arrived. An allocation is a writing transaction on the home shard, so the
+// requests that wait for one sequence share the next one (draw.go).
 //
 // With a larger CACHE, the sequence's owner has given up that order. The sidecar then keeps a block of that size, as
 // a session of PostgreSQL does. A block lasts a second, which bounds how long a change of the sequence that the sidecar

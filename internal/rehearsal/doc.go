@@ -2,7 +2,7 @@
 // of its tables that it does not have yet. It is pure.
 //
 // It has no rules of routing. It gives the SQL port's own planners a schema with that layout, a topology of two shards
-// and the forms of the statements, which have stand-ins for their values (syntax.Scanned.AppendForm).
+// and the forms of the statements, which have placeholders for their values (syntax.Scanned.AppendForm).
 //
 // The record has no values, so it assumes this:
 //

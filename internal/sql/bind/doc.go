@@ -9,6 +9,4 @@
 //
 // The proof is here, and not in package plan, because a Schema needs it to tell which policies are local. Package plan
 // states the invariants that both keep.
-//
-// It may import ring and internal/sql/syntax.
 package bind

@@ -7,7 +7,7 @@
 // # Invariants
 //
 //   - A Splitter ends a row, and reads a field, exactly where the server does, however the data is cut into messages.
-//   - It judges only what a shard cannot: line ends and the end-of-data marker, which do not reach the shards as they
-//     were sent. Any other fault stays in its row, so that a shard reports it in the server's own words.
+//   - It validates only what a shard cannot: line ends and the end-of-data marker, which do not reach the shards as
+//     they were sent. Any other fault stays in its row, so that a shard reports it in the server's own words.
 //   - Memory is bounded by the longest row, and nothing is allocated for a row.
 package copying

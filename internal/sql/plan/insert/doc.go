@@ -10,6 +10,6 @@
 // conflict.go sends a row whose ON CONFLICT will meet a row of another shard there.
 // direct.go is a shorter way for what most applications send: rows for one shard that lack nothing but their ids.
 //
-// The package does not judge subqueries, functions or ON CONFLICT. Each part has a sample, which the caller routes like
-// any statement: the part is right if its sample goes to the part's shard by its keys.
+// The package does not validate subqueries, functions or ON CONFLICT. Each part has a sample, which the caller routes
+// like any statement: the part is right if its sample goes to the part's shard by its keys.
 package insert

@@ -1,6 +1,6 @@
 // Package scatter plans a query or a write whose rows are on several shards. The plan gives what one PostgreSQL with
 // all rows would give, or Build refuses with 0A000. The package does no I/O, and it computes no value: it rewrites
-// SQL, and servers evaluate it. It imports bind and syntax.
+// SQL, and servers evaluate it.
 //
 // # Use
 //
@@ -72,4 +72,34 @@
 // gathered likewise (homewrite.go).
 //
 // What none of these can plan is rewritten into several statements that they can (stages.go).
+//
+// # Stages
+//
+// Each of these statements is a Stage, and later stages get the rows of earlier ones.
+//
+//   - UPDATE or DELETE: one query finds the rows and all that they take from elsewhere. The write then takes the latest
+//     version of each row by its primary key, and checks its conditions again (stagerows.go). If a concurrent update
+//     has changed a column that a correlated subquery or NOT IN used, the statement locks its rows and is retried.
+//   - A subquery that locks rows, or that picks primary keys by LIMIT, runs once, before the rest.
+//   - INSERT or MERGE: the subqueries and the source are read first.
+//   - WITH queries that write: each write runs by itself, in the order of the text. Whatever could see its changes is
+//     read before it (stagewith.go).
+//   - CREATE TABLE AS and SELECT INTO: the query runs, and its rows then fill a home table.
+//   - A query that locks rows and is not streamed: one stage finds the rows, one for each table locks them, and the
+//     last runs the query again for those rows (stagelocks.go).
+//
+// # Rare refusals
+//
+// docs/reference/sql.md lists the refusals that applications meet. Build also refuses these, each with a hint:
+//
+//   - A column without a table's name that may belong to a function in FROM or to an outer query.
+//   - A MERGE that inserts from a source whose key has another kind of type. For a text key, the same holds if the
+//     source may have another collation, or a nondeterministic one.
+//   - In stages or over gathered rows: pg_typeof of a column, a function or operator that may be overloaded for a
+//     domain, and COLLATE in a CASE or COALESCE that has a subquery.
+//   - A write beside an unread WITH query that upserts into the same table.
+//   - After a WITH query has written: another write that may change the same rows, needs a foreign key to wait, or
+//     follows an AFTER trigger; a STABLE function of the application; an INSERT into the same table, unless the WITH
+//     query's rows are read.
+//   - RETURNING with a subquery on the new values.
 package scatter
