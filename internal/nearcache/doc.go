@@ -1,5 +1,8 @@
 // Package nearcache has the parts of the near cache that do no I/O: the settings, the bounded store of copies, and the
-// lease. sidecar/proxy/near.go has the protocol that joins them, and docs/guides/caching.md says what users see.
+// lease. The near cache serves hot keys from a sidecar's own memory. A sidecar serves its copies only within a short
+// lease, and a write waits for that long before it replies, so no copy outlasts an acknowledged write.
+//
+// sidecar/proxy/near.go has the protocol that joins these parts, and docs/reference/caching.md says what users see.
 //
 // # Invariants
 //

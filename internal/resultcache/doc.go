@@ -1,8 +1,12 @@
-// Package resultcache has what the SQL port and the connections to the cache servers share of cached results: the
-// lookup that passes between them, the format of an entry, and the bounds on what is stored and for how long. It is
-// pure.
+// Package resultcache has the parts of cached SQL results that the SQL port shares with the connections to the cache
+// servers. These are the Lookup that passes between the two, the format and encryption of an entry, and the Budget that
+// bounds what is stored and for how long. The package does no I/O. docs/reference/caching.md says what users see.
 //
-// A result is stored with stamps: the values of the tokens that its reader fetched before it asked the shard. It is a
-// hit while the tokens still have those values. So a result is never deleted, and may be stored at any time:
-// one that comes late is a miss.
+// A token is a cache entry with a random value. It stands for something that results depend on, such as a table or one
+// value of a keyed column, and a write invalidates it. A reader fetches the tokens of its statement before it asks the
+// shard. It stores the result together with their values, which are called its stamps. The result is a hit while the
+// tokens still have those values.
+//
+// So no writer has to find or delete a result, and a reader may store one at any time. A result that arrives after a
+// write has outdated stamps, and is a miss.
 package resultcache
