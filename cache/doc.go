@@ -2,6 +2,9 @@
 // docs/design/architecture.md, for table keyspaces. It knows entries, leases, poison and Redis; it is told
 // where the entry of a row is (Ref) and how to load or write the row (callbacks).
 //
+// The package never sees a topology, a connection to PostgreSQL or a client's protocol, so that the protocol can be
+// tested with a shard made of memory.
+//
 // # The protocol
 //
 // One Redis string per row (AppendName), which is a value, an absence, a lease or poison (entry.go). All that happens to it is one
@@ -58,10 +61,4 @@
 //   - If the server forgets the poison of a writer (evicts it) that then dies between its commit and its clean, a reader may have filled
 //     what the writer replaced: the older value stays until its life ends.
 //   - What others changed on the shard is deleted when somebody says so (CleanMany), which is after their commit.
-//
-// # Imports
-//
-// It imports shard for the errors, internal/cacheprobe, internal/evloop for its look at a socket, internal/redisinfo,
-// internal/wait, go-redis, and nothing of the floors above or beside it. It never sees a topology, a connection to
-// PostgreSQL or a client's protocol, so that the protocol can be tested with a shard made of memory.
 package cache

@@ -1,7 +1,7 @@
 // Package membership finds the other sidecars and keeps them told: who is alive, which topology each of them has, which cache servers
 // each of them cannot use, and the topology itself for those that lack it.
 //
-// It wraps hashicorp/memberlist, which nothing else in ringside may import, and promises:
+// It wraps hashicorp/memberlist, and promises:
 //
 //	P1 (its part)  Everybody ends with the same topology: a sidecar with an older or another one than its peer is sent the
 //	               peer's, or asks for it, until their hints agree. Which of two counts is not decided here (the catalog or the
@@ -57,5 +57,5 @@
 // one of up to 10 it waits 12 s when four more sidecars confirm the suspicion and up to 72 s when fewer do; with 100
 // sidecars, 24 to 144 s. Nothing that must be exact may be built on it.
 //
-// Of ringside it imports only internal/wait. It must not import ring: a list of members is not a placement.
+// The package knows nothing of the ring: the list of members has no part in placement.
 package membership

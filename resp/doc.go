@@ -19,7 +19,4 @@
 //
 // Nothing here locks, blocks, reads a clock or starts a goroutine. Parser and Scanner belong to one connection and are not safe for
 // concurrent use; everything else is pure, and the command table is never written to.
-//
-// It imports the standard library only: the proxy, the admin pages, load generators and tests all speak the protocol, and none of
-// them may draw another in by it.
 package resp

@@ -37,6 +37,6 @@
 //
 // # What it does not do
 //
-// It knows no state, address or epoch (package topology does), opens no socket, starts no goroutine and reads no clock. It
-// imports nothing of ringside: everything stands on it. Its only import outside the standard library is murmur3, and only hash.go knows that.
+// It knows no state, address or epoch (package topology does), opens no socket, starts no goroutine and reads no clock.
+// Only hash.go knows the hash function.
 package ring

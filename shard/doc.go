@@ -3,7 +3,7 @@
 //
 // It also has the SQL by which every package finds the table that a keyspace names (ResolveTableSQL).
 //
-// It is pure: it imports nothing of ringside and opens no socket. Every package that speaks of a shard may import it.
+// It is pure, and opens no socket.
 //
 // Fencing, in one paragraph (promise P4). A vnode is owned by at most one shard. The owner says so in its own database, in
 // ringside.owner; the view that its rows are governed by stands beside it, in ringside.view. A writer's transaction takes shared

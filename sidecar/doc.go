@@ -12,6 +12,4 @@
 //	internal/operator   what operators ask for
 //	proxy               the Redis port
 //	pgwire              the PostgreSQL port, if one is configured
-//
-// Only programs and tests import this package.
 package sidecar

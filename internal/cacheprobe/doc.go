@@ -4,5 +4,5 @@
 // further command. Options travel in the context of cache.Watcher.Look, as the hooks of net/http/httptrace do, so that
 // they are no part of that package's API.
 //
-// The package is pure, and imports only the standard library.
+// The package is pure.
 package cacheprobe

@@ -1,5 +1,4 @@
-// Package dial opens every connection of ringside to Redis, Sentinel and PostgreSQL. It knows none of their protocols,
-// and imports nothing of this module.
+// Package dial opens every connection of ringside to Redis, Sentinel and PostgreSQL. It knows none of their protocols.
 //
 // # Promises
 //

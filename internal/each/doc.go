@@ -1,2 +1,2 @@
-// Package each has the loops over a slice that package slices lacks. It imports nothing of this module.
+// Package each has the loops over a slice that package slices lacks.
 package each

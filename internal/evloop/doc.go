@@ -40,8 +40,4 @@
 //   - Waiting for a server's reply in a raw system call before parking: until it returns, no thread polls for the
 //     other loops or for goroutines, such as those of TLS. They would pay with up to a round trip for the little saved.
 //   - Reading more than 256 KiB at a time: it is no faster.
-//
-// # Imports
-//
-// Of ringside it imports only internal/wait: the proxy is tested on it, and it is tested on nothing but sockets.
 package evloop

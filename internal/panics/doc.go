@@ -5,6 +5,4 @@
 // then looks like that of a killed sidecar, which every protocol allows for.
 //
 // The runtime's fatal errors, such as a stack overflow, cannot be recovered. Each recursive decoder bounds its depth.
-//
-// It imports nothing of ringside.
 package panics

@@ -1,4 +1,4 @@
-// Package rig is what all tests with real servers or real sidecars stand on. Only tests import it.
+// Package rig is what all tests with real servers or real sidecars stand on.
 //
 //	Main, Shared                   the life of a test binary, and what its tests share
 //	Slow, Soak, SoakIf, Size, Seed a test's tier, and what depends on it

@@ -3,5 +3,5 @@
 // It reports what each Sentinel says, and decides nothing: all sidecars must change to a new primary together, by a
 // change of the topology, which package reconcile commits. That is why go-redis's failover client is not used.
 //
-// It sends only commands that read, and imports go-redis and internal/wait.
+// It sends only commands that read.
 package sentinel

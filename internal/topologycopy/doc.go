@@ -21,8 +21,4 @@
 //
 // A server that evicts can lose its marker and keep its copy. The marker in the copy then stands in for it, as long as
 // the server is the process that the copy names.
-//
-// # Imports
-//
-// It imports cache, sidecar/config, sidecar/topology, internal/each, internal/wait and go-redis.
 package topologycopy

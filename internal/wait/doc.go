@@ -2,5 +2,5 @@
 // waiting.
 //
 // Invariant: time in which this process did not run, because it was stopped, throttled or starved, is never counted
-// against a peer. The package imports nothing of this module.
+// against a peer.
 package wait

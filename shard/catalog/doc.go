@@ -24,6 +24,4 @@
 //
 // The database may be a shard as well: the table stands in the schema "ringside" beside the shard's own, and is installed under the same
 // advisory lock.
-//
-// Of ringside it imports only internal/wait.
 package catalog

@@ -7,6 +7,8 @@
 // when it is free, with a question that is part of the view's poll (Followers.Probe). The lease saves sessions and
 // nothing else: START_REPLICATION admits one reader, which may also be a sidecar of a version that takes no lease.
 //
+// The package knows no cache, ring or topology. Its caller gives it a function that acts on each change.
+//
 // # Invariants, on which promise P3 rests for changes made by others
 //
 //	I1  The log is acknowledged up to a commit only after all that was committed before it and can be seen has been handed out successfully. Who takes
@@ -65,9 +67,4 @@
 // # What it does not see
 //
 // A definition that is changed and changed back between two fingerprints, and the tables behind a view.
-//
-// # Imports
-//
-// It imports shard, shard/keyspace, internal/pgpool, internal/wait and pgx. It knows no cache, no ring and no topology:
-// what is done about a change is a function that it is given.
 package cdc

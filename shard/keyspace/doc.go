@@ -14,6 +14,6 @@
 //	I4  What cannot be stored (broken JSON, a column given twice, NUL) is refused here, before a shard is asked, and a value
 //	    is passed on as it was written: no number is rounded, no byte replaced.
 //
-// The package is pure: it imports ring, for the vnodes of a key, and shard, for its errors; it opens no socket and reads no
-// clock. Match runs on the event loops for every key of every request, and allocates nothing for a good key.
+// The package is pure: it opens no socket and reads no clock. Match runs on the event loops for every key of every
+// request, and allocates nothing for a good key.
 package keyspace

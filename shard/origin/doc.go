@@ -31,7 +31,6 @@
 // Install puts the schema ringside on a shard. Its tables and the fence are in schema.sql, moves.sql and summary.sql,
 // which lock what requests use. The guard of sharded tables is in sql/, which is run on a shard in use at each upgrade.
 //
-// The package knows nothing of caches, of the ring or of topologies: a view is a number to it and a topology a string of
-// bytes. It may import shard, shard/keyspace and internal/pgpool. Only that package, this one and its siblings under
-// shard may import pgx.
+// The package knows nothing of caches, of the ring or of topologies: a view is a number to it and a topology a string
+// of bytes.
 package origin

@@ -26,7 +26,6 @@
 // moves in the catalog, the figures of the other sidecars) is made once for all of them, and a page shows the last
 // answer of a machine that hangs instead of waiting for it (see shared).
 //
-// It imports ring, shard/keyspace, sidecar/topology, sidecar/internal/shares, and the rules for names and weights from
-// sidecar/config. It must not import membership or what speaks to PostgreSQL or Redis: it is given functions, so that
-// the page can be tested, and looked at, without any of them.
+// The package does not speak to other sidecars, PostgreSQL or Redis. It is given functions instead, so that the page
+// can be tested and viewed without any of them.
 package admin

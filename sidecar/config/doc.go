@@ -13,7 +13,6 @@
 // A secret (a password, the token, a gossip key, the password of a connection string) is never part of an error, and
 // prints itself masked; so does Masked, the effective configuration as YAML. Redact masks a text of unknown form.
 //
-// The package imports keyspace and nearcache, to check settings where their positions are known, and nothing else of
-// ringside: each component has its own Config, which package sidecar fills from this one. Only sidecar, cmd and tests
-// may import it.
+// The package checks keyspaces and the settings of the near cache itself, because it knows their positions in the file.
+// Each component has its own Config, which package sidecar fills from this one.
 package config

@@ -53,7 +53,6 @@
 //
 // Loops share the scripts that clients have loaded (scripts.go) and the commands that were learned.
 //
-// It imports resp, ring, shard, keyspace, topology, internal/evloop, sidecar/internal/fleetinfo and, for the format of entries,
-// cache. It must not import membership or what speaks to PostgreSQL: misses and writes go through the interfaces in
+// The package speaks neither to other sidecars nor to PostgreSQL. Misses and writes go through the interfaces in
 // config.go, so that it can be tested without either.
 package proxy

@@ -10,7 +10,7 @@
 // a server's life before its restart, can be read again (promise P3).
 //
 // Plain keys have a placement of their own (PlainOf), because a server that is down may hold its share of them; see
-// failure.go. Format 1 cannot record that, nor a cluster's id: its encoding stays that of commit 46e1ff9.
+// failure.go. Format 1 cannot record that, nor a cluster's id: its encoding stays that of release 0.1.0.
 //
 // A server's address is only where to find it. SetAddr changes it and moves nothing; see address.go.
 //
@@ -20,6 +20,5 @@
 // A first topology may place database 0 as a pool of twemproxy does, until its keys are adopted; see pool.go.
 //
 // The functions that make one topology from another are pure; who commits the result decides outside. The package
-// imports ring and nothing else of ringside, and touches no network. Its only input and output is the file
-// that keeps the last topology across restarts.
+// touches no network. Its only input and output is the file that keeps the last topology across restarts.
 package topology

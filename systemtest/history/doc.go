@@ -9,7 +9,6 @@
 //
 // What can be wrong with an operation is a Kind. Stale is promise P3 broken, Lost and Denied are P4, Invented is P8.
 //
-// # Imports
-//
-// Nothing of the module: it must not share the mistakes of what it judges. It has no clock and no socket.
+// The package uses no code of the product, so that it cannot share the mistakes of what it checks. It has no clock and
+// no socket.
 package history

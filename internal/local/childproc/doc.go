@@ -11,6 +11,5 @@
 //	    children in order.
 //	C3  Every wait is bounded: Stop and Kill end with SIGKILL and a wait for the kernel to confirm.
 //
-// It imports nothing of ringside, and neither testing nor any protocol: what a server must answer before it counts as started
-// is the business of the packages above it.
+// It knows no protocol: what a server must answer before it counts as started is the business of the packages above it.
 package childproc

@@ -9,6 +9,4 @@
 //	B2  The browser and all processes that it has started are gone when Close returns, and so is its profile. It does not outlive the program (see
 //	    childproc, C1).
 //	B3  What goes wrong on a page is kept: exceptions, console errors, and what its Content-Security-Policy has stopped. See Tab.Complaints.
-//
-// It imports nothing of ringside but childproc, and must not: it looks from outside.
 package realbrowser

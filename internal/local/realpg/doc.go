@@ -17,5 +17,5 @@
 //	    on the directories above it only where that can surprise nobody (see account.go).
 //	R4  Databases of one test are dropped at its end, with their replication slots.
 //
-// It imports nothing of ringside but childproc: the schema that ringside keeps on a shard is installed by those who own it.
+// It does not install ringside's schema on a server. The packages that own the schema do that.
 package realpg

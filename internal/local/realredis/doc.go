@@ -11,6 +11,6 @@
 //	    INFO is compared, so that a stranger on the same port is an error and never mistaken for the server.
 //	R2  A temporary directory is removed by Stop.
 //
-// It speaks the few bytes of protocol that it needs itself: it must not import resp or a client library, which are what the
-// tests that use it check.
+// It speaks the few bytes of protocol that it needs itself, because package resp and the client libraries are what the
+// tests check.
 package realredis

@@ -42,8 +42,4 @@
 //  1. The database stops cleanly with token T, is copied, and starts. A row changes.
 //  2. A sidecar loads it through the pooler, and caches it. No poll has shown the new incarnation yet.
 //  3. The copy is put back before any sidecar has taken T, and is taken for a restart.
-//
-// # Imports
-//
-// It imports cache, shard, shard/origin, sidecar/topology, internal/wait, pgx and go-redis.
 package cleanrestart

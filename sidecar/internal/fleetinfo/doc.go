@@ -7,5 +7,5 @@
 // A value is known only if every server concerned has given it. Otherwise it is left out: a sum without one server
 // would be taken for lost keys, or for a counter that was reset.
 //
-// All functions are pure. Of this module the package imports only internal/redisinfo.
+// All functions are pure.
 package fleetinfo

@@ -42,8 +42,4 @@
 //
 // Beside the commands of each type, Stage needs TYPE on the source, and MULTI, EXEC, EXISTS, UNLINK and PEXPIRE on the
 // destination. MEMORY USAGE and COMMAND INFO on the source only save round trips and errors; an ACL may deny them.
-//
-// # Imports
-//
-// It imports go-redis and nothing of this module.
 package keycopy

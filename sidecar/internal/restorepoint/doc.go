@@ -11,6 +11,5 @@
 //
 // The home shard's point comes last, so its sequences are beyond every id that the other shards recover.
 //
-// The package opens one session on each database, outside of any budget. It may import shard/origin and
-// internal/pgpool.
+// The package opens one session on each database, outside of any budget.
 package restorepoint

@@ -1,5 +1,5 @@
 // Package shares says which part of the keys each cache server gets. The ring page, /ring, RING NODES and the metrics
 // all take it from here, so that they agree.
 //
-// It is pure, and imports only ring.
+// It is pure.
 package shares

@@ -5,6 +5,4 @@
 // The endpoint counts in plain fields on its event loop, and copies them into a Snapshot when it is asked. So a
 // statement pays for no atomic operation and no label lookup. The metrics, /pools, /status and the database pgbouncer
 // all read snapshots.
-//
-// It imports nothing of ringside.
 package sqlstats

@@ -3,6 +3,4 @@
 //
 // A field with the tag top, in place of yaml, is a key at the top level of the file. config.Config itself cannot gain
 // an exported field.
-//
-// It imports nothing of ringside.
 package section

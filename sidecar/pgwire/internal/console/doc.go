@@ -3,6 +3,4 @@
 //
 // Like PgBouncer's console it speaks only the simple query protocol. It runs on a goroutine, not on the event loop,
 // and takes one snapshot for each command.
-//
-// It imports only sqlstats.
 package console

@@ -12,6 +12,4 @@
 //   - No byte that came in plain text is taken for one that came by TLS.
 //   - An unknown user gets the same messages, at the same cost, as a known one with a wrong password.
 //   - No message may be longer than maxMessage, and a Request refers to none of them.
-//
-// It imports nothing of ringside.
 package login

@@ -18,6 +18,4 @@
 //   - Another shard is described only if a statement runs code there, and its functions differ from the home shard's
 //     (variants.go).
 //   - A cluster with one shard and no sharded table costs no query.
-//
-// It may import internal/schema, internal/sql/bind and sidecar/topology.
 package schemas
