@@ -33,6 +33,11 @@
 // of one row overlap, nobody can fill its entry from before one of them commits until that one has cleaned or its time is over: a
 // writer that dies after its commit makes the row slow, never stale.
 //
+// A reader that finds another reader's lease waits up to a second for the fill, and then loads the row without filling.
+// A reader that finds poison, which is a write intent, does so at once. If a write's outcome is unknown, its poison
+// stays for 15 s, which is longer than the transaction can last. A hit in the last fifth of an entry's life may refresh
+// the entry in the background, so that popular rows do not expire (refresh.go).
+//
 // # Invariants
 //
 //	I1  A value is put only in place of the lease, or the value that it claimed, which its loader got before it loaded.
@@ -61,4 +66,43 @@
 //   - If the server forgets the poison of a writer (evicts it) that then dies between its commit and its clean, a reader may have filled
 //     what the writer replaced: the older value stays until its life ends.
 //   - What others changed on the shard is deleted when somebody says so (CleanMany), which is after their commit.
+//
+// # Resynchronized servers
+//
+// A resynchronization can restore deleted entries without changing Redis's run_id. Entries are therefore read only
+// while the server is a primary with the master_replid of its generation (trust.go). A blocked connection detects the
+// start of a resynchronization, because Redis ends it when its role changes (roleguard.go). Before an entry is served,
+// that socket must have been seen empty within the last millisecond. So a sidecar that was paused serves no restored
+// entry. This assumes that a resynchronization takes longer than that millisecond plus any delay in the network.
+//
+// # Model searches
+//
+// The tests named TestSearchOf enumerate every interleaving of a small model.
+//
+// The searches of the near cache add a tracking connection to the models of a ring change, a SQL commit and the outbox.
+// They also turn the near cache on and off, and hand a near plain key over. The models of plain keys and of an
+// unchanging ring delay requests, replies and pushes separately, and may end the connection. The larger models have
+// only the worst case: a prompt reply, and a push that arrives with the next reply.
+//
+// The search of cached results has a model of its own: one query of a view, two shards, and the tokens of two tables
+// and of the system catalogs. Its state spaces combine writers in one and two phases, direct writers, outboxes, moves,
+// a new shard, ring changes, REVOKE, a replaced view, near tokens, and turning a table off and on. A reader may find
+// any result that was ever stored, which covers late stores and waiting for another reader. With -v, the test prints a
+// shortest way to the stale read that follows from each missing rule.
+//
+// All those spaces are searched in cluster formats 3 and 4. Format 4 has these too:
+//
+//   - A copy of a token on each server. A server is drained or goes down, and returns with its memory. This is also
+//     combined with DDL, near tokens, and shards whose views differ.
+//   - Keyed columns. A reader asks for one value, or for a list on two vnodes. A row gets, keeps or loses the value.
+//     There are bulk and direct writes, moves, and a column that direct DDL renames.
+//   - Changes of keying. A column, or the table's own token, goes off and on, while each shard replaces its trigger at
+//     another time.
+//   - Home tables. The other shard is in another phase, or either shard loses part of its WAL.
+//   - The command cluster upgrade. It goes shard by shard, also with a ring change, a move, an outbox, DDL and near
+//     tokens.
+//
+// That model takes the phases of a ring change and a table's records from real topologies. The rest of it restates the
+// protocol. It leaves out seals, and the values to which a statement is restricted. It does not check which tables a
+// statement reads; TestCachedResultsAnswerAsOneServer in systemtest/sql does.
 package cache

@@ -4,6 +4,8 @@
 // and then writes everything that was appended to any connection, with one system call per connection. So a proxy that answers
 // fifty clients through one upstream pays for one write to that upstream per turn, however many requests came in.
 //
+// A loop reads every ready connection before it writes to any, because sending costs more than all its other work.
+//
 // A busy loop waits in a system call. On Linux a quiet one waits in the runtime's netpoller, which lets the runtime's
 // monitor thread sleep; pace_linux.go decides between the two.
 //

@@ -10,6 +10,10 @@
 //
 // The mover then holds all new transactions back instead, and lets the open ones through.
 //
+// The mover waits up to about 2 s for the open transactions. A statement on several shards counts as using the moving
+// rows, but a read in autocommit does not wait. If no new shard map comes, the pause ends 4 s plus move_cutover after
+// the mover's last message. The command shard remove pauses the writes of reference tables in the same way.
+//
 // No promise rests on a pause. The shards still refuse a transaction that is too long, or whose sidecar has missed the
 // order.
 package movepause

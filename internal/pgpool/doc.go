@@ -25,6 +25,20 @@
 //
 // The owner of a pool runs one goroutine that probes the server through a Monitor.
 //
+// # Sharing the budget
+//
+// Gossip sets each sidecar's share of the sessions for rows. A sidecar with no session signals that it needs a slot,
+// and the others release one. A pool opens one session at a time, so that a brief delay does not start dozens of
+// backends. Requests are admitted in the order of their arrival, and one that would not be served in time is refused at
+// once.
+//
+// A session that is still connecting has no slot yet, so part of the budget is reserved for the connect permits. They
+// are advisory locks in ringside's catalog. They expire through idle_session_timeout, so a paused sidecar cannot lock
+// the others out. The server's timeouts also end that sidecar's own idle transactions. While the catalog is
+// unreachable, connections open without permits.
+//
+// A sidecar that follows relayed polls closes its last session after 5 s without use.
+//
 // # Sessions of SQL clients
 //
 // SQL clients bring their own role and settings, and keep a session for as long as they like. So their sessions are a
@@ -36,12 +50,27 @@
 // (stranded.go, orphans.go). A sidecar ends its own sessions if their connections have died unnoticed by the server
 // (deadpath.go).
 //
+// No sidecar reads what the others hold. Busy sidecars converge on equal shares like this:
+//
+//  1. A new session that finds no slot free waits on the server.
+//  2. Meanwhile it holds two advisory locks: a flag, and its level, which is the number of sessions that its sidecar
+//     has.
+//  3. Each poll tests the flag. A sidecar that sees it closes its spare sessions, or half of what it has above that
+//     level, as its clients release them.
+//
+// The sessions of SQL clients have no tcp_user_timeout, because that would end slow readers too. That is why other
+// sidecars must end the busy sessions of a vanished machine. When the network loses the connection of a poll, the
+// sidecar stops reusing its sessions on that shard. It ends those that the server keeps by pg_terminate_backend.
+//
 // A standby has a Pool of its own, with a class for clients too. Those of a primary find it as a Replica.
 //
 // # More sidecars than slots
 //
 // Sidecars then take turns, and idle sessions stay only in the first slots (rest.go). So under a light load the other
 // slots are free, and a request costs a new connection instead of a wait.
+//
+// A sidecar that has neither a session nor a relayed answer then polls rarely. It serves no cached row whose
+// confirmation has expired, whatever when_shard_unreachable says.
 //
 // # Settings and poolers
 //

@@ -17,4 +17,14 @@
 // TestSearchOfTheRelay checks these rules.
 //
 // The relay only saves work. A follower without a fresh answer asks the shard itself.
+//
+// # Pollers and followers
+//
+// The pollers are the first three by name among the sidecars with the same revision, ports and keyspaces. So a rolling
+// release has two sets of pollers for a while. At the default view_ttl, a poller asks each shard 2.5 times a second. It
+// stores each answer on two cache servers.
+//
+// A follower polls the shard itself in three cases: while it has no answer younger than 0.9 x view_ttl, while its SQL
+// clients have sessions, and once after the shard has restarted. A view_ttl below 1 s leaves no time for the relay, so
+// each sidecar then polls.
 package pollrelay

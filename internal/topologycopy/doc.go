@@ -21,4 +21,23 @@
 //
 // A server that evicts can lose its marker and keep its copy. The marker in the copy then stands in for it, as long as
 // the server is the process that the copy names.
+//
+// # A cluster without a catalog
+//
+// Nothing orders the changes of such a cluster, so its sidecars keep these rules:
+//
+//   - In gossip, the higher (epoch, digest) wins.
+//   - The first sidecar to mark a cache server decides the cluster's id, under the lease rs:founding. Sidecars that
+//     start a new cluster at the same moment must therefore reach one server in common.
+//   - A saved ring may be old. So a sidecar commits nothing while it knows of a later epoch, or while gossip reaches no
+//     majority of the sidecars that the cache servers see.
+//   - Moving keys cannot be undone. So a hand-over first waits a limited time for all sidecars to agree on the
+//     topology.
+//   - A starting sidecar follows the copies, beginning at the servers of its configuration file, and takes the newest
+//     one that counts by C2. It is not ready while a marker is ahead of its topology.
+//   - If the only sidecar with the newest topology is gone, the others take its copy. If no copy counts, they commit a
+//     later topology, which deletes nothing.
+//   - An evicted marker comes back with the next probe, with the present epoch and the steps of its hand-overs. New
+//     connections to a hand-over's source wait for it. A hold whose marker was evicted is cancelled, and the hand-over
+//     begins anew.
 package topologycopy

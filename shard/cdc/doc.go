@@ -27,13 +27,17 @@
 // (survey.marks). Then entries of that table are flushed twice: at once, and when all transactions have ended that may have changed it before it was
 // published. For a shard or a table that is followed for the first time nothing is flushed: what was cached until then has its TTL as the bound.
 //
+// A change after a quiet time is handed out at once. Under load, the reader gathers changes for up to 20 ms. After a
+// TRUNCATE or a migration, the keyspace is flushed instead. After a gap in the log, the whole shard is.
+//
 // A cached table is not published. Its trigger writes a message to the log, which is handed out as the key of a token.
 //
 // # Migrations and promotions
 //
 // The log says nothing of definitions. So the holder of the lease takes a fingerprint of each keyspace's table every
-// Config.Check, flushes the keyspaces whose fingerprint is not the one in ringside.fingerprint, and then
-// stores it there. The server's timeline is the fingerprint of all keyspaces. None of this needs the log.
+// Config.Check, flushes the keyspaces whose fingerprint is not the one in ringside.fingerprint, and then stores it
+// there. The server's timeline is the fingerprint of all keyspaces. None of this needs the log. An open transaction
+// that has written to a sharded table by a direct connection delays the flush until it ends.
 //
 // # Doing no harm (P9)
 //

@@ -5,6 +5,9 @@
 // catalog's lease drives, and any other takes over. What really happened stands on the two shards, in ringside.part; what is done next is decided by
 // shard.NextMoveStep from there, and whether a shard lets it by shard.MoveRow.After, in the transaction that holds the part's row.
 //
+// A part has at most 16,384 vnodes and about 250,000 rows. Pinning a shard key moves that one key by the same protocol.
+// The route /moves also shows the bookkeeping between the steps, such as expect and enlist.
+//
 // A part gives its steps to types that own what they learn: a copier (copy.go), a comparer (compare.go), a cutOver
 // (cutover.go) and a publication (release.go). They share the sessions (job.go), the description of the rows
 // (selection.go) and a throttle. All copying and comparing, also of distributions and reference tables, is in
@@ -39,6 +42,27 @@
 //	    deletes no row, before the asynchronous standbys have what that rests on too (durable.go).
 //	I14 No owner changes on a shard while a transaction holds the fence of its rest. The shard sees to that (rest.go).
 //
+// # The cut-over
+//
+// A cut-over begins only when the source's WAL has been read up to the start of the capture, and when I8 holds. So no
+// invalidation of a moving row is pending. Package movepause keeps short SQL transactions out of the way.
+//
+// Writes pause for 5 round trips between the driver and the shards, or for 7 if rows have changed just before. They
+// also wait until the source's standbys confirm. A cut-over delays ring changes on its two shards, so the writes of
+// rows whose cache server fails just then wait too.
+//
+// # Failures
+//
+//   - A new driver undoes a cut-over that it finds half done. It also ends the COPY or cut-over of a frozen driver.
+//   - If the destination fails during the commit, the moving rows stay unavailable until it reports the outcome.
+//   - If an asynchronous standby of the destination is promoted without the commit, the source still has the rows as of
+//     the cut-over (I13). The command move verify --repair handles this and similar cases.
+//   - The plan searches only briefly for rows that a foreign key joins across shard keys. A pair that it misses, or
+//     that is written during the move, fails its part before the cut-over, and nothing is lost.
+//   - A row that stays may come to refer to a moving parent after the last check. The source then keeps its copy of
+//     that parent (I12), and move status names the row until the user corrects it. Once the parent is gone from a
+//     shard, such a write fails.
+//
 // # Indexes
 //
 // A table has its vnode index only while rows move, and a small one never (indexer.go, dropindexes.go). No invariant
@@ -51,6 +75,15 @@
 //	R2  A shard lists itself in its own ringside.reference_copy, in the transaction that brings its copy. Rows of a
 //	    table that it does not list are the user's, and are neither replaced nor deleted.
 //	R3  No part begins, and none is cut over, before both lists have its destination for every reference table.
+//
+// A shard takes all the reference tables of a command in one transaction, without firing triggers. The copies are
+// compared before they are committed. The shard must have the same columns, order and keys as the home shard, and no
+// row that the home shard lacks.
+//
+// A repair replaces only the rows that differ. It fails rather than delete a row to which a sharded row refers. The
+// command move verify holds writers up only if checksums differ, while it takes a snapshot of both shards. After a
+// migration has recreated a reference table, writes fail for some seconds, until the table has its triggers and copies
+// again.
 //
 // # Pace
 //

@@ -33,4 +33,29 @@
 //
 // The package knows nothing of caches, of the ring or of topologies: a view is a number to it and a topology a string
 // of bytes.
+//
+// # Loads and writes
+//
+// The shard looks each key up in the keyspace's unique index, however small the table is. The planner chooses the scan
+// only if that index has another collation than its column, or if the table has children by INHERITS.
+//
+// Every load, write and poll checks pg_is_in_recovery(), because a proxy can put a standby behind an open session.
+// After a broken session, a load is retried once. A write is retried only if it cannot have committed. Each write sets
+// its own timeouts, in case a pooler has dropped those of the session.
+//
+// A change of the view or a cut-over queues for the view's lock only briefly at a time. The reason is that a write
+// which waits for a row holds that lock, and the SQL transaction that has the row may itself be waiting for the change.
+// So while the lock is contended, writes wait for rows in short attempts, and release the lock in between.
+//
+// # Triggers
+//
+// docs/design/internals.md lists the triggers. The rows of one statement share their notices. The ids of the tokens of
+// values contain a hash of the value. The triggers' functions have the names of the key columns in their text, so that
+// no query is planned for a row. ringside replaces that text when it adds a trigger, without locking a table.
+//
+// Before COMMIT, the shard checks that the report triggers still work. Each session keeps the answer until a table's
+// definition changes, so the check does not grow with the number of keyspaces.
+//
+// With the deferred guard, an open transaction seldom holds up a cut-over. If its rows move, it cannot commit, and the
+// source deletes them when it has ended.
 package origin

@@ -55,4 +55,44 @@
 //
 // The package speaks neither to other sidecars nor to PostgreSQL. Misses and writes go through the interfaces in
 // config.go, so that it can be tested without either.
+//
+// # Connections and replies
+//
+// Clients share their loop's connections to the cache servers, except during WATCH and blocking commands. Replies to a
+// pipeline wait briefly for each other, so that they leave in one write. A large reply is streamed to the client, but a
+// large request is buffered before it is forwarded. An MGET is split completely before any part is sent, so that the
+// keys on one server are read at one instant. TLS to a cache server runs in goroutines beside the loop, which adds
+// copies and wake-ups. A hit of a row allocates nothing.
+//
+// # The near cache
+//
+// A loop fetches copies of hot keys on one tracking connection to each cache server (near.go). It drops a copy at its
+// invalidation, and all copies when that connection ends. L is the lease:
+//
+//	reader's loop                       cache server                  writer
+//	   | PING, sent at t ------------------->|                           |
+//	   |<---------------------------- PONG --|                           |
+//	   | serves copies until t + L           |<----- delete, at d > t ---|
+//	   |<----- invalidation, perhaps late ---|                           | waits
+//	   |                                     |                           | acknowledges at d + L
+//
+// The server sends replies and invalidations in one order. So the reply to a request that was sent at t follows every
+// invalidation from before t. A later deletion is not acknowledged before t + L. No list of readers is needed, and a
+// sidecar that is cut off stops serving by itself. The lease allows clock rates to differ by 10%.
+//
+// Each loop renews its lease while keys are read. A loop that has been idle needs a round trip first, so rare reads
+// gain nothing. When a lease has run out, reads of rows wait for one PING instead of sending a GET each. Each loop, and
+// the SQL port, has an equal share of near_memory. A small share lowers the size of the largest value.
+//
+// A row's copy is fetched only if package rowroute allows its entry. It is served while the topology and the shard's
+// view stay the same, the confirmation has not expired, and the outbox does not list the row. The outbox keeps a row
+// for one lease after its entry is deleted, since its write may be acknowledged already.
+//
+// Every writer must wait before any reader relies on that. So the topology stores the readers' lease and the writers'
+// wait separately. Turning the near cache on raises the wait first, and turning it off lowers the lease first. The
+// second step follows when no sidecar can act by an earlier topology:
+//
+//   - For a keyspace, the shards' views show that, and the steps are 2 x view_ttl apart.
+//   - For a prefix, the markers and the names of the connections show it, as in a hand-over. A sidecar that lags loses
+//     its connections to the cache servers, and its blocked commands fail as in an outage.
 package proxy

@@ -17,7 +17,9 @@
 // A whole database lives on one server (DatabaseOf); see databases.go. It changes its server only by a completed
 // hand-over, and stays assigned to a server that is away until an operator gives it up.
 //
-// A first topology may place database 0 as a pool of twemproxy does, until its keys are adopted; see pool.go.
+// A first topology may place database 0 as a pool of twemproxy does, until its keys are adopted; see pool.go. Its
+// encoding then has the format number 5, so that releases without that feature refuse it. Markers and everything else
+// keep the cluster's format.
 //
 // The functions that make one topology from another are pure; who commits the result decides outside. The package
 // touches no network. Its only input and output is the file that keeps the last topology across restarts.

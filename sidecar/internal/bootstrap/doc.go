@@ -15,4 +15,8 @@
 //   - a catalog whose topology this build cannot read, unless one is saved;
 //   - a file from which no topology follows, such as one with two names for a cache server;
 //   - a keyspace that the cluster's format has no place for.
+//
+// Sidecars take their turns by the leases rs:carry:ringside-start:N, on the first cache server of their configuration
+// file. A sidecar refuses to start with an empty catalog and shards that carry a cluster id. A reload that adds a
+// keyspace which does not fit its table is refused, and retried until the keyspace fits.
 package bootstrap

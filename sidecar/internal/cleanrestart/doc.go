@@ -6,6 +6,10 @@
 // it can be taken only once. Resumer takes it when the database has started again. If both are equal, the cache has
 // nothing of any incarnation in between, and needs no flush. In every other case it is flushed.
 //
+// Until a flush is done, the shard's rows are read from the shard, whatever the setting invalidation says. A crash that
+// the postmaster survives undoes only asynchronous commits. After such a crash, SQL clients may get a session before
+// the poll that notices it.
+//
 // # Invariants, on which promise P3 rests
 //
 //	R1  Before the cache is used for a new incarnation, the former one's stored token is gone, or void by R3.

@@ -7,4 +7,8 @@
 //
 // The choice never hides keys: a database goes to the server that has keys in it, and nothing is chosen while a
 // server that might have some cannot be asked. Moving a database is a matter of packages topology and handover.
+//
+// An empty database gets its server by a hash. That prefers servers which do not evict all keys, and then those with
+// AOF. If exactly one server has keys in one of the databases 1 to 15, the database starts there, whatever the
+// configuration file says.
 package databases

@@ -6,12 +6,15 @@
 // arrive by gossip and the highest (epoch, digest) wins. A commit then stores its topology on the cache servers before
 // it publishes it (package topologycopy).
 //
+// A restore can take the catalog back to an older epoch. Sidecars then write the latest topology of any shard into it,
+// and flush all rows. They do not repair the record of moves.
+//
 // Inbox collects news from gossip, shards and cache servers, and Notifier wakes the goroutines that wait for a change.
 // Neither depends on another component, so the wiring builds them first. Feed acts on the news. Any goroutine may
 // publish through it; one mutex keeps the publications in order.
 //
-// Feed.Update has the one loop that repeats a change after a conflict. updates_test.go, in the module's root, lists the
-// code that may commit or publish a topology without it.
+// Feed.Update has the one loop that repeats a change after a conflict. internal/lint/updates_test.go lists the code
+// that may commit or publish a topology without it.
 //
 // Promises P3 and P4 do not depend on the feed being quick. They rest on package rowroute and on the shards' fence.
 package feed

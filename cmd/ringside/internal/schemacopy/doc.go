@@ -5,6 +5,8 @@
 // a sharded table refers to them. It has no rows, so the new database is no shard until a sidecar has
 // installed it.
 //
+// The dump has owners, grants and the database's settings. It has no publications, subscriptions or tablespaces.
+//
 // It keeps these invariants:
 //
 //	I1  The home shard is only read.

@@ -1,7 +1,8 @@
 // Package plain lets the most common writes run and commit without PL/pgSQL, which sets itself up anew in each
-// transaction. A write is plain if it runs at READ COMMITTED, changes one table, and reaches no code of a user, no
-// policy, partition or cascade. The router's schema suggests that (bind.PlainWrite), and the shard decides it, in a
-// prepared statement that asks the catalogs only when DDL has ended its plan (shard/origin/sql/45-plain.sql).
+// transaction. The manual calls them fast-path writes. A write is plain if it runs at READ COMMITTED, changes one
+// table, and reaches no code of a user, no policy, partition or cascade. The router's schema suggests that
+// (bind.PlainWrite), and the shard decides it, in a prepared statement that asks the catalogs only when DDL has ended
+// its plan (shard/origin/sql/45-plain.sql).
 //
 //	Writes       what each plain write needs, and how its table's check has fared; one for each event loop
 //	Transaction  whether all statements of a transaction are plain, and which tables they name
@@ -14,6 +15,9 @@
 //  1. The session takes the lock that the write would take. From then on no other session can change the result.
 //  2. One statement checks the table, and turns these triggers off if it is plain.
 //  3. They stay off for further plain writes, and for statements that only read tables.
+//
+// Step 1 takes the lock by describing "explain delete from only TABLE", which is never run. A table that is not plain
+// keeps its triggers, and commits in the ordinary way.
 //
 // The triggers of cached results stay on. The values of keyed columns are seldom all in the statement, and a WHEN
 // clause on the others would cost nearly as much as their function.

@@ -7,6 +7,8 @@
 //  3. It takes a session of the client's role from the replica's budget (login.go).
 //  4. It runs the statement there in a transaction of its own, and collects the whole answer (execution.go).
 //
+// The position of step 2 counts only on the primary's timeline.
+//
 // The caller treats the answer as it does a hit. After a Refusal the client has seen nothing, and the statement goes to
 // the primary.
 //

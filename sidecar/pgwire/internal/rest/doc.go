@@ -14,6 +14,13 @@
 //  1. A transaction that locks before the rename commits is waited for.
 //  2. One that locks later finds the name gone. The server skips its statement, and the sidecar repeats the batch.
 //
+// The object is an empty index. The mover holds no lock while it waits, on both shards of the move. So new transactions
+// go on, with a check for each statement. Triggers on ringside's own tables do the renaming, and refuse any earlier
+// change of owners. So the movers of earlier releases wait too.
+//
+// The rest begins again a second after the last part of a move, when a sidecar next needs it. A busy sidecar asks every
+// 5 s at most. The metric ringside_sql_fenced_statements_total counts the statements that have gone without a check.
+//
 // A batch that cannot be repeated calls ringside.hold_rest instead, which answers where the Describe would fail. Its
 // first statement goes with a check of its own, since the answer is not there yet.
 //

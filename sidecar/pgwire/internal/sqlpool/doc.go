@@ -16,6 +16,17 @@
 // clients (lender.go), or lend them all in advance (advance.go). They fail one client of a cycle that arises
 // nonetheless (deadlock.go).
 //
+// Such a client gets its next session before newcomers do, and newcomers leave part of each pool free. While sessions
+// are scarce, a transaction that is expected to use every shard takes all its sessions first.
+//
+// While a user has sessions on a shard, each sidecar queries the role there, to notice that it is revoked or has new
+// defaults. The sidecar logs in again only after such a change, after a reload of the server's configuration, and while
+// new clients arrive.
+//
+// The SQL port has an event loop for each processor. It uses one more of them for every 16 clients, as long as each
+// loop can count on four sessions. The loops share the schema and the memory budget. In all else they treat each other
+// like separate sidecars.
+//
 // # Invariants
 //
 //   - A session serves one client at a time, and only clients of the user that it has logged in as.
