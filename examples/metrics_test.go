@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
+	"go.yaml.in/yaml/v3"
 
 	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
@@ -23,7 +24,7 @@ import (
 
 const (
 	metricsReference = "../docs/reference/metrics.md"
-	runbook          = "../docs/operate/runbook.md"
+	runbook          = "docs/operate/runbook.md"
 )
 
 // checkMetrics looks at the metrics of real sidecars: how they are named, that all of them are explained, and that what the dashboard and the alerts ask for exists.
@@ -184,7 +185,6 @@ func checkAsked(t *testing.T, names map[string]bool) {
 		t.Fatal(err)
 	}
 	exist(t, "an alert", string(alerts), names)
-	checkRunbook(t, string(alerts))
 }
 
 // checkQueries: the dashboard's queries, the alerts and the Prometheus configuration are valid.
@@ -225,33 +225,49 @@ func exist(t *testing.T, where, text string, names map[string]bool) {
 	}
 }
 
-// checkRunbook: each alert has a heading in the runbook to which it leads, and no other alert has one.
-func checkRunbook(t *testing.T, alerts string) {
-	t.Helper()
-	text, err := os.ReadFile(runbook)
-	if err != nil {
-		t.Fatal(err)
-	}
-	explained := map[string]bool{}
-	for _, found := range regexp.MustCompile(`(?m)^### (Ringside[A-Za-z]+)$`).FindAllStringSubmatch(string(text), -1) {
-		explained[found[1]] = true
-	}
-	if len(explained) < 20 {
-		t.Errorf("only %d alerts are explained", len(explained))
-	}
-	for _, rule := range strings.Split(alerts, "- alert: ")[1:] {
-		name, rest, _ := strings.Cut(rule, "\n")
-		if !explained[name] {
-			t.Errorf("%s does not say what to do about %s", runbook, name)
-		}
-		delete(explained, name)
-		for _, want := range []string{"runbook: docs/operate/runbook.md#" + strings.ToLower(name) + "\n", "severity: ", "summary: "} {
-			if !strings.Contains(rest, want) {
-				t.Errorf("%s has no %q", name, want)
+// TestEachAlertHasAnAction guards that every alert says what to do, and links to a heading of the runbook.
+func TestEachAlertHasAnAction(t *testing.T) {
+	t.Parallel()
+	var file struct {
+		Groups []struct {
+			Rules []struct {
+				Alert       string
+				Labels      map[string]string
+				Annotations map[string]string
 			}
 		}
 	}
-	for name := range explained {
-		t.Errorf("%s explains %s, which is no alert", runbook, name)
+	rig.Must(t, yaml.Unmarshal([]byte(read(t, "prometheus/alerts.yml")), &file))
+	links := runbookLinks(t)
+	alerts := 0
+	for _, group := range file.Groups {
+		for _, rule := range group.Rules {
+			alerts++
+			if rule.Labels["severity"] == "" {
+				t.Errorf("%s has no severity", rule.Alert)
+			}
+			for _, key := range []string{"summary", "action"} {
+				if strings.TrimSpace(rule.Annotations[key]) == "" {
+					t.Errorf("%s has no %s", rule.Alert, key)
+				}
+			}
+			if link := rule.Annotations["runbook"]; !links[link] {
+				t.Errorf("%s links to %q, which is no heading of the runbook", rule.Alert, link)
+			}
+		}
 	}
+	if alerts < 20 {
+		t.Errorf("only %d alerts were found", alerts)
+	}
+}
+
+// runbookLinks returns the link to each heading of the runbook, as a path from the repository's root with an anchor.
+func runbookLinks(t *testing.T) map[string]bool {
+	t.Helper()
+	toAnchor := strings.NewReplacer(" ", "-", ",", "")
+	links := map[string]bool{}
+	for _, found := range regexp.MustCompile(`(?m)^##+ (.+)$`).FindAllStringSubmatch(read(t, "../"+runbook), -1) {
+		links[runbook+"#"+toAnchor.Replace(strings.ToLower(found[1]))] = true
+	}
+	return links
 }

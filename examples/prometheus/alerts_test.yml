@@ -13,7 +13,12 @@ tests:
         alertname: RingsideStaleReads
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: Cached rows are older than what their shards have., runbook: docs/operate/runbook.md#ringsidestalereads }
+            exp_annotations:
+              summary: Cached rows are older than what their shards have.
+              action: >-
+                Unless a write bypassed ringside while no sidecar read the WAL, this is a bug. Keep the logs, run
+                `ringside verify cache`, and report it. Then run `ringside flush KEYSPACE`.
+              runbook: docs/operate/runbook.md#a-cached-row-is-stale
   - name: a shard that nobody reaches is down, one that a single sidecar does not reach is cut off from it
     interval: 15s
     input_series:
@@ -26,12 +31,20 @@ tests:
         alertname: RingsideShardDown
         exp_alerts:
           - exp_labels: { severity: critical, shard: s1 }
-            exp_annotations: { summary: No sidecar can reach the shard s1., runbook: docs/operate/runbook.md#ringsidesharddown }
+            exp_annotations:
+              summary: No sidecar can reach the shard s1.
+              action: >-
+                Restart the server, or let its DSN lead to the new primary.
+              runbook: docs/operate/runbook.md#a-shard-fails
       - eval_time: 4m
         alertname: RingsideShardCutOff
         exp_alerts:
           - exp_labels: { severity: critical, shard: s2, instance: a }
-            exp_annotations: { summary: "a cannot reach the shard s2, which others can.", runbook: docs/operate/runbook.md#ringsideshardcutoff }
+            exp_annotations:
+              summary: "a cannot reach the shard s2, which others can."
+              action: >-
+                Check that sidecar's network, password and certificate, and the shard's pg_hba.conf.
+              runbook: docs/operate/runbook.md#status
   - name: a share of errors counts, not their number; what the application does wrong does not
     interval: 15s
     input_series:
@@ -44,7 +57,12 @@ tests:
         alertname: RingsideErrors
         exp_alerts:
           - exp_labels: { severity: critical, code: SHARDDOWN }
-            exp_annotations: { summary: "2% of the requests are answered SHARDDOWN.", runbook: docs/operate/runbook.md#ringsideerrors }
+            exp_annotations:
+              summary: "2% of the requests are answered SHARDDOWN."
+              action: >-
+                SHARDDOWN and CACHEDOWN name the server: bring it back. If TRYAGAIN lasts, check /changes on the admin
+                port, `ringside move status`, and the locks in pg_stat_activity.
+              runbook: docs/operate/runbook.md#servers
   - name: a change that spreads is not a difference
     interval: 15s
     input_series:
@@ -57,7 +75,12 @@ tests:
         alertname: RingsideEpochsDiffer
         exp_alerts:
           - exp_labels: { severity: critical }
-            exp_annotations: { summary: Sidecars act by different topologies., runbook: docs/operate/runbook.md#ringsideepochsdiffer }
+            exp_annotations:
+              summary: Sidecars act by different topologies.
+              action: >-
+                A sidecar has an old topology, so it cannot write rows and may miss plain keys. `ringside status` names
+                it. Restore its access to the catalog and the shards, or stop it.
+              runbook: docs/operate/runbook.md#status
   - name: a configuration that is fixed at once raises no alert
     interval: 15s
     input_series:
@@ -68,7 +91,12 @@ tests:
         alertname: RingsideConfigRefused
         exp_alerts:
           - exp_labels: { severity: warning, instance: b }
-            exp_annotations: { summary: "b failed to reload its configuration.", runbook: docs/operate/runbook.md#ringsideconfigrefused }
+            exp_annotations:
+              summary: "b failed to reload its configuration."
+              action: >-
+                The previous configuration still applies. Fix the line that `ringside status` names, give the server the
+                new password, or restart the sidecar if the setting requires that.
+              runbook: docs/operate/runbook.md#status
   - name: few reads say nothing about the hit ratio
     interval: 15s
     input_series:
@@ -89,7 +117,9 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Sidecars have different keyspaces, so one key may name different things."
-              runbook: docs/operate/runbook.md#ringsidekeyspacesdiffer
+              action: >-
+                Give all sidecars the same keyspaces, and reload or restart them.
+              runbook: docs/operate/runbook.md#status
   - name: a lasting fault of a shard that one sidecar sees is heard; one that passes within a minute is not
     interval: 15s
     input_series:
@@ -112,28 +142,38 @@ tests:
           - exp_labels: { severity: critical, shard: s1 }
             exp_annotations:
               summary: "The database, role or dsn of the shard s1 has a fault that will not pass."
-              runbook: docs/operate/runbook.md#ringsideshardsetup
+              action: >-
+                Apply the fix that `ringside status` prints. Typical causes are a missing right and a wrong password.
+              runbook: docs/operate/runbook.md#status
       - eval_time: 14m
         alertname: RingsideTableRefused
         exp_alerts:
           - exp_labels: { severity: critical, shard: s1 }
             exp_annotations:
               summary: "A keyspace's table cannot be served on the shard s1."
-              runbook: docs/operate/runbook.md#ringsidetablerefused
+              action: >-
+                The table does not fit its keyspace, often because of a migration. Apply the fix that `ringside status`
+                prints.
+              runbook: docs/operate/runbook.md#status
       - eval_time: 14m
         alertname: RingsideSlotsShort
         exp_alerts:
           - exp_labels: { severity: warning, shard: s1 }
             exp_annotations:
               summary: "The sidecars outnumber the connection slots of the shard s1."
-              runbook: docs/operate/runbook.md#ringsideslotsshort
+              action: >-
+                A sidecar has found no free connection in the last 30 s. Run `ringside shard set NAME --max-connections
+                N`, or put a transaction pooler in front of the shard.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
       - eval_time: 14m
         alertname: RingsideKeyspaceNotFollowed
         exp_alerts:
           - exp_labels: { severity: warning, shard: s1 }
             exp_annotations:
               summary: "Changes that others make on the shard s1 are not followed: cached rows may be as old as their ttl."
-              runbook: docs/operate/runbook.md#ringsidekeyspacenotfollowed
+              action: >-
+                Apply the fix that `ringside status` prints, or accept stale reads with `invalidation: off`.
+              runbook: docs/operate/runbook.md#direct-writes-show-late
   - name: refused SQL statements count by their share, also when no query is answered
     interval: 15s
     input_series:
@@ -148,7 +188,11 @@ tests:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
               summary: a refuses SQL statements because no session is free.
-              runbook: docs/operate/runbook.md#ringsidesqloverloaded
+              action: >-
+                Run SHOW SERVERS in the database pgbouncer to see which clients hold the connections. If
+                ringside_sql_sessions_kept is high, look for session mode, session locks and temporary tables. Otherwise
+                shorten the transactions, or run `ringside shard set NAME --max-connections N`.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
   - name: one refused statement raises no alert, but one every minute does
     interval: 1m
     input_series:
@@ -162,7 +206,10 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "Applications keep sending SQL statements that are refused."
-              runbook: docs/operate/runbook.md#ringsidesqlrefused
+              action: >-
+                Run `ringside statements --by errors` to see the statements that got 0A000, each with its reason. Change
+                them as the hint in the client's error says. docs/reference/sql.md lists the refusals.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
   - name: failed statements count by their share
     interval: 1m
     input_series:
@@ -176,7 +223,9 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "10% of the SQL statements fail."
-              runbook: docs/operate/runbook.md#ringsidesqlerrors
+              action: >-
+                Run `ringside statements --by errors` to see the statements, and the last SQLSTATE of each.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
   - name: a slow route shows beside a busy and fast one
     interval: 1m
     input_series:
@@ -194,7 +243,10 @@ tests:
           - exp_labels: { severity: warning, route: gathered }
             exp_annotations:
               summary: "One in a hundred SQL statements of the route gathered takes over a second."
-              runbook: docs/operate/runbook.md#ringsidesqlslow
+              action: >-
+                Run `ringside statements` to find the slow statements of that route. If
+                ringside_sql_queue_oldest_seconds is high too, they are waiting for connections.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
   - name: lasting waits for a session count, short ones do not
     interval: 1m
     input_series:
@@ -208,7 +260,10 @@ tests:
           - exp_labels: { severity: warning, shard: s1 }
             exp_annotations:
               summary: "SQL clients wait 500ms for a session of the shard s1."
-              runbook: docs/operate/runbook.md#ringsidesqlwaiting
+              action: >-
+                All of the shard's connections are in use. Run SHOW SERVERS in the database pgbouncer to see which
+                clients hold them. Shorten their transactions, or run `ringside shard set NAME --max-connections N`.
+              runbook: docs/operate/runbook.md#requests-are-slow-or-refused
   - name: one stale result is enough
     interval: 1m
     input_series:
@@ -221,7 +276,10 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "Cached results differ from the answers of the shards."
-              runbook: docs/operate/runbook.md#ringsidestaleresults
+              action: >-
+                No write explains the difference. Keep the logs, and report the bug. Then run `ringside flush TABLE`. If
+                it recurs, run `ringside table uncache --all --wait`.
+              runbook: docs/operate/runbook.md#cached-results-are-in-doubt
   - name: a low hit ratio of results counts only with many misses
     interval: 1m
     input_series:
@@ -235,7 +293,10 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "Only 25% of the cacheable queries are answered from the cache."
-              runbook: docs/operate/runbook.md#ringsideresulthitratiolow
+              action: >-
+                Run `ringside statements` to see each statement's hits, and the table whose writes keep invalidating it.
+                Look for evictions, and for statements that no keyed column can narrow.
+              runbook: docs/operate/runbook.md#no-result-is-cached
   - name: commits across shards count by the share that fails
     interval: 1m
     input_series:
@@ -249,7 +310,10 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "25% of the commits across shards fail."
-              runbook: docs/operate/runbook.md#ringsidetwophasefailures
+              action: >-
+                The commits are aborted, or their outcome is unknown. Look for a failing shard, deferred constraints,
+                serialization failures, or a max_prepared_transactions that is too low.
+              runbook: docs/operate/runbook.md#a-shard-fails
   - name: an orphan that two sidecars see raises one alert, unless it is soon finished
     interval: 1m
     input_series:
@@ -263,4 +327,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "A prepared transaction cannot be finished, and keeps its rows locked."
-              runbook: docs/operate/runbook.md#ringsidetwophaseunresolved
+              action: >-
+                Run `ringside status`, which names the transaction and its fix. Usually you must bring back the shard
+                that decides the commit.
+              runbook: docs/operate/runbook.md#a-prepared-transaction-is-stuck
