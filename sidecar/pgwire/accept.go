@@ -21,23 +21,29 @@ const (
 	// loginTimeout bounds the time from accept to AuthenticationOk.
 	loginTimeout = 30 * time.Second
 
-	// Beyond MaxClients, maxSurplus connections are read for at most surplusTimeout each: one may be a cancel request,
-	// and libpq shows a refusal only if it comes after the negotiation of TLS. Further ones are refused unread.
-	maxSurplus     = 128
+	// maxSurplus is how many connections beyond MaxClients are read before they are refused. Such a connection may be a
+	// cancel request, and libpq shows a refusal only if it comes after the negotiation of TLS. Further connections are
+	// refused unread.
+	maxSurplus = 128
+	// surplusTimeout replaces loginTimeout for a connection beyond MaxClients.
 	surplusTimeout = 5 * time.Second
 
+	// codeUnknownDatabase is the SQLSTATE for a database that does not exist.
 	codeUnknownDatabase = "3D000"
 )
 
 var (
+	// errTooManyClients refuses a login for which MaxClients or the budget of file descriptors has no room.
 	errTooManyClients = &login.Error{
 		Code: "53300", Message: "sorry, too many clients already",
 		Hint: "Raise postgres.max_clients, and the sidecar's limit of open files with it.",
 	}
+	// errShuttingDown refuses a login that ends after the engines have stopped taking clients.
 	errShuttingDown = &login.Error{Code: "57P03", Message: "the sidecar is shutting down"}
 )
 
-// accept runs on the first loop.
+// accept starts a goroutine that logs in a new connection, or refuses the connection at once if even maxSurplus is
+// exceeded. The listener calls it on the first event loop.
 func (s *Server) accept(a *evloop.Accepted) {
 	v := &visitor{server: s, admitted: s.admit()}
 	if !v.admitted && s.surplus.Add(1) > maxSurplus {
@@ -49,7 +55,9 @@ func (s *Server) accept(a *evloop.Accepted) {
 	s.logins.Go(func() {
 		adopted := false
 		if s.engines.panics.Run(func() { adopted = v.serve(a) }) != nil && v.conn != nil {
-			_ = v.conn.Close() // the client may be in the middle of a message
+			// After a panic the connection is closed without an error message, since the client may be in the middle of
+			// another message.
+			_ = v.conn.Close()
 		}
 		if !adopted {
 			v.leave()
@@ -57,7 +65,8 @@ func (s *Server) accept(a *evloop.Accepted) {
 	})
 }
 
-// admit counts a client if there is room for it. Any goroutine.
+// admit counts one more client against MaxClients and borrows its file descriptors. It reports false, and changes
+// nothing, if there is no room. Any goroutine may call it.
 func (s *Server) admit() bool {
 	files := s.deps.Descriptors
 	if int(s.clients.Add(1)) > s.access.Load().maxClients || files != nil && !files.Borrow(s.filesOfClient()) {
@@ -67,7 +76,7 @@ func (s *Server) admit() bool {
 	return true
 }
 
-// release takes back admit. Any goroutine.
+// release undoes a successful admit when the client has left. Any goroutine may call it.
 func (s *Server) release() {
 	if files := s.deps.Descriptors; files != nil {
 		files.Return(s.filesOfClient())
@@ -75,29 +84,36 @@ func (s *Server) release() {
 	s.clients.Add(-1)
 }
 
+// filesOfClient returns how many file descriptors one client's connection may need.
 func (s *Server) filesOfClient() int {
 	if s.cfg.Certificate != nil {
-		return 3 // the loop reaches a TLS connection through a socket pair
+		// An event loop reaches a TLS connection through a socket pair.
+		return 3
 	}
 	return 1
 }
 
-// Descriptors returns how many file descriptors the server needs at most: for itself, and for its clients. Sessions on
-// shards are not included.
+// Descriptors returns how many file descriptors the server needs at most: own for itself, and clients for MaxClients
+// clients. Sessions on shards are not included.
 func (s *Server) Descriptors() (own, clients int) {
 	const listener, loop = 2, 3
 	return listener + loop*len(s.engines.each) + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
 }
 
-// visitor is a connection that the engine does not have. One goroutine serves it.
+// visitor is an accepted connection that no engine has taken over: it is logging in, or it is a cancel request, a
+// client of the console or a client of another database. One goroutine serves it.
 type visitor struct {
-	server   *Server
-	conn     net.Conn // nil until the login begins
-	admitted bool     // it counts as a client; else as surplus
+	// server is the server that has accepted the connection.
+	server *Server
+	// conn is the connection in blocking form. It is nil until the login begins.
+	conn net.Conn
+	// admitted is true if the connection counts against MaxClients, and false if it counts against maxSurplus.
+	admitted bool
 }
 
-// admit gives a surplus connection a second chance: the place may have been held by a cancel request, or by a client
-// whose close the loop had not seen yet.
+// admit makes sure that the connection counts against MaxClients, or returns the refusal. The login calls it, which
+// gives a surplus connection a second chance: its place may have been held by a cancel request, or by a client whose
+// close the event loop had not seen yet.
 func (v *visitor) admit() *login.Error {
 	s := v.server
 	if v.admitted {
@@ -111,6 +127,8 @@ func (v *visitor) admit() *login.Error {
 	return nil
 }
 
+// leave stops counting the connection, as a client or as surplus. It is called unless an engine has taken the client
+// over.
 func (v *visitor) leave() {
 	if v.admitted {
 		v.server.release()
@@ -119,7 +137,8 @@ func (v *visitor) leave() {
 	}
 }
 
-// serve reports whether the engine has taken the client. Otherwise the connection is closed.
+// serve logs the connection in and serves what it asks for: a cancel request, the console, another database, or the
+// sharded database. It reports true if an engine has taken the client over. Otherwise the connection is closed.
 func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
 	s := v.server
 	r, err := v.logIn(a)
@@ -144,11 +163,13 @@ func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
 		}
 		return refusal == nil
 	}
-	_ = r.Conn.Close() // nothing is left to say
+	// An error of Close does not matter, since the client has had its last message.
+	_ = r.Conn.Close()
 	return false
 }
 
-// logIn returns a request whose connection has no deadline.
+// logIn negotiates TLS, reads the start-up message and authenticates the client, all within loginTimeout or
+// surplusTimeout. The connection of the returned request has no deadline.
 func (v *visitor) logIn(a *evloop.Accepted) (*login.Request, error) {
 	conn, err := a.NetConn()
 	if err != nil {
@@ -169,8 +190,9 @@ func (v *visitor) logIn(a *evloop.Accepted) (*login.Request, error) {
 	return r, err
 }
 
-// noteFailure counts and logs why a connection did not become a client. Refusals are warnings, but at most one a
-// second; connections that just end, as those of health checks do, are not.
+// noteFailure logs why the connection from the address client did not log in, and counts a wrong password. It logs
+// refusals as warnings, but at most one a second. Connections that just end, as those of health checks do, are logged
+// at the debug level.
 func (s *Server) noteFailure(client net.Addr, err error) {
 	log := s.deps.Log.Debug
 	if refusal, ok := errors.AsType[*login.Error](err); ok {
@@ -184,8 +206,8 @@ func (s *Server) noteFailure(client net.Addr, err error) {
 	log("a SQL client did not log in", "client", client, "error", fmt.Sprintf("%.300s", err))
 }
 
-// cancel returns when the request has reached the shards. Its sender waits for the close, so that the request cannot
-// hit its next statement.
+// cancel serves a CancelRequest for the client that has key, and returns when the request has reached the shards. The
+// sender waits until its connection is closed, so the request cannot hit the client's next statement.
 func (s *Server) cancel(key login.CancelKey) {
 	if s.others.cancel(s.loginCtx, key) {
 		return
@@ -201,7 +223,8 @@ func (s *Server) cancel(key login.CancelKey) {
 	}
 }
 
-// handOver gives a client to an engine, or says why not.
+// handOver gives an authenticated client to one of the engines, and returns nil when that engine has taken it. It
+// returns a refusal if the database cannot be served or the server is stopping.
 func (s *Server) handOver(r *login.Request) *login.Error {
 	failpoint.At(failpoint.SQLLogin)
 	shard, refusal := resolveDatabase(r.Database, s.cfg.Database, s.deps.Topology.Current())
@@ -222,7 +245,8 @@ func (s *Server) handOver(r *login.Request) *login.Error {
 	return nil
 }
 
-// fairSlots returns how many sessions this sidecar can count on, on the shard where they are fewest.
+// fairSlots returns this sidecar's fair share of a shard's connection slots, for the shard where that share is
+// smallest.
 func (s *Server) fairSlots() int {
 	least := math.MaxInt
 	for _, sh := range s.deps.Topology.Current().Shards {
@@ -233,13 +257,15 @@ func (s *Server) fairSlots() int {
 	return least
 }
 
-// relays reports whether the clients of a database go to the home shard's server, and not to an engine.
+// relays reports whether the clients of a database are relayed to the home shard's server by otherDatabases, instead of
+// being served by an engine.
 func (s *Server) relays(database string) bool {
 	name, _, _ := strings.Cut(database, "/")
 	return name != s.cfg.Database && s.cfg.MaxOtherClients > 0 && len(s.deps.Topology.Current().Shards) > 0
 }
 
-// resolveDatabase checks the database that a client asks for, and returns the shard that it names, if any.
+// resolveDatabase checks the database name that a client has asked for against the one that is served, and checks that
+// the cluster can serve SQL. For a name of the form database/shard it returns the shard, and otherwise "".
 func resolveDatabase(asked, served string, t *topology.Topology) (shard string, _ *login.Error) {
 	unknown := func(hint string, args ...any) *login.Error {
 		return &login.Error{

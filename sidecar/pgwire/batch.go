@@ -7,13 +7,17 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// mark is where in the client's messages the mark of a txn.Batch is.
+// mark is the position in the client's messages from which a batch is retried. txn.Batch keeps the transaction's state
+// at the same point.
 type mark struct {
-	input   int // offset
-	version int // of the client's statements
+	// input is the offset in input.buf of the first message to handle again.
+	input int
+	// version is the version of the client's prepared statements that a retry reverts to.
+	version int
 }
 
-// runBatch serves the messages that one ReadyForQuery answers. It repeats them after a conflict, if it can.
+// runBatch serves one batch: the messages that one ReadyForQuery answers. After a conflict it retries them if it can,
+// and otherwise it gives the client the error.
 func (w *worker) runBatch() {
 	c := w.c
 	w.Begin()
@@ -41,7 +45,9 @@ func (w *worker) runBatch() {
 	}
 }
 
-// releaseMemory follows a batch. What the client keeps was reserved as its input, or as rows.
+// releaseMemory frees the large buffers that a batch has left, and lowers the client's reservations of memory to what
+// the client keeps: prepared statements and the rows of portals. That cannot exceed the budget, since the batch had
+// reserved those bytes as input or as rows.
 func (w *worker) releaseMemory() {
 	c := w.c
 	if w.in.shrink() {
@@ -57,7 +63,9 @@ func (w *worker) releaseMemory() {
 	}
 }
 
-// attempt handles the messages from the mark to the end of the batch.
+// attempt makes one attempt at the batch. It handles the messages from the mark to the batch's end, awaits the answers,
+// and commits unless the client is in a transaction block. It returns nil before the end if nothing is left to do or to
+// wait for.
 func (w *worker) attempt() error {
 	for !w.Synced {
 		m, err := w.next()
@@ -68,7 +76,8 @@ func (w *worker) attempt() error {
 			return err
 		}
 		if w.c.Current() == nil && !w.Synced && len(w.in.unread()) == 0 && !w.Out.Holds() {
-			return nil // nothing is under way, as after Flush or the rest of a failed COPY
+			// Nothing is under way, as after a Flush or after the remaining data of a failed COPY.
+			return nil
 		}
 	}
 	if tx := w.c.Current(); tx != nil {
@@ -80,6 +89,8 @@ func (w *worker) attempt() error {
 	return nil
 }
 
+// handle serves one message of the client, by calling the method for its type. It returns the error that fails the
+// batch.
 func (w *worker) handle(m wire.Message) error {
 	w.record.message(m.Kind())
 	switch m.Kind() {
@@ -101,7 +112,8 @@ func (w *worker) handle(m wire.Message) error {
 		return w.callFunction(m)
 	case wire.Sync:
 		w.Synced = true
-	case wire.CopyData, wire.CopyDone, wire.CopyFail: // a server ignores them outside COPY
+	case wire.CopyData, wire.CopyDone, wire.CopyFail:
+		// A server ignores these messages outside COPY.
 	case wire.Terminate:
 		w.c.Disconnect(nil)
 	default:
@@ -110,11 +122,14 @@ func (w *worker) handle(m wire.Message) error {
 	return nil
 }
 
-// flush gives the client all answers so far.
+// flush serves a Flush message: it awaits all answers so far and sends them to the client. It then moves the mark here,
+// since what the client has seen cannot be retried.
 func (w *worker) flush() error {
 	var err error
 	if tx := w.c.Current(); tx != nil && tx.Inert() && !w.c.portals.used {
-		err = tx.Conclude() // statements were only prepared, and the client may not run one for long
+		// The client has only prepared statements, and may not run one for a long time. Ending the transaction frees
+		// the session.
+		err = tx.Conclude()
 	} else {
 		err = w.drain()
 	}
@@ -126,14 +141,16 @@ func (w *worker) flush() error {
 	return nil
 }
 
+// setMark makes the present position the one from which the batch is retried, for the input, the prepared statements,
+// the transaction and the recorder.
 func (w *worker) setMark() {
 	w.mark = mark{input: w.in.read, version: w.c.statements.version()}
 	w.Mark(w.c.portals.used)
 	w.record.mark()
 }
 
-// rewind takes the batch back to its mark and returns nil, if err allows that. Otherwise it returns the error for the
-// client.
+// rewind prepares a retry after the error err. If err allows one, rewind takes the batch back to its mark, waits for
+// the back-off, and returns nil. Otherwise it returns the error to give the client.
 func (w *worker) rewind(err error) error {
 	pause, err := w.Rewind(err)
 	if err != nil {
@@ -148,7 +165,8 @@ func (w *worker) rewind(err error) error {
 	return w.c.Task().Sleep(pause)
 }
 
-// fail tells the client of err, and then does what a server does: it aborts the transaction, and skips to Sync.
+// fail tells the client of err, and then does what a server does: it aborts the transaction, and skips the client's
+// messages up to Sync.
 func (w *worker) fail(err error) {
 	c := w.c
 	if c.gone() {
@@ -159,9 +177,11 @@ func (w *worker) fail(err error) {
 	for !w.Synced && !c.gone() {
 		w.Out.Release()
 		if m, err := w.next(); err == nil && (m.Kind() == wire.Sync || m.Kind() == wire.Terminate) {
-			_ = w.handle(m) // neither fails
+			// Neither Sync nor Terminate can fail.
+			_ = w.handle(m)
 		} else if err != nil && !c.gone() {
-			c.Current().Abort() // the session is lost
+			// The error says that the transaction's session is lost.
+			c.Current().Abort()
 		}
 	}
 }

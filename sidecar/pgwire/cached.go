@@ -16,24 +16,39 @@ import (
 )
 
 // This file answers a SELECT by key from the row's cached copy. It does so only for a statement that is a whole
-// transaction, so nothing of the client's is uncommitted, and no portal outlives the answer. Until it has the answer it
-// consumes no message and writes none, so the caller can always go on to the shard.
+// transaction, so the client has no uncommitted change, and no portal outlives the answer. The code consumes no message
+// and writes none until it has the answer, so the caller can always send the statement to the shard instead.
 
-// cachedRead answers such statements for one worker.
+// cachedRead answers a SELECT by key from the row cache, for one worker. Its memory is reused from statement to
+// statement.
 type cachedRead struct {
-	w       *worker
-	call    point.Call
+	// w is the worker that owns this cachedRead.
+	w *worker
+	// call is the SELECT being answered, with its parameters and result formats. It derives the row's key, and encodes
+	// the answer.
+	call point.Call
+	// binding is the decoded Bind message of the SELECT being answered.
 	binding wire.Binding
+	// keyText is the key of the wanted row, as a Redis client would write it.
 	keyText []byte
-	key     keyspace.Key
+	// key is keyText parsed and hashed, which tells the row's keyspace, cache server and shard.
+	key keyspace.Key
 
-	client  *client            // that waits for the row; nil: none does
-	done    func(rowroute.Row) // take, bound once
-	row     rowroute.Row       // with a copy of the body
-	columns []byte             // the RowDescription
-	dataRow []byte             // the message; empty if there is no such row
+	// client is the client that is waiting for the row. It is nil if no read is under way.
+	client *client
+	// done is the callback for Reader.Read. It is the method value of take, which is made once so that a read does not
+	// allocate it.
+	done func(rowroute.Row)
+	// row is the outcome of the last read, with its own copy of the row's body.
+	row rowroute.Row
+	// columns is the buffer for the answer's RowDescription message.
+	columns []byte
+	// dataRow is the answer's DataRow message. It is empty if no row has the key.
+	dataRow []byte
 }
 
+// take receives the row from the Reader. It copies the row into r.row, counts the hit or miss, and wakes the waiting
+// client.
 func (r *cachedRead) take(row rowroute.Row) {
 	row.Body = append(r.row.Body[:0], row.Body...)
 	r.row = row
@@ -48,7 +63,7 @@ func (r *cachedRead) take(row rowroute.Row) {
 	}
 }
 
-// cachedRead returns the worker's memory for cached reads.
+// cachedRead returns the worker's cachedRead, and makes it at the first call.
 func (w *worker) cachedRead() *cachedRead {
 	if w.cached == nil {
 		w.cached = &cachedRead{w: w}
@@ -57,13 +72,15 @@ func (w *worker) cachedRead() *cachedRead {
 	return w.cached
 }
 
-// optedIn reports whether a statement may be a SELECT by the key of a keyspace with sql_reads: cached.
+// optedIn reports whether st may be a SELECT by the key of a keyspace that is configured with sql_reads: cached. It is
+// a cheap first test, and cachedRead.decide makes the full one.
 func (e *engine) optedIn(st *exec.Statement) bool {
 	return st.Plan != nil && st.Plan.Point != nil && slices.ContainsFunc(e.deps.Keyspaces.Keyspaces(),
 		func(ks *keyspace.Keyspace) bool { return point.Candidate(ks, st.Plan.Point) })
 }
 
-// cachedReadFor returns nil unless a statement is worth a look by query or execute.
+// cachedReadFor returns the worker's cachedRead if the row cache might answer st: st is a SELECT by key that has opted
+// in, and no transaction is under way. Otherwise it returns nil.
 func (w *worker) cachedReadFor(st *exec.Statement) *cachedRead {
 	if w.c.Current() != nil || !st.Is(plan.Query) || !w.e.optedIn(st) {
 		return nil
@@ -71,7 +88,7 @@ func (w *worker) cachedReadFor(st *exec.Statement) *cachedRead {
 	return w.cachedRead()
 }
 
-// query answers the only statement of a Query, if it can.
+// query answers st, the only statement of a Query, from the row cache. served is false if st has to go to the shard.
 func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 	d, err := r.read(st, &txn.NoParams, nil)
 	if d != nil {
@@ -81,8 +98,10 @@ func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 	return d != nil, err
 }
 
-// execute answers the rest of a batch, if it can and that is Bind, perhaps Describe, Execute and Sync. parsed
-// says that the present message is the Parse of st, which it then answers too. Otherwise it is the Bind, m.
+// execute answers the rest of a batch from the row cache, if that rest is Bind, perhaps Describe, Execute and Sync. It
+// leaves the Sync unread. served is false if st has to go to the shard.
+//
+// If parsed is true, the present message m is the Parse of st, which execute answers too. Otherwise m is the Bind.
 func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
 	w := r.w
 	b := &r.binding
@@ -105,12 +124,18 @@ func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	return true, nil
 }
 
-// decide returns how to answer a statement from the row of r.key, or why it has to go to the shard. sql is
-// the text of the SELECT. It may ask the shard, and fails as the statement would if that cannot be done.
+// decide determines whether the row cache can answer st. If so, it sets r.key and returns the description by which to
+// encode the row. Otherwise d is nil, and why is the reason. sql is the text of the SELECT, without any EXPLAIN, and
+// formats are the result formats of its Bind.
+//
+// decide may have to ask the shard for the description. If the shard cannot be asked, decide fails as the statement
+// would.
 func (r *cachedRead) decide(
 	st *exec.Statement, sql []byte, params *bind.Params, formats []int16,
 ) (d *point.Description, why string, err error) {
-	w, c, t := r.w, r.w.c, r.w.e.deps.Topology.Current()
+	w := r.w
+	c := w.c
+	t := w.e.deps.Topology.Current()
 	switch hint := st.Scanned.Hint; {
 	case c.InBlock():
 		return nil, "it is in a transaction", nil
@@ -118,7 +143,8 @@ func (r *cachedRead) decide(
 		return nil, "the client keeps a session", nil
 	case c.Shard != "" || hint.Shard != nil || hint.Key != nil:
 		return nil, "the client chooses the shard", nil
-	case w.e.cfg.ConsistentReads && !t.HomeOwnsAll(): // neither a load nor a near copy waits for a prepared branch
+	case w.e.cfg.ConsistentReads && !t.HomeOwnsAll():
+		// Neither a load from the shard nor a copy in the near cache waits for a prepared branch of a commit.
 		return nil, "consistent_reads is on, and several shards have rows", nil
 	case !c.Dialect().UTF8 || !utf8.Valid(sql):
 		return nil, "the encoding is not UTF8", nil
@@ -134,7 +160,8 @@ func (r *cachedRead) decide(
 	r.call.Formats = formats
 	var ok bool
 	if r.keyText, ok = r.call.Key(r.keyText[:0], ks); ok {
-		ok, _ = w.e.deps.Keyspaces.Match(w.e.hasher, r.keyText, &r.key) // the key is canonical
+		// The error of Match is of no interest, since Call.Key writes keys in their canonical form.
+		ok, _ = w.e.deps.Keyspaces.Match(w.e.hasher, r.keyText, &r.key)
 	}
 	if !ok || r.key.Keyspace != ks || t.RowShard(&r.key) == ring.None {
 		return nil, "the values are no key of the keyspace, or have an unusual spelling", nil
@@ -153,7 +180,8 @@ func (r *cachedRead) decide(
 	return known.Description, "", nil
 }
 
-// read fills r.dataRow. It returns nil if the statement has to go to the shard.
+// read waits for the row that st selects, from the cache or by a load from its shard, and encodes it into r.dataRow. It
+// returns the statement's description, or nil if the statement has to go to the shard.
 func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int16) (*point.Description, error) {
 	d, why, err := r.decide(st, st.SQL, params, formats)
 	if d == nil {
@@ -165,7 +193,7 @@ func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int
 	w.e.reader.Read(&r.key, r.done)
 	for r.client != nil {
 		if err := w.c.Task().Interrupted(); err != nil {
-			// the reader still has it
+			// The Reader will still call r.done, so the worker must not use r for another statement.
 			r.client = nil
 			w.cached = nil
 			return nil, err
@@ -182,14 +210,18 @@ func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int
 	return d, nil
 }
 
+// writeColumns gives the client the RowDescription of the SELECT that d describes.
 func (r *cachedRead) writeColumns(d *point.Description) {
 	r.columns = r.call.Columns(r.columns[:0], d)
 	r.w.Out.Write(r.columns)
 }
 
-// writeRow ends the answer. limit is that of Execute, at which a server stops without looking for more rows.
+// writeRow gives the client r.dataRow and the message that ends the answer, and counts the statement. limit is the row
+// limit of the Execute, or 0 for none. At that limit a server sends PortalSuspended without looking for more rows.
 func (r *cachedRead) writeRow(limit uint32) {
-	w, counts, row := r.w, &r.w.e.counts, r.dataRow
+	w := r.w
+	counts := &w.e.counts
+	row := r.dataRow
 	counts.CachedReads++
 	counts.Queries++
 	counts.Transactions++
@@ -209,10 +241,11 @@ func (r *cachedRead) writeRow(limit uint32) {
 	}
 }
 
-// fromRow begins the reason of EXPLAIN (ROUTE) for a statement that a cached row answers.
+// fromRow begins the reason that EXPLAIN (ROUTE) gives for a statement that a cached row answers.
 const fromRow = "served from the cache, as "
 
-// explainCached adds to the reason of EXPLAIN (ROUTE) whether the cache would answer.
+// explainCached returns the reason column of EXPLAIN (ROUTE), given the router's reason. For a SELECT by key that has
+// opted in, the result names the cached row that would answer, or says why none would.
 func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason string) (string, error) {
 	if !w.e.optedIn(st) {
 		return reason, nil

@@ -12,25 +12,30 @@ import (
 )
 
 const (
+	// uniqueViolation is the SQLSTATE of a duplicate key.
 	uniqueViolation = "23505"
-	// maxAside bounds the answer that a caughtInsert holds: one row, and the notices of triggers.
+	// maxAside bounds the bytes of an answer that a caughtInsert holds back: one row, and the notices of triggers.
 	maxAside = 32 << 20
 )
 
-// caughtInsert runs a syntax.CaughtInsert without its function. That would run on one shard, where it could neither
-// route the row nor catch a violation on another shard. The INSERT runs like a client's own instead, and a savepoint
-// does what the EXCEPTION block does.
+// caughtInsert runs a syntax.CaughtInsert: a Query that wraps an INSERT in a temporary function, to catch a unique
+// violation. That function would run on one shard, where it could neither route the row nor catch a violation on
+// another shard. So caughtInsert never creates it. The INSERT runs as if the client had sent it, and a savepoint does
+// what the EXCEPTION block would.
 type caughtInsert struct {
+	// w is the worker that serves the Query.
 	w *worker
 	syntax.CaughtInsert
 }
 
-// serveCaughtInsert reports false unless a Query has that form, and writes a sharded or reference table in a
-// transaction block. It overwrites w.current, which is the Query's first statement.
+// serveCaughtInsert runs the Query sql as a caughtInsert, if it has that form and writes a sharded or reference table
+// in a transaction block. Otherwise served is false. w.current must be the Query's first statement, and may be
+// overwritten either way.
 func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 	c := w.c
 	hint := w.current.Scanned.Hint
-	if c.Status() != wire.StatusOpen || hint.Shard != nil || hint.Key != nil || len(w.e.deps.Topology.Current().Shards) == 1 {
+	choosesShard := hint.Shard != nil || hint.Key != nil
+	if c.Status() != wire.StatusOpen || choosesShard || len(w.e.deps.Topology.Current().Shards) == 1 {
 		return false, nil
 	}
 	form, ok := syntax.ReadCaughtInsert(sql, c.Dialect().Backslashes)
@@ -53,7 +58,8 @@ func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 	return true, caughtInsert{w, form}.run()
 }
 
-// run gives the client the answers to its three statements.
+// run inserts the row, and gives the client the answers that a server would give to the Query's three statements:
+// CREATE FUNCTION, SELECT and DROP FUNCTION.
 func (x caughtInsert) run() error {
 	out := &x.w.Out
 	if _, err := x.aside("savepoint ringside_caught"); err != nil {
@@ -63,7 +69,8 @@ func (x caughtInsert) run() error {
 	if _, err := x.w.Router().Analyze([]byte(x.Insert), &x.w.current); err != nil {
 		return err
 	}
-	x.w.record.execute(&x.w.current, 0, false) // the statistics have the Query as its INSERT
+	// The statistics count the whole Query as its INSERT.
+	x.w.record.execute(&x.w.current, 0, false)
 	empty, err := x.aside(x.Columns)
 	if err != nil {
 		return err
@@ -83,12 +90,15 @@ func (x caughtInsert) run() error {
 	return nil
 }
 
-// insert returns the function's result.
+// insert runs the INSERT, and returns the DataRow that the function would have returned, which has that number of
+// columns. After a unique violation it rolls back to the savepoint, and returns a row of NULLs with the error's detail
+// in the last column.
 func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	values := make([][]byte, columns)
 	inserted, err := x.aside(x.Insert)
 	if err == nil {
-		if row = inserted.last(wire.DataRow); row == nil { // ON CONFLICT or a trigger has skipped it
+		// The INSERT returns no row if ON CONFLICT or a trigger has skipped it.
+		if row = inserted.last(wire.DataRow); row == nil {
 			row = wire.AppendRow(nil, values)
 		}
 		return row, nil
@@ -96,7 +106,7 @@ func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	if sqlerr.ForClient(err).Code != uniqueViolation {
 		return nil, err
 	}
-	// The batch ends a failed statement as if the client got the error.
+	// The batch cleans up after the failed statement as if the client got the error, but the error message is dropped.
 	x.w.Unmark()
 	_, err = x.w.Rewind(err)
 	violation := sqlerr.ForClient(err)
@@ -109,7 +119,8 @@ func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	return wire.AppendRow(nil, values), err
 }
 
-// aside runs a statement and returns its answer, of which the client gets only the notices.
+// aside runs the statement sql in the client's transaction, and returns its answer instead of relaying it. The client
+// gets only the notices.
 func (x caughtInsert) aside(sql string) (answer *heldAnswer, err error) {
 	w := x.w
 	if _, err := w.Router().Analyze([]byte(sql), &w.current); err != nil {
@@ -120,7 +131,8 @@ func (x caughtInsert) aside(sql string) (answer *heldAnswer, err error) {
 		if err = w.runSimple(&w.current); err == nil {
 			err = w.drain()
 		} else if s := w.c.Session(); s != nil {
-			err = cmp.Or(s.Settle(), err) // what it still owes is no answer for the client either
+			// The replies that the session still owes must not reach the client either.
+			err = cmp.Or(s.Settle(), err)
 		}
 	})
 	if answer.tooLong {
@@ -133,12 +145,13 @@ func (x caughtInsert) aside(sql string) (answer *heldAnswer, err error) {
 		}
 	}
 	if err == nil {
-		err = w.c.Memory.Reserve(memory.Rows, 2*len(answer.messages)) // here, and in the client's output
+		// The messages are in memory twice: in answer, and in the client's output.
+		err = w.c.Memory.Reserve(memory.Rows, 2*len(answer.messages))
 	}
 	return answer, err
 }
 
-// divert has what do writes for the client go to answer.
+// divert calls do, and collects in answer all that do writes for the client.
 func (x caughtInsert) divert(answer *heldAnswer, do func()) {
 	out := &x.w.Out
 	defer func(clients wire.Output) { *out = clients }(*out)
@@ -148,20 +161,22 @@ func (x caughtInsert) divert(answer *heldAnswer, do func()) {
 	out.Release()
 }
 
-// heldAnswer collects the messages that were meant for the client.
+// heldAnswer collects messages that would otherwise go to the client.
 type heldAnswer struct {
+	// messages has the collected protocol messages, one after the other.
 	messages []byte
-	tooLong  bool
+	// tooLong is true if the messages have exceeded maxHeldAnswer, so that the later ones are missing.
+	tooLong bool
 }
 
-// Write implements wire.Writer.
+// Write appends p to the messages, or sets tooLong if p does not fit. It implements wire.Writer.
 func (a *heldAnswer) Write(p []byte) {
 	if a.tooLong = a.tooLong || len(a.messages)+len(p) > maxAside; !a.tooLong {
 		a.messages = append(a.messages, p...)
 	}
 }
 
-// all yields the whole messages. The last one is a part if its session was lost.
+// all yields the collected messages in order. It leaves out an incomplete last message, which a lost session may leave.
 func (a *heldAnswer) all(yield func(wire.Message) bool) {
 	for rest := a.messages; len(rest) >= wire.HeaderSize && wire.Size(rest) <= len(rest); rest = rest[wire.Size(rest):] {
 		if !yield(rest[:wire.Size(rest)]) {
@@ -170,7 +185,7 @@ func (a *heldAnswer) all(yield func(wire.Message) bool) {
 	}
 }
 
-// last returns the last message of a kind, or nil.
+// last returns the last collected message of the type kind, or nil if there is none.
 func (a *heldAnswer) last(kind byte) (found wire.Message) {
 	for m := range a.all {
 		if m.Kind() == kind {

@@ -12,47 +12,75 @@ import (
 )
 
 const (
-	// linger is how long a client has to take its last messages and close.
+	// linger is how long a disconnected client has to read its last messages and close its end.
 	linger = 5 * time.Second
 	// eofGrace is how long the statements of a client that has closed its connection may go on.
 	eofGrace = time.Second
-	// skipGrace is how long a client may pause in a message that is refused, before its connection is closed.
+	// skipGrace is how long a client may pause while it sends the rest of a refused message, before its connection is
+	// closed.
 	skipGrace = time.Second
 	// maxNotifications bounds the bytes of the notifications that wait for a client to read, or to end its transaction.
 	maxNotifications = 8 << 20
 )
 
-// client is one connection of an application, and what it keeps between batches. It implements evloop.Handler and
-// txn.Frontend. An idle client has no worker and no buffer.
+// client is one connection of an application, and what the application keeps between batches. It implements
+// evloop.Handler and txn.Frontend. An idle client has no worker and no buffer.
 type client struct {
+	// Client has the client's settings, its transaction and its sessions.
 	*txn.Client
+	// engine is the engine on whose event loop the client is served.
 	engine *engine
-	conn   *evloop.Conn
+	// conn is the network connection to the application.
+	conn *evloop.Conn
+	// closed is called once, when the engine has removed the client. It frees the client's place among MaxClients.
 	closed func()
-	secret uint32 // with its ID, its key for cancelling
-	tls    bool
+	// secret is the secret key of BackendKeyData. A CancelRequest must have it, together with the client's ID.
+	secret uint32
+	// tls is true if the connection is encrypted.
+	tls bool
 
-	told          map[string]string // by ParameterStatus; may be shared
-	statements    statements
-	portals       portals
-	restore       *restoreFilter // nil unless it has loaded a dump
+	// told has the value of each parameter, by name, as ParameterStatus last reported it to the client. The map may be
+	// shared with other clients, so it must not be changed.
+	told map[string]string
+	// statements are the statements that the client has prepared with Parse.
+	statements statements
+	// portals are the portals that the client has bound in its present transaction.
+	portals portals
+	// restore filters ringside's own objects out of a dump. It is nil until the client begins to load one.
+	restore *restoreFilter
+	// notifications has the NotificationResponse messages that wait until the client reads, or ends its transaction.
 	notifications []byte
-	worker        *worker // nil while the client is idle
+	// worker is the coroutine that is serving the client's messages. It is nil while the client is idle.
+	worker *worker
 
-	timer                *evloop.Timer   // of the idle limit; after EOF, of the grace
-	ownLimit             *pgconn.PgError // the error of the idle limit that runs, if that is a setting of the client's
-	connected, requested time.Time
+	// timer disconnects the client when it has idled too long. After EOF it measures eofGrace instead, and after a
+	// refused message skipGrace. It is nil until it is first needed.
+	timer *evloop.Timer
+	// ownLimit is the error to disconnect with when the running idle timer fires, if the limit is one of the client's
+	// own settings, such as idle_session_timeout. It is nil if the limit is Config.IdleTransaction.
+	ownLimit *pgconn.PgError
+	// connected is when the engine took the client over, after its login.
+	connected time.Time
+	// requested is when the client's latest batch began.
+	requested time.Time
 
-	skip   int  // bytes of a refused message that are still to come
-	timing bool // the idle limit is running
-	eof    bool // the client sends no more
-	hungUp bool // OnClose has come
+	// skip is how many bytes of a refused message are still to arrive. They are discarded, and then the connection is
+	// closed.
+	skip int
+	// timing is true while timer is measuring an idle limit.
+	timing bool
+	// eof is true once the client has closed its sending side, so that no more input will come.
+	eof bool
+	// hungUp is true once the event loop has reported, by OnClose, that the connection is closed.
+	hungUp bool
 }
 
-// gone reports whether the client gets no more answers.
+// gone reports whether the client has been disconnected, so that it gets no more answers.
 func (c *client) gone() bool { return c.Task().Gone }
 
-// Wake lets the client's worker look at what has changed.
+// Wake resumes the client's worker, so that it acts on whatever has changed, and returns when the worker waits or is
+// done. An idle client is given a worker first. A worker that is done goes back to the engine's spares, and the client
+// is then removed if its connection is closed.
 func (c *client) Wake() {
 	e := c.engine
 	if e.runner.Abandoned() || c.worker == nil && e.clients[c.ID] != c {
@@ -84,8 +112,12 @@ func (c *client) employ() *worker {
 	return c.worker
 }
 
+// OnOpen does nothing, since engine.adopt wakes a new client. It implements evloop.Handler.
 func (c *client) OnOpen(*evloop.Conn) {}
 
+// OnData appends the bytes that have arrived to the worker's input, and wakes the worker. It always consumes all of in,
+// and pauses the socket if more than maxUnread bytes wait for a busy worker. The bytes of a disconnected client are
+// discarded.
 func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 	if c.engine.runner.Abandoned() {
 		return len(in)
@@ -107,6 +139,8 @@ func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 	return len(in)
 }
 
+// OnDrain resumes the client's sessions and its worker, which have paused while the client did not read. The event loop
+// calls it when the unsent output has become small again.
 func (c *client) OnDrain(*evloop.Conn) {
 	c.stopTimer()
 	for _, s := range c.Held() {
@@ -115,7 +149,8 @@ func (c *client) OnDrain(*evloop.Conn) {
 	c.Wake()
 }
 
-// OnEOF lets the worker finish what the client has sent, for a moment: a server runs such statements too.
+// OnEOF notes that the client will send no more, and gives the worker eofGrace to finish what has arrived. A server
+// runs such statements too.
 func (c *client) OnEOF(*evloop.Conn) {
 	c.stopTimer()
 	if c.eof = true; c.gone() {
@@ -126,6 +161,8 @@ func (c *client) OnEOF(*evloop.Conn) {
 	c.Wake()
 }
 
+// OnClose ends the client's work, so that its sessions are released and the engine removes it. The event loop calls it
+// last, when the connection is closed.
 func (c *client) OnClose(*evloop.Conn, error) {
 	c.hungUp = true
 	c.Disconnect(nil)
@@ -154,17 +191,20 @@ func (c *client) Disconnect(reason *pgconn.PgError) {
 	c.Wake()
 }
 
-// refuseMessage disconnects a client for a message of which rest bytes are still to come.
+// refuseMessage logs a warning and disconnects the client with reason, because a message is too large. rest is how many
+// bytes of that message are still to arrive.
 func (c *client) refuseMessage(rest int, reason *pgconn.PgError) {
 	if !c.gone() {
-		c.engine.deps.Log.Warn("a SQL client is disconnected for a large message", "user", c.User, "reason", reason.Message)
+		c.engine.deps.Log.Warn("a SQL client is disconnected for a large message",
+			"user", c.User, "reason", reason.Message)
 		c.skip = rest
 		c.Disconnect(reason)
 	}
 }
 
-// closeAfterMessage closes the connection, unless the client is in the middle of a refused message: libpq would report
-// only that the connection is closed, and not the error that it has been sent.
+// closeAfterMessage closes the connection when its output is sent. If the client is still sending a refused message,
+// the close waits for the end of that message, or for a pause of skipGrace. Otherwise libpq would report only that the
+// connection is closed, and not the error that it has been sent.
 func (c *client) closeAfterMessage() {
 	if c.timer != nil {
 		c.timer.Stop()
@@ -178,7 +218,8 @@ func (c *client) closeAfterMessage() {
 	c.timer = c.engine.runner.AfterFunc(skipGrace, func() { c.conn.CloseAfterFlush(linger) })
 }
 
-// Backlogged reports whether the client does not read. The idle limit runs from then on.
+// Backlogged reports whether the connection's output buffer is full, because the client does not read. If so, it also
+// starts the idle limit.
 func (c *client) Backlogged() bool {
 	full := c.conn.Full()
 	if full {
@@ -187,7 +228,8 @@ func (c *client) Backlogged() bool {
 	return full
 }
 
-// AwaitRoom waits while the client does not read.
+// AwaitRoom waits until the connection's output buffer is not full. It fails if the batch is cancelled or the client
+// leaves.
 func (c *client) AwaitRoom() error {
 	for c.Backlogged() {
 		if err := c.Task().Interrupted(); err != nil {
@@ -198,21 +240,34 @@ func (c *client) AwaitRoom() error {
 	return nil
 }
 
-func (c *client) Output() *wire.Output         { return &c.worker.Out }
-func (c *client) StatementVersion() int        { return c.statements.version() }
-func (c *client) RevertStatements(version int) { c.statements.revert(version) }
-func (c *client) CommitsInTwoPhases()          { c.worker.record.twoPhases() }
-func (c *client) TransactionEnded()            { c.portals = portals{} }
+// Output returns the buffer for the answers to the client. The client must have a worker.
+func (c *client) Output() *wire.Output { return &c.worker.Out }
 
-// limitIdleness starts the time that the client may keep its transaction's session waiting, by not sending or by not
-// reading.
+// StatementVersion returns a number that identifies the present state of the client's prepared statements, for
+// RevertStatements.
+func (c *client) StatementVersion() int { return c.statements.version() }
+
+// RevertStatements undoes the changes of the client's prepared statements since StatementVersion returned version. A
+// session calls it after an error, since the server skips the messages that follow.
+func (c *client) RevertStatements(version int) { c.statements.revert(version) }
+
+// CommitsInTwoPhases notes in the statistics of the last statement that its transaction has attempted a two-phase
+// commit.
+func (c *client) CommitsInTwoPhases() { c.worker.record.twoPhases() }
+
+// TransactionEnded forgets the client's portals, which end with their transaction.
+func (c *client) TransactionEnded() { c.portals = portals{} }
+
+// limitIdleness starts the timer of Config.IdleTransaction, if the client's transaction has a session. That limits how
+// long the client may keep the session waiting, by not sending or by not reading.
 func (c *client) limitIdleness() {
 	if c.Session() != nil {
 		c.startTimer(c.engine.cfg.IdleTransaction, nil)
 	}
 }
 
-// awaitQuery is limitIdleness after ReadyForQuery, from which a server measures the client's own limits too.
+// awaitQuery starts the idle timer after ReadyForQuery, and does not wait. From that point a server also measures the
+// client's own idle timeouts, so the timer runs for the shorter of those and Config.IdleTransaction.
 func (c *client) awaitQuery() {
 	own, reason := c.IdleLimit()
 	if sidecars := c.engine.cfg.IdleTransaction; own > 0 && (c.Session() == nil || sidecars == 0 || own <= sidecars) {
@@ -222,6 +277,9 @@ func (c *client) awaitQuery() {
 	}
 }
 
+// startTimer has idleTooLong called after limit. ownLimit is the error to disconnect with if limit is a setting of the
+// client, and otherwise nil. startTimer does nothing if limit is 0, the idle timer is already running, or the client is
+// leaving.
 func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	switch {
 	case limit == 0 || c.timing || c.eof || c.gone():
@@ -235,6 +293,7 @@ func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	c.ownLimit = ownLimit
 }
 
+// stopTimer stops the idle timer if it is running.
 func (c *client) stopTimer() {
 	if c.timing {
 		c.timer.Stop()
@@ -242,13 +301,16 @@ func (c *client) stopTimer() {
 	}
 }
 
+// idleTooLong disconnects the client when its idle timer fires, unless the limit is the sidecar's and the client has no
+// session any more.
 func (c *client) idleTooLong() {
 	if c.timing = false; c.ownLimit != nil {
 		c.Disconnect(c.ownLimit)
 		return
 	}
 	if c.Session() == nil {
-		return // the sidecar has ended the transaction meanwhile
+		// The sidecar has ended the transaction meanwhile.
+		return
 	}
 	c.engine.counts.IdleTimeouts++
 	c.Disconnect(sqlerr.Refuse(sqlerr.IdleTimeout, "End transactions sooner, or raise postgres.idle_transaction.",
@@ -279,12 +341,15 @@ func (c *client) cancel(done func()) {
 	landed()
 }
 
-// Notify passes on a NotificationResponse of s. Like a server, it does so only between transactions.
+// Notify gives the client the NotificationResponse m. Like a server, it does so only between transactions, and queues m
+// until then. It disconnects a client whose queue exceeds maxNotifications. s is the client's own session on which m
+// has arrived, or nil if m comes from a relay: a listening session that several clients share.
 func (c *client) Notify(s *txn.Session, m wire.Message) {
 	switch {
 	case c.gone():
 	case c.worker == nil && c.Current() == nil && (s != nil || !c.conn.Full() && len(c.notifications) == 0):
-		if c.conn.Write(m); s != nil && c.conn.Full() { // a relay serves other clients too
+		// Only the client's own session is paused, since a relay serves other clients too.
+		if c.conn.Write(m); s != nil && c.conn.Full() {
 			s.PauseRead()
 		}
 	case len(c.notifications) > maxNotifications:

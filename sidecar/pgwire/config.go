@@ -26,145 +26,213 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Config holds the endpoint's settings. Package config supplies and checks every value.
+// Config holds the settings of the SQL port. Package config supplies and checks every value.
 type Config struct {
-	Listen     string      // IP:port, or unix:/path of the socket file
-	SocketMode fs.FileMode // of a Unix socket
-	Database   string      // the name that clients ask for
+	// Listen is the address to accept clients on: IP:port, or unix:/path for a socket file.
+	Listen string
+	// SocketMode has the permissions of the socket file, if Listen names one.
+	SocketMode fs.FileMode
+	// Database is the database name that clients ask for to reach the shards.
+	Database string
 
-	Users       map[string]User
-	Certificate *tls.Certificate // nil: no TLS
-	RequireTLS  bool
+	// Users are the roles that may log in, by name.
+	Users map[string]User
+	// Certificate is the server's TLS certificate. If it is nil, the port offers no TLS.
+	Certificate *tls.Certificate
+	// RequireTLS makes the port refuse logins that do not use TLS. Cancel requests are exempt.
+	RequireTLS bool
 
-	Loops int // event loops; 0: one
+	// Loops is the number of event loops that serve clients. 0 means one.
+	Loops int
 
-	MaxClients    int // including those that are logging in
-	MaxMessage    int // bytes
-	MaxStatements int // prepared, per client
-	MaxMemory     int // bytes of all large statements together; 0: no limit
+	// MaxClients bounds the connected clients, including those that are logging in.
+	MaxClients int
+	// MaxMessage bounds the bytes of one message, and those of all named prepared statements of one client together.
+	MaxMessage int
+	// MaxStatements bounds the named prepared statements of one client, and the named portals of one transaction.
+	MaxStatements int
+	// MaxMemory bounds the bytes that the large statements of all clients use together. 0 means no limit.
+	MaxMemory int
 
-	MaxOtherClients int // of other databases on the home shard's server; 0: they are refused
+	// MaxOtherClients bounds the clients that are relayed to other databases on the home shard's server. With 0 they
+	// are refused.
+	MaxOtherClients int
 
-	QueueLimit      int           // clients of one loop that wait for a session of one shard
-	QueryWait       time.Duration // how long one of them waits
-	LockWait        time.Duration // for a commit in doubt, or in a deadlock that cannot be proved; 0: QueryWait
-	IdleTransaction time.Duration // 0: no limit
-	ViewTTL         time.Duration
-	WriteTimeout    time.Duration // for which a shard lets a transaction idle that is ready to commit; 0: some seconds
-	// ConsistentReads keeps every read from seeing half of a transaction, and not only READ ONLY transactions.
+	// QueueLimit bounds the clients of one event loop that wait for a session on one shard.
+	QueueLimit int
+	// QueryWait is how long a statement may wait for a session or for memory, and how long it is retried after
+	// conflicts.
+	QueryWait time.Duration
+	// LockWait is how long a statement may wait for a lock that a commit in doubt holds, or in a deadlock that cannot
+	// be proved. 0 means QueryWait.
+	LockWait time.Duration
+	// IdleTransaction is how long a client may idle while its transaction holds a session, before it is disconnected. 0
+	// means no limit.
+	IdleTransaction time.Duration
+	// ViewTTL is the length of a view lease: how long the sidecar may rely on a shard's last confirmation of its view
+	// of the cluster.
+	ViewTTL time.Duration
+	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 means a default of some
+	// seconds.
+	WriteTimeout time.Duration
+	// ConsistentReads keeps every read from seeing only a part of a transaction that commits on several shards. Without
+	// it, only READ ONLY transactions have that protection.
 	ConsistentReads bool
 
-	ResultTTL  time.Duration // of cached results
-	ResultRate int           // bytes of them that are stored in a second
-	VerifyRate int           // hits a second that are compared with the shards
+	// ResultTTL is the longest time for which a cached result is kept.
+	ResultTTL time.Duration
+	// ResultRate bounds the bytes of results that this sidecar stores in the cache in a second.
+	ResultRate int
+	// VerifyRate is how many hits of cached results in a second are run on the shards anyway, to compare the answers.
+	VerifyRate int
 }
 
-// Deps are the components that the endpoint uses.
+// Deps are the components that the SQL port uses.
 type Deps struct {
+	// Topology holds the cluster's present topology: its shards, its tables and who owns each vnode.
 	Topology *topology.Holder
-	Shards   Shards
-	Rows     Rows
-	IDs      *ids.Source
-	// Keyspaces say which tables may be read from the cache, and NewReader returns the means for one of the endpoint's
-	// loops, which does not run yet.
+	// Shards gives access to the shards' servers: sessions, system catalogs and view leases.
+	Shards Shards
+	// Rows commits transactions so that the cached rows that they change are invalidated.
+	Rows Rows
+	// IDs allocates the ids of new rows from the home shard's sequences.
+	IDs *ids.Source
+	// Keyspaces are the configured keyspaces, which say which tables have cached rows.
 	Keyspaces *keyspace.Set
+	// NewReader returns the Reader by which one event loop reads the cache. New calls it once for each loop, before
+	// that loop runs.
 	NewReader func(*evloop.Loop) Reader
-	// Results is what cached results need, besides a Reader that is a ResultReader. Nil: none are served.
+	// Results has what cached results need, besides a Reader that is also a ResultReader. If it is nil, no cached
+	// result is served.
 	Results *ResultServices
-	// EndCatalog follows DDL, and ends all cached results. Nil: there are none.
+	// EndCatalog invalidates all cached results. It is called after DDL has committed, and notes in r what the caller
+	// must still wait for. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
-	// GateSQL is ignored. It remains for the programs that set it.
+	// GateSQL is ignored. It remains so that code which sets it still compiles.
 	GateSQL func(shard string) string
-	// PoisonEarly poisons rows that a transaction is likely to report. commit stands for Rows.CommitSQL then, and lift
-	// follows or replaces it. Nil: a commit of cached rows takes a round trip more.
+	// PoisonEarly puts write intents on the cached rows in guess, which a transaction on shard is likely to report as
+	// changed. The caller then calls commit in place of Rows.CommitSQL. It calls lift afterwards, or instead, to remove
+	// the intents that no commit has taken over. If PoisonEarly is nil, a commit of cached rows takes one more round
+	// trip.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
-	// ReadCatalogs is origin.Fleet.ReadCatalogs. Nil: migrations are not reviewed, and no sequence counts as set apart.
+	// ReadCatalogs runs a query of a shard's system catalogs, and returns its one bytea value, as
+	// origin.Fleet.ReadCatalogs does. If it is nil, migrations are not reviewed, the shards' lock waits are not read,
+	// and no sequence counts as having separate values on each shard.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	// FollowTables changes the records of the tables that a migration has dropped or renamed. vacated has
-	// their former names, with their OIDs on the home shard. Nil: an operator must.
+	// FollowTables updates ringside's catalog for the tables that a migration has dropped or renamed. vacated maps
+	// their former names to their OIDs on the home shard. If FollowTables is nil, an operator must update the catalog.
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
-	// Fingerprints is origin.Fleet.Fingerprints. Nil: DDL flushes only the tables that it locks in a transaction.
+	// Fingerprints returns a text for each keyspace's table on a shard, by the table's name, which changes whenever a
+	// migration may change how its rows read (origin.Fleet.Fingerprints). If it is nil, DDL flushes the cached rows
+	// only of the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
-	// Nil: there is no other.
+	// Nil means that there is no other sidecar.
 	Broadcast func(ctx context.Context, message []byte)
-	// AskAll gives a question to Server.Answer on all sidecars, this one included. complete says that all have
-	// answered. Nil: there is no other.
+	// AskAll gives a question to Server.Answer on all sidecars, this one included, and returns their answers. complete
+	// is true if all have answered. Nil means that there is no other sidecar.
 	AskAll func(ctx context.Context, question []byte) (answers [][]byte, complete bool)
-	// Down is origin.Fleet.Down. Nil: only a statement's own failure tells of an outage.
+	// Down returns an error while a shard is known to be down, and otherwise nil. It never blocks. If Down is nil, only
+	// a statement's own failure tells of an outage.
 	Down func(shard string) error
-	// HomeCatalog is where one sidecar tells the others of migrations, and Rank this one's position among those that
-	// could, from 0. Nil for both: each looks for itself.
+	// HomeCatalog is where one sidecar publishes the home shard's schema, so that the others learn of migrations. If it
+	// and Rank are nil, each sidecar polls the home shard itself.
 	HomeCatalog schemas.Board
-	Rank        func() int
-	// User is set by New, for the engine. It looks up a user as of the last Reload, on any goroutine.
+	// Rank returns this sidecar's position, from 0, among the sidecars that have a SQL port. That decides which of them
+	// publishes to HomeCatalog.
+	Rank func() int
+	// User looks up a user by name as of the last Reload, and reports whether there is one. New sets it, so callers
+	// need not. Any goroutine may call it.
 	User func(name string) (User, bool)
-	// Load counts what statements ask of the shards, and SlowLog takes the slow ones. Either may be nil.
-	Load    Load
+	// Load counts the requests that statements make of the shards, by shard key. It may be nil.
+	Load Load
+	// SlowLog takes the records of slow statements. It may be nil.
 	SlowLog SlowLog
-	// Descriptors supplies the clients' file descriptors. Nil: only MaxClients limits clients.
+	// Descriptors is the budget from which clients borrow their file descriptors. If it is nil, only MaxClients limits
+	// the clients.
 	Descriptors Descriptors
-	// Suspect has the catalog read, because a shard has contradicted the topology.
-	Suspect    func()
+	// Suspect asks for ringside's catalog to be read again. It is called when a shard has contradicted the topology.
+	Suspect func()
+	// Registerer takes the metrics of the SQL port. It may be nil.
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
 }
 
-// User is a role that clients log in as, and the endpoint in turn on the shards.
+// User is a role that clients log in as. The SQL port logs in to the shards as the same role.
 type User = login.User
 
 // Descriptors is the budget of file descriptors that the clients of all ports share.
 type Descriptors interface {
+	// Borrow takes n descriptors from the budget. It reports false, and takes none, if there is no room.
 	Borrow(n int) bool
+	// Return gives back n descriptors that Borrow has taken.
 	Return(n int)
 }
 
-// Load is the meter by which hot shard keys are found, and shards are balanced.
+// Load counts the requests to the shards, so that hot shard keys can be found and shards can be balanced.
 type Load = txn.Load
 
-// SlowLog is the slow log that both ports share. Its methods are called on the loops, and do not block.
+// SlowLog is the slow log that the Redis port and the SQL port share. Its methods are called on the event loops, and do
+// not block.
 type SlowLog interface {
+	// SlowFrom returns the duration from which a statement counts as slow.
 	SlowFrom() time.Duration
-	// NoteSlowSQL keeps the slice.
+	// NoteSlowSQL adds statements to the log. It keeps the slice, so the caller must not reuse that.
 	NoteSlowSQL([]sqlstats.Slow)
 }
 
-// Rows is what the endpoint needs of the row service, to invalidate the cached rows that a transaction changes.
+// Rows is what the SQL port needs of the row service, to invalidate the cached rows that a transaction changes.
 type Rows interface {
+	// PrepareSQL returns the statements to send to a shard before the COMMIT of a transaction that may have written.
+	// Their answers complete the report of the changed rows. altered says that the transaction has run DDL or DO.
 	PrepareSQL(shard string, altered bool) string
+	// CommitSQL commits tx on one shard, after the statements of PrepareSQL, and invalidates the cached rows that r
+	// reports. After an error that wraps shard.ErrOutcomeUnknown, tx may be committed.
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
+	// CommitBranches commits a transaction on several shards in two phases, and invalidates the cached rows that its
+	// branches report. each runs statements in the branches' sessions.
 	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
+	// CommittedSQL invalidates the cached rows that r reports, for a transaction that has already committed on a shard
+	// without the statements of PrepareSQL.
 	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
-// Reader reads rows as the Redis front end does: from a cached copy, or else by a load. Read is called on the loop, and
-// never blocks. done is called there too, possibly before Read returns; Row.Body is valid only until done returns.
+// Reader reads rows as the Redis port does: from a cached copy, or else by a load from the shard.
 type Reader interface {
+	// Read starts to read the row that has key, and gives it to done. Read is called on the event loop, and never
+	// blocks. done is called there too, possibly before Read returns. Row.Body is valid only until done returns.
 	Read(key *keyspace.Key, done func(rowroute.Row))
 }
 
 // ResultReader is a Reader that can look up cached results too.
 type ResultReader interface {
+	// NewResultLink returns the link by which one worker finds and stores results on the cache servers. The link takes
+	// its question from lookup, puts the outcome there, and then calls done on the event loop.
 	NewResultLink(lookup *resultcache.Lookup, done func()) resultcache.Link
 }
 
 // ResultServices are the parts of the sidecar that cached results use.
 type ResultServices = results.Services
 
-// Shards is what the endpoint needs of *origin.Fleet.
+// Shards is what the SQL port needs of *origin.Fleet.
 type Shards interface {
 	sqlpool.Shards
 	schema.Shards
+	// Confirmation returns the view lease of the named shard: the view that it has last confirmed, and when.
 	Confirmation(name string) *shard.Confirmation
+	// UserTypes lists the types of a shard's database that are not built in. Each shard has its own OIDs for them.
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
 }
 
-// watchedShards adds Deps.Down and InDoubt, which the released interface lacks.
+// watchedShards adds the methods Down and InDoubt to Shards, as package txn needs. Shards is a released interface, so
+// it cannot gain them.
 type watchedShards struct {
 	Shards
+	// down is Deps.Down, and may be nil.
 	down func(shard string) error
 }
 
+// Down returns an error while the shard is known to be down. It returns nil otherwise, and always if Deps.Down is nil.
 func (s watchedShards) Down(shard string) error {
 	if s.down == nil {
 		return nil
@@ -172,7 +240,8 @@ func (s watchedShards) Down(shard string) error {
 	return s.down(shard)
 }
 
-// InDoubt is false unless Deps.Shards has that method too.
+// InDoubt reports whether a commit on several shards has been left half done on the shard. It always reports false if
+// Deps.Shards has no method InDoubt.
 func (s watchedShards) InDoubt(shard string) bool {
 	resolver, ok := s.Shards.(interface{ InDoubt(shard string) bool })
 	return ok && resolver.InDoubt(shard)

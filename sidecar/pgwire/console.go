@@ -7,12 +7,14 @@ import (
 	"ringside/sidecar/pgwire/internal/login"
 )
 
-// serveConsole answers a client of console.Database until it leaves or ctx ends. It runs on the login's goroutine.
+// serveConsole serves a client of the administrative database, console.Database, until the client leaves or ctx ends.
+// It runs on the goroutine that has logged the client in.
 func (s *Server) serveConsole(ctx context.Context, r *login.Request) {
 	c := console.Console{Settings: s.consoleSettings, Snapshot: s.takeSnapshot}
 	c.Serve(ctx, r.Conn)
 }
 
+// consoleSettings returns the present settings that the console shows.
 func (s *Server) consoleSettings() console.Settings {
 	return console.Settings{
 		Listen: s.cfg.Listen, Database: s.cfg.Database,

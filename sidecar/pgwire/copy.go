@@ -9,8 +9,9 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// copyIn waits for a statement that may be COPY FROM STDIN, and passes the client's data on. Nothing else may be sent
-// meanwhile: the server would ignore a Sync, and fail at any other message.
+// copyIn waits until the statement just sent to s asks for COPY data or ends. If it asks, copyIn forwards the client's
+// data up to CopyDone or CopyFail. Nothing else may be sent to s meanwhile: the server would ignore a Sync, and fail at
+// any other message.
 func (w *worker) copyIn(s *txn.Session) error {
 	if copying, err := s.AwaitCopy(); !copying {
 		return err
@@ -29,12 +30,14 @@ func (w *worker) copyIn(s *txn.Session) error {
 	}
 }
 
-// isCopyMessage reports false for a message that a server ignores during COPY, and for one at which it disconnects.
+// isCopyMessage reports whether m is CopyData, CopyDone or CopyFail, for a client that is in COPY FROM STDIN. As a
+// server does, it ignores Flush and Sync, and disconnects the client at any other message.
 func (c *client) isCopyMessage(m wire.Message) bool {
 	switch m.Kind() {
 	case wire.CopyData, wire.CopyDone, wire.CopyFail:
 		return true
-	case wire.Flush, wire.Sync: // a driver sends them behind any Execute
+	case wire.Flush, wire.Sync:
+		// A driver sends these messages behind any Execute.
 	default:
 		c.Disconnect(sqlerr.Refuse(sqlerr.ProtocolViolation, "",
 			"unexpected message type 0x%02X during COPY from stdin", m.Kind()))
@@ -42,7 +45,8 @@ func (c *client) isCopyMessage(m wire.Message) bool {
 	return false
 }
 
-// Relay implements exec.Client.
+// Relay sends st to session as a Query, and relays the whole answer to the client. For COPY FROM STDIN it forwards the
+// client's data too. It implements exec.Client.
 func (c *client) Relay(session exec.Session, st *exec.Statement) error {
 	s := session.(*txn.Session)
 	backend.Query(s.Backend, st.SQL, backend.Relay)
@@ -54,7 +58,8 @@ func (c *client) Relay(session exec.Session, st *exec.Statement) error {
 	return s.Settle()
 }
 
-// PollCopy implements exec.Client. It takes no message while the client does not read its notices.
+// PollCopy consumes and returns the client's next message of a COPY FROM STDIN, or returns nil if none has arrived. It
+// takes no message while the client does not read its notices. It implements exec.Client.
 func (c *client) PollCopy() wire.Message {
 	for w := c.worker; !c.gone() && !c.Backlogged(); {
 		w.in.trim(&w.Batch)
@@ -66,7 +71,8 @@ func (c *client) PollCopy() wire.Message {
 	return nil
 }
 
-// AwaitInput implements exec.Client.
+// AwaitInput waits for an event after which PollCopy may have a message: more input, or room in the client's output. It
+// may return early. It implements exec.Client.
 func (c *client) AwaitInput() {
 	if c.Backlogged() {
 		c.Task().Suspend()

@@ -18,60 +18,85 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file keeps what the shards have said of the statements that cached.go answers: their columns, and whether the
-// role may read them.
+// This file caches what the shards have said of the statements that cached.go answers: their columns, and whether the
+// client's role may read them.
 
 const (
-	// descriptionLife is how long a description counts, from the moment that it was asked for. It bounds how late a
-	// REVOKE takes effect, as docs/guides/caching.md promises.
+	// descriptionLife is how long a description may be used, from the moment at which it was asked for. It bounds how
+	// late a REVOKE takes effect on cached rows, which the manual promises.
 	descriptionLife = time.Second
-	// renewAfter is the age at which one client asks again, while the others go on.
+	// renewAfter is the age at which one client asks the shard for a new description, while the others go on with the
+	// old one.
 	renewAfter = descriptionLife * 3 / 4
-	// maxDescriptions bounds descriptions, and maxDeclared the parameters whose types a client may declare.
+	// maxDescriptions bounds the entries of engine.descriptions. The map is emptied when it is full.
 	maxDescriptions = 4096
-	maxDeclared     = 8
+	// maxDeclared is how many parameter types a statement may declare, and still be answered from a cached row.
+	maxDeclared = 8
 )
 
+// factsStatement asks a shard what a description needs besides the answer to Describe, such as the table that the
+// SELECT's name stands for.
 var factsStatement = wire.Own(pgcatalog.PointFactsSQL)
 
-// descriptionKey is all that a shard's answer depends on, besides its catalogs.
+// descriptionKey identifies a cached description. It has all that the shard's answer depends on, besides the system
+// catalogs.
 type descriptionKey struct {
-	plan                  *plan.Statement
-	keyspace              *keyspace.Keyspace
-	shard, user, settings string
-	declared              int
-	types                 [maxDeclared]uint32
+	// plan is the plan of the SELECT, which stands for its text without the literals.
+	plan *plan.Statement
+	// keyspace is the keyspace whose cached rows would answer the SELECT.
+	keyspace *keyspace.Keyspace
+	// shard is the name of the shard that is asked.
+	shard string
+	// user is the role that the client has logged in as.
+	user string
+	// settings stands for the client's settings that affect how a server parses the SELECT.
+	settings string
+	// declared is how many parameter types the client has declared in its Parse.
+	declared int
+	// types has the OIDs of the declared parameter types, followed by zeros.
+	types [maxDeclared]uint32
 }
 
-// description is a shard's answer.
+// description is what a shard has said of a SELECT by key, and when.
 type description struct {
+	// Description says how to answer the SELECT from a cached row, or why that cannot be done. It is nil if the shard
+	// has not answered yet.
 	*point.Description
+	// signature is a hash of the types of the SELECT's parameters and columns. It shows whether they have changed since
+	// a client prepared the statement.
 	signature wire.Signature
-	asked     time.Time
-	epoch     uint64 // of the shard's view by then
+	// asked is when the shard was asked. The description's age counts from then.
+	asked time.Time
+	// epoch is the epoch of the view that the shard had confirmed when it was asked.
+	epoch uint64
 }
 
-// descriptionEntry has the last answer, which is zero before the first.
+// descriptionEntry is a value of engine.descriptions.
 type descriptionEntry struct {
+	// description is the shard's latest answer. It is zero before the first one.
 	description
+	// renewing is true while a client is asking the shard for a new description, so that no other client asks too.
 	renewing bool
 }
 
-// standing says whether a description may be used under the shard's present view, and whether it is time to ask again.
+// standing reports whether d may be used at the time now (valid), and whether the shard should be asked again (due).
+// epoch is that of the shard's present view.
 //
-// A commit that alters a keyspace's table is answered only when each sidecar has heard a new view, or its confirmation
-// has expired. So a description of before that commit is not used after the answer.
+// A commit that alters a keyspace's table is acknowledged only when each sidecar has heard of a new view, or its view
+// lease has expired. So a description from before that commit is never used after the acknowledgement.
 func (d *description) standing(epoch uint64, now time.Time) (valid, due bool) {
 	age := now.Sub(d.asked)
 	valid = d.Description != nil && d.epoch == epoch && age < descriptionLife
 	return valid, !valid || age >= renewAfter
 }
 
+// refused returns a description which says that the statement has to go to the shard, for the reason why.
 func refused(why string) description {
 	return description{Description: &point.Description{Refusal: why}}
 }
 
-// tableOf returns a keyspace's table with its schema, if the cluster has recorded that.
+// tableOf returns the name of a keyspace's table. The name has its schema if the topology has a record of the table,
+// and is otherwise as it was configured.
 func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 	if record := t.Table(ks.Table); record != nil {
 		return record.Name
@@ -79,11 +104,13 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 	return ks.Table
 }
 
-// description returns what a shard says of a statement for this client. sql is as for decide.
+// description returns the shard's description of st for this client's role and settings. It takes that from
+// engine.descriptions, and asks the shard if the entry is missing or due for renewal. sql is the text of the SELECT,
+// without any EXPLAIN.
 func (r *cachedRead) description(
 	st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string,
 ) (description, error) {
-	// the loop's clock stands still during a long turn
+	// The age is measured by time.Now, since the event loop's clock stands still during a long turn.
 	e := r.w.e
 	c := r.w.c
 	now := time.Now()
@@ -128,7 +155,9 @@ func (r *cachedRead) description(
 	return d, nil
 }
 
-// askDescription has a session with the client's role and settings describe a statement, without running it.
+// askDescription has a session on shard, with the client's role and settings, describe st without running it. by is st
+// parsed as a SELECT by the key of ks. If the shard rejects st, the result is a refusal and not an error, so that the
+// client gets the error from running the statement.
 func (c *client) askDescription(
 	st *wire.Statement, by *syntax.Point, ks *keyspace.Keyspace, shard string,
 ) (description, error) {
@@ -138,7 +167,8 @@ func (c *client) askDescription(
 	case c.Task().Interrupted() != nil:
 		return description{}, c.Task().Interrupted()
 	case err != nil && (!rejected || pg.Code == sqlerr.Cancelled || pg.Code == sqlerr.LockNotAvailable):
-		return description{}, err // the statement would wait as long again
+		// The error is passed on, since running the statement on the shard would wait as long again.
+		return description{}, err
 	case err != nil || len(rows) != 3:
 		return refused("the shard rejects it"), nil
 	}

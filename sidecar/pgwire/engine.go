@@ -21,41 +21,62 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
+// errShutdown is the last message to a client that is disconnected because the sidecar stops.
 var errShutdown = sqlerr.Refuse(sqlerr.Shutdown, "Connect again.", "terminating connection because the sidecar stops")
 
-// engine serves a part of the clients that have logged in. Everything in it belongs to its event loop, except where
-// noted.
+// engine is one event loop of the SQL port, with the clients that it serves and their pools of sessions. Only that loop
+// may use it, except where noted.
 type engine struct {
+	// engines is the set of all engines, with what they share.
 	*engines
-	index  int // among them
+	// index is this engine's position in engines.each.
+	index int
+	// runner is the engine's event loop, with the goroutines that work for it.
 	runner *task.Runner
-	cfg    Config
-	deps   Deps
+	// cfg is the configuration as New was given it. Reload does not change it.
+	cfg Config
+	// deps are the components of the sidecar that the engine uses.
+	deps Deps
 
-	txns   *txn.Manager
-	counts sqlstats.Counts // since the start
+	// txns runs the transactions of this engine's clients, and owns its pools of sessions.
+	txns *txn.Manager
+	// counts are the engine's counters for the metrics, as totals since its start.
+	counts sqlstats.Counts
 
+	// observer takes the record of each finished statement to the statistics and the slow log.
 	observer *observer
 
-	// For reads from the cache.
-	reader       Reader
-	hasher       *ring.Hasher
+	// reader reads cached rows on this event loop. It is nil if Deps.NewReader is.
+	reader Reader
+	// hasher hashes the keys of cached rows to their vnodes.
+	hasher *ring.Hasher
+	// descriptions caches what the shards have said of the SELECTs that cached rows may answer.
 	descriptions map[descriptionKey]*descriptionEntry
-	describedAt  uint64         // engines.alterations when descriptions was last emptied
-	results      *results.Cache // nil: none are served
+	// describedAt is the value that engines.alterations had when descriptions was last emptied. When the two differ,
+	// DDL may have outdated the descriptions.
+	describedAt uint64
+	// results is this event loop's access to cached results. It is nil if none are served.
+	results *results.Cache
 
+	// clients are the clients that the engine serves, by the process id that they were given.
 	clients map[uint32]*client
-	load    atomic.Int64 // its clients, and those on their way to it; any goroutine
+	// load counts the engine's clients, including those that are being handed over to it. Any goroutine may use it.
+	load atomic.Int64
+	// workers are the idle workers, which are kept for the next clients that have something to do.
 	workers task.Spares[worker]
 
-	closing bool   // no client is taken any more
-	drained func() // set by drain; called when the last client has left
+	// closing is true once the engine is draining or has stopped, so that it takes no new client.
+	closing bool
+	// drained is called when the last client has left. It is nil until drain is called, so it also tells the workers to
+	// disconnect their clients.
+	drained func()
 }
 
+// newEngine returns the engine for an event loop that does not run yet. The caller appends it to all.each.
 func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	e := &engine{
-		engines: all, index: len(all.each), runner: task.NewRunner(loop), cfg: cfg, deps: deps, clients: map[uint32]*client{},
-		hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
+		engines: all, index: len(all.each), runner: task.NewRunner(loop), cfg: cfg, deps: deps,
+		clients: map[uint32]*client{}, hasher: ring.NewHasher(), descriptions: map[descriptionKey]*descriptionEntry{},
 	}
 	e.observer = newObserver(loop, &e.counts.Statements, deps.SlowLog)
 	loop.OnPanic(e.onPanic)
@@ -78,7 +99,8 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 		Load: deps.Load, ReadCatalogs: deps.ReadCatalogs, FollowTables: deps.FollowTables,
 		Schemas: all.schemas, Memory: all.memory, FindDeadlocks: all.deadlocks.Request,
 		AskAll: func(ctx context.Context, question []byte) [][]byte {
-			answers, _ := deps.AskAll(ctx, question) // no promise rests on a pause
+			// The answers need not be complete: they are about pausing transactions, on which no guarantee depends.
+			answers, _ := deps.AskAll(ctx, question)
 			return answers
 		},
 	})
@@ -94,12 +116,15 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 	return e
 }
 
+// password returns the password with which sessions of the user name log in to the shards. ofClients is true if that is
+// the same password that the user's clients log in with.
 func (e *engine) password(name string) (password string, ofClients bool) {
 	user, _ := e.deps.User(name)
 	return user.PasswordOnShards()
 }
 
-// countError counts an error that a client is given, by its SQLSTATE.
+// countError counts an error that a client is given, if its SQLSTATE is one of the four that have a counter of their
+// own.
 func (e *engine) countError(state string) {
 	switch state {
 	case sqlerr.Serialization:
@@ -113,11 +138,12 @@ func (e *engine) countError(state string) {
 	}
 }
 
-// adopt takes over a client that has authenticated. If shard is not empty, all its statements go there. closed is
-// called when the client has left.
+// adopt takes over the connection of a client that has authenticated, and starts to serve it. If shard is not empty,
+// all the client's statements go there. closed is called when the client has left.
 func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	var secret [4]byte
-	_, _ = rand.Read(secret[:]) // never fails
+	// rand.Read never fails.
+	_, _ = rand.Read(secret[:])
 	user, _ := e.deps.User(r.User)
 	c := &client{
 		engine: e, secret: binary.BigEndian.Uint32(secret[:]), tls: r.TLS, connected: e.runner.Now(), closed: closed,
@@ -129,7 +155,7 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	c.Wake()
 }
 
-// newID returns what a client takes for its process id.
+// newID returns a random process id for a new client, which no other client of this sidecar has.
 func (e *engine) newID() uint32 {
 	for {
 		if id := randomID(e.index, len(e.each)); e.clients[id] == nil {
@@ -149,7 +175,8 @@ func (e *engine) remove(c *client) {
 	}
 }
 
-// cancel serves a CancelRequest. done is called when the shards have taken it.
+// cancel serves a CancelRequest: it interrupts the batch of the client that has key. done is called when the shards
+// have taken the request, or at once if no client has that key.
 func (e *engine) cancel(key login.CancelKey, done func()) {
 	c := e.clients[key.PID]
 	if c == nil || c.secret != key.Secret {
@@ -160,8 +187,9 @@ func (e *engine) cancel(key login.CancelKey, done func()) {
 	c.cancel(done)
 }
 
-// onPanic takes the panics that reach the loop, which has closed the connection of h. If that is neither a client nor
-// a session, any worker may have lost its wake-up, so all clients that have one are disconnected.
+// onPanic reports a panic that has reached the event loop, and disconnects the clients that it may have affected. The
+// loop has already closed the connection of h, the handler that panicked. If h is neither a client nor a session, any
+// worker may have lost its wake-up, so all clients that have a worker are disconnected.
 func (e *engine) onPanic(h evloop.Handler, recovered any) {
 	e.panics.Report(panics.From(recovered))
 	if _, isClient := h.(*client); isClient {
@@ -182,7 +210,8 @@ func (e *engine) onPanic(h evloop.Handler, recovered any) {
 
 // drain disconnects each client as soon as it is outside a transaction, and calls done after the last one.
 func (e *engine) drain(done func()) {
-	e.closing, e.drained = true, sync.OnceFunc(done)
+	e.closing = true
+	e.drained = sync.OnceFunc(done)
 	if len(e.clients) == 0 {
 		e.drained()
 	}
@@ -191,8 +220,8 @@ func (e *engine) drain(done func()) {
 	}
 }
 
-// stop abandons all work, and ends the loop, which closes the connections. The shards roll back. It runs on the loop,
-// or while that does not run.
+// stop abandons all work, and ends the event loop, which closes all connections. The shards then roll back the open
+// transactions. stop must run on the loop, or while the loop does not run.
 func (e *engine) stop() {
 	defer e.runner.Stop()
 	e.closing = true

@@ -23,31 +23,43 @@ import (
 )
 
 const (
-	// yieldSeldom is as long as the runtime lets any goroutine run. Each yield moves a loop to another thread, and an
-	// engine yields by itself whenever it has given a goroutine work.
+	// yieldSeldom is how often a busy event loop yields to the Go scheduler, which is as long as the runtime lets any
+	// goroutine run. Each yield moves the loop to another thread, and an engine yields anyway whenever it has given a
+	// goroutine work.
 	yieldSeldom = 10 * time.Millisecond
 
-	// A session serves only the clients of its own loop. So another loop is used only once each has clientsOfLoop
-	// clients, and while the sidecar's fair part of every shard's slots leaves each loop slotsOfLoop.
+	// clientsOfLoop is how many clients each event loop in use must have, before a further loop gets any. A session
+	// serves only the clients of its own loop, so fewer loops share sessions better.
 	clientsOfLoop = 16
-	slotsOfLoop   = 4
+	// slotsOfLoop is the least number of connection slots that each event loop in use must get, of the sidecar's fair
+	// share on every shard. A further loop is used only if that still holds.
+	slotsOfLoop = 4
 )
 
-// engines are the endpoint's event loops, and what they share. To each other they are otherwise as sidecars are. Any
-// goroutine may use it.
+// engines are the event loops of the SQL port, and what they share. Apart from that, they are as independent of each
+// other as sidecars are. Any goroutine may use this type.
 type engines struct {
+	// each has one engine for each event loop. The first one also runs the listener.
 	each []*engine
 
-	schemas     *schemas.Source
-	catalogs    *results.Catalogs
-	deadlocks   *deadlock.Detector
-	memory      *memory.Budget
-	storing     *resultcache.Budget
-	panics      *panics.Reporter
-	alterations atomic.Uint64 // counts the transactions that may have committed DDL
+	// schemas supplies the database schema by which statements are routed.
+	schemas *schemas.Source
+	// catalogs supplies the snapshots of the system catalogs that decide whether a result may be cached.
+	catalogs *results.Catalogs
+	// deadlocks finds and breaks the deadlocks that span several shards.
+	deadlocks *deadlock.Detector
+	// memory is the budget of Config.MaxMemory, from which all clients reserve for large statements.
+	memory *memory.Budget
+	// storing limits how many bytes of results the sidecar stores in the cache in a second, and how long they live.
+	storing *resultcache.Budget
+	// panics logs and counts the panics that the SQL port recovers from.
+	panics *panics.Reporter
+	// alterations counts the transactions that may have committed DDL. Each engine drops its cached descriptions when
+	// the count has changed.
+	alterations atomic.Uint64
 }
 
-// newEngines opens the loops' descriptors and nothing else.
+// newEngines returns the engines for cfg.Loops event loops. It opens the loops' file descriptors, and starts nothing.
 func newEngines(cfg Config, deps Deps) (*engines, error) {
 	all := &engines{
 		memory:  memory.NewBudget(cmp.Or(cfg.MaxMemory, math.MaxInt), cfg.QueryWait),
@@ -81,7 +93,8 @@ func newEngines(cfg Config, deps Deps) (*engines, error) {
 	return all, nil
 }
 
-// run returns when all loops have ended, which they do with ctx or with the first one that fails.
+// run runs all event loops until ctx ends or one of them fails. It returns when all have ended, with the error of a
+// failed one.
 func (all *engines) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -97,7 +110,7 @@ func (all *engines) run(ctx context.Context) error {
 	return cmp.Or(errs...)
 }
 
-// abandon is for loops that have not run.
+// abandon frees the engines and their event loops, in place of run, when the server cannot start.
 func (all *engines) abandon() {
 	for _, e := range all.each {
 		e.stop()
@@ -105,7 +118,8 @@ func (all *engines) abandon() {
 	}
 }
 
-// submit has do run on each loop that has not ended, and returns how many those are.
+// submit queues a call of do on each event loop that has not ended, and returns the number of those loops. It does not
+// wait for the calls.
 func (all *engines) submit(do func(*engine)) (running int) {
 	for _, e := range all.each {
 		if e.runner.Submit(func() { do(e) }) {
@@ -115,7 +129,8 @@ func (all *engines) submit(do func(*engine)) (running int) {
 	return running
 }
 
-// gather returns what ask says on each loop, in no order. ok is false if one has not answered within snapshotWithin.
+// gather calls ask on each event loop, and returns the answers in no particular order. If a loop has ended, or has not
+// answered within snapshotWithin, it returns no answers and false.
 func gather[T any](all *engines, ask func(*engine) T) (answers []T, ok bool) {
 	answered := make(chan T, len(all.each))
 	if all.submit(func(e *engine) { answered <- ask(e) }) < len(all.each) {
@@ -132,16 +147,18 @@ func gather[T any](all *engines, ask func(*engine) T) (answers []T, ok bool) {
 	return answers, true
 }
 
+// receive gives a message of Deps.Broadcast to all event loops, and returns when they have acted on it. It must not run
+// on one of them.
 func (all *engines) receive(message []byte) {
 	managers := each.Map(all.each, func(e *engine) *txn.Manager { return e.txns })
 	txn.Receive(managers, message)
 }
 
-// of returns the engine that has the client with an id, if any has.
+// of returns the only engine that can have the client with the process id id. That client need not exist.
 func (all *engines) of(id uint32) *engine { return all.each[id%uint32(len(all.each))] }
 
-// choose returns the engine for a new client, and counts that client. clients includes it. slots is the least of the
-// sidecar's fair parts of the shards' slots.
+// choose returns the engine for a new client, which is the least loaded of those in use, and adds the client to its
+// load. clients is the server's number of clients, including the new one. slots is the result of Server.fairSlots.
 func (all *engines) choose(clients, slots int) *engine {
 	e := slices.MinFunc(all.each[:loopsInUse(len(all.each), clients, slots)], func(a, b *engine) int {
 		return cmp.Compare(a.load.Load(), b.load.Load())
@@ -150,6 +167,8 @@ func (all *engines) choose(clients, slots int) *engine {
 	return e
 }
 
+// loopsInUse returns how many of the event loops take new clients, given the number of clients and the sidecar's fair
+// share of connection slots. The result is between 1 and loops.
 func loopsInUse(loops, clients, slots int) int {
 	return max(min(loops, (clients+clientsOfLoop-1)/clientsOfLoop, slots/slotsOfLoop), 1)
 }

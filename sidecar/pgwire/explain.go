@@ -19,8 +19,8 @@ import (
 // maxExplainedKeys is how many keys EXPLAIN (ROUTE) lists.
 const maxExplainedKeys = 20
 
-// explainColumns is the RowDescription of EXPLAIN (ROUTE), in the formats of b unless that is nil. Text has the same
-// bytes in both.
+// explainColumns returns the RowDescription of EXPLAIN (ROUTE), in the result formats of b unless that is nil. The rows
+// need no such care, since text has the same bytes in both formats.
 func explainColumns(b *wire.Binding) wire.Message {
 	var formats []int16
 	if b != nil {
@@ -50,7 +50,8 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	default:
 		p = w.Router().ExplainCopy(p)
 		row = [][]byte{[]byte(listShards(w.e.deps.Topology.Current(), p)), listKeys(p.Keys), nil}
-		// Planning a scatter takes a session, which would pass for an earlier statement of a pipeline.
+		// The result cache is asked first. Planning a scatter takes a session, which the cache would mistake for an
+		// earlier statement of a pipeline.
 		ofResult, err := w.results.explain(st, b)
 		if err != nil {
 			return err
@@ -80,12 +81,14 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	return nil
 }
 
+// refusalText returns the message and the hint of an error as one text.
 func refusalText(err error) string {
 	refusal := sqlerr.ForClient(err)
 	return strings.TrimSpace(refusal.Message + ". " + refusal.Hint)
 }
 
-// planLines describes what a placed statement touches. The plan of a scatter names its tables itself.
+// planLines returns the lines of EXPLAIN (ROUTE, VERBOSE) that name the tables which a statement reads and writes. The
+// plan of a scatter names the tables that it reads itself.
 func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	if len(route.Written) > 0 {
 		lines = append(lines, "writes: "+strings.Join(route.Written, ", "))
@@ -101,7 +104,8 @@ func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	return lines
 }
 
-// explainMethod says how a placed statement runs. It plans one that is scattered, and then returns its lines too.
+// explainMethod returns the reason column of EXPLAIN (ROUTE) for a statement with the placement p. If the statement is
+// scattered over several shards, explainMethod plans it, and returns the lines of that plan too.
 func explainMethod(
 	tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement,
 ) (reason string, lines []string, err error) {
@@ -121,6 +125,8 @@ func explainMethod(
 	return reason, strings.Split(scatter.Text, "\n"), err
 }
 
+// listShards returns the shard column of EXPLAIN (ROUTE): the names of the shards on which p runs a statement,
+// separated by commas.
 func listShards(t *topology.Topology, p exec.Placement) string {
 	if p.Method != plan.NoMethod && p.Method != plan.Reference {
 		return strings.Join(exec.ShardsWith(t, p.Keys), ", ")
@@ -132,7 +138,8 @@ func listShards(t *topology.Topology, p exec.Placement) string {
 	return strings.Join(names, ", ")
 }
 
-// listKeys returns nil for no keys.
+// listKeys returns the keys column of EXPLAIN (ROUTE): up to maxExplainedKeys shard keys, separated by commas. For no
+// keys it returns nil, which the client gets as NULL.
 func listKeys(keys []bind.Key) (list []byte) {
 	for i, key := range keys {
 		if i > 0 {

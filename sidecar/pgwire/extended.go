@@ -13,10 +13,12 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// This file serves the messages of the extended protocol. Those of a query are passed on without waiting for the
-// answer, under the name that the statement has in the session. For any other statement the worker answers Parse, Bind
-// and Describe itself, and acts at Execute.
+// This file serves the messages of the extended protocol. The worker forwards the messages of a query without waiting
+// for the answer, under the name that the statement has in the session. For a control statement the worker answers
+// Parse, Bind and Describe itself, and acts at Execute.
 
+// parse serves a Parse message, and adds the statement to the client's prepared statements. If a cache can answer an
+// unnamed statement, parse also serves the Bind, Describe and Execute that follow.
 func (w *worker) parse(m wire.Message) error {
 	c := w.c
 	body := m.Body()
@@ -28,7 +30,8 @@ func (w *worker) parse(m wire.Message) error {
 	}
 	last := c.statements.unnamed
 	if len(name) == 0 {
-		c.statements.set("", nil) // also if this Parse fails
+		// As on a server, the unnamed statement is gone even if this Parse fails.
+		c.statements.set("", nil)
 	} else if err := c.statements.mayName(name, len(sql), &w.e.cfg); err != nil {
 		return err
 	}
@@ -39,7 +42,9 @@ func (w *worker) parse(m wire.Message) error {
 			return err
 		}
 	} else if len(last.Scanned.Literals) > 0 || last.Signature != 0 {
-		st = new(*last) // a session that still has the last one has read its literals or columns at another time
+		// The text is the same, but the statement must be a new one. A session that still has the last one has read its
+		// literals or its columns at another time.
+		st = new(*last)
 		st.Signature = 0
 	}
 	w.record.parse(st)
@@ -60,8 +65,13 @@ func (w *worker) parse(m wire.Message) error {
 	return err
 }
 
+// cureOfStatements begins the hint of an error about too many statements or portals. The name of a setting completes
+// it.
 const cureOfStatements = "Close those that are not needed, or raise postgres."
 
+// newStatement analyzes the text of a Parse, and returns a statement that shares no memory with the client's input.
+// types are the declared parameter types, and named is false for the unnamed statement. It fails if sql has several
+// statements.
 func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Statement, error) {
 	rest, err := w.Router().Analyze(sql, &w.current)
 	switch {
@@ -76,7 +86,8 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Sta
 	}, nil
 }
 
-// parseInSession has a server parse a new statement.
+// parseInSession sends the Parse of st, which the client calls name, to a session, whose answer is relayed. If the Bind
+// follows, its parameters choose the shard. For a control statement the worker answers ParseComplete itself.
 func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 	if err := w.c.Transaction().Usable(); err != nil && st.Plan != nil && !endsTransaction(st) {
 		return err
@@ -89,7 +100,8 @@ func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 		return err
 	}
 	var s *txn.Session
-	rewritten := st.Plan.ReadsLastValues() || st.Plan.Signals() // at Bind, and then it has another route
+	// Such a statement is rewritten at Bind, and then it has another route.
+	rewritten := st.Plan.ReadsLastValues() || st.Plan.Signals()
 	if bound && !st.Plan.Unparsed && !rewritten {
 		w.binding.Params.Types = st.Types
 		s, _, err = w.Router().Choose(st, &w.binding.Params)
@@ -105,10 +117,13 @@ func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 	return s.Parse(&st.Statement, backend.Relay)
 }
 
+// chooseToParse returns a session that can parse or describe st while the values of its parameters are not known.
 func (w *worker) chooseToParse(st *exec.Statement) (*txn.Session, error) {
 	return w.Router().ChooseToParse(st, w.c.portals.unnamed.statement != nil)
 }
 
+// bind serves a Bind message. If the answer needs no session, as after a cache hit, bind serves the Describe and
+// Execute that follow too. Otherwise it makes the portal, for which a query is routed and sent to its session.
 func (w *worker) bind(m wire.Message) error {
 	b := &w.binding
 	if !b.Decode(m) {
@@ -143,7 +158,9 @@ func (w *worker) bind(m wire.Message) error {
 	if !st.Is(plan.Query) {
 		return w.bindControl(m, st)
 	}
-	if st.Plan.Procedural { // it may commit if it ends the batch, however the messages were cut into packets
+	// Procedural code may commit only if it ends the batch. The worker waits for the messages that decide this, so that
+	// it does not matter how they were cut into packets.
+	if st.Plan.Procedural {
 		if _, _, err := executionIn(w.in.peek, 0); err != nil {
 			return err
 		}
@@ -160,11 +177,13 @@ func (w *worker) bind(m wire.Message) error {
 	return nil
 }
 
+// duplicatePortal returns a server's error for a Bind to a portal that already exists.
 func duplicatePortal(name []byte) error {
 	return sqlerr.Refuse(sqlerr.DuplicatePortal, "", "cursor %q already exists", name)
 }
 
-// bindControl makes the portal of a statement that is no query.
+// bindControl serves the Bind m of the control statement st. It checks the Bind as a server would, and keeps a copy in
+// the portal for Execute. No session is sent anything.
 func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
 	tx := w.c.Current()
 	b := &wire.Binding{}
@@ -187,16 +206,19 @@ func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
 	return err
 }
 
-// reference decodes a Describe or a Close.
+// reference decodes a Describe or Close message. of is wire.OfStatement or wire.OfPortal, and name names that statement
+// or portal.
 func reference(m wire.Message) (of byte, name []byte, err error) {
 	body := m.Body()
-	of, name = body.Byte(), body.Text()
+	of = body.Byte()
+	name = body.Text()
 	if !body.Whole() || of != wire.OfStatement && of != wire.OfPortal {
 		return 0, nil, errMalformed
 	}
 	return of, name, nil
 }
 
+// describe serves a Describe message, of a prepared statement or of a portal.
 func (w *worker) describe(m wire.Message) error {
 	of, name, err := reference(m)
 	switch {
@@ -215,7 +237,8 @@ func (w *worker) describe(m wire.Message) error {
 	return err
 }
 
-// describeExhausted has a session describe the unnamed portal, whose rows have come from the cache.
+// describeExhausted serves the Describe m of the unnamed portal p, whose rows the sidecar has given without a session.
+// No session has that portal, so a session binds it just to describe it.
 func (w *worker) describeExhausted(m wire.Message, p portal) error {
 	s, there, err := w.prepareToDescribe(p.statement)
 	if err == nil {
@@ -225,6 +248,8 @@ func (w *worker) describeExhausted(m wire.Message, p portal) error {
 	return err
 }
 
+// describeStatement gives the client the parameter types and the columns of its prepared statement name. A session
+// describes a query, and the worker any other statement.
 func (w *worker) describeStatement(name []byte) error {
 	st, err := w.c.statements.lookUp(name)
 	if err != nil {
@@ -240,7 +265,7 @@ func (w *worker) describeStatement(name []byte) error {
 	return err
 }
 
-// prepareToDescribe returns a session that has a query, and the query's name there.
+// prepareToDescribe returns a session in which the query st is prepared, and the name that st has there.
 func (w *worker) prepareToDescribe(st *exec.Statement) (s *txn.Session, there string, err error) {
 	if err = w.c.Transaction().Usable(); err != nil {
 		return nil, "", err
@@ -254,14 +279,16 @@ func (w *worker) prepareToDescribe(st *exec.Statement) (s *txn.Session, there st
 	return s, there, err
 }
 
-// describeControl describes a statement that is no query, or with a binding its portal.
+// describeControl answers a Describe of the control statement st. If b is not nil, the Describe is of the portal with
+// that binding, and so the answer has no parameter types.
 func (w *worker) describeControl(st *exec.Statement, b *wire.Binding) error {
 	if err := w.drain(); err != nil {
 		return err
 	}
 	explains := st.Is(plan.ExplainRoute)
 	if b == nil {
-		types := make([]uint32, parametersOf(st)) // for 0, drivers send any value as text
+		// An undeclared type stays 0, for which drivers send any value as text.
+		types := make([]uint32, parametersOf(st))
 		copy(types, st.Types)
 		w.Out.Write(wire.AppendTypes(wire.AppendHeader(nil, wire.ParameterDescription, 2+4*len(types)), types))
 	}
@@ -273,13 +300,16 @@ func (w *worker) describeControl(st *exec.Statement, b *wire.Binding) error {
 	return nil
 }
 
-// forwardToPortal sends a message to the session that has a portal. That may be a cursor of DECLARE.
+// forwardToPortal sends m, a Describe or an Execute, to the session that has the portal name, and returns that session.
+// The portal may be a cursor that DECLARE has opened.
 func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, err error) {
 	tx := w.c.Transaction()
 	if err := tx.Usable(); err != nil {
 		return nil, err
 	}
-	if p := w.c.portals.unnamed; len(name) == 0 && (p.statement == nil || p.exhausted != nil) { // the session may have it still
+	// The worker refuses a missing unnamed portal itself, since the session may still have an earlier one.
+	unnamed := &w.c.portals.unnamed
+	if len(name) == 0 && (unnamed.statement == nil || unnamed.exhausted != nil) {
 		return nil, sqlerr.Refuse(sqlerr.NoPortal, "", `portal "" does not exist`)
 	}
 	if shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name)); shard != "" {
@@ -300,6 +330,8 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	return s, err
 }
 
+// execute serves an Execute message. It forwards the message to the portal's session, runs the portal on several
+// shards, or runs a control statement.
 func (w *worker) execute(m wire.Message) error {
 	body := m.Body()
 	name := body.Text()
@@ -307,7 +339,8 @@ func (w *worker) execute(m wire.Message) error {
 	if !body.Whole() {
 		return errMalformed
 	}
-	w.c.Transaction() // whose end frees the portal
+	// This begins a transaction if there is none, since only the end of a transaction frees the portal.
+	w.c.Transaction()
 	p := w.c.portals.get(name)
 	first := !p.executed
 	if w.record.execute(p.statement, limit, p.executed); p.statement != nil && !p.executed {
@@ -367,6 +400,8 @@ func (w *worker) execute(m wire.Message) error {
 	}
 }
 
+// close serves a Close message, which frees one of the client's prepared statements or portals. It does not close the
+// connection.
 func (w *worker) close(m wire.Message) error {
 	of, name, err := reference(m)
 	if err != nil {

@@ -11,30 +11,37 @@ import (
 )
 
 const (
-	// maxUnread is how much input may wait for a busy worker before the client's socket is paused.
+	// maxUnread is how many bytes of input may wait for a busy worker before the client's socket is paused.
 	maxUnread = 256 << 10
-	// maxRepeatable is how much input is kept so that a batch can be repeated, unless it is one message.
+	// maxRepeatable is how many bytes of handled messages are kept so that a batch can be retried. A longer batch
+	// cannot be retried, unless it is a single message.
 	maxRepeatable = 1 << 20
-	// copiesOfInput is how often a message may be in memory at once: as it has arrived, as a statement or the
+	// copiesOfInput is how many copies of a message may be in memory at once: as it has arrived, as a statement or the
 	// arguments of an execution, and on its way to a shard.
 	copiesOfInput = 3
 )
 
+// errMalformed is the error for a message whose body cannot be decoded.
 var errMalformed = sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message format")
 
-// input is what a client has sent. Messages that were read stay in it until discardRead, so that a batch can be
-// repeated.
+// input buffers what a client has sent, and cuts it into messages. Messages that were read stay in it until
+// discardRead, so that a batch can be retried.
 type input struct {
-	c       *client
-	buf     []byte
-	read    int
-	awaited bool // the worker waits for more
+	// c is the client that sends the input.
+	c *client
+	// buf has the bytes that have arrived: first those that were read, then the unread ones.
+	buf []byte
+	// read is the offset in buf of the first unread byte.
+	read int
+	// awaited is true while the worker is waiting for more input, so that the socket must not be paused.
+	awaited bool
 }
 
+// unread returns the bytes that have arrived, and that the worker has not consumed yet.
 func (in *input) unread() []byte { return in.buf[in.read:] }
 
-// discardRead frees the space of the messages that were read, which become invalid. It moves each byte at most once
-// on average.
+// discardRead frees the space of the messages that were read, which become invalid. It does nothing while more bytes
+// are unread than read, so that it moves each byte at most once on average.
 func (in *input) discardRead() {
 	if unread := in.unread(); len(unread) <= in.read {
 		in.buf = in.buf[:copy(in.buf, unread)]
@@ -42,7 +49,8 @@ func (in *input) discardRead() {
 	}
 }
 
-// trim frees the input that the batch will not read again.
+// trim frees the messages that were read, unless the batch b may still be retried. It forbids a retry once they exceed
+// maxRetryInput.
 func (in *input) trim(b *txn.Batch) {
 	if in.read > maxRepeatable {
 		b.Unmark()
@@ -52,7 +60,8 @@ func (in *input) trim(b *txn.Batch) {
 	}
 }
 
-// peek waits for the message that begins offset bytes into the unread input. It returns early with an error of the
+// peek waits for the message that begins offset bytes into the unread input, and returns it without consuming it. It
+// also waits while the client or the session is behind with reading. It returns early with an error of the
 // transaction's session, since the client may be waiting to be told.
 func (in *input) peek(offset int) (wire.Message, error) {
 	for c := in.c; ; {
@@ -73,8 +82,9 @@ func (in *input) peek(offset int) (wire.Message, error) {
 	}
 }
 
-// frame returns the message at an offset of the unread input, or nil if it is incomplete. After a bad length no later
-// message can be found, so the client is disconnected.
+// frame returns the message at an offset of the unread input, or nil if that has not arrived completely. It neither
+// waits nor consumes. If the message's length is invalid or exceeds MaxMessage, frame disconnects the client, since no
+// later message could be found.
 func (in *input) frame(offset int) wire.Message {
 	rest := in.unread()[offset:]
 	if len(rest) < wire.HeaderSize {
@@ -93,8 +103,9 @@ func (in *input) frame(offset int) wire.Message {
 	return nil
 }
 
-// makeRoom reserves the memory for a large message that has begun to arrive, and reports whether that has taken time,
-// in which more may have come.
+// makeRoom reserves memory and grows the buffer for a large message that has begun to arrive, at an offset of the
+// unread input. It disconnects the client if the memory is refused. The reservation may wait, and waited is true if
+// more input has arrived meanwhile.
 func (in *input) makeRoom(offset int) (waited bool) {
 	rest := in.unread()[offset:]
 	if len(rest) < wire.HeaderSize || wire.Size(rest) < memory.Free/copiesOfInput {
@@ -105,13 +116,15 @@ func (in *input) makeRoom(offset int) (waited bool) {
 	end := in.read + offset + size
 	if err := in.c.Memory.Reserve(memory.Input, copiesOfInput*size); err != nil {
 		in.c.refuseMessage(end-len(in.buf), sqlerr.ForClient(err))
-	} else if end > cap(in.buf) { // growing by steps would leave several times its size as garbage
+	} else if end > cap(in.buf) {
+		// Growing the buffer by steps would leave several times its size as garbage.
 		in.buf = append(make([]byte, 0, end+maxUnread), in.buf...)
 	}
 	return len(in.buf) != had
 }
 
-// shrink frees a large buffer after its batch, and reports whether it has.
+// shrink replaces a large buffer by a copy of its unread bytes, and reports whether it has done so. It is called after
+// a batch.
 func (in *input) shrink() bool {
 	if cap(in.buf) < 2*maxRepeatable || len(in.unread()) > maxRepeatable {
 		return false
@@ -121,7 +134,8 @@ func (in *input) shrink() bool {
 	return true
 }
 
-// await waits for more of the message at an offset of the unread input. It disconnects a client that will send none.
+// await suspends the worker until more of the message at an offset of the unread input may have arrived. It may return
+// early. It disconnects a client that will send no more.
 func (in *input) await(offset int) {
 	c := in.c
 	if !c.gone() && in.makeRoom(offset) {
@@ -140,8 +154,9 @@ func (in *input) await(offset int) {
 	in.awaited = false
 }
 
-// peekBind decodes into b the Bind that follows a Parse, if there is one, so that the Parse goes to the right shard at
-// once. Waiting for the next message is safe: a client gets no answer before its Flush or Sync.
+// peekBind reports whether the next message, perhaps after a Describe, is a Bind of the statement name. If so, it has
+// decoded that Bind into b, without consuming it. A Parse uses this to go to the right shard at once. Waiting for the
+// next message is safe, since a client can expect no answer before its Flush or Sync.
 func (in *input) peekBind(name []byte, b *wire.Binding) (found bool, err error) {
 	m, err := in.peek(0)
 	if err == nil && m.Kind() == wire.Describe {
@@ -150,31 +165,41 @@ func (in *input) peekBind(name []byte, b *wire.Binding) (found bool, err error) 
 	return err == nil && m.Kind() == wire.Bind && b.Decode(m) && bytes.Equal(b.Statement, name), err
 }
 
-// batchEnd is the messages between a Bind and Sync.
+// batchEnd describes the messages that end a batch after a Bind of the unnamed portal: perhaps Describe, then Execute
+// and Sync.
 type batchEnd struct {
+	// describes is true if a Describe of the portal comes before the Execute.
 	describes bool
-	limit     uint32 // of Execute
-	offset    int    // of the Sync in the unread input
+	// limit is the row limit of the Execute. 0 means all rows.
+	limit uint32
+	// offset is the position of the Sync in the unread input.
+	offset int
 }
 
-// endsWith reports whether a statement of a Query, or else that of the Bind b, is fetched at once and ends its batch.
-// It does not wait, and reports false unless that is certain from what has arrived.
+// endsWith reports whether the Bind b is followed by one Execute without a row limit, and then Sync. b is nil for a
+// statement of a Query, for which the result is true. It does not wait, and reports false if the messages have not
+// arrived yet.
 func (in *input) endsWith(b *wire.Binding) bool {
 	end, ok := in.arrivedEnd(b)
 	return ok && end.limit == 0
 }
 
-// runsOnce is endsWith for a statement that may be fetched only in part.
+// runsOnce reports whether the Bind b is followed by one Execute, with any row limit, and then Sync. b is nil for a
+// statement of a Query, for which the result is true. It does not wait, and reports false if the messages have not
+// arrived yet.
 func (in *input) runsOnce(b *wire.Binding) bool {
 	_, ok := in.arrivedEnd(b)
 	return ok
 }
 
+// arrivedEnd returns the messages that follow the Bind b, and reports whether they have arrived, execute the unnamed
+// portal once, and end the batch. It does not wait. For a nil b, which stands for a Query, it reports true.
 func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 	if b == nil {
 		return batchEnd{}, true
 	}
-	end, ok, _ := executionIn(func(offset int) (wire.Message, error) { // the only error is that below
+	// The only possible error is io.ErrUnexpectedEOF, with which ok is false.
+	end, ok, _ := executionIn(func(offset int) (wire.Message, error) {
 		if m := in.frame(offset); m != nil {
 			return m, nil
 		}
@@ -183,9 +208,10 @@ func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 	return end, ok && len(b.Portal) == 0
 }
 
-// peekBatchEnd reports whether the rest of the batch binds the unnamed portal, into b, and runs it once. parsed says
-// that the present message is the Parse of the unnamed statement; otherwise it is the Bind, m. It may wait, for the
-// reason that peekBind gives.
+// peekBatchEnd reports whether the rest of the batch binds the unnamed portal and executes it once. If so, it has
+// decoded the Bind into b, and end describes what follows. If parsed is true, the present message m is the Parse of the
+// unnamed statement. Otherwise m is the Bind. peekBatchEnd consumes nothing. It may wait, which is safe for the reason
+// given at peekBind.
 func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end batchEnd, ok bool, err error) {
 	offset := 0
 	if parsed {
@@ -200,6 +226,8 @@ func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end
 	return executionIn(in.peek, offset)
 }
 
+// executionIn reports whether the messages from offset on are an optional Describe and an Execute of the unnamed
+// portal, and then Sync. If so, end describes them. peek returns the message at an offset of the unread input.
 func executionIn(peek func(offset int) (wire.Message, error), offset int) (end batchEnd, ok bool, err error) {
 	m, err := peek(offset)
 	if err == nil && m.Kind() == wire.Describe && bytes.Equal(m[wire.HeaderSize:], []byte{wire.OfPortal, 0}) {
@@ -212,7 +240,9 @@ func executionIn(peek func(offset int) (wire.Message, error), offset int) (end b
 	}
 	body := m.Body()
 	portal := body.Text()
-	if end.limit, end.offset = body.Uint32(), offset+len(m); !body.Whole() || len(portal) > 0 {
+	end.limit = body.Uint32()
+	end.offset = offset + len(m)
+	if !body.Whole() || len(portal) > 0 {
 		return end, false, nil
 	}
 	m, err = peek(end.offset)

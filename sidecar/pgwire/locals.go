@@ -17,14 +17,16 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// maxRecalledStatements bounds the statements of a Query that a localSetter answers.
+// maxRecalledStatements is the most statements that a Query may have for a localSetter to answer it.
 const maxRecalledStatements = 64
 
-// localSetter answers SET, RESET, SHOW and set_config for one worker, so that a request whose reads all hit takes no
-// session. Like resultRead it consumes no message and writes none until it has the answer.
+// localSetter answers SET, RESET, SHOW and set_config for the worker w without taking a session, so that a request
+// whose reads all hit the cache needs none. Like resultRead, it consumes no message and writes none until it has the
+// answer.
 type localSetter struct{ w *worker }
 
-// settingFormOf returns nil unless a statement does nothing but set or show settings.
+// settingFormOf returns which settings st sets or shows, and the columns of its result. It returns nil if st does
+// anything else.
 func settingFormOf(st *exec.Statement) *plan.SettingForm {
 	if st.Plan == nil {
 		return nil
@@ -32,7 +34,8 @@ func settingFormOf(st *exec.Statement) *plan.SettingForm {
 	return cmp.Or(st.Plan.Locals, st.Plan.Session)
 }
 
-// applies reports whether a statement is worth a look.
+// applies reports whether st only sets or shows settings, and the client's state may allow an answer without a session.
+// It reports false unless the cluster caches results.
 func (l localSetter) applies(st *exec.Statement) bool {
 	c := l.w.c
 	switch {
@@ -44,8 +47,9 @@ func (l localSetter) applies(st *exec.Statement) bool {
 	return c.MayRecall() && isPlainText(st.SQL) && c.portals.unnamed.served == nil
 }
 
-// give makes a statement take effect without the client's taking a session, and returns the values of its result. It
-// returns nil if a server has to run it.
+// give makes st take effect without the client's taking a session, and returns the values of its result, row by row.
+// shown is nil if a server has to run st. params are the decoded parameters of its Bind, and arguments the encoded
+// ones.
 func (l localSetter) give(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	if st.Plan.Locals != nil {
 		return l.holdBack(st, params, arguments)
@@ -58,7 +62,9 @@ func (l localSetter) give(st *exec.Statement, params *bind.Params, arguments []b
 	return all[0], nil
 }
 
-// recall is txn.Client.Recall, unless set_config may be a user's function.
+// recall applies statements that set or show the session's settings, by what a server has answered to them before
+// (txn.Client.Recall). It returns the result values of each statement. It returns nil if a server has to run them, as
+// when set_config may be a user's function.
 func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) ([][]string, error) {
 	calls := func(st *exec.Statement) bool { return st.Plan.Calls("set_config") }
 	if slices.ContainsFunc(statements, calls) && !l.w.results.read.KnowsSetConfig(l.w.c.Client) {
@@ -67,12 +73,15 @@ func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) 
 	return l.w.c.Recall(params, statements...)
 }
 
-// holdBack returns the values of the statement's settings, if it has held the statement back. Otherwise it leaves the
-// settings to the batch, for the statement's way to a session.
+// holdBack defers st, which makes settings for the transaction only, until the transaction takes a session. It returns
+// the values that a server would give those settings. If st cannot be deferred, holdBack returns nil, and leaves the
+// settings in w.Locals for when st is sent.
 func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	w := l.w
 	locals := w.c.LocalsOf(st, params)
-	if locals != nil && w.c.MayAsk() { // also for the reads' profile, which no client with a session can ask for
+	// Foresee is called even if st cannot be deferred. It also fetches the profile of settings that the later reads
+	// need, which a client cannot ask for once it has a session.
+	if locals != nil && w.c.MayAsk() {
 		shown, err = w.results.read.Foresee(w.c.Client, locals)
 	}
 	if shown == nil || !w.c.MayHoldBack(st, arguments, locals) {
@@ -84,27 +93,32 @@ func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments
 	return shown, nil
 }
 
-// query answers a statement of a Query, or the Execute of SET or RESET.
+// query answers st without a session, where st is a statement of a Query, or a SET or RESET at its Execute. served is
+// false if a server has to run st.
 func (l localSetter) query(st *exec.Statement) (served bool, err error) {
 	w := l.w
 	endsBatch := !w.Block && (w.Synced || w.Last)
-	if st.Plan.Session != nil && !endsBatch { // an error later in the batch would take it back
+	// A setting of the session must end the batch, since a later error in the batch would take it back.
+	if st.Plan.Session != nil && !endsBatch {
 		return false, nil
 	}
 	shown, err := l.give(st, &txn.NoParams, wire.NoArguments)
 	if shown == nil {
 		return false, err
 	}
-	if st.Is(plan.Query) { // worker.control has counted any other
+	// worker.control has already counted a statement that is no query.
+	if st.Is(plan.Query) {
 		w.e.counts.Queries++
 	}
 	l.writeAnswer(st, shown)
 	return true, nil
 }
 
+// errOtherStatement stops the scan of a Query in queryAll, at a statement that it cannot answer. No client sees it.
 var errOtherStatement = errors.New("the Query does more than set or show the session's settings")
 
-// queryAll answers a Query of several statements, if all of them set or show settings of the session.
+// queryAll answers a Query of several statements without a session, if all of them set or show settings of the session.
+// Otherwise served is false, and none of them has taken effect.
 func (l localSetter) queryAll(sql []byte) (served bool, err error) {
 	w := l.w
 	var all []*exec.Statement
@@ -116,7 +130,8 @@ func (l localSetter) queryAll(sql []byte) (served bool, err error) {
 		return nil
 	}
 	if w.eachStatement(sql, collect) != nil {
-		return false, nil // the caller meets any other error again
+		// An error other than errOtherStatement is not lost, since the caller analyzes the text again.
+		return false, nil
 	}
 	shown, err := l.recall(&txn.NoParams, all...)
 	if shown == nil {
@@ -132,7 +147,8 @@ func (l localSetter) queryAll(sql []byte) (served bool, err error) {
 	return true, nil
 }
 
-// writeAnswer writes all that a server says to a statement of a Query.
+// writeAnswer gives the client all that a server would answer to st in a Query: only the command tag for SET or RESET,
+// and otherwise the columns and the rows that have the values shown.
 func (l localSetter) writeAnswer(st *exec.Statement, shown []string) {
 	if st.Is(plan.Set) {
 		l.w.Out.WriteComplete(st.Plan.Tag)
@@ -143,14 +159,16 @@ func (l localSetter) writeAnswer(st *exec.Statement, shown []string) {
 	l.writeRows(form, shown, 0)
 }
 
-// describe returns a server's description of SHOW or of a call of set_config, or nil.
+// describe returns the ParameterDescription and RowDescription that a server would give for st, which is SHOW or a call
+// of set_config. It returns nil if a server has to be asked.
 func (l localSetter) describe(st *exec.Statement) ([]byte, error) {
 	form := settingFormOf(st)
 	types, usual := form.ParameterTypes(st.Types)
 	if !usual || !isPlainText(st.SQL) {
 		return nil, nil
 	}
-	if form.Shows { // a server refuses the Parse if it has no such setting
+	// A server refuses the Parse of SHOW if it has no such setting.
+	if form.Shows {
 		if shown, err := l.recall(&txn.NoParams, st); shown == nil {
 			return nil, err
 		}
@@ -161,14 +179,17 @@ func (l localSetter) describe(st *exec.Statement) ([]byte, error) {
 	return append(params, textColumns(form.Columns, nil)...), nil
 }
 
-// isPlainText reports whether a server's scanner can object to no character of a text, in any encoding.
+// isPlainText reports whether sql has no backslash and no character above '~'. A server's scanner accepts the
+// characters of such a text in any encoding.
 func isPlainText(sql []byte) bool {
 	return !bytes.ContainsFunc(sql, func(r rune) bool { return r == '\\' || r > '~' })
 }
 
-// execute answers the Bind m of SHOW or of a call of set_config, and the rest of its batch.
+// execute answers the Bind m of SHOW or of a call of set_config without a session, together with the Describe and
+// Execute that end its batch. It leaves the Sync unread. served is false if a server has to run st.
 func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, err error) {
-	w, b := l.w, &l.w.binding
+	w := l.w
+	b := &w.binding
 	end, ok, err := w.in.peekBatchEnd(m, false, b)
 	form := settingFormOf(st)
 	columns := form.Columns
@@ -187,7 +208,8 @@ func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, e
 	}
 	w.e.counts.Queries++
 	w.record.execute(st, int(end.limit), false)
-	if w.c.InBlock() { // otherwise the Sync ends it
+	// Outside a transaction block no portal is needed, since the Sync would end it.
+	if w.c.InBlock() {
 		w.c.portals.set(nil, portal{statement: st, exhausted: bytes.Clone(b.Arguments), executed: true})
 	}
 	w.in.read += end.offset
@@ -199,18 +221,21 @@ func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, e
 	return true, nil
 }
 
-// fitsFormats reports whether a server takes the formats of a Bind for so many values.
+// fitsFormats reports whether a server accepts the format codes of a Bind for that number of values.
 func fitsFormats(formats []int16, values int) bool {
 	unknown := func(format int16) bool { return format != 0 && format != wire.BinaryFormat }
 	return (len(formats) <= 1 || len(formats) == values) && !slices.ContainsFunc(formats, unknown)
 }
 
-// writeRows writes the whole result of SHOW or set_config, which limit allows. Text has the same bytes in both formats.
+// writeRows gives the client the rows of SHOW or set_config, and the message that ends them. shown has the values, row
+// by row. limit is the row limit of the Execute, or 0, and must allow all rows. The result formats do not matter, since
+// text has the same bytes in both.
 func (l localSetter) writeRows(form *plan.SettingForm, shown []string, limit int) {
 	for row := range slices.Chunk(shown, len(form.Columns)) {
 		values := make([][]byte, len(row))
 		for i, value := range row {
-			values[i] = append([]byte{}, value...) // nil would be NULL
+			// The slice must not be nil, which would stand for NULL.
+			values[i] = append([]byte{}, value...)
 		}
 		l.w.Out.Write(wire.AppendRow(nil, values))
 	}
@@ -221,7 +246,8 @@ func (l localSetter) writeRows(form *plan.SettingForm, shown []string, limit int
 	}
 }
 
-// rowsTag returns the tag of an execution that has given so many rows. form is nil for any other SELECT.
+// rowsTag returns the command tag of an execution that has returned that number of rows. form is nil for a SELECT that
+// does not deal with settings.
 func rowsTag(form *plan.SettingForm, rows int) string {
 	if form != nil && form.Shows {
 		return "SHOW"
@@ -229,11 +255,14 @@ func rowsTag(form *plan.SettingForm, rows int) string {
 	return fmt.Sprint("SELECT ", rows)
 }
 
-// textColumns returns the RowDescription of computed columns of the type text. formats are those of a Bind.
+// textColumns returns a RowDescription of computed columns of the type text, with these names. formats are the result
+// formats of a Bind, or nil.
 func textColumns(names []string, formats []int16) wire.Message {
 	var columns []pgproto3.FieldDescription
 	for i, name := range names {
-		column := pgproto3.FieldDescription{Name: []byte(name), DataTypeOID: wire.OIDText, DataTypeSize: -1, TypeModifier: -1}
+		column := pgproto3.FieldDescription{
+			Name: []byte(name), DataTypeOID: wire.OIDText, DataTypeSize: -1, TypeModifier: -1,
+		}
 		if len(formats) > 0 {
 			column.Format = formats[min(i, len(formats)-1)]
 		}

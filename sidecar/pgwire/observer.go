@@ -11,34 +11,52 @@ import (
 )
 
 const (
-	// hashedShape is how much of a scanner's shape tells it from others: as much as its normalized text is made of.
+	// hashedShape is how many bytes of a scanner's shape are hashed to tell it from others. A statement's normalized
+	// text is made of no more than these.
 	hashedShape = 64 << 10
-	// Slow statements are handed over together, since all statements are slow when the machine is overloaded.
+	// slowBatch is how many slow statements are collected before the slow log gets them. They are handed over together,
+	// since all statements are slow when the machine is overloaded.
 	slowBatch = 128
+	// slowDelay is the longest that a slow statement waits for the others of its batch.
 	slowDelay = 20 * time.Millisecond
 )
 
 // observer takes the records of all clients' statements to the counters, the table of shapes and the slow log. It
 // belongs to the event loop.
 type observer struct {
-	loop    *evloop.Loop
-	counts  *sqlstats.Statements
-	table   sqlstats.Table
-	slowLog SlowLog // may be nil
-	slow    []sqlstats.Slow
+	// loop is the engine's event loop, which supplies the clock and the timers.
+	loop *evloop.Loop
+	// counts are the engine's totals over all statements.
+	counts *sqlstats.Statements
+	// table has the statistics of each shape, which is a statement's text without its literals.
+	table sqlstats.Table
+	// slowLog takes the slow statements. It may be nil.
+	slowLog SlowLog
+	// slow has the slow statements that slowLog has not been given yet.
+	slow []sqlstats.Slow
 
-	// recent spares most statements their normalization. It is indexed by the hash of the scanner's shape.
+	// recent caches the entries of table for recent statements, so that most statements need not be normalized. It is
+	// indexed by the hash of the scanner's shape.
 	recent [2048]struct {
-		hash  uint64
+		// hash is the whole hash, which tells apart the shapes that share an index.
+		hash uint64
+		// shape is the entry of table for that hash. It is nil while this element is unused.
 		shape *sqlstats.Shape
-		form  *sqlstats.Form
+		// form is the routable text of the query, under the search path that it last had. It may be nil.
+		form *sqlstats.Form
 	}
-	seed    maphash.Seed
-	text    []byte
-	unknown *sqlstats.Shape // of a text that does not parse, and of an error outside of any statement
-	cursor  *sqlstats.Shape // of an Execute whose portal no Bind has made
+	// seed is the seed of the hashes in recent.
+	seed maphash.Seed
+	// text is the buffer in which a statement's text is normalized.
+	text []byte
+	// unknown is the shape under which a text that does not parse is counted, and so is an error outside of any
+	// statement.
+	unknown *sqlstats.Shape
+	// cursor is the shape under which an Execute is counted if no Bind has made its portal, as for a cursor of DECLARE.
+	cursor *sqlstats.Shape
 }
 
+// newObserver returns an observer that adds to counts. slowLog may be nil.
 func newObserver(loop *evloop.Loop, counts *sqlstats.Statements, slowLog SlowLog) *observer {
 	o := &observer{loop: loop, counts: counts, slowLog: slowLog, seed: maphash.MakeSeed()}
 	o.unknown = o.table.Shape([]byte("(no valid statement)"))
@@ -46,19 +64,22 @@ func newObserver(loop *evloop.Loop, counts *sqlstats.Statements, slowLog SlowLog
 	return o
 }
 
-// shapeOf returns no shape for an empty statement, and a form only for a query. path is the client's search path.
+// shapeOf returns the entries of the table under which st is counted. The shape is nil for an empty statement, and the
+// form is nil unless st is a query. A nil st stands for the Execute of a cursor. path is the client's search path.
 func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, *sqlstats.Form) {
 	switch {
 	case st == nil:
 		return o.cursor, nil
 	case st.Plan == nil:
 		return nil, nil
-	case st.Plan.Unparsed: // its quotes may be wrong, and so its strings may look like words
+	case st.Plan.Unparsed:
+		// The text must not be shown: its quotes may be wrong, and so its strings may look like words.
 		return o.unknown, nil
 	}
 	scanned := st.Scanned.Shape
 	hash := maphash.Bytes(o.seed, scanned[:min(len(scanned), hashedShape)])
-	if hint := st.Scanned.Hint; hint.Shard != nil { // a form has the kind of its hint, which the scanner's shape lacks
+	// A form includes the kind of its routing hint. The scanner's shape lacks that, so the hash is varied.
+	if hint := st.Scanned.Hint; hint.Shard != nil {
 		hash++
 	} else if hint.Key != nil {
 		hash--
@@ -66,11 +87,14 @@ func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, 
 	recent := &o.recent[hash%uint64(len(o.recent))]
 	if recent.hash != hash || recent.shape == nil {
 		o.text = st.Scanned.AppendNormalized(o.text[:0])
-		recent.hash, recent.shape, recent.form = hash, o.table.Shape(o.text), nil
+		recent.shape = o.table.Shape(o.text)
+		recent.hash = hash
+		recent.form = nil
 	}
 	if st.Is(plan.Query) && (recent.form == nil || !recent.form.Serves(path)) {
+		o.text = o.text[:0]
 		// The code of a DO block is a literal, so its form would tell nothing.
-		if o.text = o.text[:0]; len(scanned) <= hashedShape && len(st.Scanned.Text) < exec.LongText && !st.Plan.IsBlock() {
+		if len(scanned) <= hashedShape && len(st.Scanned.Text) < exec.LongText && !st.Plan.IsBlock() {
 			o.text = st.Scanned.AppendForm(o.text)
 		}
 		recent.form = o.table.Form(o.text, path)
@@ -78,7 +102,8 @@ func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, 
 	return recent.shape, recent.form
 }
 
-// add takes the record of a statement of c that has ended at a time.
+// add counts the record r of a statement of c that has ended at the time at. If the statement was slow, add also queues
+// it for the slow log.
 func (o *observer) add(r *sqlstats.Record, c *client, at time.Time) {
 	o.counts.Add(r)
 	o.table.Add(r)
@@ -97,6 +122,7 @@ func (o *observer) add(r *sqlstats.Record, c *client, at time.Time) {
 	}
 }
 
+// handOverSlow gives the queued slow statements to the slow log.
 func (o *observer) handOverSlow() {
 	if len(o.slow) > 0 {
 		o.slowLog.NoteSlowSQL(o.slow)

@@ -25,29 +25,38 @@ import (
 )
 
 const (
-	// departureWait is how long a client waits for another to leave. An application that closes a connection and opens
-	// the next is within its limit, but the sidecar may see the two in either order.
+	// departureWait is how long a client beyond MaxOtherClients waits for another to leave. An application that closes
+	// a connection and opens the next is within its limit, but the sidecar may see the two events in either order.
 	departureWait = 3 * time.Second
 	// otherCancelWait bounds the cancellation of a statement whose client has left.
 	otherCancelWait = 5 * time.Second
 )
 
+// errTooManyOthers refuses a client of another database for which MaxOtherClients or the budget of file descriptors has
+// no room.
 var errTooManyOthers = &login.Error{
 	Code: sqlerr.NoSession, Message: "sorry, too many clients of other databases already",
 	Hint: "Raise postgres.max_other_clients, and the sidecar's limit of open files with it.",
 }
 
-// otherDatabases relays the clients of the home server's other databases, such as postgres or a test database. Such a
-// client has passed the port's own login, and gets a session of its role for itself. Any goroutine may use it.
+// otherDatabases relays the clients of the other databases on the home shard's server, such as postgres or a test
+// database. Such a client has passed the port's own login, and gets a session of its role for itself. Any goroutine may
+// use this type.
 type otherDatabases struct {
-	cfg  *Config
+	// cfg points to the server's configuration.
+	cfg *Config
+	// deps points to the server's components.
 	deps *Deps
 
+	// clients limits the relayed clients to MaxOtherClients. Each of them holds one permit.
 	clients *semaphore.Weighted
-	mu      sync.Mutex
+	// mu guards cancels.
+	mu sync.Mutex
+	// cancels maps the cancel key of each relayed client to the function that cancels the statement in its session.
 	cancels map[login.CancelKey]func(context.Context) error
 }
 
+// newOtherDatabases returns a relay that has no clients.
 func newOtherDatabases(cfg *Config, deps *Deps) *otherDatabases {
 	return &otherDatabases{
 		cfg: cfg, deps: deps, clients: semaphore.NewWeighted(int64(cfg.MaxOtherClients)),
@@ -55,7 +64,9 @@ func newOtherDatabases(cfg *Config, deps *Deps) *otherDatabases {
 	}
 }
 
-// serve returns when the client has left or ctx has ended, or with a refusal. The caller closes the connection.
+// serve opens a session on the database that r asks for, and relays bytes between it and the client. It returns nil
+// when either side has left or ctx has ended, and a refusal if there is no room or no session. The caller closes the
+// client's connection.
 func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Error {
 	waiting, stop := context.WithTimeout(ctx, departureWait)
 	defer stop()
@@ -87,7 +98,8 @@ func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Err
 
 	// A server's process ids are below those of the engines' clients, so the client can be told the true one.
 	secret := make([]byte, 4)
-	_, _ = rand.Read(secret) // never fails
+	// rand.Read never fails.
+	_, _ = rand.Read(secret)
 	key := login.CancelKey{PID: session.PID, Secret: binary.BigEndian.Uint32(secret)}
 	defer o.register(key, session.Cancel)()
 	var greeting []byte
@@ -100,12 +112,14 @@ func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Err
 		// A server does not notice a closed connection while it runs a statement.
 		cancelling, stop := context.WithTimeout(context.WithoutCancel(ctx), otherCancelWait)
 		defer stop()
-		_ = session.Cancel(cancelling) // if it fails, the session ends after its statement
+		// If the cancellation fails, the session ends after its statement.
+		_ = session.Cancel(cancelling)
 	}
 	return nil
 }
 
-// refusal passes on what the server has said to a login.
+// refusal turns err, the failure to open a session on the server of the shard home, into the error for the client. It
+// passes on what the server has said, if the server was reached.
 func (o *otherDatabases) refusal(home string, err error) *login.Error {
 	pg, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
@@ -122,6 +136,7 @@ func (o *otherDatabases) refusal(home string, err error) *login.Error {
 	return refusal
 }
 
+// register has cancel called for each CancelRequest with key, until forget is called.
 func (o *otherDatabases) register(key login.CancelKey, cancel func(context.Context) error) (forget func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,7 +148,8 @@ func (o *otherDatabases) register(key login.CancelKey, cancel func(context.Conte
 	}
 }
 
-// cancel serves a CancelRequest, and reports false if that is for none of these clients.
+// cancel passes a CancelRequest on to the session of the relayed client that has key. It reports false if no relayed
+// client has that key.
 func (o *otherDatabases) cancel(ctx context.Context, key login.CancelKey) bool {
 	o.mu.Lock()
 	cancel := o.cancels[key]
@@ -143,12 +159,13 @@ func (o *otherDatabases) cancel(ctx context.Context, key login.CancelKey) bool {
 	}
 	ctx, stop := context.WithTimeout(ctx, loginTimeout)
 	defer stop()
-	_ = cancel(ctx) // a CancelRequest is never answered
+	// The error is dropped, since a CancelRequest is never answered.
+	_ = cancel(ctx)
 	return true
 }
 
-// splice greets the client, and then copies bytes in both directions until one side or ctx ends. It calls left when the
-// client sends no more, and reports whether the server has ended the session.
+// splice sends greeting to the client, and then copies bytes in both directions until one side or ctx ends. It calls
+// left when the client sends no more. ended is true if the server has closed the session.
 func splice(ctx context.Context, client, server net.Conn, greeting []byte, left func()) (ended bool) {
 	// Setting a deadline fails only on a closed connection, which ends the copying too.
 	endIn := func(wait time.Duration) {
@@ -158,10 +175,12 @@ func splice(ctx context.Context, client, server net.Conn, greeting []byte, left 
 	defer context.AfterFunc(ctx, func() { endIn(0) })()
 	var requests sync.WaitGroup
 	requests.Go(func() {
-		_, _ = io.Copy(server, client) // however this ends, the server gets no more
+		// However the copying ends, the server gets no more input.
+		_, _ = io.Copy(server, client)
 		left()
 		if half, ok := server.(interface{ CloseWrite() error }); ok {
-			_ = half.CloseWrite() // if it fails, the deadline ends the session
+			// If CloseWrite fails, the deadline ends the session.
+			_ = half.CloseWrite()
 		}
 		if ctx.Err() == nil {
 			endIn(eofGrace)
@@ -176,7 +195,8 @@ func splice(ctx context.Context, client, server net.Conn, greeting []byte, left 
 	in := bufio.NewReader(server)
 	out := bufio.NewWriter(client)
 	defer out.Flush()
-	_, _ = out.Write(greeting) // out keeps its first error
+	// out keeps its first error, which the next Flush returns.
+	_, _ = out.Write(greeting)
 	for {
 		if in.Buffered() < wire.HeaderSize && out.Flush() != nil {
 			return false

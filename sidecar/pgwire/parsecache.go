@@ -18,7 +18,8 @@ import (
 // This file answers a Parse without a session, if the statement's execution may need none either. A session that runs
 // the statement later compares its own description, so no client reads rows by a wrong one.
 
-// parseAnywhere serves a Parse, and returns the statement that the client has from now on.
+// parseAnywhere answers the Parse of st from a known description if there is one, and otherwise has a session parse it.
+// It returns the statement to keep under name, which may be a copy of st.
 func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement, error) {
 	description, keeps, err := w.recall(name, st)
 	if err != nil {
@@ -28,7 +29,8 @@ func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement
 		return st, w.parseInSession(name, st)
 	}
 	if !st.Named {
-		st = new(*st) // a session may have the old one, as it was described at another time
+		// The statement must be a new one, since a session may have the old one as it was described at another time.
+		st = new(*st)
 		w.record.last().statement = st
 	}
 	if keeps {
@@ -37,7 +39,9 @@ func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement
 	return st, w.answerParse(name, st, description)
 }
 
-// recall returns the description of a statement, if that needs no session. keeps is as for results.Read.Describe.
+// recall returns the ParameterDescription and RowDescription of st, if they are known without a session, and otherwise
+// nil. keeps is true if the result cache lacks them and is waiting to store them. The caller must then call
+// parseAndKeep.
 func (w *worker) recall(name []byte, st *exec.Statement) (description []byte, keeps bool, err error) {
 	if !st.Is(plan.Query) || !w.c.KnowsLiteralRules() {
 		return nil, false, nil
@@ -51,14 +55,17 @@ func (w *worker) recall(name []byte, st *exec.Statement) (description []byte, ke
 	}
 	if !st.Named {
 		if bound, err := w.in.peekBind(name, &w.binding); bound || err != nil {
-			return nil, false, err // the comparison would cost it a round trip
+			// The Bind takes the statement to a session anyway, where comparing the descriptions would cost a round
+			// trip.
+			return nil, false, err
 		}
 	}
 	description, keeps, err = w.results.read.Describe(w.c.Client, st, &w.Out)
 	return bytes.Clone(description), keeps, err
 }
 
-// answerParse also answers a Describe of the statement that follows.
+// answerParse gives the client ParseComplete without a session, and notes description in st, for a session to compare
+// later. If the next message is a Describe of the statement name, answerParse consumes and answers that too.
 func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte) error {
 	next, err := w.in.peek(0)
 	if err != nil {
@@ -67,7 +74,8 @@ func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte
 	if st.Named {
 		w.c.Identify(st)
 	}
-	if st.Named || settingFormOf(st) == nil { // no DDL changes the columns of set_config or SHOW
+	// An unnamed SHOW or set_config needs no comparison, since no DDL changes its columns.
+	if st.Named || settingFormOf(st) == nil {
 		st.Adopt(description)
 		st.Recalled = w.e.runner.Now()
 	}
@@ -81,6 +89,7 @@ func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte
 	return nil
 }
 
+// describesStatement reports whether m is a Describe of the prepared statement name.
 func describesStatement(m wire.Message, name []byte) bool {
 	if m.Kind() != wire.Describe {
 		return false
@@ -89,7 +98,8 @@ func describesStatement(m wire.Message, name []byte) bool {
 	return err == nil && of == wire.OfStatement && bytes.Equal(described, name)
 }
 
-// parseAndKeep is parseInSession that gives the cache the server's description.
+// parseAndKeep has a session parse and describe st, and stores the description in the result cache, so that a later
+// Parse needs no session.
 func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	var description []byte
 	w.Missed = true
@@ -105,6 +115,8 @@ func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	return err
 }
 
+// descriptionIn returns the ParameterDescription and RowDescription that the session s gives for st. It waits for the
+// server.
 func descriptionIn(s *txn.Session, st *exec.Statement) ([]byte, error) {
 	name, err := s.NameOfClients(&st.Statement)
 	if err != nil {
@@ -113,14 +125,17 @@ func descriptionIn(s *txn.Session, st *exec.Statement) ([]byte, error) {
 	return s.Description(name)
 }
 
-// justRecalled is how long after its Parse a statement's changed columns show that the cache was behind.
+// justRecalled is the time after a Parse that the cache has answered, within which changed columns show that the cache
+// was out of date.
 const justRecalled = time.Second
 
-// checkRecalled takes an error of a statement's start. If the cache has just described the statement wrongly, DDL has
-// bypassed the sidecars. The worker then ends all descriptions, so that the client's next attempt succeeds.
+// checkRecalled examines err, with which st has failed to start. If err shows that the cache has just described st
+// wrongly, DDL has bypassed the sidecars. The worker then invalidates all cached results and descriptions, so that the
+// client's next attempt succeeds.
 func (w *worker) checkRecalled(st *exec.Statement, err error) {
 	pg, refused := errors.AsType[*pgconn.PgError](err)
 	if refused && pg.Routine == sqlerr.Revalidation && w.e.runner.Now().Sub(st.Recalled) < justRecalled {
-		w.c.Task().Offload(func(ctx context.Context) { _ = w.e.results.EndCatalog(ctx) }) // a poll will, otherwise
+		// If this call fails, the next poll of the system catalogs invalidates them.
+		w.c.Task().Offload(func(ctx context.Context) { _ = w.e.results.EndCatalog(ctx) })
 	}
 }

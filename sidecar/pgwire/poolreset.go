@@ -9,15 +9,17 @@ import (
 	"ringside/sidecar/internal/sqlstats"
 )
 
+// oidVoid is the OID of the type void.
 const oidVoid = 2278
 
-// unlockAllColumn describes the result of pg_advisory_unlock_all.
+// unlockAllColumn is the RowDescription of a call of pg_advisory_unlock_all.
 var unlockAllColumn = wire.AppendMessage(nil, &pgproto3.RowDescription{Fields: []pgproto3.FieldDescription{
 	{Name: []byte(plan.UnlockAllFunction), DataTypeOID: oidVoid, DataTypeSize: 4, TypeModifier: -1},
 }})
 
-// answerIdleReset answers a statement of a Query by which a client's pool cleans the connection, if it would find
-// nothing to clean. asyncpg sends four of them after each use.
+// answerIdleReset answers st without a session, if st is a statement by which a client's pool cleans a connection, and
+// there is nothing to clean. It reports whether it has answered. asyncpg sends four such statements in a Query after
+// each use of a connection.
 func (w *worker) answerIdleReset(st *exec.Statement) (served bool) {
 	if st.Plan == nil || !w.c.IsUntouchedBy(st.Plan.Reset) {
 		return false

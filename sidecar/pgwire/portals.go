@@ -8,28 +8,54 @@ import (
 
 // portals are the portals that a client has bound in its transaction.
 type portals struct {
+	// unnamed is the portal with the empty name. It is the zero value if there is none.
 	unnamed portal
-	named   map[string]portal
-	used    bool // by any message
+	// named has all other portals, by name.
+	named map[string]portal
+	// used is true once any message of the transaction has looked up or changed a portal. A retry from a later point
+	// could not restore such a portal.
+	used bool
 }
 
-// portal has a nil statement if it does not exist.
+// portal is a statement that is bound to its parameters, with where it runs and how far it has come. The zero value
+// stands for a portal that does not exist.
 type portal struct {
+	// statement is the bound statement. It is nil if the portal does not exist.
 	statement *exec.Statement
-	binding   *wire.Binding    // of a statement that is no query
-	execution *exec.Execution  // of a query that runs on several shards
-	watch     *txn.UniqueWatch // of a query whose rows must be checked on other shards
-	arguments []byte           // of the Bind of such a query, unless it has an execution
-	alone     bool             // see txn.Router.Watch
-	shard     string           // of a query
-	done      bool             // it is no query, and has run
-	executed  bool             // it has had an Execute
-	plain     bool             // its rows are known to contain no OIDs
-	exhausted []byte           // the arguments of its Bind, if the sidecar has given its rows; then no session has it
-	served    *servedRows      // nil unless those were only the first rows
-	locals    int              // the local settings that its transaction had by then
+	// binding is a copy of the Bind of a control statement, which the worker runs at Execute. It is nil for a query.
+	binding *wire.Binding
+	// execution is the run of a query on several shards. It is nil if one session runs the statement.
+	execution *exec.Execution
+	// watch checks the rows that the query writes against unique keys on other shards. It is nil if they need no check.
+	watch *txn.UniqueWatch
+	// arguments are the encoded arguments of the Bind, kept so that watch can have the query bound and run again. They
+	// are nil unless the portal has a watch and no execution.
+	arguments []byte
+	// alone is true if the query's rows need no unique check on other shards only because the home shard owns all rows.
+	// The shard must confirm that after the statement.
+	alone bool
+	// shard is the name of the shard whose session has the portal. It is empty if no session has it.
+	shard string
+	// done is true if the statement is a control statement and has run, so that a further Execute fails.
+	done bool
+	// executed is true once the portal has had an Execute.
+	executed bool
+	// plain is true if the portal's rows are known to have no OIDs inside their values, so that they need no
+	// translation.
+	plain bool
+	// exhausted are the encoded arguments of the Bind, if the sidecar has given the portal's rows without one of the
+	// transaction's sessions, as from the cache. No session has such a portal, so one must bind it with these if it is
+	// needed. They are nil for any other portal.
+	exhausted []byte
+	// served identifies the rows that the sidecar has given without a session, if a row limit made them only the first
+	// ones. Otherwise it is nil.
+	served *servedRows
+	// locals is how many local settings the transaction had when it was given firstRows. The remaining rows can be
+	// fetched only if it has made none since.
+	locals int
 }
 
+// get returns a copy of the portal name, or the zero portal if there is none. It sets used.
 func (p *portals) get(name []byte) portal {
 	if p.used = true; len(name) == 0 {
 		return p.unnamed
@@ -37,6 +63,8 @@ func (p *portals) get(name []byte) portal {
 	return p.named[string(name)]
 }
 
+// set stores to under name, or with the zero portal deletes that name. It closes the execution of a portal that it
+// replaces.
 func (p *portals) set(name []byte, to portal) {
 	if old := p.get(name).execution; old != nil && old != to.execution {
 		old.Close()
@@ -53,6 +81,7 @@ func (p *portals) set(name []byte, to portal) {
 	}
 }
 
+// dropUnnamed deletes the unnamed portal, and closes its execution. Unlike set, it does not count as a use of portals.
 func (p *portals) dropUnnamed() {
 	if x := p.unnamed.execution; x != nil {
 		x.Close()
@@ -60,7 +89,7 @@ func (p *portals) dropUnnamed() {
 	p.unnamed = portal{}
 }
 
-// holds returns the memory of the rows that executions keep for a later Execute.
+// holds returns the bytes of the rows that the portals' executions keep for a later Execute.
 func (p *portals) holds() (bytes int) {
 	if x := p.unnamed.execution; x != nil {
 		bytes = x.Holds()

@@ -16,74 +16,106 @@ import (
 )
 
 const (
-	// maxAnswered is how many ended statements a batch collects before it has them counted.
+	// maxAnswered is how many answered statements a recorder collects within a batch, before it gives them to the
+	// observer.
 	maxAnswered = 1024
-	// maxSpareEntries is how many entries an idle worker has room for.
+	// maxSpareEntries is the largest capacity of recorder.entries that an idle worker keeps.
 	maxSpareEntries = 16
 )
 
-// recorder makes one record of each statement of a worker's batch.
+// recorder makes one record of each statement of a worker's batch, for the statistics.
 //
 // The worker sends statements without waiting for their answers. But the client gets the answers in order, so the
-// recorder queues the statements, and watches the client's output for the message that ends the oldest. It has them
-// counted at the end of the batch, since until then the batch may be repeated, and its commit may fail.
+// recorder queues the statements, and watches the client's output for the message that ends the oldest. It gives them
+// to the observer at the end of the batch, since until then the batch may be retried, and its commit may fail.
 //
 // A statement's time runs from its first message, or from the end of the statement before, to its last answer. The last
 // statement of a batch also has the time of the commit.
 type recorder struct {
+	// observer takes the finished records. It is nil while the worker has no client.
 	observer *observer
-	client   *client
+	// client is the client whose statements are recorded. It is nil while the worker has none.
+	client *client
 
-	entries  []entry
-	answered int // so many have their last answer
-	marked   int // so many precede the batch's mark
+	// entries are the statements that the observer has not been given yet, oldest first.
+	entries []entry
+	// answered is how many of the first entries have had their last answer.
+	answered int
+	// marked is how many of the first entries come before the batch's mark, and so survive a retry.
+	marked int
 
-	arrived   time.Time // when the worker took up the message in hand
-	unrelated bool      // that message is neither of the last entry, nor a Sync, Flush or Close
-	repeated  time.Time // when the first attempt of a repeated batch began; zero: the next statement is no repetition
-	lastEnd   time.Time // of the last statement that was counted
+	// arrived is when the worker began to handle the present message.
+	arrived time.Time
+	// unrelated is true if the worker has taken up a message that does not belong to the last entry, so that an error
+	// is not charged to that entry. Sync, Flush and Close do not set it.
+	unrelated bool
+	// repeated is when the first attempt at a retried batch began. The next entry takes it as its start, so that its
+	// time includes the failed attempts. It is zero if the next entry is no retry.
+	repeated time.Time
+	// lastEnd is when the last statement ended that the recorder has finished with. The next statement's time starts no
+	// earlier.
+	lastEnd time.Time
 }
 
-// entry is a statement that has not been counted yet. If it is only parsed or bound, it counts only if that fails.
+// entry is the record of a statement that the observer has not been given yet. A statement that is only parsed or bound
+// is counted only if that fails.
 type entry struct {
 	sqlstats.Record
-	statement    *exec.Statement // to know its next message by
-	awaits       byte            // ParseComplete, BindComplete, or CommandComplete for any end of an execution
-	limit        int             // the rows that its Execute has asked for
-	began, ended time.Time
+	// statement is the recorded statement, by which the recorder recognizes that a later Bind or Execute belongs to
+	// this entry.
+	statement *exec.Statement
+	// awaits is the type of the answer that completes the entry: ParseComplete, BindComplete, or CommandComplete, which
+	// stands for any end of an execution.
+	awaits byte
+	// limit is the row limit of the statement's Execute, and so its row count after PortalSuspended. 0 means no limit.
+	limit int
+	// began is when the worker took up the statement's first message.
+	began time.Time
+	// ended is when the statement's last answer was written. It is zero until then.
+	ended time.Time
 }
 
-// assign prepares the recorder for a client, or with nil for none.
+// assign has the recorder record the statements of c for o. With nil for both, it detaches the recorder from its
+// client.
 func (r *recorder) assign(o *observer, c *client) {
-	if r.observer, r.client = o, c; cap(r.entries) > maxSpareEntries {
+	r.observer = o
+	r.client = c
+	if cap(r.entries) > maxSpareEntries {
 		r.entries = nil
 	}
 }
 
+// now returns the time of the event loop's clock.
 func (r *recorder) now() time.Time { return r.observer.loop.Now() }
 
-// last returns the statement in hand.
+// last returns the newest entry, which is that of the present statement. There must be one.
 func (r *recorder) last() *entry { return &r.entries[len(r.entries)-1] }
 
-// message precedes each message of the client.
+// message notes that the worker begins to handle a client's message of the type kind. It is called before each message.
 func (r *recorder) message(kind byte) {
 	if r.arrived = r.now(); kind != wire.Sync && kind != wire.Flush && kind != wire.Close {
 		r.unrelated = true
 	}
 }
 
-// parse, bind and execute make st the statement in hand, for a message of their name. execute stands for a statement of
-// a Query too. Its st is nil for a cursor's portal, and continued says that the portal has been executed before.
+// parse begins an entry for the Parse of st.
 func (r *recorder) parse(st *exec.Statement) { r.begin(st, wire.ParseComplete) }
 
+// bind records a Bind of st. It continues the entry of the Parse just before, or else begins a new one.
 func (r *recorder) bind(st *exec.Statement) { r.advance(st, wire.ParseComplete, wire.BindComplete) }
 
+// execute records an Execute of st with a row limit, or a statement of a Query. It continues the entry of the Bind just
+// before, or else begins a new one. st is nil for a cursor's portal. continued is true if the portal has been executed
+// before.
 func (r *recorder) execute(st *exec.Statement, limit int, continued bool) {
 	r.advance(st, wire.BindComplete, wire.CommandComplete)
-	r.last().limit, r.last().Continued = limit, continued
+	e := r.last()
+	e.limit = limit
+	e.Continued = continued
 }
 
-// advance goes on with the last entry if that is st at the step before, and otherwise begins another.
+// advance makes the last entry await the answer to, if that entry is of st, awaits the answer from, and comes after the
+// mark. Otherwise it begins a new entry that awaits to.
 func (r *recorder) advance(st *exec.Statement, from, to byte) {
 	n := len(r.entries)
 	if n == r.marked || r.last().statement != st || r.last().awaits != from {
@@ -95,6 +127,7 @@ func (r *recorder) advance(st *exec.Statement, from, to byte) {
 	r.unrelated = false
 }
 
+// begin appends an entry for st, which an answer of the type awaits completes.
 func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	if r.answered >= maxAnswered {
 		r.count(r.answered)
@@ -112,7 +145,7 @@ func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	}
 }
 
-// routeOfKind returns the route of a statement of which nothing else is said.
+// routeOfKind returns the route under which st is counted, unless its execution reports another one.
 func routeOfKind(st *exec.Statement) sqlstats.Route {
 	switch {
 	case st == nil || st.Is(plan.Query):
@@ -123,7 +156,8 @@ func routeOfKind(st *exec.Statement) sqlstats.Route {
 	return sqlstats.Control
 }
 
-// placed follows the routing of the statement in hand. st is what runs in its place, which has ids filled in.
+// placed records the shard keys by which the present statement was routed. st is the statement that is sent, which may
+// be a rewritten one, as with ids filled in.
 func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 	e := r.last()
 	if e.statement = st; len(keys) > 0 {
@@ -131,7 +165,8 @@ func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 	}
 }
 
-// run is x.Run for the statement in hand.
+// run runs x for at most limit rows, or with 0 for all, and records which route the present statement has taken. It
+// returns the error of x.Run.
 func (r *recorder) run(x *exec.Execution, limit int) error {
 	err := x.Run(limit)
 	switch e := r.last(); {
@@ -147,15 +182,15 @@ func (r *recorder) run(x *exec.Execution, limit int) error {
 	return err
 }
 
-// twoPhases says that the transaction commits in two phases, after the statement in hand.
+// twoPhases records that the present statement is followed by a two-phase commit. DDL keeps its own route.
 func (r *recorder) twoPhases() {
 	if len(r.entries) > 0 && r.last().Route != sqlstats.DDL {
 		r.last().Route = sqlstats.TwoPhase
 	}
 }
 
-// Hit says that the cache has answered the statement with so many rows. saved is how long the database took when it
-// last ran the statement, or 0 if that is not known.
+// Hit records that the cache has answered the present statement with that number of rows. saved is how long the
+// database took when it last ran the statement, or 0 if that is not known.
 func (r *recorder) Hit(rows int, saved time.Duration) {
 	e := r.last()
 	e.Route = sqlstats.Cache
@@ -164,7 +199,8 @@ func (r *recorder) Hit(rows int, saved time.Duration) {
 	r.served(rows)
 }
 
-// loaded says that the row cache has missed, and has answered the statement with so many rows from their shard.
+// loaded records that the present statement has missed the row cache, and was answered with that number of rows by a
+// load from the shard.
 func (r *recorder) loaded(rows int) {
 	e := r.last()
 	e.Route = sqlstats.OneShard
@@ -172,7 +208,7 @@ func (r *recorder) loaded(rows int) {
 	r.served(rows)
 }
 
-// ranOnReplica says that a replica has answered the statement with so many rows.
+// ranOnReplica records that a replica has answered the present statement with that number of rows.
 func (r *recorder) ranOnReplica(rows int) {
 	e := r.last()
 	bypass := e.Reason
@@ -181,12 +217,14 @@ func (r *recorder) ranOnReplica(rows int) {
 	e.Reason = bypass
 }
 
-// notOnReplica says why no replica runs a statement that has missed. reason must hold no literal of the statement.
+// notOnReplica records why no replica runs the present statement, which has missed the cache. reason must hold no
+// literal of the statement.
 func (r *recorder) notOnReplica(reason string) {
 	r.last().NotOnReplica = sqlstats.Reason{Text: reason, At: r.now().UnixMilli()}
 }
 
-// served ends a statement whose answer the worker writes itself, since that answer may not pass through Answered.
+// served completes the entry of the present statement with that number of rows. It is for an answer that the worker
+// writes itself, since such an answer may not pass through Answered.
 func (r *recorder) served(rows int) {
 	e := r.last()
 	n := len(r.entries)
@@ -199,20 +237,26 @@ func (r *recorder) served(rows int) {
 	}
 }
 
-// Miss says that the statement was looked up in the cache, and not found.
-func (r *recorder) Miss() { r.last().Lookup, r.last().Reason = sqlstats.Miss, "" }
+// Miss records that the present statement was looked up in the cache, and not found.
+func (r *recorder) Miss() {
+	e := r.last()
+	e.Lookup = sqlstats.Miss
+	e.Reason = ""
+}
 
-// lookedUp notes what a lookup of the statement's result has found: see results.Answer.
+// lookedUp records the details of the present statement's lookup in the result cache. narrowed names the keyed columns
+// that the lookup has used, and invalidatedBy the table whose write has caused a miss. Either may be empty.
 func (r *recorder) lookedUp(narrowed, invalidatedBy string) {
 	e := r.last()
 	e.Narrowed = narrowed
 	e.InvalidatedBy = invalidatedBy
 }
 
-// Bypass says why the statement is not looked up in the cache. reason must hold no literal of the statement.
+// Bypass records why the cache is not used for the present statement. reason must hold no literal of the statement.
 func (r *recorder) Bypass(reason string) { r.last().Reason = reason }
 
-// Answered implements wire.Watcher.
+// Answered completes the oldest unanswered entry, if a message of the type kind is what that entry awaits. rows is the
+// count in a CommandComplete. The client's output calls Answered as answers are written, by the interface wire.Watcher.
 func (r *recorder) Answered(kind byte, rows uint64) {
 	if r.answered == len(r.entries) {
 		return
@@ -226,18 +270,21 @@ func (r *recorder) Answered(kind byte, rows uint64) {
 		kind = wire.CommandComplete
 	}
 	if kind == e.awaits {
-		e.Rows, e.ended = rows, r.now()
+		e.Rows = rows
+		e.ended = r.now()
 		r.answered++
 	}
 }
 
-// mark follows the batch's mark, before which all is answered. The last statement stays, for its commit.
+// mark notes that the batch's mark is set here, so that a retry keeps the entries so far. All of them are answered by
+// then. mark gives them to the observer, except for the last one, which may still get the time or the error of the
+// commit.
 func (r *recorder) mark() {
 	r.count(min(r.answered, max(len(r.entries)-1, 0)))
 	r.marked = len(r.entries)
 }
 
-// rewind forgets the statements since the mark, which are repeated.
+// rewind drops the entries since the batch's mark, because their statements are retried.
 func (r *recorder) rewind() {
 	if len(r.entries) > r.marked {
 		r.repeated = r.entries[r.marked].began
@@ -246,7 +293,9 @@ func (r *recorder) rewind() {
 	r.answered = min(r.answered, r.marked)
 }
 
-// fail ends the batch's statements with err. It is of the oldest that lacks its answer, and a server skips the rest.
+// fail records that the batch has failed with err, and gives its entries to the observer. The error belongs to the
+// oldest unanswered statement, and the later ones are dropped, since a server skips them. If all are answered, it
+// belongs to the last one, or to a new entry if the failed message was of no statement.
 func (r *recorder) fail(err error) {
 	switch gone := r.client.gone(); {
 	case r.answered < len(r.entries):
@@ -255,7 +304,8 @@ func (r *recorder) fail(err error) {
 		return
 	case r.unrelated || len(r.entries) == 0:
 		r.begin(nil, wire.CommandComplete)
-		r.last().Shape, r.last().Route = r.observer.unknown, sqlstats.Control
+		r.last().Shape = r.observer.unknown
+		r.last().Route = sqlstats.Control
 	}
 	e := r.last()
 	report := sqlerr.ForClient(err)
@@ -263,7 +313,8 @@ func (r *recorder) fail(err error) {
 		e.State = sqlerr.ConnectionFailure
 	}
 	if e.State == sqlerr.NotSupported && isOwn(report) {
-		e.Route, e.Reason = sqlstats.Refused, reasonOf(report.Message)
+		e.Route = sqlstats.Refused
+		e.Reason = reasonOf(report.Message)
 	}
 	if e.ended.IsZero() || r.answered < len(r.entries) {
 		e.ended = r.now()
@@ -273,24 +324,27 @@ func (r *recorder) fail(err error) {
 	r.end()
 }
 
-// isOwn reports whether the sidecar has made an error, or one of ringside's functions on a shard has raised it.
+// isOwn reports whether an error comes from ringside: the sidecar has made it, or one of ringside's functions on a
+// shard has raised it.
 func isOwn(report *pgconn.PgError) bool {
 	innermost, _, _ := strings.Cut(report.Where, "\n")
 	return report.Routine == "" || report.Routine == "exec_stmt_raise" && strings.Contains(innermost, " ringside.")
 }
 
-// reasonOf returns the message of a refusal without what may quote a value: a server's words, or an option, which
-// follow a colon. What the router adds to its own phrase has only names.
+// reasonOf returns the message of a refusal, cut so that it quotes no value. A server's words or an option may quote
+// one, and they follow a colon. What the router adds to its own phrase has only names, and so stays.
 func reasonOf(message string) string {
 	reason, _, _ := strings.Cut(strings.TrimPrefix(message, "the statement needs several shards: "), ": ")
 	return strings.Clone(reason)
 }
 
-// end has the batch's statements counted.
+// end finishes a batch. It adds the time of the commit to the last statement, gives the answered entries to the
+// observer, and drops the others.
 func (r *recorder) end() {
 	if n := len(r.entries); n > 0 && r.answered == n && !r.unrelated {
 		e := r.last()
-		e.Took = r.now().Sub(later(e.ended, r.arrived)) // of the commit
+		// This is the time of the commit, to which count adds the statement's own.
+		e.Took = r.now().Sub(later(e.ended, r.arrived))
 	}
 	r.count(r.answered)
 	r.entries = slices.Delete(r.entries, 0, len(r.entries))
@@ -298,7 +352,8 @@ func (r *recorder) end() {
 	r.repeated = time.Time{}
 }
 
-// count hands over the first n entries, which are answered.
+// count removes the first n entries, which must be answered. It computes their durations, and gives the observer those
+// that were executed or have failed.
 func (r *recorder) count(n int) {
 	for i := range n {
 		e := &r.entries[i]
@@ -312,6 +367,7 @@ func (r *recorder) count(n int) {
 	r.marked = max(r.marked-n, 0)
 }
 
+// later returns the later of two times.
 func later(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a

@@ -12,29 +12,40 @@ import (
 )
 
 var (
+	// errTooQuick keeps a statement from a replica because it runs too quickly. Asking the primary for its WAL position
+	// would cost about as much as the statement.
 	errTooQuick = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaQuick, Cause: errors.New("it is too quick to repay the question to the primary"),
 	}
+	// errInPortions keeps a statement from a replica because it has a row limit, in a transaction block.
 	errInPortions = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its transaction may fetch more rows after the limit"),
 	}
+	// errOversized keeps a statement from a replica because its answer has recently been too large.
 	errOversized = &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: replicas.ErrTooLarge}
-	errUnjudged  = &replicas.Refusal{
+	// errUnjudged keeps a statement from a replica because its definitions were not validated for the shard that would
+	// run it.
+	errUnjudged = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
 	}
+	// errIncomparable keeps a statement from a replica because the settings that it reads cannot be compared with the
+	// replica's.
 	errIncomparable = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible,
 		Cause:   errors.New("an extension's immutable function computes the name of a setting, which cannot be compared"),
 	}
 )
 
-// replicaRead has a replica answer a statement for which the cache has no result.
+// replicaRead has a replica (a standby of a shard) answer a SELECT for which the cache has no result.
 type replicaRead struct {
-	w    *worker
-	read *results.Read // whose Find has just given no hit
+	// w is the worker that serves the statement.
+	w *worker
+	// read is the lookup in the result cache whose Find has just returned without a hit.
+	read *results.Read
 }
 
-// serve returns the answer, unless the primary must run the statement. It writes nothing to the client.
+// serve has a replica run q if it may, and returns the answer without writing anything to the client. served is false
+// if the primary must run the statement, and the reason is then in the statistics.
 func (r replicaRead) serve(q results.Request) (result resultcache.Result, served bool, err error) {
 	w := r.w
 	premises, err := r.read.Premises(w.c.Client, q)
@@ -56,11 +67,14 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 	return resultcache.Result{Messages: answer.Messages, Rows: answer.Rows}, true, nil
 }
 
+// run routes q and runs it on a replica of its shard. premises are the definitions and settings that the replica must
+// share. The error is a *replicas.Refusal if the primary must run the statement instead.
 func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
 	e := r.w.e
 	cost := &q.Statement.Plan.Select.Cost
 	switch {
-	case q.Limit > 0 && r.w.c.InBlock(): // the primary would give the rest, and as of another moment
+	case q.Limit > 0 && r.w.c.InBlock():
+		// The primary would give the remaining rows, and as of another moment.
 		return replicas.Answer{}, errInPortions
 	case !premises.Comparable():
 		return replicas.Answer{}, errIncomparable

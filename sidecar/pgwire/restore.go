@@ -20,16 +20,27 @@ import (
 // perhaps in another cluster, and the sidecars need them as they are. An error would end the restore, so the filter
 // answers their statements as successful. The sidecars give the restored tables their triggers again.
 type restoreFilter struct {
-	told         bool            // the client has had the notice
-	largeObjects map[string]bool // ringside's, by OID; nil until a statement names any large object
-	open         string          // the one of them whose contents are arriving; empty: none
-	size         int             // of those so far
-	endsAsOwn    bool            // their last byte is a line feed
+	// told is true once the client has had the notice that ringside's objects are left out.
+	told bool
+	// largeObjects is the set of the OIDs of ringside's large objects, in decimal. It is nil until the dump names any
+	// large object.
+	largeObjects map[string]bool
+	// open is the OID of ringside's large object whose contents are arriving and being discarded. It is empty if there
+	// is none.
+	open string
+	// size is how many bytes of the open large object have been discarded so far.
+	size int
+	// endsAsOwn is true if the last discarded byte is a line feed, with which ringside's own large objects end.
+	endsAsOwn bool
 }
 
-// These match the result of headOf, for what pg_dump writes.
+// These expressions match the result of headOf, for the statements that pg_dump writes.
 var (
-	setsOwnSequence  = regexp.MustCompile(`^select pg_catalog \. setval \( '"?ringside"?\."?(\w+)"?'`)
+	// setsOwnSequence matches a call of setval on a sequence in the schema ringside. Its group is the name of the
+	// sequence.
+	setsOwnSequence = regexp.MustCompile(`^select pg_catalog \. setval \( '"?ringside"?\."?(\w+)"?'`)
+	// namesLargeObject matches a statement about a large object. Its groups are the function's name after lo_, if it is
+	// a call, and the OID.
 	namesLargeObject = regexp.MustCompile(
 		`^(?:select pg_catalog \. lo_(create|open|unlink) [^']*'|(?:alter|comment|grant|revoke) [^']*large object )(\d+)`)
 )
@@ -45,7 +56,8 @@ func headOf(sql []byte) string {
 	return syntax.LowerASCII(strings.Join(head, " "))
 }
 
-// restoreFilter returns nil unless the client is loading a dump, in a transaction that can go on.
+// restoreFilter returns the client's filter, and makes it at the first call. It returns nil unless the client is
+// loading a dump, in a transaction that has not failed.
 func (c *client) restoreFilter() *restoreFilter {
 	if !c.Restores() {
 		return nil
@@ -60,7 +72,8 @@ func (c *client) restoreFilter() *restoreFilter {
 	return c.restore
 }
 
-// query answers a statement of a Query, if it concerns ringside's objects.
+// query answers st, a statement of a Query, as successful without running it, if it concerns ringside's objects. It
+// discards the data of such a COPY. skipped is false if st must run as usual.
 func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err error) {
 	head := headOf(st.SQL)
 	if skipped, err = f.skips(w, st, head); !skipped || err != nil {
@@ -87,6 +100,8 @@ func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err 
 	return true, nil
 }
 
+// skips reports whether st concerns ringside's own objects, and so must be left out. head is the result of headOf for
+// st. skips also keeps track of the large object that the statements open, write and close.
 func (f *restoreFilter) skips(w *worker, st *exec.Statement, head string) (bool, error) {
 	if st.Plan.Own.IsAsInDump() {
 		return true, nil
@@ -109,14 +124,15 @@ func (f *restoreFilter) skips(w *worker, st *exec.Statement, head string) (bool,
 	return false, nil
 }
 
-// The OIDs of the functions by which pg_restore writes a large object.
+// These are the OIDs of lo_open, lo_close and lowrite, by which pg_restore writes a large object.
 const (
 	oidLoOpen  = 952
 	oidLoClose = 953
 	oidLoWrite = 955
 )
 
-// call is query for a FunctionCall.
+// call answers the FunctionCall m as successful without running it, if it opens, writes or closes one of ringside's
+// large objects. skipped is false if the call must run as usual.
 func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error) {
 	body := m.Body()
 	function := body.Uint32()
@@ -141,7 +157,8 @@ func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error
 	return skipped, err
 }
 
-// useLargeObject reports whether a large object is ringside's.
+// useLargeObject reports whether the large object oid, which the dump has just named, is ringside's. If so, and opens
+// is true, the writes that follow are discarded. The first call asks the database for ringside's OIDs.
 func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own bool, err error) {
 	if f.largeObjects == nil {
 		f.largeObjects, err = w.c.Transaction().OwnLargeObjects()
@@ -154,15 +171,18 @@ func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own b
 	return f.largeObjects[oid], err
 }
 
-func (f *restoreFilter) discard(size int, endsAsOwn bool) {
+// discard notes that size more bytes of the open large object were dropped. endsWithLineFeed is true if the last of
+// them is a line feed.
+func (f *restoreFilter) discard(size int, endsWithLineFeed bool) {
 	if size > 0 {
 		f.size += size
-		f.endsAsOwn = endsAsOwn
+		f.endsAsOwn = endsWithLineFeed
 	}
 }
 
-// closeLargeObject fails unless the contents have the form of ringside's: two bytes for each vnode, and then lines. In
-// a dump of another database the same OID may be the application's, which must not be lost silently.
+// closeLargeObject ends the discarding of the open large object. It fails unless the contents had the form of
+// ringside's: two bytes for each vnode, and then lines. In a dump of another database the same OID may be the
+// application's, which must not be lost silently.
 func (f *restoreFilter) closeLargeObject() error {
 	const vnodeBytes = 2 << 16
 	oid := f.open
@@ -174,7 +194,7 @@ func (f *restoreFilter) closeLargeObject() error {
 		"large object %s cannot be restored: in this database its OID belongs to ringside", oid)
 }
 
-// discardCopy asks for the data of a COPY FROM STDIN, and drops it.
+// discardCopy asks the client for the data of a COPY FROM STDIN, and drops that data.
 func discardCopy(w *worker) error {
 	w.Out.Write(wire.AppendMessage(nil, &pgproto3.CopyInResponse{}))
 	w.Out.Release()

@@ -12,21 +12,29 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// resultRead answers the last statement of a batch from a cached result or a replica, for one worker. Like cachedRead
-// it consumes no message and writes none until it has the answer, so the caller can always go on to the shard.
+// resultRead answers the last statement of a batch from a cached result or a replica, for one worker. After a miss it
+// stores the answer. Like cachedRead, it consumes no message and writes none until it has the answer, so the caller can
+// always send the statement to the shard instead.
 type resultRead struct {
-	w       *worker
-	read    *results.Read // nil until it is needed
+	// w is the worker that owns this resultRead.
+	w *worker
+	// read looks results up in the cache, and stores them. It is nil until ready first reports true.
+	read *results.Read
+	// binding is the decoded Bind message of the statement that is looked up.
 	binding wire.Binding
-	looked  bool // in this attempt at the batch: the Bind that follows a Parse is not looked up again
+	// looked is true once this attempt at the batch has made its lookup. It keeps the Bind that follows a Parse from
+	// being looked up again.
+	looked bool
 }
 
-// applies reports whether a statement is worth a look by query or execute.
+// applies reports whether st should be looked up: it is a SELECT that does not just deal with settings, the cluster
+// caches results, and this attempt at the batch has made no lookup yet.
 func (r *resultRead) applies(st *exec.Statement) bool {
 	return !r.looked && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
 }
 
-// ready reports whether the cluster caches results, and then r has its read.
+// ready reports whether this sidecar serves cached results and the cluster caches any. If so, it makes sure that r.read
+// is set.
 func (r *resultRead) ready() bool {
 	e := r.w.e
 	if e.results == nil || !e.deps.Topology.Current().CachesResults() {
@@ -38,7 +46,8 @@ func (r *resultRead) ready() bool {
 	return true
 }
 
-// query answers the only statement of a Query, if it can.
+// query answers st, the only statement of a Query, from a cached result or a replica. served is false if the primary
+// must run st.
 func (r *resultRead) query(st *exec.Statement) (served bool, err error) {
 	if !st.Is(plan.Query) || !r.applies(st) {
 		return false, nil
@@ -51,7 +60,10 @@ func (r *resultRead) query(st *exec.Statement) (served bool, err error) {
 	return served, err
 }
 
-// execute is cachedRead.execute for a result.
+// execute answers the rest of a batch from a cached result or a replica, if that rest is Bind, perhaps Describe,
+// Execute and Sync. It leaves the Sync unread. served is false if the primary must run st.
+//
+// If parsed is true, the present message m is the Parse of st, which execute answers too. Otherwise m is the Bind.
 func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
 	if !st.Is(plan.Query) || !r.applies(st) {
 		return false, nil
@@ -80,7 +92,8 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
 		p := portal{statement: st, exhausted: bytes.Clone(r.binding.Arguments), executed: true}
 		if end.limit > 0 {
-			p.served, p.locals = servedRowsOf(result.Messages), len(w.c.Locals())
+			p.served = servedRowsOf(result.Messages)
+			p.locals = len(w.c.Locals())
 		}
 		w.c.portals.set(nil, p)
 	}
@@ -88,7 +101,8 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	return true, nil
 }
 
-// obtain returns the answer from the cache or else from a replica, unless the primary must give it.
+// obtain returns the answer to q from the cache, or else from a replica, without writing it. served is false if the
+// primary must give the answer.
 func (r *resultRead) obtain(q results.Request) (result sourcedResult, served bool, err error) {
 	a, err := r.find(q)
 	if a.Hit || err != nil || !r.w.e.deps.Results.ReplicaReads {
@@ -99,17 +113,23 @@ func (r *resultRead) obtain(q results.Request) (result sourcedResult, served boo
 	return result, served, err
 }
 
-// sourcedResult is an answer that no session of the client's transaction has given.
+// sourcedResult is an answer from the result cache or from a replica, which no session of the client's transaction has
+// given.
 type sourcedResult struct {
 	resultcache.Result
-	fromReplica bool // otherwise it is a hit
+	// fromReplica is true if a replica has run the statement, and false for a cache hit.
+	fromReplica bool
 }
 
+// find looks q up in the result cache, and notes the outcome in the batch and in the statement's record. After a miss
+// the client's output is captured, so that end can store the answer.
 func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	w := r.w
 	a, err := r.read.Find(w.c.Client, q, &w.Out)
 	w.Waited = 0
-	switch r.looked, w.Pure = true, a.Pure; {
+	r.looked = true
+	w.Pure = a.Pure
+	switch {
 	case err != nil:
 		return results.Answer{}, err
 	case a.Bypass != "":
@@ -122,8 +142,10 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	return a, nil
 }
 
+// write gives the client the messages of result, counts the statement, and forbids a retry of the batch.
 func (r *resultRead) write(result *sourcedResult) {
-	w, counts := r.w, &r.w.e.counts
+	w := r.w
+	counts := &w.e.counts
 	if result.fromReplica {
 		w.record.ranOnReplica(result.Rows)
 	} else {
@@ -140,14 +162,17 @@ func (r *resultRead) write(result *sourcedResult) {
 // missed reports whether the batch's statement has missed, so that its answer may be stored.
 func (r *resultRead) missed() bool { return r.looked && r.read.Missed() }
 
-// confirm follows a statement that runs in one session, in the same round trip.
+// confirm asks s whether the definitions that a missed statement uses are unchanged, without which its answer is not
+// stored. It is called right after the statement is sent to s, so that both share a round trip. Without a miss it does
+// nothing.
 func (r *resultRead) confirm(s *txn.Session) {
 	if r.missed() {
 		r.read.Confirm(s.Backend)
 	}
 }
 
-// confirmAll follows a statement that has run on several shards, and leaves their sessions settled.
+// confirmAll does what confirm does in all sessions of the transaction, after a statement that has run on several
+// shards. Unlike confirm, it waits for the replies.
 func (r *resultRead) confirmAll() error {
 	if !r.missed() {
 		return nil
@@ -159,7 +184,8 @@ func (r *resultRead) confirmAll() error {
 	return backend.SettleAll(sessions)
 }
 
-// end follows each attempt at a batch, and stores the answer of one that has missed and succeeded.
+// end finishes the lookup of one attempt at a batch, if there was one. If the statement has missed and the attempt has
+// succeeded, end stores the answer in the cache.
 func (r *resultRead) end(succeeded bool) {
 	if !r.looked {
 		return
@@ -173,14 +199,16 @@ func (r *resultRead) end(succeeded bool) {
 	}
 }
 
-// shrink frees what a large statement or result has left.
+// shrink frees the buffers of r if they have grown beyond wire.MaxSpare, or if large is true, which says that the
+// worker has had a large message.
 func (r *resultRead) shrink(large bool) {
 	if large || r.read != nil && r.read.Size() > wire.MaxSpare {
 		*r = resultRead{w: r.w}
 	}
 }
 
-// explain returns the end of the reason of EXPLAIN (ROUTE): whether the statement's result would be cached.
+// explain returns the text that EXPLAIN (ROUTE) appends to its reason, which says whether the result of st would be
+// cached. It returns "" if the result cache does not apply. b is nil for a Query.
 func (r *resultRead) explain(st *exec.Statement, b *wire.Binding) (string, error) {
 	if !r.applies(st) {
 		return "", nil

@@ -14,15 +14,18 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// start is the way of a query, up to the point at which a server has been sent it. b is its Bind, or nil if it is a
-// statement of a Query. The portal says where it runs: in a session, or as an execution on several shards.
+// start routes the query st, and sends it to its session, behind whatever must come before it. b is its Bind, or nil if
+// it is a statement of a Query. The returned portal says where the query runs: in a session, or as an execution on
+// several shards. The caller must run a portal that has an execution or a watch.
 //
-// The answer is relayed as it arrives. txn.Transaction.Conclude waits for it at the end of the batch, and commits.
+// start does not wait for the answer, which is relayed as it arrives. txn.Transaction.Conclude waits for it at the end
+// of the batch, and commits.
 func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	return w.startWith(st, b, backend.Relay)
 }
 
-// startWith is start that says what becomes of the server's BindComplete.
+// startWith routes and sends the query st as start does. use says whether the server's BindComplete is relayed to the
+// client or discarded.
 func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use) (portal, error) {
 	router := w.Router()
 	st, err := router.WithLastValues(st, b)
@@ -53,11 +56,13 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	}
 	w.record.placed(st, p.Keys)
 	router.NoteInserted(p)
-	p.Guess.Alone = p.Guess.Alone && w.in.runsOnce(b) // or a later message may need the portal in that session
+	// A wrong guess of the shard may give its session back only if no later message can need the portal there.
+	p.Guess.Alone = p.Guess.Alone && w.in.runsOnce(b)
 	started := portal{statement: st, shard: s.Shard()}
 	spreads := p.Method != plan.NoMethod
 	last := spreads && w.in.endsWith(b)
-	if st.Plan.Procedural { // a row limit does not interrupt it
+	// A row limit does not interrupt procedural code.
+	if st.Plan.Procedural {
 		last = w.in.runsOnce(b)
 	}
 	if err := router.SendPreamble(s, st, p, arguments, last); err != nil {
@@ -67,7 +72,8 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	switch {
 	case b == nil && spreads:
 		started.execution, err = w.validate(s, st, p)
-	case b == nil && started.watch != nil: // runWatched sends it
+	case b == nil && started.watch != nil:
+		// The caller has runWatched send the statement.
 	case b == nil:
 		if err := w.beforeQuery(s, st); err != nil {
 			return portal{}, err
@@ -93,8 +99,9 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	return started, err
 }
 
-// beforeQuery follows all that the sidecar sends ahead of a statement of a Query. From version 18 on, a server takes
-// such a pipeline for a transaction block, and would accept a cursor that it must refuse outside of one.
+// beforeQuery ends the pipeline of the sidecar's own statements in s, if st must not run inside it. It is called just
+// before st is sent as a Query. From version 18 on, a server takes such a pipeline for a transaction block, and would
+// accept a cursor that it must refuse outside of one.
 func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 	effects := st.Plan.Effects
 	needsBlock := effects.Has(bind.DeclaresCursor) && !effects.Has(bind.SessionState)
@@ -104,12 +111,15 @@ func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 	return s.BeforeStatement()
 }
 
-// validate has the home shard bind a statement of a Query that runs on several shards.
+// validate returns the execution for st, a statement of a Query that runs on several shards. It first has the session
+// home check st and the client's rights, without running it.
 func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placement) (*exec.Execution, error) {
 	if st.Plan.Parameters > 0 {
 		return nil, sqlerr.Refuse(sqlerr.UndefinedParameter, "", "there is no parameter $%d", st.Plan.Parameters)
 	}
-	own := &exec.Statement{Statement: wire.Statement{SQL: bytes.Clone(st.SQL)}, Scanned: st.Scanned.Clone(), Plan: st.Plan}
+	own := &exec.Statement{
+		Statement: wire.Statement{SQL: bytes.Clone(st.SQL)}, Scanned: st.Scanned.Clone(), Plan: st.Plan,
+	}
 	if err := home.Parse(&own.Statement, backend.Discard); err != nil {
 		return nil, err
 	}
@@ -117,7 +127,8 @@ func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placemen
 	return w.c.Current().Execution(home, own, "", nil, p), nil
 }
 
-// afterStatement runs a COPY FROM STDIN that a statement may have begun in its session, and sends what must follow.
+// afterStatement does what must follow once the statement of p has been sent to s. It forwards the data of a COPY FROM
+// STDIN, and then sends the sidecar's own checks.
 func (w *worker) afterStatement(s *txn.Session, p portal) error {
 	st := p.statement
 	if st.Plan.Effects.Has(bind.CopyIn) {
@@ -135,7 +146,8 @@ func (w *worker) afterStatement(s *txn.Session, p portal) error {
 	return nil
 }
 
-// runOnShards serves one Execute of a statement that runs on several shards, for limit rows; 0: all.
+// runOnShards serves one Execute of x, a statement that runs on several shards. It gives the client at most limit rows,
+// or with 0 all.
 func (w *worker) runOnShards(x *exec.Execution, limit int) error {
 	if err := w.record.run(x, limit); err != nil {
 		return err
@@ -143,7 +155,8 @@ func (w *worker) runOnShards(x *exec.Execution, limit int) error {
 	return w.results.confirmAll()
 }
 
-// control runs a statement that is no query. b is the binding of its portal, or nil for a Query.
+// control runs a control statement, such as BEGIN, SET, DDL or EXPLAIN (ROUTE), after all earlier answers have arrived.
+// b is the binding of its portal, or nil for a Query.
 func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 	c := w.c
 	if err := w.drain(); err != nil {
@@ -155,7 +168,8 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 		return nil
 	case st.Is(plan.ExplainRoute):
 		return w.explain(st, b)
-	case !st.Is(plan.DDL): // which SendPreamble counts
+	case !st.Is(plan.DDL):
+		// The router counts DDL when it sends it.
 		w.e.counts.Queries++
 	}
 	if st.Is(plan.Deallocate) || st.Is(plan.DeallocateAll) {
@@ -172,13 +186,15 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 	case st.Is(plan.DiscardAll):
 		c.statements.freeNamed()
 	case st.Is(plan.RollbackTo):
-		// A server frees the names of the portals since the savepoint. One that has run is of no use, whatever its age.
+		// A server frees the names of the portals that were made since the savepoint. A control statement's portal that
+		// has run is of no further use, so its name is freed whatever its age.
 		maps.DeleteFunc(c.portals.named, func(_ string, p portal) bool { return p.done })
 	}
 	return err
 }
 
-// deallocate frees the client's own names only. Those of SQL's PREPARE are in the session that it has kept.
+// deallocate serves DEALLOCATE and DEALLOCATE ALL. It frees the client's own names only: the worker has those that
+// Parse has given, and those of SQL's PREPARE are in the session that the client has kept.
 func (w *worker) deallocate(st *exec.Statement) error {
 	c := w.c
 	name := st.Plan.Name

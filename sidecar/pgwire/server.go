@@ -13,39 +13,59 @@ import (
 	"ringside/sidecar/pgwire/internal/schemas"
 )
 
-// Server is the SQL endpoint. It accepts clients, has them log in, and hands each to one of its engines.
+// Server is the SQL port. It accepts clients, has them log in, and hands each to one of its engines.
 type Server struct {
-	cfg     Config // as it was given; what Reload changes is in access
-	deps    Deps
-	access  atomic.Pointer[access]
+	// cfg is the configuration as New was given it. The present values of what Reload changes are in access.
+	cfg Config
+	// deps are the components that New was given, with User filled in.
+	deps Deps
+	// access holds the present users, certificate and limit of clients. Reload replaces it.
+	access atomic.Pointer[access]
+	// engines are the event loops that serve the clients after their login.
 	engines *engines
-	others  *otherDatabases
+	// others relays the clients of other databases to the home shard's server.
+	others *otherDatabases
 
+	// snapshots has the latest statistics, and the history of the counters.
 	snapshots snapshots
 
-	listener *evloop.Listener // on the first loop; set before ready is closed
-	ready    chan struct{}
+	// listener accepts connections on the first event loop. It is set before ready is closed.
+	listener *evloop.Listener
+	// ready is closed when the server is listening.
+	ready chan struct{}
 
-	// logins are the goroutines of clients that no engine has. They end with loginCtx.
-	logins    sync.WaitGroup
-	loginCtx  context.Context
+	// logins tracks the goroutines of the connections that no engine has: logins, cancel requests, and clients of the
+	// console or of other databases.
+	logins sync.WaitGroup
+	// loginCtx ends when the server drains or stops, which ends the goroutines in logins.
+	loginCtx context.Context
+	// endLogins cancels loginCtx.
 	endLogins context.CancelFunc
 
-	clients        atomic.Int64  // those that count against MaxClients
-	surplus        atomic.Int64  // connections beyond it, see maxSurplus
-	refusedClients atomic.Uint64 // for MaxClients
-	failedLogins   atomic.Uint64 // for a wrong password or an unknown user
-	nextWarning    atomic.Int64  // Unix time from which a failed login is logged again
+	// clients is the number of connections that count against MaxClients at present.
+	clients atomic.Int64
+	// surplus is the number of connections beyond MaxClients that are being read at present. maxSurplus bounds it.
+	surplus atomic.Int64
+	// refusedClients counts the connections that were refused because there was no room for another client.
+	refusedClients atomic.Uint64
+	// failedLogins counts the logins that were refused for a wrong password or an unknown user.
+	failedLogins atomic.Uint64
+	// nextWarning is the Unix time, in seconds, from which a refused login is logged as a warning again.
+	nextWarning atomic.Int64
 }
 
 // access is the part of the configuration that can change while the server runs.
 type access struct {
-	users      map[string]User
+	// users are the roles that may log in, by name.
+	users map[string]User
+	// maxClients is the present value of Config.MaxClients.
 	maxClients int
-	acceptor   *login.Acceptor
+	// acceptor negotiates TLS and authenticates new connections, with the present certificate and passwords.
+	acceptor *login.Acceptor
 }
 
-// New returns a server. It opens the event loops' descriptors and nothing else.
+// New returns a server that does not listen until Run is called. It opens the event loops' file descriptors, and
+// registers the metrics.
 func New(cfg Config, deps Deps) (s *Server, err error) {
 	s = &Server{cfg: cfg, deps: deps, ready: make(chan struct{})}
 	s.Reload(cfg)
@@ -59,7 +79,8 @@ func New(cfg Config, deps Deps) (s *Server, err error) {
 	return s, nil
 }
 
-// Reload takes over Users, Certificate and MaxClients. Clients that have logged in stay. Any goroutine.
+// Reload applies the Users, Certificate and MaxClients of cfg, and ignores its other fields. Clients that have logged
+// in stay connected. Any goroutine may call it.
 func (s *Server) Reload(cfg Config) {
 	passwords := make(map[string]string, len(cfg.Users))
 	for name, u := range cfg.Users {
@@ -71,26 +92,30 @@ func (s *Server) Reload(cfg Config) {
 	s.access.Store(&access{users: cfg.Users, maxClients: cfg.MaxClients, acceptor: acceptor})
 }
 
-// RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine.
+// RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine may call it.
 func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.RenewSessions() }) }
 
-// Receive takes a message of Deps.Broadcast, and returns when it is in force.
+// Receive acts on a message that a sidecar has sent by Deps.Broadcast, and returns when it is in force on all event
+// loops.
 func (s *Server) Receive(message []byte) { s.engines.receive(message) }
 
-// Answer takes a question of Deps.AskAll, or of a mover. Any goroutine.
+// Answer returns this sidecar's reply to a question that was sent by Deps.AskAll or by a move of rows. The question
+// finds or signals a client, lists the clients that hold sessions, or pauses transactions. Answer waits for the event
+// loops, and any other goroutine may call it.
 func (s *Server) Answer(question []byte) []byte { return s.engines.answer(question) }
 
+// user returns the user of that name as of the last Reload, and reports whether there is one.
 func (s *Server) user(name string) (User, bool) {
 	u, ok := s.access.Load().users[name]
 	return u, ok
 }
 
-// Run serves until ctx ends, then stops at once: for a graceful stop call Drain first. It returns an error if it cannot
-// listen or a loop fails.
+// Run listens, and serves until ctx ends. It then stops at once, so call Drain first for a graceful stop. It returns an
+// error if it cannot listen or an event loop fails.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.logins.Wait()
 	defer s.endLogins()
-	// The loops are this goroutine's until they run.
+	// This goroutine may use the event loops directly, since they do not run yet.
 	if err := s.listen(); err != nil {
 		s.engines.abandon()
 		return err
@@ -107,6 +132,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return nil
 }
 
+// listen opens the socket of Config.Listen on the first event loop, and sets s.listener.
 func (s *Server) listen() (err error) {
 	at := evloop.ListenConfig{Network: "tcp", Addr: s.cfg.Listen, Mode: s.cfg.SocketMode}
 	if path, ok := strings.CutPrefix(at.Addr, "unix:"); ok {
@@ -119,12 +145,13 @@ func (s *Server) listen() (err error) {
 	return nil
 }
 
-// Ready is closed when clients can connect.
+// Ready returns a channel that is closed when clients can connect.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Addr is where clients connect. Only after Ready.
+// Addr returns the address on which the server listens. It may be called only after the channel of Ready is closed.
 func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 
+// isReady reports, without waiting, whether the server has begun to listen.
 func (s *Server) isReady() bool {
 	select {
 	case <-s.ready:
@@ -134,9 +161,11 @@ func (s *Server) isReady() bool {
 	}
 }
 
-// Wake tells the server that the topology has changed. Any goroutine.
+// Wake tells the server that the topology has changed, so that it checks whether the rows of open transactions have
+// moved. Any goroutine may call it.
 func (s *Server) Wake() {
-	if s.isReady() { // before that there is no client to tell, and tasks would pile up
+	// Until the server is ready it has no client to tell, and the submitted calls would pile up.
+	if s.isReady() {
 		s.engines.submit(func(e *engine) { e.txns.TopologyChanged() })
 	}
 }

@@ -13,58 +13,78 @@ import (
 )
 
 const (
-	// lowestID is far above the ids of released builds, which count from txn.HighestPID.
+	// lowestID is the lower bound of the process ids that clients are given. It is far above the ids of the releases
+	// before 0.3.0, which count upwards from txn.HighestPID.
 	lowestID = 1 << 30
-	// signalWait is how long a sidecar waits for its loop and the shards. The sidecar that asks waits longer.
+	// signalWait is how long a sidecar waits for its event loop and the shards, when it answers a clientQuestion. The
+	// sidecar that asks waits longer.
 	signalWait = 4 * time.Second
 )
 
+// errTerminated is the last message to a client that pg_terminate_backend disconnects.
 var errTerminated = sqlerr.Refuse(sqlerr.Shutdown, "", "terminating connection due to administrator command")
 
-// randomID returns what a client may take for its process id: positive as an int4, and such that engines.of finds the
-// engine. Being random, it is rarely that of another sidecar's client, or of one that has left.
+// randomID returns a process id for a client of the engine with the index engine, of that number of engines. The id is
+// positive as an int4, and engines.of finds the engine by it. Being random, it is rarely that of another sidecar's
+// client, or of a client that has left.
 func randomID(engine, engines int) uint32 {
 	n := uint32(engines)
 	return (lowestID/n+1+rand.N((math.MaxInt32-lowestID)/n-2))*n + uint32(engine)
 }
 
-// clientQuestion travels between sidecars as JSON. It asks for the client with an id, or with Signal has it signalled.
+// clientQuestion asks a sidecar, as JSON, whether it has a client, or has it signal that client. It serves
+// pg_cancel_backend and pg_terminate_backend.
 type clientQuestion struct {
+	// Peer identifies the client. A search sets only the ID, while a signal needs all fields to match.
 	txn.Peer
-	Signal    bool `json:"signal,omitempty"`
+	// Signal is true to cancel the client's statement or to disconnect it, and false only to find the client.
+	Signal bool `json:"signal,omitempty"`
+	// Terminate is true if the signal disconnects the client, and false if it cancels the client's statement.
 	Terminate bool `json:"terminate,omitempty"`
 }
 
+// clientAnswer is a sidecar's reply to a clientQuestion.
 type clientAnswer struct {
+	// Found is the client that was asked for. It is nil if the sidecar has no such client, or if Late is true.
 	Found *txn.Peer `json:"found,omitempty"`
-	Late  bool      `json:"late,omitempty"` // the sidecar does not know
+	// Late is true if the sidecar does not know the answer, because its event loop or the shards did not respond in
+	// time.
+	Late bool `json:"late,omitempty"`
 }
 
-// allClients implements txn.Peers by Deps.AskAll.
+// allClients finds and signals the clients of all sidecars. It implements txn.Peers.
 type allClients struct {
+	// askAll is Deps.AskAll: it gives a question to all sidecars, and returns their answers and whether all have
+	// answered.
 	askAll func(ctx context.Context, question []byte) (answers [][]byte, complete bool)
 }
 
+// Find returns the client of any sidecar that has the process id id, or nil if there is none.
 func (a allClients) Find(ctx context.Context, id uint32) (*txn.Peer, error) {
 	return a.ask(ctx, clientQuestion{Peer: txn.Peer{ID: id}})
 }
 
+// Signal cancels the statement of the client p, or disconnects p if terminate is true. It reports false if p has left.
 func (a allClients) Signal(ctx context.Context, p txn.Peer, terminate bool) (bool, error) {
 	found, err := a.ask(ctx, clientQuestion{Peer: p, Signal: true, Terminate: terminate})
 	return found != nil, err
 }
 
+// ask gives q to all sidecars, and returns the client that one of them has found, or nil. It fails if two have found
+// one, or if none has and some sidecar has not answered.
 func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer, _ error) {
-	question, _ := json.Marshal(q) // its fields always encode
+	question, _ := json.Marshal(q) // Marshal cannot fail for this type.
 	answers, complete := a.askAll(ctx, question)
 	for _, encoded := range answers {
 		var answer clientAnswer
 		switch {
-		case json.Unmarshal(encoded, &answer) != nil: // it has no SQL port
+		case json.Unmarshal(encoded, &answer) != nil:
+			// That sidecar has no SQL port.
 		case answer.Found == nil:
 			complete = complete && !answer.Late
 		case found != nil:
-			return nil, sqlerr.Refuse(sqlerr.NotSupported, "Use the driver's own way to cancel, or close the connection.",
+			return nil, sqlerr.Refuse(sqlerr.NotSupported,
+				"Use the driver's own way to cancel, or close the connection.",
 				"clients of two sidecars have the id %d", q.ID)
 		default:
 			found = answer.Found
@@ -77,10 +97,12 @@ func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer,
 	return found, nil
 }
 
-// answer runs on none of the loops.
+// answer returns the JSON reply to a question of a sidecar: holdersQuestion, an order to pause transactions, or a
+// clientQuestion. It returns nil if it cannot decode the question. It waits for the event loops, so it must not run on
+// one.
 func (all *engines) answer(question []byte) []byte {
 	if string(question) == holdersQuestion {
-		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // its fields always encode
+		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // Marshal cannot fail for this type.
 		return encoded
 	}
 	var move movepause.Envelope
@@ -88,7 +110,8 @@ func (all *engines) answer(question []byte) []byte {
 		return all.pauseForMove(move.Order)
 	}
 	var q clientQuestion
-	answer, answered := clientAnswer{Late: true}, make(chan *txn.Peer, 1)
+	answer := clientAnswer{Late: true}
+	answered := make(chan *txn.Peer, 1)
 	if json.Unmarshal(question, &q) != nil {
 		return nil
 	}
@@ -99,11 +122,12 @@ func (all *engines) answer(question []byte) []byte {
 		case <-time.After(signalWait):
 		}
 	}
-	encoded, _ := json.Marshal(answer) // its fields always encode
+	encoded, _ := json.Marshal(answer) // Marshal cannot fail for this type.
 	return encoded
 }
 
-// put runs on the loop of e. The answer to a request to cancel comes when the shards have taken it.
+// put looks for the client of q in e, and signals it if q says so. It sends that client to answered, or nil if there is
+// none. For a cancellation it does so only when the shards have taken the request. It must run on the event loop of e.
 func (q clientQuestion) put(e *engine, answered chan<- *txn.Peer) {
 	c := e.clients[q.ID]
 	if c == nil || c.gone() {

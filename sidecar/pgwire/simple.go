@@ -15,12 +15,14 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// query serves a Query. Its statements run one at a time, since each may go to another shard or end the transaction.
+// query serves a Query message. The statements run one at a time, since each may go to another shard or end the
+// transaction.
 func (w *worker) query(m wire.Message) error {
 	// Only with ReadyForQuery does a server report the settings by which the text has to be scanned.
 	if s := w.c.Session(); s != nil {
 		if err := s.Settle(); err != nil {
-			return err // so the Query is skipped
+			// An earlier message has failed, so the Query is skipped, as it would be on a server.
+			return err
 		}
 	}
 	w.Synced = true
@@ -58,7 +60,8 @@ func (w *worker) query(m wire.Message) error {
 	if served, err := serveCaughtInsert(w, sql); served {
 		return err
 	}
-	if err := w.eachStatement(sql, w.checkSyntax); err != nil { // a server runs none of them then
+	// If one statement has a syntax error, a server runs none of them.
+	if err := w.eachStatement(sql, w.checkSyntax); err != nil {
 		return err
 	}
 	backslashes := w.c.Dialect().Backslashes
@@ -75,8 +78,9 @@ func (w *worker) query(m wire.Message) error {
 	})
 }
 
-// errOtherEscapes refuses a statement that would get other values than on a server. That reads all statements of a
-// Query before it runs the first, so a change of standard_conforming_strings counts only from the next Query.
+// errOtherEscapes returns the refusal of a statement whose strings would get other values than on a server. A server
+// reads all statements of a Query before it runs the first, so a change of standard_conforming_strings counts only from
+// the next Query.
 func errOtherEscapes() error {
 	return sqlerr.Refuse(sqlerr.NotSupported, "Send the SET by itself, or write the string as E'...'.",
 		"a string has a backslash, and an earlier statement of the same message has changed standard_conforming_strings")
@@ -90,6 +94,8 @@ func hasBackslashInString(text *syntax.Scanned) bool {
 	})
 }
 
+// eachStatement analyzes the statements of sql one after the other into w.current, and calls do for each. It stops at
+// the first error, whose position it makes count from the beginning of sql.
 func (w *worker) eachStatement(sql []byte, do func(*exec.Statement) error) error {
 	for rest := sql; len(rest) > 0; {
 		before := sql[:len(sql)-len(rest)]
@@ -104,7 +110,8 @@ func (w *worker) eachStatement(sql []byte, do func(*exec.Statement) error) error
 	return nil
 }
 
-// checkSyntax asks a server about a text that the sidecar cannot parse, so that the client gets the server's error.
+// checkSyntax has a server parse st if the sidecar could not, so that the client gets the server's own error. It
+// returns nil if either can parse st.
 func (w *worker) checkSyntax(st *exec.Statement) error {
 	if st.Plan == nil || !st.Plan.Unparsed {
 		return nil
@@ -119,9 +126,12 @@ func (w *worker) checkSyntax(st *exec.Statement) error {
 	return s.Await()
 }
 
+// runSimple runs one statement of a Query: the worker answers it itself, or sends it to the shards. The answer of a
+// query in one session may still be under way when runSimple returns.
 func (w *worker) runSimple(st *exec.Statement) error {
 	if st.Plan != nil {
-		w.c.portals.dropUnnamed() // a server runs the statement in it
+		// A server runs the statement in the unnamed portal, which replaces the client's.
+		w.c.portals.dropUnnamed()
 	}
 	if f := w.c.restoreFilter(); f != nil && st.Plan != nil {
 		if skipped, err := f.query(w, st); skipped || err != nil {
@@ -151,7 +161,8 @@ func (w *worker) runSimple(st *exec.Statement) error {
 	return w.afterStatement(w.c.Session(), p)
 }
 
-// positionAfter makes the position in a statement's error count from the beginning of the Query.
+// positionAfter adds the characters of before to the position in err, and returns err. before is the text of the Query
+// ahead of the failed statement, so that the position then counts from the beginning of the Query.
 func positionAfter(before []byte, err error) error {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Position > 0 {
 		pg.Position += int32(utf8.RuneCount(before))
@@ -159,6 +170,8 @@ func positionAfter(before []byte, err error) error {
 	return err
 }
 
+// callFunction serves a FunctionCall message, which drivers send for large objects. It forwards the message to a
+// session, unless the restore filter answers it. Like a Query, the message ends its batch.
 func (w *worker) callFunction(m wire.Message) error {
 	if err := w.drain(); err != nil {
 		return err

@@ -10,19 +10,24 @@ import (
 	"ringside/sidecar/internal/sqlstats"
 )
 
-// snapshotWithin is how long a reader waits for the loops.
+// snapshotWithin is how long gather waits for the answers of the event loops.
 const snapshotWithin = time.Second
 
+// errNoSnapshot says that the statistics cannot be read, because an event loop is late or does not run.
 var errNoSnapshot = errors.New("an event loop of the SQL port does not answer")
 
-// snapshots is what the server keeps from one snapshot to the next.
+// snapshots is what the server keeps from one snapshot of its statistics to the next.
 type snapshots struct {
-	mu      sync.Mutex
+	// mu guards history and latest.
+	mu sync.Mutex
+	// history has periodic samples of the counters, from which the recent rates are computed.
 	history sqlstats.History
-	latest  sqlstats.Snapshot // without connections
+	// latest is the last snapshot that was taken, without its lists of connections. Stats returns it when an event loop
+	// does not answer.
+	latest sqlstats.Snapshot
 }
 
-// startStats registers the metrics.
+// startStats takes the first sample of the counters' history, and registers the metrics.
 func (s *Server) startStats() {
 	s.snapshots.history.Sample(time.Now(), sqlstats.Counts{})
 	if s.deps.Registerer != nil {
@@ -30,7 +35,7 @@ func (s *Server) startStats() {
 	}
 }
 
-// sampleCounts feeds the history until ctx ends.
+// sampleCounts adds the sum of all engines' counters to the history, once in each sqlstats.SampleEvery, until ctx ends.
 func (s *Server) sampleCounts(ctx context.Context) {
 	for wait.Rest(ctx, sqlstats.SampleEvery) == nil {
 		parts, ok := gather(s.engines, func(e *engine) sqlstats.Snapshot { return sqlstats.Snapshot{Total: e.counts} })
@@ -42,8 +47,8 @@ func (s *Server) sampleCounts(ctx context.Context) {
 	}
 }
 
-// Stats returns the endpoint's state, without its connections. If a loop does not answer it returns the previous
-// state, so that no counter seems to be reset. Any goroutine.
+// Stats returns the counters and the state of the SQL port, without the lists of connections. If an event loop does not
+// answer, it returns the previous state, so that no counter seems to be reset. Any goroutine may call it.
 func (s *Server) Stats() sqlstats.Snapshot {
 	if snapshot, err := s.takeSnapshot(false); err == nil {
 		return snapshot
@@ -53,7 +58,8 @@ func (s *Server) Stats() sqlstats.Snapshot {
 	return s.snapshots.latest
 }
 
-// Shapes returns the table of statements, or an empty one if a loop does not answer. Any goroutine.
+// Shapes returns the statistics of each statement shape, summed over all event loops. The table is empty if a loop does
+// not answer. Any goroutine may call it.
 func (s *Server) Shapes() sqlstats.Shapes {
 	if !s.isReady() {
 		return sqlstats.Shapes{}
@@ -62,13 +68,16 @@ func (s *Server) Shapes() sqlstats.Shapes {
 	return sqlstats.MergeShapes(parts)
 }
 
-// takeSnapshot has the loops copy their state. Any goroutine.
+// takeSnapshot collects the statistics of all event loops into one snapshot, and keeps that as the latest. If
+// connections is true, the result lists every client and session too. It fails if a loop does not answer. Any goroutine
+// but a loop's may call it.
 func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
 	if !s.isReady() {
 		return sqlstats.Snapshot{}, errNoSnapshot
 	}
 	parts, ok := gather(s.engines, func(e *engine) (part sqlstats.Snapshot) {
-		part.Total, part.Users = e.counts, e.userStats()
+		part.Total = e.counts
+		part.Users = e.userStats()
 		if part.Pools, part.Limits = e.poolStats(); connections {
 			part.Clients, part.Sessions = e.connections(s.Addr())
 		}
@@ -77,13 +86,16 @@ func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
 	if !ok {
 		return sqlstats.Snapshot{}, errNoSnapshot
 	}
-	var own sqlstats.Snapshot // it comes last, so its SessionMode counts
-	own.Total.RefusedClients, own.Total.FailedLogins = s.refusedClients.Load(), s.failedLogins.Load()
+	// The server's own part is merged last, so its SessionMode of each user prevails.
+	var own sqlstats.Snapshot
+	own.Total.RefusedClients = s.refusedClients.Load()
+	own.Total.FailedLogins = s.failedLogins.Load()
 	for name, u := range s.access.Load().users {
 		own.Users = append(own.Users, sqlstats.User{Name: name, SessionMode: u.SessionMode})
 	}
 	out := sqlstats.Merge(append(parts, own))
-	out.At, out.Memory = time.Now(), s.engines.memory.Used()
+	out.At = time.Now()
+	out.Memory = s.engines.memory.Used()
 	if t := s.deps.Topology.Current(); t != nil {
 		for _, sh := range t.Shards {
 			out.Shards = append(out.Shards, sh.Name)

@@ -12,7 +12,8 @@ import (
 
 // This file copies an engine's state for a snapshot, on its loop.
 
-// poolStats also returns how many sessions the endpoint may have on each shard.
+// poolStats returns the state of the engine's pool for each shard and user. limits has the number of sessions that the
+// SQL port may have on each shard, by the shard's name.
 func (e *engine) poolStats() (pools []sqlstats.Pool, limits map[string]int) {
 	type poolKey struct{ shard, user string }
 	kept := map[poolKey]int{}
@@ -32,7 +33,7 @@ func (e *engine) poolStats() (pools []sqlstats.Pool, limits map[string]int) {
 	return pools, limits
 }
 
-// userStats counts the clients by user.
+// userStats returns, for each user, how many clients the engine has, and how many of those wait for a session.
 func (e *engine) userStats() []sqlstats.User {
 	users := map[string]sqlstats.User{}
 	for _, c := range e.clients {
@@ -48,8 +49,8 @@ func (e *engine) userStats() []sqlstats.User {
 	return slices.Collect(maps.Values(users))
 }
 
-// connections lists the clients and the sessions. It gives each client the listener's address as the local one, which
-// saves a system call for each.
+// connections lists the engine's clients, and its open sessions on shards. It gives each client the listener's address
+// as the local one, which saves a system call for each.
 func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Connection) {
 	clients = make([]sqlstats.Connection, 0, len(e.clients))
 	for _, c := range e.clients {
@@ -69,14 +70,16 @@ func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Co
 		}
 		_, s.TLS = conn.(*tls.Conn)
 		if c := session.Client(); c != nil {
-			s.Client, s.Application = new(c.ID), c.ApplicationName()
+			s.Client = new(c.ID)
+			s.Application = c.ApplicationName()
 		}
 		sessions = append(sessions, s)
 	}
 	return clients, sessions
 }
 
-// nonLocalPolicies describes the policies for which statements are refused, or will be when rows have moved.
+// nonLocalPolicies lists the row security policies that need rows of other shards. Statements are refused because of
+// them, or will be when rows have moved. With one shard the list is empty.
 func (all *engines) nonLocalPolicies(t *topology.Topology) (found []sqlstats.Policy) {
 	if schema := all.schemas.Current(t); schema != nil && len(t.Shards) > 1 {
 		for _, p := range schema.Policies() {

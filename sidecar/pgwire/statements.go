@@ -9,7 +9,7 @@ import (
 	"ringside/internal/sql/sqlerr"
 )
 
-// parametersOf counts the values that a statement which is no query is bound to.
+// parametersOf returns how many parameter values the Bind of the control statement st must have.
 func parametersOf(st *exec.Statement) int {
 	if st.Is(plan.ExplainRoute) {
 		return max(len(st.Types), min(st.Plan.Parameters, math.MaxUint16))
@@ -17,7 +17,8 @@ func parametersOf(st *exec.Statement) int {
 	return len(st.Types)
 }
 
-// endsTransaction reports whether a failed transaction accepts the statement.
+// endsTransaction reports whether st is one of the statements that a failed transaction still accepts: COMMIT,
+// ROLLBACK, ROLLBACK TO or PREPARE TRANSACTION.
 func endsTransaction(st *exec.Statement) bool {
 	return st.Is(plan.Commit) || st.Is(plan.Rollback) || st.Is(plan.RollbackTo) ||
 		st.Is(plan.Refused) && st.Plan.Tag == plan.PrepareTag
@@ -26,23 +27,31 @@ func endsTransaction(st *exec.Statement) bool {
 // statements are the prepared statements of one client, by the names that it gave them.
 //
 // A change takes effect at once, since a pipeline may use it before the server has answered. A journal lets the worker
-// revert the changes of messages that the server then skips, or that are repeated.
+// revert the changes of messages that the server then skips, or that are retried.
 type statements struct {
+	// unnamed is the statement with the empty name, or nil if there is none.
 	unnamed *exec.Statement
-	named   map[string]*exec.Statement
-	size    int // bytes of the named ones
+	// named has all other statements, by name.
+	named map[string]*exec.Statement
+	// size is the bytes of the names and texts of the named statements.
+	size int
 
+	// journal has the changes that can still be reverted, oldest first.
 	journal []change
-	dropped int // entries that the journal has had before
+	// dropped is how many changes commit has removed from the journal in all. It keeps versions from starting over when
+	// the journal is emptied.
+	dropped int
 }
 
-// change is what a name stood for before it was set.
+// change is an entry of the journal, by which one call of statements.set can be undone.
 type change struct {
+	// name is the statement name that was set or freed. It is empty for the unnamed statement.
 	name string
-	was  *exec.Statement
+	// was is the statement that had the name before, or nil if the name was free.
+	was *exec.Statement
 }
 
-// bytes returns the memory of the statements: a text and its shape each.
+// bytes returns an estimate of the statements' memory, which counts each text twice: as it is, and as its shape.
 func (s *statements) bytes() int {
 	if s.unnamed == nil {
 		return 2 * s.size
@@ -50,6 +59,7 @@ func (s *statements) bytes() int {
 	return 2 * (s.size + len(s.unnamed.SQL))
 }
 
+// get returns the statement that has name, or nil if there is none. The empty name stands for the unnamed statement.
 func (s *statements) get(name []byte) *exec.Statement {
 	if len(name) == 0 {
 		return s.unnamed
@@ -57,13 +67,15 @@ func (s *statements) get(name []byte) *exec.Statement {
 	return s.named[string(name)]
 }
 
-// set gives a name to st, or with nil frees it.
+// set gives name to st, or frees name if st is nil. It notes the change in the journal.
 func (s *statements) set(name string, st *exec.Statement) {
 	if was := s.exchange(name, st); was != st {
 		s.journal = append(s.journal, change{name, was})
 	}
 }
 
+// exchange gives name to st, or frees name if st is nil, and returns the statement that had the name. Unlike set, it
+// does not write the journal.
 func (s *statements) exchange(name string, st *exec.Statement) (was *exec.Statement) {
 	if name == "" {
 		was = s.unnamed
@@ -84,16 +96,18 @@ func (s *statements) exchange(name string, st *exec.Statement) (was *exec.Statem
 	return was
 }
 
+// freeNamed frees all named statements, as DEALLOCATE ALL does. The unnamed statement stays.
 func (s *statements) freeNamed() {
 	for name := range s.named {
 		s.set(name, nil)
 	}
 }
 
-// version identifies the present state for revert.
+// version returns a number that identifies the present state, to which revert can go back.
 func (s *statements) version() int { return s.dropped + len(s.journal) }
 
-// mayName checks a new named statement against those that the client has.
+// mayName returns an error if the client may not prepare a statement of size bytes under name: the name is taken, or
+// the statement would exceed a limit of cfg.
 func (s *statements) mayName(name []byte, size int, cfg *Config) error {
 	switch {
 	case s.get(name) != nil:
@@ -108,7 +122,7 @@ func (s *statements) mayName(name []byte, size int, cfg *Config) error {
 	return nil
 }
 
-// lookUp is get with the server's error.
+// lookUp returns the statement that has name, or else the error that a server gives for an unknown statement.
 func (s *statements) lookUp(name []byte) (*exec.Statement, error) {
 	st := s.get(name)
 	switch {
@@ -120,7 +134,7 @@ func (s *statements) lookUp(name []byte) (*exec.Statement, error) {
 	return nil, sqlerr.Refuse(sqlerr.NoStatement, "", "prepared statement %q does not exist", name)
 }
 
-// revert takes back the changes since version, as far as the journal has them.
+// revert undoes the changes since version, except for those that commit has made final.
 func (s *statements) revert(version int) {
 	kept := min(max(version-s.dropped, 0), len(s.journal))
 	for _, c := range slices.Backward(s.journal[kept:]) {
@@ -129,7 +143,7 @@ func (s *statements) revert(version int) {
 	s.journal = slices.Delete(s.journal, kept, len(s.journal))
 }
 
-// commit makes all changes final.
+// commit makes all changes so far final, by emptying the journal.
 func (s *statements) commit() {
 	const maxSpareJournal = 4
 	s.dropped += len(s.journal)

@@ -9,14 +9,17 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// servedRows are the first rows of a portal, which have come from the cache. Most clients that limit the rows never ask
-// for more, so the statement runs only when one does.
+// servedRows identifies the first rows of a portal, which have come from the cache. Most clients that limit the rows
+// never ask for more, so the statement runs in a session only when one does.
 type servedRows struct {
-	count  int
-	digest [sha256.Size]byte // of their DataRow messages
+	// count is how many rows the client has been given.
+	count int
+	// digest is the SHA-256 of the DataRow messages that the client has been given.
+	digest [sha256.Size]byte
 }
 
-// servedRowsOf returns nil unless the messages of a hit end with PortalSuspended.
+// servedRowsOf counts and hashes the rows in the messages of a cached answer. It returns nil unless they end with
+// PortalSuspended, which says that more rows may follow.
 func servedRowsOf(messages []byte) *servedRows {
 	var rows servedRows
 	first := 0
@@ -34,17 +37,20 @@ func servedRowsOf(messages []byte) *servedRows {
 	return nil
 }
 
+// errServedRows returns the serialization failure for a portal that cannot be continued after its cached first rows.
 func errServedRows() error {
 	return sqlerr.Refuse(sqlerr.Serialization, "Repeat the transaction.",
 		"the portal's first rows came from the cache, and the rest cannot be read as of the same moment")
 }
 
-// resumeServed makes the unnamed portal in a session, and passes over the rows that the client has. It fails unless
-// those are still the first ones. Either way the statement is not served in part again.
+// resumeServed continues the unnamed portal p, whose first rows have come from the cache, and returns the portal that
+// replaces it. It runs the statement in a session, and skips the rows that the client has. It fails unless those are
+// still the first ones. Either way, it marks the statement so that the cache does not serve only its first rows again.
 func (w *worker) resumeServed(p portal) (portal, error) {
 	st := p.statement
 	st.Plan.Select.FetchedInPortions = true
-	w.Unmark() // a repetition would have no portal
+	// A retry of the batch would not have the portal.
+	w.Unmark()
 	if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
 		return portal{}, err
 	}

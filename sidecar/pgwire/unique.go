@@ -5,8 +5,9 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// runWatched runs a query whose rows must be checked on other shards before the client gets its answer. The check may
-// have it run again. execute is the portal's first Execute, or nil for a Query.
+// runWatched runs the query of p, whose written rows must be checked against unique keys on other shards before the
+// client gets its answer. The check may have the query run again. execute is the portal's first Execute, or nil for a
+// Query, and limit is its row limit.
 func (w *worker) runWatched(p portal, execute wire.Message, limit int) error {
 	last := !w.Block
 	if execute != nil {

@@ -17,26 +17,39 @@ import (
 // maxPipelined is how many answers a session may owe before the worker waits for them.
 const maxPipelined = 4096
 
-// worker serves one client for as long as that has something to do, as a coroutine. It reads the client's messages in
-// order, and answers them.
+// worker is a coroutine that serves one client for as long as that has something to do. It reads the client's messages
+// in order, and answers them. An idle worker is reused for other clients of its engine.
 type worker struct {
+	// Batch is the state of the batch under way, with the output to the client.
 	txn.Batch
-	co   *task.Coroutine
-	e    *engine
-	c    *client
-	idle bool // it has nothing more to do
+	// co is the coroutine on which the worker's code runs.
+	co *task.Coroutine
+	// e is the engine that owns the worker.
+	e *engine
+	// c is the client that the worker is serving. It is nil while the worker is a spare.
+	c *client
+	// idle is true once the worker has finished all that its client had to do. It is false while the worker merely
+	// waits.
+	idle bool
 
-	in     input
-	mark   mark
+	// in buffers the client's messages.
+	in input
+	// mark is the position from which the present batch would be retried.
+	mark mark
+	// record makes the record of each statement, for the statistics.
 	record recorder
 
-	// Memory that is reused from statement to statement.
+	// current is the statement that was analyzed last. It aliases the input, and the next analysis overwrites it.
 	current exec.Statement
+	// binding is the Bind message that was decoded last. It aliases the input, and the next Bind overwrites it.
 	binding wire.Binding
-	cached  *cachedRead // nil until it is needed
+	// cached answers SELECTs by key from cached rows. It is nil until it is needed.
+	cached *cachedRead
+	// results answers SELECTs from cached results and from replicas.
 	results resultRead
 }
 
+// newWorker returns a worker of e that has no client. Its coroutine serves the assigned client whenever it is resumed.
 func newWorker(e *engine) *worker {
 	w := &worker{e: e, co: &task.Coroutine{}}
 	w.co.Start(func() {
@@ -49,6 +62,7 @@ func newWorker(e *engine) *worker {
 	return w
 }
 
+// assign makes w the worker of c, by connecting its input, output, recorder and coroutine to that client.
 func (w *worker) assign(c *client) {
 	w.c = c
 	w.in.c = c
@@ -60,10 +74,12 @@ func (w *worker) assign(c *client) {
 	c.Employ(w.co, &w.Batch)
 }
 
-// reset prepares an idle worker for any client.
+// reset detaches an idle worker from its client, and frees its large buffers, so that it can be kept for any other
+// client.
 func (w *worker) reset() {
 	large := cap(w.in.buf) > wire.MaxSpare
-	if large { // these alias it, and have grown with it
+	// The statement and the binding alias the input buffer, and have grown with it.
+	if large {
 		w.current = exec.Statement{}
 		w.binding = wire.Binding{}
 	}
@@ -71,12 +87,14 @@ func (w *worker) reset() {
 		w.cached = nil
 	}
 	w.results.shrink(large)
-	w.c, w.in = nil, input{buf: wire.Spare(w.in.buf)}
+	w.c = nil
+	w.in = input{buf: wire.Spare(w.in.buf)}
 	w.record.assign(nil, nil)
 	w.Recycle(large)
 }
 
-// serve returns when the client has nothing to do.
+// serve is the worker's main loop. It greets a new client, and runs batches until the input is used up. If the client
+// is disconnected, serve ends its transaction and releases its sessions.
 func (w *worker) serve() {
 	defer w.recoverClient()
 	c := w.c
@@ -105,7 +123,8 @@ func (w *worker) serve() {
 	c.Leave()
 }
 
-// recoverClient is deferred by serve. It confines a panic to the client that met it.
+// recoverClient recovers from a panic in serve, which defers it. It reports the panic, disconnects the client and
+// closes its sessions, and resets the worker. Other clients are not affected.
 func (w *worker) recoverClient() {
 	recovered := recover()
 	if recovered == nil {
@@ -125,7 +144,8 @@ func (w *worker) recoverClient() {
 	w.assign(c)
 }
 
-// greet ends a client's start-up.
+// greet completes the start-up of a client that has authenticated: it sends ParameterStatus, BackendKeyData and the
+// first ReadyForQuery. It disconnects the client if its settings cannot be established.
 func (w *worker) greet() {
 	c := w.c
 	if err := c.Greet(); err != nil {
@@ -140,6 +160,8 @@ func (w *worker) greet() {
 	w.ready()
 }
 
+// ready writes ParameterStatus for any changed parameters, and then ReadyForQuery. It sends the client all output that
+// was held back.
 func (w *worker) ready() {
 	if w.c.ParametersChanged {
 		w.reportParameters()
@@ -149,9 +171,11 @@ func (w *worker) ready() {
 	w.Out.Release()
 }
 
-// reportParameters tells the client the net change of its parameters, as a server does before ReadyForQuery.
+// reportParameters writes a ParameterStatus for each parameter whose value differs from what the client was last told,
+// as a server does before ReadyForQuery.
 func (w *worker) reportParameters() {
-	c, now := w.c, w.c.Parameters()
+	c := w.c
+	now := c.Parameters()
 	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if was, told := c.told[name]; !told || was != now[name] {
 			w.Out.Write(wire.AppendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: now[name]}))
@@ -160,6 +184,7 @@ func (w *worker) reportParameters() {
 	c.told = now
 }
 
+// deliverNotifications sends the client its queued notifications, unless it is in a transaction block.
 func (w *worker) deliverNotifications() {
 	if c := w.c; len(c.notifications) > 0 && !c.InBlock() {
 		w.Out.Pass(c.notifications)
@@ -167,7 +192,8 @@ func (w *worker) deliverNotifications() {
 	}
 }
 
-// next waits for the client's next message, which is valid until the following call.
+// next waits for the client's next message, and consumes it. The message is valid until the following call. If the
+// session owes more than maxPipelined answers, next waits for those first.
 func (w *worker) next() (wire.Message, error) {
 	if s := w.c.Session(); s != nil && !s.Copying() && s.Owed() > maxPipelined {
 		if err := w.drain(); err != nil {
@@ -180,7 +206,8 @@ func (w *worker) next() (wire.Message, error) {
 	return m, err
 }
 
-// drain awaits the transaction's session, so that an answer of the worker's own takes its place in the order.
+// drain waits for all answers that the transaction's present session owes, and returns the first error among them. The
+// worker calls it before it writes an answer of its own, so that the client gets all answers in order.
 func (w *worker) drain() error {
 	if s := w.c.Session(); s != nil {
 		if err := s.Await(); err != nil {
@@ -193,7 +220,7 @@ func (w *worker) drain() error {
 	return nil
 }
 
-// answer gives the client a message without a body, behind the answers that its session owes.
+// answer gives the client a message of the type kind that has no body, after all the answers that its session owes.
 func (w *worker) answer(kind byte) error {
 	err := w.drain()
 	if err == nil {
