@@ -12,93 +12,273 @@ import (
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/ddl"
+	"ringside/sidecar/pgwire/internal/plain"
 )
 
 var firstApplyingStatement = wire.Own(pgcatalog.FirstApplyingSQL)
 
-// SendPreamble sends what must come before the statement of the last Choose in its session, and notes what the
-// statement may do. arguments are those of its Bind. last says that it is fetched at once, and ends its batch.
+// SendPreamble prepares session s for statement st, which the last call of Choose has placed at p. It refuses a
+// statement that cannot run correctly, records what the statement may do, and sends the statements that must precede
+// it. The caller sends st itself next, unless there is an error.
+//
+// arguments are the encoded parameters of the statement's Bind. last is true if the client fetches all rows at once
+// and the statement ends its batch.
 func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
-	c, tx := r.c, r.c.tx
-	locals := c.batch.takeLocals()
-	p, err := tx.ddl.Follow(tx.ddlEnv(), st, p, &r.route)
-	var audit *ddl.Audit
-	if err == nil {
-		p, audit, err = r.judgeCode(s, st, p, arguments)
+	pre := preamble{router: r, tx: r.c.tx, session: s, statement: st, placement: p, arguments: arguments, last: last}
+	// The batch gives up the settings first, so that they cannot pass to the next statement if this one is refused.
+	pre.locals = r.c.batch.takeLocals()
+	// refuse comes first because it completes the route, whose effects the other two parts act on.
+	if err := pre.refuse(); err != nil {
+		return err
 	}
+	// record precedes send because send can wait and fail. The cleanup after such an error goes by what is recorded.
+	pre.record()
+	return pre.send()
+}
+
+// preamble holds the state of one call of SendPreamble. It must stay on the stack, so that a statement allocates
+// nothing for it: no closure or interface may keep a pointer to it.
+type preamble struct {
+	// router has the route of the statement.
+	router *Router
+	// tx is the transaction that the statement belongs to.
+	tx *Transaction
+	// session is the session that is about to be sent the statement.
+	session *Session
+	// statement is the client's statement.
+	statement *exec.Statement
+	// placement says where the statement runs, and behind which check. refuse may change the check and the policies.
+	placement exec.Placement
+	// arguments are the encoded parameters of the statement's Bind.
+	arguments []byte
+	// last is true if the client fetches all rows at once and the statement ends its batch.
+	last bool
+	// locals are the settings that the statement gives its transaction. They are nil unless their values are certain.
+	locals []plan.Setting
+	// audit describes how the shard is to observe the statement's server-side code, or is nil if it need not. refuse
+	// sets it.
+	audit *ddl.Audit
+	// fastWrite describes the statement as a fast-path write, or is nil if it is none. record sets it.
+	fastWrite *plain.Write
+}
+
+// effects returns what the statement may do, according to its route. The result is final once refuse has succeeded.
+func (pre *preamble) effects() bind.Effects { return pre.router.route.Effects }
+
+// spansShards reports whether an operator of package exec runs the statement, which may then use several shards.
+func (pre *preamble) spansShards() bool { return pre.placement.Method != plan.NoMethod }
+
+// refuse is the first part of SendPreamble. It completes the statement's route, and returns an error if the statement
+// must not run. Some steps take a round trip to decide that, and some record what they learn on the way.
+func (pre *preamble) refuse() error {
+	// Validation comes first, so that a statement whose code is refused adds no effects to the transaction.
+	if err := pre.validateCode(); err != nil {
+		return err
+	}
+	// The route must be complete before admitEffects copies its effects and its settings to the transaction.
+	if err := pre.completeRoute(); err != nil {
+		return err
+	}
+	return pre.admitEffects()
+}
+
+// validateCode returns an error if the functions and triggers that the statement may run cannot work on its shards.
+// It updates the placement and sets the audit.
+func (pre *preamble) validateCode() (err error) {
+	r, tx := pre.router, pre.tx
+	// The transaction's own DDL may have changed that code or the policies, so the route gets those changes first.
+	pre.placement, err = tx.ddl.Follow(tx.ddlEnv(), pre.statement, pre.placement, &r.route)
 	if err != nil {
 		return err
 	}
-	if st.Plan.Procedural && last {
+	pre.placement, pre.audit, err = r.judgeCode(pre.session, pre.statement, pre.placement, pre.arguments)
+	return err
+}
+
+// completeRoute adds to the route what the statement's server-side code may do: commit, behave differently on another
+// shard than the home shard, or change settings. It fails only if the server cannot be asked about commits.
+func (pre *preamble) completeRoute() error {
+	r, s, st := pre.router, pre.session, pre.statement
+	// Code may commit only in a transaction without effects, so this step must precede admitEffects.
+	if mayCommit := st.Plan.Procedural && pre.last; mayCommit {
 		if err := r.allowCommits(s, st); err != nil {
 			return err
 		}
 	}
-	r.heedVariants(s, st, p)
+	// A shard's own version of a function may change further settings, so the settings are collected last.
+	r.heedVariants(s, st, pre.placement)
 	r.noteCodeSettings(s, st)
-	if err := cmp.Or(r.followSequences(s, st, p, !last), r.noteEffects()); err != nil {
-		return err
+	return nil
+}
+
+// admitEffects records the statement's use of sequences, its effects and its settings. It belongs to refuse because
+// both of its steps can refuse the statement while they record. The second step runs even if the first one fails.
+func (pre *preamble) admitEffects() error {
+	// The sequences come first: their step must see the search path as it was before the statement could change it.
+	mayBeInterrupted := !pre.last
+	sequencesErr := pre.router.followSequences(pre.session, pre.statement, pre.placement, mayBeInterrupted)
+	effectsErr := pre.router.noteEffects()
+	return cmp.Or(sequencesErr, effectsErr)
+}
+
+// record is the second part of SendPreamble. It stores in the transaction, the batch and the client what the statement
+// may do. It sends nothing, does not wait and cannot fail. No step reads what another one writes.
+func (pre *preamble) record() {
+	pre.fastWrite = pre.router.notePlain(pre.session, pre.statement)
+	pre.tx.last = pre.statement.Plan
+	pre.recordLock()
+	pre.recordPinning()
+	pre.recordSettings()
+	pre.recordCode()
+	pre.recordSessionState()
+}
+
+// recordLock notes that the statement takes a lock which it needs on every shard with rows. The transaction then fails
+// if a further shard gets rows, since that shard lacks the lock.
+func (pre *preamble) recordLock() {
+	locksParent := pre.router.route.ParentLock.Table != ""
+	locksOutWriters := pre.placement.Method == plan.Lock && pre.statement.Plan.BlocksWriters
+	if locksParent || locksOutWriters {
+		claims := &pre.session.claims
+		claims.AddLock(cmp.Or(pre.tx.confirmed, claims.Since))
 	}
-	tx.awaitPreparedFor(s, st, p, &r.route)
-	plainWrite := r.notePlain(s, st)
-	if r.route.ParentLock.Table != "" || (p.Method == plan.Lock && st.Plan.BlocksWriters) {
-		s.claims.AddLock(cmp.Or(tx.confirmed, s.claims.Since))
-	}
-	effects := r.route.Effects
-	mayWrite := effects.Has(bind.Writes | bind.Alters | bind.Unlocks)
-	spreads := p.Method != plan.NoMethod
-	// The operator of a read that is a whole transaction opens a block only if it needs one.
-	alone := last && p.Method == plan.Scatter && tx.effects == 0
-	if c.batch.Block || spreads && !alone || mayWrite && !effects.Has(bind.NoTransaction) || audit != nil {
-		tx.wrap()
-	}
-	if spreads || effects.Has(pinning) || (tx.explicit || tx.snapshot.under != nil) && p.Shard != "" {
+}
+
+// recordPinning pins the transaction if it could not be restarted on another shard after the statement.
+func (pre *preamble) recordPinning() {
+	tx := pre.tx
+	keepsViewOfShard := (tx.explicit || tx.snapshot.under != nil) && pre.placement.Shard != ""
+	if pre.spansShards() || pre.effects().Has(pinning) || keepsViewOfShard {
 		tx.pinned = true
 	}
-	if r.route.Target == plan.Anywhere && effects.Has(bind.ChangesSettings|bind.LocalSettings) {
-		tx.recordLocals(st, arguments, locals)
-	} else if effects.Has(maySet | bind.LocalSettings) {
-		locals = nil
-		tx.settings.noteUnrecorded(r.route.Settings)
+}
+
+// recordSettings notes how the transaction's other sessions get the settings that the statement may change. It also
+// notes whether the transaction has still done nothing but read tables under known settings.
+func (pre *preamble) recordSettings() {
+	tx, route := pre.tx, &pre.router.route
+	valuesKnown := pre.locals != nil
+	replayable := route.Target == plan.Anywhere && route.Effects.Has(bind.ChangesSettings|bind.LocalSettings)
+	switch {
+	case replayable:
+		tx.recordLocals(pre.statement, pre.arguments, pre.locals)
+	case route.Effects.Has(maySet | bind.LocalSettings):
+		// The other sessions cannot replay the statement, so its settings will have to be read from this session.
+		valuesKnown = false
+		tx.settings.noteUnrecorded(route.Settings)
 	}
-	if tx.last = st.Plan; !spreads {
-		s.ran = true
-		s.Affect(effects)
+	if !tx.c.batch.Pure && !valuesKnown {
+		tx.impure = true
 	}
-	if (effects.Has(bind.Opaque) || r.route.HidesCalls) && !effects.Has(bind.Alters) {
-		c.m.Schemas.Want()
+}
+
+// recordCode notes that the statement may run a user's functions.
+func (pre *preamble) recordCode() {
+	r, tx := pre.router, pre.tx
+	runsUnseenCode := pre.effects().Has(bind.Opaque) || r.route.HidesCalls
+	if runsUnseenCode && !pre.effects().Has(bind.Alters) {
+		tx.m.Schemas.Want() // The system catalogs tell which functions are harmless.
 	}
 	// A function that the schema takes for harmless may just have been replaced, and a hidden one may do anything.
-	tx.mayLeaveTraces = tx.mayLeaveTraces || r.mayCallUnseen(st)
-	tx.impure = tx.impure || (!c.batch.Pure && locals == nil)
+	tx.mayLeaveTraces = tx.mayLeaveTraces || r.mayCallUnseen(pre.statement)
+}
+
+// recordSessionState notes what the statement may leave in its session: a session lock, a cursor, or a statement that
+// PREPARE has made.
+func (pre *preamble) recordSessionState() {
+	c, effects := pre.tx.c, pre.effects()
 	if effects.Has(bind.SessionState) {
-		c.batch.Unmark() // a rollback does not release a session lock
+		c.batch.Unmark() // A rollback does not release a session lock, so the batch must not be retried.
 	}
 	if effects.Has(bind.DeclaresCursor) {
-		c.noteCursor(st.Plan.Name, s.Shard())
+		c.noteCursor(pre.statement.Plan.Name, pre.session.Shard())
 	}
 	if effects.Has(bind.Prepares) {
 		c.hasPreparedInSQL = true
-		c.preparedOnAll = c.preparedOnAll || p.Check == exec.CheckAll
+		c.preparedOnAll = c.preparedOnAll || pre.placement.Check == exec.CheckAll
 	}
-	if effects.Has(bind.Alters) && tx.open() {
+}
+
+// send is the third part of SendPreamble. It sends the statements that must precede the client's. The server runs them
+// in this order, so the order of the steps is behaviour. The error is that of refuseLate.
+func (pre *preamble) send() error {
+	tx, s := pre.tx, pre.session
+	// The wait for prepared branches precedes BEGIN. Above READ COMMITTED it needs a transaction of its own, since the
+	// statement's snapshot must be taken after the wait.
+	tx.awaitPreparedFor(s, pre.statement, pre.placement, &pre.router.route)
+	// BEGIN precedes the next two steps, since what they send lasts only as long as a transaction.
+	if pre.needsBlock() {
+		tx.wrap()
+	}
+	pre.assignToSession()
+	pre.sendSafeguards()
+	// refuseLate may wait for the server. It precedes the ownership check, which covers only a short time and turns
+	// triggers off for a fast-path write.
+	if err := pre.refuseLate(); err != nil {
+		return err
+	}
+	pre.sendOwnershipCheck()
+	// The audit begins last, so that it observes the client's statement and not the checks above.
+	tx.audits.Begin(s.Backend, pre.statement, pre.arguments, pre.audit)
+	tx.m.deps.Counts.Queries++
+	return nil
+}
+
+// needsBlock reports whether the statement must run in a transaction block, so that the sidecar decides when it
+// commits.
+func (pre *preamble) needsBlock() bool {
+	effects := pre.effects()
+	inMultiStatementQuery := pre.tx.c.batch.Block
+	// The operator of a read that is a whole transaction opens a block itself, and only if it needs one.
+	isLoneRead := pre.last && pre.placement.Method == plan.Scatter && pre.tx.effects == 0
+	operatorNeedsBlock := pre.spansShards() && !isLoneRead
+	writeNeedsBlock := effects.Has(bind.Writes|bind.Alters|bind.Unlocks) && !effects.Has(bind.NoTransaction)
+	return inMultiStatementQuery || operatorNeedsBlock || writeNeedsBlock || pre.audit != nil
+}
+
+// assignToSession notes that the session runs the statement, unless an operator runs it and chooses the sessions. It
+// is no step of record because Session.Affect sends a savepoint if a check of unique values is under way.
+func (pre *preamble) assignToSession() {
+	if !pre.spansShards() {
+		pre.session.ran = true
+		pre.session.Affect(pre.effects())
+	}
+}
+
+// sendSafeguards sends what DDL and a release of advisory locks need before they run.
+func (pre *preamble) sendSafeguards() {
+	s, effects := pre.session, pre.effects()
+	// PostgreSQL refuses to alter a table with pending trigger events, so the deferred ownership guard runs first.
+	if effects.Has(bind.Alters) && pre.tx.open() {
 		s.Post(guardNowStatement, wire.NoArguments)
 	}
+	// The statement may release the session lock on the connection slot, so the transaction takes that lock too.
 	if effects.Has(bind.Unlocks) {
 		s.Post(holdSlotStatement, wire.BinaryArguments(s.slot()))
 	}
-	if err := s.refusePolicies(p.Policies); err != nil {
+}
+
+// refuseLate has the two refusals that cannot be part of refuse: for a row security policy that would miss rows, and
+// for a route that a migration has outdated.
+func (pre *preamble) refuseLate() error {
+	// Only the server knows the session's role, so this takes a query. A query takes a snapshot, and so must follow the
+	// wait for prepared branches and BEGIN.
+	if err := pre.session.refusePolicies(pre.placement.Policies); err != nil {
 		return err
 	}
-	if tx.routed.Outdated() { // while the statement waited for its session
-		return ddl.FencedOn(s.Shard())
+	// A migration's fence can arrive during any wait, be it for the session or for that query. So this test comes last.
+	if pre.tx.routed.Outdated() {
+		return ddl.FencedOn(pre.session.Shard())
 	}
-	if !tx.locksBeforeSnapshot(st.Plan) { // the statements that use the table have checks of their own
-		r.checkOrSkip(s, plainWrite, p)
-	}
-	tx.audits.Begin(s.Backend, st, arguments, audit)
-	c.m.deps.Counts.Queries++
 	return nil
+}
+
+// sendOwnershipCheck has the shard confirm that it owns the statement's rows. It skips a LOCK above READ COMMITTED,
+// where the check would take the snapshot too early. The statements that use the table have checks of their own.
+func (pre *preamble) sendOwnershipCheck() {
+	if !pre.tx.locksBeforeSnapshot(pre.statement.Plan) {
+		pre.router.checkOrSkip(pre.session, pre.fastWrite, pre.placement)
+	}
 }
 
 // BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
