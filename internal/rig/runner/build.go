@@ -36,13 +36,10 @@ const detectorExperiment = "GOEXPERIMENT=nosizespecializedmalloc"
 // binary is the path of a suite's test binary. It outlasts the run, since go links only what has changed.
 func (s suite) binary() string {
 	kind := "plain"
-	switch {
-	case s.race:
+	if s.race {
 		kind = "race"
-	case s.dir == ".": // its binary has the same name as that of cmd/ringside
-		kind = "root"
 	}
-	return filepath.Join(outputDir, kind, path.Base(path.Join(module, s.dir))+".test")
+	return filepath.Join(outputDir, kind, path.Base(s.dir)+".test")
 }
 
 // build compiles the test binaries, with one go command for each kind.

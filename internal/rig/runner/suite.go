@@ -23,7 +23,7 @@ func unraced(dir string) bool {
 		}
 	}
 	return slices.Contains([]string{
-		".", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
+		"internal/lint", "resp", "shard", "shard/keyspace", "sidecar/config", "sidecar/topology", "sidecar/internal/balancer",
 		"cmd/ringside", "cmd/ringside/internal/uninstall", "cmd/ringside/internal/schemacopy",
 		"internal/local/childproc", "internal/local/localcluster", "internal/rig/runner",
 		"internal/sql/syntax", "internal/sql/bind", "internal/sql/plan", "internal/sql/plan/scatter",

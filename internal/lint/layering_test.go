@@ -1,4 +1,4 @@
-package ringside_test
+package lint
 
 import (
 	"slices"
@@ -28,7 +28,7 @@ func together() map[string][]string {
 // common are the packages of floor 0 that every package outside that floor may import, so that none has its own copy.
 func common() []string {
 	return []string{"internal/wait", "internal/dial", "internal/redisinfo", "internal/pgcatalog", "internal/display", "internal/each",
-		"internal/enrolment", "internal/cacheprobe", "internal/unfollowed"}
+		"internal/enrolment", "internal/cacheprobe", "internal/unfollowed", "internal/finding"}
 }
 
 // beside is the floor of the packages that are no part of what serves; only programs and tests import them.
@@ -68,7 +68,7 @@ func floors() map[string]place {
 		"sidecar/internal/cleanrestart",
 	}
 	return map[string]place{
-		".":                                {0, nil, "the root is a map, not a package to use"},
+		".":                                {0, nil, "the root holds no code"},
 		"ring":                             {0, nil, pure},
 		"ring/simulate":                    {2, []string{"ring"}, single + "; it works on paper"},
 		"resp":                             {0, nil, pure},
@@ -271,6 +271,8 @@ func floors() map[string]place {
 		"internal/rig/refpage":              {beside, nil, "it writes pages from what tests hand it"},
 		"internal/dial":                     {0, nil, "every package that reaches a server connects through it"},
 		"internal/redisinfo":                {0, nil, pure},
+		"internal/finding":                  {0, nil, pure},
+		"internal/lint":                     {beside, nil, "it reads the repository's files, and runs none of its code"},
 		"internal/unfollowed":               {0, nil, pure},
 		"internal/cacheprobe":               {0, nil, pure},
 		"systemtest/internal/keying":        {beside, []string{"internal/rig", "sidecar/topology"}, "it changes the catalog for tests"},

@@ -1,4 +1,4 @@
-package ringside_test
+package lint
 
 import (
 	"io/fs"
