@@ -186,6 +186,6 @@ func TestKeyspaceEventsOutliveARestart(t *testing.T) {
 	c.eventually(t, "c1 has the value again, and c2 is a problem", func(s *Sidecar) bool {
 		problems := s.events.Problems()
 		return client.ConfigGet(t.Context(), name).Val()[name] == "xE" &&
-			len(problems) == 1 && strings.Contains(problems[0], "c2 refuses")
+			len(problems) == 1 && strings.Contains(problems[0].Cause, "c2 refuses")
 	})
 }

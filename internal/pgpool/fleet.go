@@ -1,11 +1,11 @@
 package pgpool
 
 import (
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/finding"
 	"ringside/internal/wait"
 )
 
@@ -120,20 +120,23 @@ func (p *Pool) Shortfall() int {
 	return max(-int(p.limiter.share.Load()), p.fleet().Sidecars-p.poolSlots(), 0)
 }
 
-// ShortfallWarning describes a Shortfall, or one among the sidecars with the SQL port, and its cure. It is empty if
-// there is none.
-func (p *Pool) ShortfallWarning() string {
+// Shortage reports a Shortfall, or too few connection slots for the sidecars that have the SQL port. It is zero if the
+// budget suffices.
+func (p *Pool) Shortage() finding.Finding {
 	primary, _, _ := strings.Cut(p.cfg.Name, "/") // a replica has its primary's budget
 	raise := "raise the budget (ringside shard set " + primary + " --max-connections N)"
 	switch short, slots := p.Shortfall(), p.poolSlots(); {
 	case short > 0:
-		return fmt.Sprintf("%d sidecars take turns at %d connection slots, so requests wait or fail with OVERLOADED: "+
-			"%s, or put a transaction pooler in front of the server", slots+short, slots, raise)
+		return finding.Newf("%d sidecars take turns at %d connection slots, so requests wait or fail with OVERLOADED",
+			slots+short, slots).Fixf("%s, or put a transaction pooler in front of the server", raise)
 	case p.fleet().SQL > 0 && p.slots.contested.Load() && p.clientSlots() == 0:
-		return "the budget has no connection slot for SQL clients: " + raise
+		return finding.Finding{Cause: "the budget has no connection slot for SQL clients", Fix: raise}
 	case p.clientsAreShort():
-		return fmt.Sprintf("%d sidecars take turns at %d connection slots for SQL, so statements wait or fail with "+
-			"53300: %s, or give the SQL port to fewer processes", p.fleet().SQL, p.clientSlots(), raise)
+		return finding.Newf("%d sidecars take turns at %d connection slots for SQL, so statements wait or fail with 53300",
+			p.fleet().SQL, p.clientSlots()).Fixf("%s, or give the SQL port to fewer processes", raise)
 	}
-	return ""
+	return finding.Finding{}
 }
+
+// Shortage is the Shortage of the pool that c belongs to.
+func (c *Clients) Shortage() finding.Finding { return c.pool.Shortage() }

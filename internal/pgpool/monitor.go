@@ -134,7 +134,7 @@ func (m *Monitor) Maintain() {
 
 // warnOfShortfall logs when sidecars begin to outnumber the slots.
 func (m *Monitor) warnOfShortfall() {
-	warning := m.pool.ShortfallWarning()
+	warning := m.pool.Shortage().String()
 	if warning != "" && !m.warned {
 		m.pool.cfg.Log.Warn(warning, "shard", m.pool.cfg.Name)
 	}

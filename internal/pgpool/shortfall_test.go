@@ -20,7 +20,7 @@ func TestAShortfallNeedsADenial(t *testing.T) {
 	session, err := holder.Acquire(t.Context(), Request)
 	rig.Must(t, err)
 	defer session.Release()
-	if short, warning := holder.Shortfall(), holder.ShortfallWarning(); short != 0 || warning != "" {
+	if short, warning := holder.Shortfall(), holder.Shortage().String(); short != 0 || warning != "" {
 		t.Errorf("a pool that has got its session is short by %d: %q", short, warning)
 	}
 
@@ -28,11 +28,11 @@ func TestAShortfallNeedsADenial(t *testing.T) {
 		t.Fatalf("got %v, want no slot", err)
 	}
 	want := []string{"200 sidecars", "1 connection slots", "ringside shard set s1 --max-connections"}
-	if short, warning := other.Shortfall(), other.ShortfallWarning(); short != 199 || !rig.ContainsAll(warning, want...) {
+	if short, warning := other.Shortfall(), other.Shortage().String(); short != 199 || !rig.ContainsAll(warning, want...) {
 		t.Errorf("a pool that has got none is short by %d: %q", short, warning)
 	}
 	other.slots.noteDenial(time.Now().Add(-contentionMemory))
-	if warning := other.ShortfallWarning(); warning != "" {
+	if warning := other.Shortage().String(); warning != "" {
 		t.Errorf("long after the denial: %q", warning)
 	}
 }

@@ -245,7 +245,7 @@ func (p *pool) stats(now time.Time) PoolStats {
 	loads, oldest := p.queuedLoads(now)
 	s := PoolStats{
 		Name: p.name, Limit: of.Limit, Budget: p.sessions.Budget(),
-		Pooled: of.Pooled, Shortfall: p.sessions.Shortfall(), Warning: p.sessions.ShortfallWarning(),
+		Pooled: of.Pooled, Shortfall: p.sessions.Shortfall(), Warning: p.sessions.Shortage().String(),
 		InUse: of.InUse, Idle: of.Idle, Refused: of.NoSlot, Locked: p.locked.Load(),
 		Waiting: of.Waiting + loads, OldestWait: max(of.OldestWait, oldest), Served: of.Served, Held: of.Held,
 		ShedFull: of.ShedFull, ShedLate: of.ShedLate, LastShed: of.LastShed,

@@ -37,7 +37,7 @@ func (s *Starter) loadChecked(
 
 // explainForeign returns failure, unless a copy of another cluster has replaced the saved topology's catalog.
 func (s *Starter) explainForeign(ctx context.Context, d *deployment.Deployment, failure error) error {
-	if s.Feed.Catalog().Foreign() == nil {
+	if s.Feed.Catalog().Foreign().IsZero() {
 		return failure
 	}
 	if t, _ := d.Topology(ctx); t != nil {

@@ -49,7 +49,7 @@ func (s *Starter) registerTables(ctx context.Context, cfg *config.Config) error 
 		s.Log.Warn("tables cannot be recorded yet", "error", err)
 	}
 	for _, problem := range s.Tables.Problems() {
-		s.Log.Warn(problem)
+		s.Log.Warn(problem.String())
 	}
 	return nil
 }

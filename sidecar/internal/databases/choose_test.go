@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"ringside/internal/each"
+	"ringside/internal/finding"
 	"ringside/sidecar/topology"
 )
 
@@ -136,7 +138,7 @@ func TestReportAndProblems(t *testing.T) {
 			len(r.Keys) != len(survey.WithKeys(test.n)) {
 			t.Errorf("%s: %+v", name, r)
 		}
-		problems := strings.Join(survey.Problems(test.top), "\n")
+		problems := strings.Join(each.Map(survey.Problems(test.top), finding.Finding.String), "\n")
 		if (problems == "") != (test.problem == "") || !strings.Contains(problems, test.problem) ||
 			strings.Contains(problems, "%!") {
 			t.Errorf("%s: problems %q, want %q", name, problems, test.problem)

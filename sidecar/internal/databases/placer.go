@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"ringside/internal/finding"
 	"ringside/ring"
 	"ringside/shard/catalog"
 	"ringside/sidecar/internal/feed"
@@ -141,7 +142,7 @@ func (p *Placer) advance(ctx context.Context, t *topology.Topology, n int, targe
 func (p *Placer) Run(ctx context.Context) error {
 	var surveyed *topology.Topology
 	var due time.Time
-	var logged []string
+	var logged []finding.Finding
 	for ctx.Err() == nil {
 		changed := p.Feed.Changed()
 		if t := p.Topology.Current(); t != surveyed || !time.Now().Before(due) {
@@ -154,7 +155,7 @@ func (p *Placer) Run(ctx context.Context) error {
 }
 
 // warn logs the problems that are not in logged, and returns all.
-func (p *Placer) warn(ctx context.Context, t *topology.Topology, logged []string) []string {
+func (p *Placer) warn(ctx context.Context, t *topology.Topology, logged []finding.Finding) []finding.Finding {
 	if !slices.ContainsFunc(t.Caches, func(c topology.Cache) bool { return len(t.DatabasesOn(c.Name)) > 0 }) {
 		return nil
 	}
@@ -164,7 +165,7 @@ func (p *Placer) warn(ctx context.Context, t *topology.Topology, logged []string
 	}
 	for _, problem := range problems {
 		if !slices.Contains(logged, problem) {
-			p.Log.Warn("a whole database needs attention", "because", problem)
+			p.Log.Warn("a whole database needs attention", "because", problem.String())
 		}
 	}
 	return problems

@@ -1,8 +1,8 @@
 package databases
 
 import (
-	"fmt"
 
+	"ringside/internal/finding"
 	"ringside/ring"
 	"ringside/sidecar/topology"
 )
@@ -53,36 +53,36 @@ func (s Survey) Report(t *topology.Topology) []Report {
 }
 
 // Problems returns what an operator should see to about the whole databases, each with its cure.
-func (s Survey) Problems(t *topology.Topology) []string {
-	var problems []string
-	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
+func (s Survey) Problems(t *topology.Topology) []finding.Finding {
+	var problems []finding.Finding
+	add := func(problem finding.Finding) { problems = append(problems, problem) }
 	for _, r := range s.Report(t) {
 		if r.Server == "" || t.Undecided() {
 			continue
 		}
 		if r.EvictsAll {
-			add("database %d is on cache server %s, which evicts any key when it is full: set its maxmemory-policy to "+
-				"noeviction, or run `ringside database move %[1]d --to SERVER`", r.Number, r.Server)
+			add(finding.Newf("database %d is on cache server %s, which evicts any key when it is full", r.Number, r.Server).
+				Fixf("set its maxmemory-policy to noeviction, or run `ringside database move %d --to SERVER`", r.Number))
 		}
 		if r.State == Moving {
 			continue
 		}
 		switch c := &t.Caches[t.DatabaseOf(r.Number)]; {
 		case c.State == topology.Down || c.RunID == "":
-			add("database %d cannot be used while cache server %s is unreachable: bring it back, or give the database up with "+
-				"`ringside cache remove %[2]s --lose-keys`", r.Number, r.Server)
+			add(finding.Newf("database %d cannot be used while cache server %s is unreachable", r.Number, r.Server).
+				Fixf("bring it back, or give the database up with `ringside cache remove %s --lose-keys`", r.Server))
 		case s[c.Name].Err == nil && s[c.Name].Databases <= r.Number:
-			add("database %d is on cache server %s, which refuses SELECT %[1]d: raise its setting `databases`, or allow "+
-				"SELECT in its ACL", r.Number, r.Server)
+			add(finding.Newf("database %d is on cache server %s, which refuses SELECT %[1]d", r.Number, r.Server).
+				Fixf("raise its setting `databases`, or allow SELECT in its ACL"))
 		case c.State == topology.Draining:
-			add("cache server %s is draining and still holds database %d: run `ringside cache drain %[1]s` again",
-				r.Server, r.Number)
+			add(finding.Newf("cache server %s is draining and still holds database %d", r.Server, r.Number).
+				Fixf("run `ringside cache drain %s` again", r.Server))
 		}
 		for _, name := range s.WithKeys(r.Number) {
 			if r.Number > 0 && name != r.Server {
-				add("database %d is on cache server %s, so clients cannot read the keys that %s has in its database %[1]d: "+
-					"they may be the only copy, so copy those that you need to %[2]s before you delete them there",
-					r.Number, r.Server, name)
+				add(finding.Newf("database %d is on cache server %s, so clients cannot read the keys that %s has in its "+
+					"database %[1]d", r.Number, r.Server, name).
+					Fixf("they may be the only copy, so copy those that you need to %s before you delete them there", r.Server))
 			}
 		}
 	}

@@ -2,12 +2,14 @@ package feed
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/finding"
 	"ringside/shard/catalog"
 	"ringside/sidecar/topology"
 )
@@ -25,8 +27,8 @@ type Catalog struct {
 	version int                              // rises when a connection under way is of no use any more
 	retired map[*catalog.Catalog]*time.Timer // of earlier DSNs, until their calls have ended
 
-	foreign atomic.Pointer[error]   // set while the catalog holds another cluster's topology
-	failed  atomic.Pointer[failure] // set while the last read of the topology has failed
+	foreign atomic.Pointer[finding.Finding] // set while the catalog holds another cluster's topology
+	failed  atomic.Pointer[failure]         // set while the last read of the topology has failed
 
 	wentBack  atomic.Bool           // see WentBack
 	suspended atomic.Pointer[error] // see Suspend
@@ -84,18 +86,18 @@ func (c *Catalog) FailingFor() time.Duration {
 	return 0
 }
 
-// Foreign returns an error if the catalog belonged to another cluster at the last read.
-func (c *Catalog) Foreign() error {
-	if err := c.foreign.Load(); err != nil {
-		return *err
+// Foreign reports a catalog that belonged to another cluster at the last read.
+func (c *Catalog) Foreign() finding.Finding {
+	if foreign := c.foreign.Load(); foreign != nil {
+		return *foreign
 	}
-	return nil
+	return finding.Finding{}
 }
 
 // Get returns the connected catalog. It fails if the last read showed that the catalog belongs to another cluster.
 func (c *Catalog) Get(ctx context.Context) (*catalog.Catalog, error) {
-	if err := c.Foreign(); err != nil {
-		return nil, err
+	if foreign := c.Foreign(); !foreign.IsZero() {
+		return nil, errors.New(foreign.String())
 	}
 	return c.connect(ctx)
 }
@@ -150,7 +152,7 @@ func (c *Catalog) connect(ctx context.Context) (*catalog.Catalog, error) {
 // pooler, or belongs to another cluster.
 func (c *Catalog) Admit(ctx context.Context, name string, width int) (release func(), ok bool) {
 	db := c.opened.Load()
-	if db == nil || c.Foreign() != nil || c.suspended.Load() != nil {
+	if db == nil || !c.Foreign().IsZero() || c.suspended.Load() != nil {
 		return nil, true
 	}
 	release, err := db.Enter(ctx, name, width)
@@ -179,11 +181,11 @@ func (c *Catalog) Load(ctx context.Context, known *topology.Topology) (*topology
 	}
 	t, err := decodeRecord(record, known)
 	if err == nil && known != nil && !known.Identity().SameCluster(t.Identity()) {
-		err := fmt.Errorf("the catalog is that of %v, and this sidecar is of %v: fix catalog.dsn or, to join that cluster, "+
-			"delete the file topology in data_dir and restart. If a dump has replaced the database, stop its sidecars and "+
-			"run `ringside cluster fork`", t.Identity(), known.Identity())
-		c.foreign.Store(&err)
-		return nil, err
+		foreign := finding.Newf("the catalog is that of %v, and this sidecar is of %v", t.Identity(), known.Identity())
+		foreign.Fix = "fix catalog.dsn or, to join that cluster, delete the file topology in data_dir and restart. " +
+			"If a dump has replaced the database, stop its sidecars and run `ringside cluster fork`"
+		c.foreign.Store(&foreign)
+		return nil, errors.New(foreign.String())
 	}
 	c.foreign.Store(nil)
 	c.wentBack.Store(err == nil && known != nil && Lacks(t, known))

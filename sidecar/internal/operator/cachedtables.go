@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ringside/internal/display"
+	"ringside/internal/finding"
 	"ringside/internal/nearcache"
 	"ringside/internal/tabletoken"
 	"ringside/shard/cdc"
@@ -258,23 +259,34 @@ func describeCache(record topology.CachedTable, on tables.CacheCandidate, silent
 		return &admin.TableCache{State: admin.TableLeaving, Waiting: dropWait(on)}
 	}
 	out := admin.NewTableCache(record)
-	uncache := "run `" + display.Command("table", "uncache", record.Name) + "`"
-	switch {
+	switch problem := uncacheable(record, on); {
 	case record.State == topology.CacheLeaving:
 	case silent != nil:
 		out.Waiting = "an answer (" + silent.Error() + ")"
-	case !on.OnHome:
-		out.Waiting, out.Problem = "", "it was dropped or renamed: create it again, or "+uncache
+	case !problem.IsZero():
+		out.Waiting = ""
+		out.Problem = problem.String()
 	case !record.HasTrigger():
 		if len(on.Triggered) > 0 {
 			out.Waiting = dropWait(on)
 		}
-	case on.Reason != "":
-		out.Waiting, out.Problem = "", fmt.Sprintf("%s: %s; or %s", on.Reason, on.Cure, uncache)
 	case len(on.Lacking) > 0:
 		out.Waiting = "its trigger on shard " + admin.FewNames(on.Lacking)
 	}
 	return &out
+}
+
+// uncacheable reports why results that read a cached table cannot be cached until an operator acts.
+func uncacheable(record topology.CachedTable, on tables.CacheCandidate) finding.Finding {
+	uncache := "run `" + display.Command("table", "uncache", record.Name) + "`"
+	switch {
+	case record.Name == "" || record.State == topology.CacheLeaving:
+	case !on.OnHome:
+		return finding.Finding{Cause: "it was dropped or renamed", Fix: "create it again, or " + uncache}
+	case record.HasTrigger() && on.Reason != "":
+		return finding.Finding{Cause: on.Reason, Fix: on.Cure + "; or " + uncache}
+	}
+	return finding.Finding{}
 }
 
 func dropWait(on tables.CacheCandidate) string {
@@ -301,9 +313,10 @@ func (o *Overseer) inspectCachedTables() (f findings) {
 // cachedTableWarnings is given the age of the topology, which is at most that of the record.
 func cachedTableWarnings(record topology.CachedTable, on tables.CacheCandidate, age time.Duration) []admin.Problem {
 	p := admin.Problem{Kind: admin.TableUncached, What: "results that read table " + record.Name + " are not cached"}
-	switch problem := describeCache(record, on, nil).Problem; {
-	case problem != "":
-		p.Detail, p.Cure = cutCure(problem)
+	switch problem := uncacheable(record, on); {
+	case !problem.IsZero():
+		p.Detail = problem.Cause
+		p.Cure = problem.Fix
 	case record.State == topology.CacheOn && len(on.Lacking) > 0 && age >= triggerPatience:
 		p.Detail = "it lacks its trigger on shard " + admin.FewNames(on.Lacking)
 		p.Cure = "end the transactions that keep the table locked; the sidecars' logs say what else is in the way"

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/finding"
 	"ringside/internal/keyplace"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/handover"
@@ -101,8 +102,9 @@ func healthProblem(
 	case now.Silence >= silenceLimit && !now.Busy, now.Failures >= downFailures && !now.Replies:
 		return problem(admin.CacheDown, "is down", cmp.Or(fault, "it does not answer"), "start it at "+c.Addr)
 	case s.Refused || reconcile.Aliased(t, c, now.RunID):
-		detail, cure := cutCure(fault)
-		return problem(admin.CacheRefused, "is not used", detail, cmp.Or(cure, "let "+c.Addr+" lead to the right server"))
+		refusal := finding.Parse(fault)
+		fix := cmp.Or(refusal.Fix, "let "+c.Addr+" lead to the right server")
+		return problem(admin.CacheRefused, "is not used", refusal.Cause, fix)
 	case now.Refuses == "READONLY":
 		return problem(admin.CacheReadOnly, "is a read-only replica", "it refuses all writes",
 			"let "+c.Addr+" lead to the primary, or promote the server with REPLICAOF NO ONE")

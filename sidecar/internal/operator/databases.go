@@ -10,6 +10,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/each"
+	"ringside/internal/finding"
 	"ringside/ring"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/databases"
@@ -21,8 +22,9 @@ import (
 func (c *Caches) Databases(ctx context.Context) admin.DatabaseList {
 	t := c.Topology.Current()
 	survey := c.Placer.Surveyor.Survey(ctx, t)
+	warnings := each.Map(survey.Problems(t), finding.Finding.String)
 	list := admin.DatabaseList{
-		Epoch: t.Epoch, Warnings: append([]string{}, survey.Problems(t)...), Unreachable: map[string]string{},
+		Epoch: t.Epoch, Warnings: append([]string{}, warnings...), Unreachable: map[string]string{},
 	}
 	for _, r := range survey.Report(t) {
 		if r.Number == 0 { // all servers have ringside's own keys in it, which would look like leftovers

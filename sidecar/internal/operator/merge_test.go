@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"ringside/internal/finding"
 	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 )
@@ -95,7 +96,7 @@ func TestTheStatusOfACluster(t *testing.T) {
 
 func TestAShardThatLetsNoSessionInIsDownOnce(t *testing.T) {
 	closed := closedShardProblem("s1", context.DeadlineExceeded)
-	down := poolProblems(origin.PoolStats{Name: "s1"}, true, time.Now())
+	down := poolProblems(origin.PoolStats{Name: "s1"}, finding.Finding{}, true, time.Now())
 	for want, own := range map[string][]admin.Problem{
 		"shard s1 is down: it answers only": nil, "shard s1 is down: it does not answer": down,
 	} {

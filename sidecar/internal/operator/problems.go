@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"ringside/internal/deployment"
+	"ringside/internal/finding"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/internal/reconcile"
@@ -53,8 +53,8 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	for _, state := range r.Follower.States() {
 		f.include(invalidationFindings(state, r.silenceOf(state.Shard, now)))
 	}
-	for _, text := range r.Tables.Problems() {
-		f.add(problemOf(admin.TableMisplaced, text))
+	for _, found := range r.Tables.Problems() {
+		f.add(problemOf(admin.TableMisplaced, found))
 	}
 	if reason := r.Tables.Uncopied(); reason != "" {
 		f.add(admin.Problem{
@@ -62,8 +62,8 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 			Detail: reason, Cure: "`ringside table list` shows when the copies are there",
 		})
 	}
-	for _, text := range r.Events.Problems() {
-		f.add(problemOf(admin.CacheLacks, text))
+	for _, found := range r.Events.Problems() {
+		f.add(problemOf(admin.CacheLacks, found))
 	}
 	f.add(r.sidecarProblems()...)
 	f.add(r.connectionProblems(t)...)
@@ -99,7 +99,7 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 	}
 	for _, pool := range r.Fleet.Pools() {
 		silent := isSilent(r.silenceOf(pool.Name, now), r.Config.ViewTTL, slices.Contains(beside, pool.Name))
-		all = append(all, poolProblems(pool, silent, now)...)
+		all = append(all, poolProblems(pool, r.shortageOf(pool.Name), silent, now)...)
 	}
 	all = append(all, tableProblems(r.Fleet.Problems())...)
 	if r.Restores != nil {
@@ -116,13 +116,22 @@ func (r *Reporter) storageProblems(now time.Time) []admin.Problem {
 	if failure != nil {
 		return withCatalogFailure(all, failure, beside)
 	}
-	if err := r.Catalog.Foreign(); err != nil {
-		detail, cure := cutCure(err.Error())
+	if foreign := r.Catalog.Foreign(); !foreign.IsZero() {
 		all = append(all, admin.Problem{
-			Kind: admin.CatalogForeign, What: "the catalog belongs to another cluster", Detail: detail, Cure: cure,
+			Kind: admin.CatalogForeign, What: "the catalog belongs to another cluster",
+			Detail: foreign.Cause, Cure: foreign.Fix,
 		})
 	}
 	return all
+}
+
+// shortageOf reports a shard whose budget has too few connection slots for the sidecars.
+func (r *Reporter) shortageOf(shard string) finding.Finding {
+	clients, err := r.Fleet.Clients(shard)
+	if err != nil { // the shard has just left the topology
+		return finding.Finding{}
+	}
+	return clients.Shortage()
 }
 
 // silenceOf returns how long ago a shard last answered a poll; 0 if it never has.
@@ -254,27 +263,7 @@ func crossSlotWarnings(t *topology.Topology, last, now time.Time) []admin.Proble
 	}}
 }
 
-// problemOf makes a Problem of a component's message.
-func problemOf(kind admin.ProblemKind, message string) admin.Problem {
-	what, cure := cutCure(message)
-	return admin.Problem{Kind: kind, What: what, Cure: cure}
-}
-
-// cutCure splits a message of the form "cause: cure", which the components also log and return as errors. Colons
-// between backquotes or parentheses do not count.
-func cutCure(message string) (cause, cure string) {
-	quoted, depth := false, 0
-	for i, c := range message {
-		switch {
-		case c == '`':
-			quoted = !quoted
-		case c == '(':
-			depth++
-		case c == ')':
-			depth--
-		case !quoted && depth == 0 && strings.HasPrefix(message[i:], ": "):
-			return message[:i], message[i+2:]
-		}
-	}
-	return message, ""
+// problemOf makes a Problem of a component's finding.
+func problemOf(kind admin.ProblemKind, found finding.Finding) admin.Problem {
+	return admin.Problem{Kind: kind, What: found.Cause, Cure: found.Fix}
 }

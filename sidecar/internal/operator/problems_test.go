@@ -9,6 +9,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/check"
+	"ringside/internal/finding"
 	"ringside/shard/catalog"
 	"ringside/shard/cdc"
 	"ringside/shard/mover"
@@ -34,9 +35,10 @@ func wantProblems(t *testing.T, name string, got []admin.Problem, want ...string
 func TestEachFaultOfAPoolIsReportedOnce(t *testing.T) {
 	since, now := time.Unix(1, 0), time.Unix(100, 0)
 	for name, c := range map[string]struct {
-		pool   origin.PoolStats
-		silent bool
-		want   string
+		pool     origin.PoolStats
+		shortage finding.Finding
+		silent   bool
+		want     string
 	}{
 		"an error that has passed": {pool: origin.PoolStats{LastError: "reset"}},
 		"stopped": {pool: origin.PoolStats{DownSince: since, LastError: "shard s1: refused", LastShed: now},
@@ -49,14 +51,15 @@ func TestEachFaultOfAPoolIsReportedOnce(t *testing.T) {
 			want: "the set-up of shard s1 fails: no right"},
 		"up, with a failing upgrade": {pool: origin.PoolStats{LastError: "no right", SetupError: "no right"},
 			want: "the set-up of shard s1 fails: no right"},
-		"too few slots": {pool: origin.PoolStats{Shortfall: 1, Warning: "they take turns: raise the budget"}, silent: true,
-			want: "shard s1 has too few connections: they take turns; raise the budget"},
+		"too few slots": {pool: origin.PoolStats{Shortfall: 1}, silent: true,
+			shortage: finding.Finding{Cause: "they take turns", Fix: "raise the budget"},
+			want:     "shard s1 has too few connections: they take turns; raise the budget"},
 		"shedding": {pool: origin.PoolStats{LastShed: now, Diagnosis: origin.LongTransaction},
 			want: "shard s1 sheds requests: clients get OVERLOADED, because a transaction stays open"},
 		"shed long ago": {pool: origin.PoolStats{LastShed: since}},
 	} {
 		c.pool.Name = "s1"
-		wantProblems(t, name, poolProblems(c.pool, c.silent, now), c.want)
+		wantProblems(t, name, poolProblems(c.pool, c.shortage, c.silent, now), c.want)
 	}
 }
 
@@ -77,7 +80,9 @@ func TestIsSilent(t *testing.T) {
 }
 
 func TestACatalogOnAShardThatIsDownIsNoSecondProblem(t *testing.T) {
-	down := func() []admin.Problem { return poolProblems(origin.PoolStats{Name: "s1"}, true, time.Now()) }
+	down := func() []admin.Problem {
+		return poolProblems(origin.PoolStats{Name: "s1"}, finding.Finding{}, true, time.Now())
+	}
 	failure := errors.New("timeout")
 	wantProblems(t, "one server", withCatalogFailure(down(), failure, []string{"s1"}),
 		"shard s1 is down: it does not answer. The catalog cannot be asked either")
@@ -242,15 +247,4 @@ func TestWarningsOfEventsPass(t *testing.T) {
 	wantProblems(t, "long ago", crossSlotWarnings(spread, old, now))
 	wantProblems(t, "never", crossSlotWarnings(spread, time.Time{}, now))
 	wantProblems(t, "cured", crossSlotWarnings(whole, recent, now))
-}
-
-func TestCutCure(t *testing.T) {
-	for message, want := range map[string][2]string{
-		"no cure":                      {"no cure", ""},
-		"it says `a: b` (x: y): do: c": {"it says `a: b` (x: y)", "do: c"},
-	} {
-		if cause, cure := cutCure(message); [2]string{cause, cure} != want {
-			t.Errorf("%s: %q and %q", message, cause, cure)
-		}
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ringside/internal/finding"
 	"ringside/shard/catalog"
 	"ringside/shard/cdc"
 	"ringside/shard/mover"
@@ -35,7 +36,7 @@ func isSilent(silence, viewTTL time.Duration, catalogFails bool) bool {
 }
 
 // poolProblems reports what keeps this sidecar from using a shard in full.
-func poolProblems(p origin.PoolStats, silent bool, now time.Time) []admin.Problem {
+func poolProblems(p origin.PoolStats, shortage finding.Finding, silent bool, now time.Time) []admin.Problem {
 	problem := func(kind admin.ProblemKind, what, detail, cure string) admin.Problem {
 		return admin.Problem{
 			Kind: kind, Subject: p.Name, What: fmt.Sprintf(what, p.Name),
@@ -51,9 +52,10 @@ func poolProblems(p origin.PoolStats, silent bool, now time.Time) []admin.Proble
 	case down || silent && p.Shortfall == 0: // sidecars that take turns at the connections cannot poll in time
 		return []admin.Problem{problem(admin.ShardDown, "shard %s is down", cmp.Or(p.LastError, "it does not answer"),
 			"start its server, or let its dsn lead to the new primary")}
-	case p.Warning != "":
-		detail, cure := cutCure(p.Warning)
-		return []admin.Problem{problem(admin.ShardOverloaded, "shard %s has too few connections", detail, cure)}
+	case !shortage.IsZero():
+		return []admin.Problem{
+			problem(admin.ShardOverloaded, "shard %s has too few connections", shortage.Cause, shortage.Fix),
+		}
 	case now.Sub(p.LastShed) < shedLately:
 		detail, cure := explainQueue(p)
 		return []admin.Problem{problem(admin.ShardOverloaded, "shard %s sheds requests",
@@ -105,11 +107,11 @@ func withCatalogFailure(problems []admin.Problem, failure error, beside []string
 func tableProblems(errs []origin.TableError) []admin.Problem {
 	var all []admin.Problem
 	for _, e := range errs {
-		detail, cure := cutCure(e.Reason)
+		reason := finding.Parse(e.Reason)
 		all = append(all, admin.Problem{
 			Kind: admin.ShardTable, Subject: e.Shard,
 			What:   fmt.Sprintf("keyspace %s cannot use table %s on shard %s", e.Keyspace, e.Table, e.Shard),
-			Detail: detail, Cure: cure,
+			Detail: reason.Cause, Cure: reason.Fix,
 		})
 	}
 	return all
@@ -140,10 +142,11 @@ func invalidationFindings(s cdc.State, silence time.Duration) (f findings) {
 			p.Cure = cmp.Or(p.Cure, "if that lasts, look in pg_replication_slots there for another program that reads "+
 				cmp.Or(s.Slot, "the slot")+", and in pg_stat_activity for a long transaction")
 		case cdc.KeyspaceLeft:
-			cause, cure := cutCure(found.Cause)
-			p.Kind, p.Cure = admin.InvalidationOff, cmp.Or(cure, "change the table, or give the keyspace a short ttl")
+			left := finding.Parse(found.Cause)
+			p.Kind = admin.InvalidationOff
+			p.Cure = cmp.Or(left.Fix, "change the table, or give the keyspace a short ttl")
 			p.What = fmt.Sprintf("invalidation is off for keyspace %s on shard %s", found.Keyspace, s.Shard)
-			p.Detail = "its changes are not followed, so its cached rows may be as old as their ttl: " + cause
+			p.Detail = "its changes are not followed, so its cached rows may be as old as their ttl: " + left.Cause
 		case cdc.Hazardous:
 			p.Kind = admin.InvalidationHazard
 			p.What = fmt.Sprintf("the publication %s on shard %s can block writes or migrations", cdc.Publication, s.Shard)

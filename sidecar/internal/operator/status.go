@@ -194,8 +194,8 @@ func (o *Overseer) inspectDatabases() (f findings) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), feed.Timeout)
 	defer cancel()
-	for _, text := range o.caches.Placer.Surveyor.Survey(ctx, t).Problems(t) {
-		f.warn(problemOf(admin.DatabaseAtRisk, text))
+	for _, found := range o.caches.Placer.Surveyor.Survey(ctx, t).Problems(t) {
+		f.warn(problemOf(admin.DatabaseAtRisk, found))
 	}
 	return f
 }

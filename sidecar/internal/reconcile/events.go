@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/finding"
 	"ringside/sidecar/internal/feed"
 	"ringside/sidecar/topology"
 )
@@ -120,13 +121,14 @@ func isRefusal(err error) bool {
 }
 
 // Problems names the servers that refuse the recorded value.
-func (k *EventsKeeper) Problems() []string {
-	var problems []string
+func (k *EventsKeeper) Problems() []finding.Finding {
+	var problems []finding.Finding
 	sent := k.lastSent()
 	for _, name := range slices.Sorted(maps.Keys(sent)) {
 		if s := sent[name]; s.refusal != nil {
-			problems = append(problems, fmt.Sprintf("cache server %s refuses CONFIG SET notify-keyspace-events %q (%v), "+
-				"so its keys may cause no notifications: allow the command in its ACL", name, s.value, s.refusal))
+			refused := finding.Newf("cache server %s refuses CONFIG SET notify-keyspace-events %q (%v), "+
+				"so its keys may cause no notifications", name, s.value, s.refusal)
+			problems = append(problems, refused.Fixf("allow the command in its ACL"))
 		}
 	}
 	return problems

@@ -1,9 +1,9 @@
 package tables
 
 import (
-	"fmt"
 	"slices"
 
+	"ringside/internal/finding"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -63,28 +63,32 @@ func agrees(table *topology.Table, ks *keyspace.Keyspace) bool {
 	return table.Kind == topology.ShardedTable && table.Column == ks.ShardBy
 }
 
-// Disagreement says how ks differs from the record of its table, and what to do; it is empty if they agree.
-func Disagreement(t *topology.Topology, ks *keyspace.Keyspace) string {
+// Disagreement says how ks differs from the record of its table, and what to do. It is zero if they agree.
+func Disagreement(t *topology.Topology, ks *keyspace.Keyspace) finding.Finding {
+	const servedFromHome = "keyspace %s is served from shard %s alone, because table %s is a %s table"
 	table := t.Table(ks.Table)
-	if err := t.Misplaces(ks); err != nil {
-		return fmt.Sprintf("%v. Until then its commands are refused", err)
-	}
 	switch {
+	case t.Misplaces(ks) != nil:
+		return finding.Newf("table %s is sharded by %s, and keyspace %s looks for rows by %s",
+			table.Name, table.Column, ks.Name, ks.ShardBy).
+			Fixf("its pattern must have the field %s, and its shard_by must name it. Until then its commands are refused",
+				table.Column)
 	case table == nil || table.Step != "" || agrees(table, ks):
-		return ""
+		return finding.Finding{}
 	case table.Kind == topology.ReferenceTable:
-		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a reference table: "+
-			"give the keyspace `sharded: false`", ks.Name, t.Home(), table.Name)
+		return finding.Newf(servedFromHome, ks.Name, t.Home(), table.Name, table.Kind).
+			Fixf("give the keyspace `sharded: false`")
 	case table.Kind == topology.HomeTable:
-		return fmt.Sprintf("keyspace %s is served from shard %s alone, because table %s is a home table: "+
-			"give the keyspace `sharded: false`, or run %s",
-			ks.Name, t.Home(), table.Name, ShardCommand(table.Name, ks.ShardBy))
+		return finding.Newf(servedFromHome, ks.Name, t.Home(), table.Name, table.Kind).
+			Fixf("give the keyspace `sharded: false`, or run %s", ShardCommand(table.Name, ks.ShardBy))
 	case ks.Home && table.Column == ks.ShardBy: // an operator has sharded the table since, and the record decides (T1)
-		return ""
+		return finding.Finding{}
 	case ks.Home:
-		return fmt.Sprintf("keyspace %s says `sharded: false`, but table %s is sharded by %s, and is served so: "+
-			"remove that setting, or run %s", ks.Name, table.Name, table.Column, DetachCommand(table.Name))
+		return finding.Newf("keyspace %s says `sharded: false`, but table %s is sharded by %s, and is served so",
+			ks.Name, table.Name, table.Column).
+			Fixf("remove that setting, or run %s", DetachCommand(table.Name))
 	}
-	return fmt.Sprintf("table %s is sharded by %s, and keyspace %s by %s: its rows cannot move while they differ",
-		table.Name, table.Column, ks.Name, ks.ShardBy)
+	return finding.Newf("table %s is sharded by %s, and keyspace %s by %s, so its rows cannot move",
+		table.Name, table.Column, ks.Name, ks.ShardBy).
+		Fixf("give the keyspace `shard_by: %s`", table.Column)
 }

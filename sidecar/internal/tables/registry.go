@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"ringside/internal/finding"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 	"ringside/sidecar/internal/feed"
@@ -205,12 +206,12 @@ func (r *Registry) Moving(ctx context.Context) (bool, error) {
 	return journal.AnyOpen(ctx)
 }
 
-// Problems lists this sidecar's keyspaces that differ from the records of their tables, each with the cure.
-func (r *Registry) Problems() []string {
-	var all []string
+// Problems lists this sidecar's keyspaces that differ from the records of their tables.
+func (r *Registry) Problems() []finding.Finding {
+	var all []finding.Finding
 	for _, ks := range r.Keyspaces.Keyspaces() {
-		if text := Disagreement(r.Topology.Current(), ks); text != "" {
-			all = append(all, text)
+		if found := Disagreement(r.Topology.Current(), ks); !found.IsZero() {
+			all = append(all, found)
 		}
 	}
 	return all
