@@ -21,7 +21,7 @@ type databaseCmd struct {
 }
 
 type databaseListCmd struct {
-	DryRun bool `help:"Has no effect."`
+	DryRun bool `hidden:""` // has no effect; scripts for earlier releases may pass it
 	changeFlags
 }
 

@@ -172,7 +172,7 @@ func tableOutcome(t admin.Table) string {
 }
 
 type tableListCmd struct {
-	DryRun bool `help:"Has no effect."`
+	DryRun bool `hidden:""` // has no effect; scripts for earlier releases may pass it
 	changeFlags
 }
 

@@ -121,6 +121,9 @@ func RemoveShard(t *Topology, name string) (*Topology, error) {
 	}
 	keys := each.Count(t.Overrides, func(o Override) bool { return o.Shard == name })
 	switch owned := len(t.Owned(name)); {
+	case name == t.Home() && (t.Shards[at].Weight > 0 || owned > 0):
+		return nil, refuse("shard %s is the home shard: keep it, since no move takes its home tables elsewhere. "+
+			"If it has none that you need, give it weight 0, and move its rows to other shards first", name)
 	case t.Shards[at].Weight > 0:
 		return nil, refuse("shard %s has weight %d: give it weight 0, and move its rows to other shards first", name, t.Shards[at].Weight)
 	case owned > 0:

@@ -23,9 +23,31 @@ func TestCommandsAndFlagsAreStillThere(t *testing.T) {
 					t.Errorf("%s requires%s, which the release does not", command, flag)
 				}
 			}
+			addHiddenFlags(t, present, command, help, after)
 		}
 		wantKept(t, before, after, release.samples.flag)
 	})
+}
+
+// addHiddenFlags adds the switches of a release's help that the present build accepts without showing them. An unknown
+// flag fails the command before --help is heeded.
+func addHiddenFlags(t *testing.T, present *build, command, releaseHelp string, offered set) {
+	accepts := func(flag string) bool {
+		return present.run(t, nil, append(strings.Fields(command), flag, "--help")...).Code == 0
+	}
+	for _, found := range flagLine.FindAllStringSubmatch(releaseHelp, -1) {
+		flag := found[2]
+		item := command + ": flag " + flag + " without a value"
+		if found[3] != "" || offered[item] {
+			continue
+		}
+		if accepts("--no-such-flag") {
+			t.Fatalf("%s accepts any flag, so its hidden ones cannot be found", command)
+		}
+		if accepts(flag) {
+			offered[item] = true
+		}
+	}
 }
 
 var (

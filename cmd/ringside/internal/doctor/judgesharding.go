@@ -23,7 +23,7 @@ type cause struct {
 
 var (
 	noKey = cause{"primary_key", Fault, "no primary key",
-		"rows are moved by their primary key, and tables have none"}
+		"these tables have no primary key, which a move needs"}
 	badColumn = cause{"column", Fault, "column",
 		"a shard key must be NOT NULL, and an integer, uuid, text or varchar"}
 	inheritance = cause{"inheritance", Fault, "inheritance",
