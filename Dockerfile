@@ -1,6 +1,6 @@
 # The sidecar as an image: one static binary, no shell, not root.
 #
-#   docker build --build-arg VERSION=$(git describe --tags --always) --build-arg REVISION=$(git rev-parse --short=12 HEAD) -t ringside .
+#   docker build --build-arg REVISION=$(git rev-parse --short=12 HEAD) -t ringside .
 #
 # With --platform linux/amd64,linux/arm64 Go cross-compiles, so nothing is emulated. --build-arg PROFILE=off builds
 # faster, without profile-guided optimization.
@@ -8,7 +8,7 @@
 # Mount the configuration at /etc/ringside/ringside.yaml, and a volume at /var/lib/ringside so that the last topology survives
 # the container. In a pod it shares the network of the application's container: both meet on 127.0.0.1.
 
-ARG VERSION=unknown
+ARG VERSION=0.5.0
 ARG REVISION
 
 FROM --platform=$BUILDPLATFORM golang:1.27 AS build

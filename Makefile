@@ -1,8 +1,10 @@
 # What a developer and CI call. `make demo` is the place to start; CONTRIBUTING.md says more.
 
 GO          ?= go
-# An export has no .git, and must not take the version of a repository that it happens to lie in.
-VERSION     ?= $(shell test -e .git && git describe --tags --always --dirty 2>/dev/null || echo unknown)
+RELEASE     := $(shell cat cmd/ringside/VERSION)
+# After the release's tag, git adds the number of later commits. An export has no .git, and must not take the tags of a
+# repository that it happens to lie in.
+VERSION     ?= $(patsubst v%,%,$(shell test -e .git && git describe --tags --match 'v$(RELEASE)' --dirty 2>/dev/null || echo $(RELEASE)))
 REVISION    ?= $(shell test -e .git && git describe --always --abbrev=12 --exclude='*' --dirty=+ 2>/dev/null)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # What the compiler knows of how the program is used: CONTRIBUTING.md. Without it (off) a first build takes half as long.
@@ -31,21 +33,25 @@ SCATTER     ?=
 FULL        ?=
 ARGS        ?=
 
-.PHONY: build install uninstall dist demo test-setup test test-fast test-faults soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
+.PHONY: build help install uninstall dist demo test-setup test test-fast test-faults soak drivers docs vet vet-linux lint fmt-check staticcheck bench proof fuzz clean
 
 build: ## bin/ringside, one static binary, as it is released
 	CGO_ENABLED=0 $(GO) build -pgo=$(PROFILE) -trimpath -ldflags '-s -w -X main.released=$(VERSION) -X main.revision=$(REVISION)' -o '$(OUTPUT)' ./cmd/ringside
 
-install: ## the program and its shell completions, below DESTDIR and PREFIX
+help: ## this list
+	@echo 'make TARGET, where TARGET is one of these. CONTRIBUTING.md has their variables.'
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-12s %s\n", $$1, $$2 }' Makefile
+
+install: ## the binary and its shell completions, below DESTDIR and PREFIX
 	@GO='$(GO)' PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' scripts/install
 
 uninstall: ## removes what make install has put there; it touches no server
 	@PREFIX='$(PREFIX)' DESTDIR='$(DESTDIR)' scripts/install --remove
 
-dist: ## archives, Debian packages and their checksums in dist/; PLATFORMS=linux/amd64 and FORMATS=tar.gz make fewer
+dist: ## archives, Debian packages and checksums in dist/; PLATFORMS=linux/amd64 FORMATS=tar.gz make fewer
 	@GO='$(GO)' VERSION='$(VERSION)' PROFILE='$(PROFILE)' PLATFORMS='$(PLATFORMS)' FORMATS='$(FORMATS)' scripts/dist
 
-demo: ## everything for real on 127.0.0.1, until interrupted; ARGS='--caches 5' and so on
+demo: ## a throwaway cluster on 127.0.0.1, until Ctrl-C; ARGS='--caches 5' changes it
 	@scripts/setup
 	@GOGC=400 $(MAKE) --no-print-directory build PROFILE=off
 	@exec bin/ringside demo $(ARGS)
@@ -58,7 +64,7 @@ $(CHECKS): export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -buildvcs=fa
 $(filter-out demo,$(CHECKS)): export GOGC ?= 400
 RUNNER = $(GO) run ./internal/rig/runner
 
-test-fast: ## the tests that need no server, in a minute; PACKAGES=./ring/... and TESTFLAGS='-run X -v' choose
+test-fast: ## the tests that need no server; PACKAGES=./ring/... and TESTFLAGS='-run X -v' choose
 	@$(RUNNER) fast $(PACKAGES) $(TESTFLAGS)
 
 test-setup:
@@ -69,10 +75,10 @@ test: ## what a change needs: one build, the package tests, both ports on real s
 	@scripts/setup pooler
 	@$(RUNNER) $(if $(filter test-faults,$(MAKECMDGOALS)),-before-faults) test $(PACKAGES) $(TESTFLAGS)
 
-test-faults: test-setup ## the race detector, a short form of each fault, the other system tests, the README, the last release
+test-faults: test-setup ## the race detector, a short form of each fault, other system tests, the README, the last release
 	@$(RUNNER) faults $(PACKAGES) $(TESTFLAGS)
 
-soak: ## the rest, with a new seed: all kill points, large tables, other languages, network faults; RESUME=1 resumes
+soak: ## the long tests: all kill points, large tables, other languages, network faults; RESUME=1 resumes
 	@scripts/setup race pooler clients queues sql drivers bench metrics page network dist deploy
 	@$(GO) -C examples/lint test -count=1 ./...
 	@$(RUNNER) -revision='$(REVISION)' $(if $(RESUME),-resume) soak $(PACKAGES) $(TESTFLAGS)
@@ -94,7 +100,7 @@ vet: vet-linux # both systems: what the other one builds must compile here too
 	$(GO) -C systemtest/keys/testdata/asynq vet ./...
 	$(GO) -C systemtest/apps/testdata/rueidis vet ./...
 
-lint: fmt-check vet staticcheck
+lint: fmt-check vet staticcheck ## gofmt, vet for Linux and macOS, staticcheck and shellcheck
 	@if command -v shellcheck >/dev/null; then shellcheck scripts/* packaging/deb/p* .ci/run examples/*/*.sh; else echo 'lint: shellcheck is not installed; the scripts were not checked'; fi
 
 fmt-check:
@@ -107,7 +113,9 @@ staticcheck: # tests too; the tag changes the files of one package only
 	$(GO) -C systemtest/keys/testdata/asynq run $(STATICCHECK) ./...
 	$(GO) -C systemtest/apps/testdata/rueidis run $(STATICCHECK) ./...
 
-bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; then ringside beside twemproxy, SIDE='--only get1 --rounds 9', with the near cache, SIDE='--only near', beside PostgreSQL, COST='--only herd'; what a move costs, MOVE='--rounds 3'; 40 sidecars that are asked for too much, OVERLOAD='--rounds 1'; beside PgBouncer, SQLCOST='--only simple,tpcb'; cached results, SQLCOST='--only results', on busy tables, SQLCOST='--only busy', with a standby, SQLCOST='--only standby'; SQL across shards, SCATTER='--scale 0.1'; changes of a full cache, FULL='--only 100B --phases add'
+# BENCH selects Go benchmarks. SIDE, COST, MOVE, OVERLOAD, SQLCOST, SCATTER and FULL are the flags of the programs under
+# loadtest, as in SIDE='--only get1 --rounds 9'.
+bench: ## all benchmarks, each against its bound; docs/design/benchmarks.md has the results
 	@scripts/setup bench pooler
 	missed=; \
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -benchmem $(TESTFLAGS) $$($(GO) list ./... | grep -v -x -e ringside/systemtest -e ringside/systemtest/guest -e ringside/systemtest/sql -e ringside/systemtest/compat -e ringside/systemtest/engine) || missed=1; \
@@ -121,7 +129,8 @@ bench: ## BENCH='Lookup' chooses; those of systemtest fail over their bounds; th
 	$(GO) run ./loadtest/scattercost $(SCATTER) && \
 	test -z "$$missed" # a benchmark over its bound fails the target, and keeps no other from running
 
-proof: ## PROOF=10m of reads and writes of rows and plain keys while everything fails, with every reply checked, as long with the near cache, as many reads of cached results, with misses on standbys, with more sidecars than pollers, and 300 cut-overs; RINGSIDE_SEED=1 repeats a schedule; RUNS=seed, serve, ^near, results, standbys, relay or cutovers chooses
+# RUNS=seed, serve, ^near, results, standbys, relay or cutovers selects runs, and RINGSIDE_SEED=1 repeats a schedule.
+proof: ## checked reads and writes while everything fails, PROOF=10m for each run
 	@scripts/setup race
 	RINGSIDE_PROOF=$(PROOF) $(GO) test -count=1 -timeout 0 -v -run '^TestProof$$/$(RUNS)' $(TESTFLAGS) ./systemtest
 
@@ -129,5 +138,5 @@ fuzz: ## every fuzz target, FUZZTIME each
 	@scripts/setup
 	@scripts/fuzz $(FUZZTIME)
 
-clean:
+clean: ## removes bin and dist
 	rm -rf bin dist

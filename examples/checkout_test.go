@@ -46,7 +46,11 @@ func newCheckout(t *testing.T) checkout {
 			t.Fatal(err)
 		}
 	}
-	for _, file := range []string{"Makefile", "README.md", "CHANGELOG.md", "LICENSE", "go.mod", "go.sum", ".gitignore"} {
+	for _, file := range []string{
+		"Makefile", "README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "go.mod", "go.sum", ".gitignore",
+		"cmd/ringside/VERSION",
+	} {
+		rig.Must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
 		write(t, filepath.Join(dir, file), read(t, "..", file), 0o644)
 	}
 	goCommand := filepath.Join(t.TempDir(), "go")

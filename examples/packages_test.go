@@ -180,7 +180,7 @@ func checkProgram(t *testing.T, root, program, bash, zsh, fish string) {
 func checkDocuments(t *testing.T, dir string) {
 	t.Helper()
 	for _, file := range []string{
-		"LICENSE", "README.md", "CHANGELOG.md", "docs/start/install.md", "docs/ringside.yaml",
+		"LICENSE", "README.md", "CHANGELOG.md", "SECURITY.md", "docs/start/install.md", "docs/ringside.yaml",
 		"examples/systemd/ringside.service",
 	} {
 		if read(t, dir, file) != read(t, "..", file) {
@@ -234,14 +234,22 @@ func TestPackageVersions(t *testing.T) {
 	}
 }
 
-// TestTheVersionComesFromThisRepository: an export that lies in another repository does not take that one's version.
+// TestTheVersionComesFromThisRepository: the version is the release's number, to which git adds the commits after that
+// release's tag. An export that lies in another repository does not take that one's tags.
 func TestTheVersionComesFromThisRepository(t *testing.T) {
 	c := newCheckout(t)
+	write(t, filepath.Join(c.dir, "cmd/ringside/VERSION"), "3.0.0\n", 0o644)
 	c.git(t, "init", "--quiet")
 	c.git(t, "add", "Makefile")
 	c.git(t, "commit", "--quiet", "--message", "first")
-	said(t, c.make(t, "-n", "dist"), "VERSION='"+c.git(t, "rev-parse", "--short", "HEAD")+"'")
+	c.git(t, "tag", "v2.0.0")
+	said(t, c.make(t, "-n", "dist"), "VERSION='3.0.0'")
 	c.git(t, "tag", "v3.0.0")
-	said(t, c.make(t, "-n", "dist"), "VERSION='v3.0.0'")
-	said(t, c.make(t, "-n", "dist", "-C", "docs", "-f", "../Makefile"), "VERSION='unknown'")
+	said(t, c.make(t, "-n", "dist"), "VERSION='3.0.0'")
+	c.git(t, "commit", "--quiet", "--allow-empty", "--message", "second")
+	said(t, c.make(t, "-n", "dist"), "VERSION='3.0.0-1-g"+c.git(t, "rev-parse", "--short", "HEAD")+"'")
+
+	export := filepath.Join(c.dir, "export")
+	rig.Must(t, os.CopyFS(filepath.Join(export, "cmd"), os.DirFS(filepath.Join(c.dir, "cmd"))))
+	said(t, c.make(t, "-n", "dist", "-C", export, "-f", "../Makefile"), "VERSION='3.0.0'")
 }

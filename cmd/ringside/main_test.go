@@ -230,8 +230,8 @@ func TestVersion(t *testing.T) {
 		released, revision string
 		want               string
 	}{
-		{&debug.BuildInfo{}, "", "", "devel "},
-		{noted, "", "", "v0.9.0 0123456789ab+"},
+		{&debug.BuildInfo{}, "", "", strings.TrimSpace(sourceVersion) + " "},
+		{noted, "", "", strings.TrimSpace(sourceVersion) + " 0123456789ab+"},
 		{noted, "v1", "fedcba987654", "v1 fedcba987654"},
 		{&debug.BuildInfo{Main: debug.Module{Version: "(devel)"}}, "v1-3-gfedcba9", "fedcba987654+", "v1-3-gfedcba9 fedcba987654+"},
 	} {

@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	_ "embed"
 	"encoding/json"
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 )
 
 type versionCmd struct {
@@ -14,14 +16,19 @@ type versionCmd struct {
 
 // version says which build this is.
 type version struct {
-	Version  string `json:"version"`            // of the module; "devel" outside a release
+	Version  string `json:"version"`            // the number of the release
 	Revision string `json:"revision,omitempty"` // of the source, with + when it was changed
 	Go       string `json:"go"`
 	Platform string `json:"platform"`
 }
 
-// The linker sets these: to the name of the release, or of the commit that was built, and to its revision, as it is in version. Where it does not, as with a
-// plain go build, what the Go toolchain has noted counts; but some machines tell it to note nothing (-buildvcs=false), and it does not know worktrees.
+// sourceVersion is the number of the release that this source is, or follows. The Makefile reads the same file.
+//
+//go:embed VERSION
+var sourceVersion string
+
+// released and revision are set by the linker in `make build`. Without them, as after a plain go build, the version is
+// sourceVersion, and the revision is the one that the Go toolchain has recorded, if any.
 var released, revision string
 
 // buildVersion reads what the linker and the Go toolchain have put into the program.
@@ -34,11 +41,11 @@ func buildVersion() version {
 }
 
 func versionOf(info *debug.BuildInfo, released, revision string) version {
-	v := version{Version: "devel", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
-	if info.Main.Version != "" && info.Main.Version != "(devel)" {
-		v.Version = info.Main.Version
+	v := version{
+		Version:  cmp.Or(released, strings.TrimSpace(sourceVersion)),
+		Go:       runtime.Version(),
+		Platform: runtime.GOOS + "/" + runtime.GOARCH,
 	}
-	v.Version = cmp.Or(released, v.Version)
 	changed := ""
 	for _, s := range info.Settings {
 		switch {
