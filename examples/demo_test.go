@@ -3,7 +3,6 @@ package examples
 import (
 	"encoding/json"
 	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,22 +11,27 @@ import (
 // runHints runs all that the demo has suggested since it was ready.
 func runHints(t *testing.T, term terminal, demo job) {
 	t.Helper()
-	hints := demo.printed(t, `(?s)\nready [^\n]*\n(.*--wait\n)`)[1]
-	results := []string{`"name":"user 1"`, "5000 keys", "user 1", "Moby-Dick", "spare is active"}
-	lines := slices.Collect(strings.Lines(hints))
-	if len(lines) != len(results) {
-		t.Fatalf("the test knows the results of %d commands, and the demo has printed:\n%s", len(results), hints)
+	results := []string{"4", "INSERT 0 1", "OK", "UPDATE 1", `"name":"Ada"`, "spare is active", "5000 keys"}
+	commands := hints(t, demo)
+	if len(commands) != len(results) {
+		t.Fatalf("the test knows the results of %d commands, and the demo has printed %q", len(results), commands)
 	}
-	for i, hint := range lines {
-		_, line, _ := strings.Cut(strings.TrimSpace(hint), ": ")
+	for i, line := range commands {
 		if strings.Contains(line, " loadtest ") {
 			line += " --duration 1s"
 		}
-		if strings.HasPrefix(line, "psql ") && !strings.Contains(line, " -c ") {
-			line = `echo "select 'user ' || id from users where id = 1" | ` + line // the load test has changed the name
-		}
 		said(t, term.run(t, line), results[i])
 	}
+}
+
+// hints returns the commands that the demo prints when it is ready.
+func hints(t *testing.T, demo job) (commands []string) {
+	t.Helper()
+	for hint := range strings.Lines(demo.printed(t, `(?s)\nready [^\n]*\n(.*--warm\n)`)[1]) {
+		_, command, _ := strings.Cut(strings.TrimSpace(hint), ": ")
+		commands = append(commands, command)
+	}
+	return commands
 }
 
 // bringBack ends one process of each kind, and runs the command that the demo prints to start it again.

@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"ringside/internal/display"
 	"ringside/internal/local/localcluster"
 	"ringside/internal/rig"
 )
@@ -31,7 +33,7 @@ func TestTheReadmeAndTheDemoRunAsPrinted(t *testing.T) {
 	rig.Await(t, "the README's join is cached", func() bool {
 		return strings.Contains(u.runClient(t, explain), "its result is cached")
 	})
-	// The demo's last hint adds the server that the README has added.
+	// One of the demo's hints adds the server that the README has added.
 	u.removeSpare(t)
 	runHints(t, u.term, u.demo)
 	bringBack(t, u.term, u.demo)
@@ -70,6 +72,12 @@ func newReadmeUser(t *testing.T) *readmeUser {
 // enter runs one command and returns what it printed.
 func (u *readmeUser) enter(t *testing.T, line string) string {
 	t.Helper()
+	if u.demo.Process != nil && line != "make test" {
+		line = u.inDemoFolder(t, line)
+		if !strings.Contains(line, " loadtest ") && !slices.Contains(hints(t, u.demo), line) {
+			t.Errorf("the demo does not print the README's command %s", line)
+		}
+	}
 	switch {
 	case line == "make test":
 		return u.clone.make(t, "--dry-run", "test") // it would run tests again
@@ -82,6 +90,15 @@ func (u *readmeUser) enter(t *testing.T, line string) string {
 		return u.demo.printed(t, `(?s).*\nready .*`)[0]
 	}
 	return u.runClient(t, line)
+}
+
+// inDemoFolder puts the demo's folder in the place of the README's DIR.
+func (u *readmeUser) inDemoFolder(t *testing.T, line string) string {
+	t.Helper()
+	dir := u.demo.printed(t, `shards in (.*)\n`)[1]
+	return regexp.MustCompile(`DIR/\S+`).ReplaceAllStringFunc(line, func(file string) string {
+		return display.ShellLine(dir + strings.TrimPrefix(file, "DIR"))
+	})
 }
 
 func (u *readmeUser) removeSpare(t *testing.T) {

@@ -326,7 +326,10 @@ func TestAShardJoinsAndIsDrained(t *testing.T) {
 
 // shardJoinsAndIsDrained returns how many requests got another error than TRYAGAIN.
 func shardJoinsAndIsDrained(t testing.TB, config string) (failed int64) {
-	c := own(t, func(o *localcluster.Options) { o.Config = patient + config })
+	c := own(t, func(o *localcluster.Options) {
+		o.Config = patient + config
+		o.Attached = true // a new shard's tables must then be attached too
+	})
 	server := rig.OwnPostgres(t, map[string]string{"wal_level": "logical"})
 	third := rig.Connect(t, server.DSN())
 	execute(t, third, "create table public.users (id bigint primary key, name text, email text, visits bigint, updated_at timestamptz)")

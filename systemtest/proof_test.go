@@ -157,7 +157,7 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 		lanes = servingLanes(lanes)
 		config += "when_shard_unreachable: serve\n"
 	}
-	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
+	tables := func(o *localcluster.Options) { o.Attached = !shardedByCommand(seed) }
 	if seed%4 >= 2 { // who follows the log deletes a moment later what a writer has left, and so hides it
 		config += "invalidation: \"off\"\n"
 	}
@@ -168,9 +168,6 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 		lanes = append(slices.Clip(lanes), lane{"clocks", 2 * time.Second, k.step})
 	} else {
 		c, r = proofCluster(t, config, keepPlainKeys, withEndpoint, tables)
-	}
-	if shardedByCommand(seed) {
-		shardTables(c)
 	}
 	c.First().MustRun("cache", "set", disposableCache, "--plain-keys", "disposable")
 	if seed%2 != 0 { // strict has no replicas
@@ -249,12 +246,6 @@ func prove(t *testing.T, seed uint64, kind proofKind, short time.Duration) {
 	if len(missing) > 0 {
 		t.Errorf("too little: %s", strings.Join(missing, ", "))
 	}
-}
-
-// shardTables shards the tables of a cluster that has not attached them.
-func shardTables(c *cluster) {
-	c.First().MustRun("table", "shard", "users", "--by", "id", "--wait")
-	c.First().MustRun("table", "shard", "orders", "--by", "tenant", "--wait")
 }
 
 // chosen returns the lanes that RINGSIDE_LANES names, with commas between; all without it. With fewer kinds of failure more is cached and more changes come to their end.

@@ -166,11 +166,8 @@ func newCutOverSchedule(t *testing.T, seed uint64) *schedule {
 	if !followed {
 		config += "invalidation: \"off\"\n"
 	}
-	tables := func(o *localcluster.Options) { o.Unattached = shardedByCommand(seed) }
+	tables := func(o *localcluster.Options) { o.Attached = !shardedByCommand(seed) }
 	c, r := proofCluster(t, config, withEndpoint, tables)
-	if shardedByCommand(seed) {
-		shardTables(c)
-	}
 	if !strict {
 		replicate(t, c)
 	}

@@ -25,7 +25,7 @@ func TestARowIsTheShardsRow(t *testing.T) {
 			got := query(t, conn, "select row_to_json(u)::text from users u where id = $1", id)
 			if s.Name == l.Shard {
 				want = got
-				if vnode := query(t, conn, "select ringside_vnode::text from users where id = $1", id); vnode != strconv.Itoa(l.ShardVnode) {
+				if vnode := query(t, conn, "select ringside.vnode(id::text)::text from users where id = $1", id); vnode != strconv.Itoa(l.ShardVnode) {
 					t.Errorf("%s has vnode %s on %s, the ring says %d", key, vnode, s.Name, l.ShardVnode)
 				}
 			} else if got != "<none>" {

@@ -14,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"ringside/internal/display"
 	"ringside/internal/local/localcluster"
 	"ringside/internal/nearcache"
 	"ringside/sidecar/admin"
@@ -265,29 +264,6 @@ func (r demoReady) keep() error {
 		return err
 	}
 	return os.WriteFile(r.file(), append(text, '\n'), 0o600)
-}
-
-// hint says what to try, as lines that a shell takes as they are; program is as the user called it.
-func (r demoReady) hint(program string, spareIsFree bool) string {
-	line, first := display.ShellLine, r.Sidecars[0]
-	_, port, _ := strings.Cut(first.Redis, ":")
-	var b strings.Builder
-	if r.Rows > 0 {
-		fmt.Fprintf(&b, "to read a row: redis-cli -p %s GET user:1\n", port)
-		fmt.Fprintf(&b, "to load it: %s\n", line(program, "loadtest", "--demo", r.file(), "--warm"))
-	} else {
-		fmt.Fprintf(&b, "to write a row: redis-cli -p %s HSET user:1 name Ada\n", port)
-	}
-	fmt.Fprintf(&b, "to run SQL: %s\n", line("psql", first.Postgres))
-	if r.cachesBooks {
-		const join = "select name, title from authors join books using (author_id)"
-		fmt.Fprintf(&b, "to run a join that is cached: %s\n", line("psql", first.Postgres, "-c", join))
-	}
-	if spareIsFree {
-		fmt.Fprintf(&b, "to add the spare cache server: RINGSIDE_TOKEN=$(%s) %s\n", line("cat", filepath.Join(r.Dir, "token")),
-			line(program, "cache", "add", r.Spares[0].Name, r.Spares[0].Addr, "--admin", first.Admin, "--wait"))
-	}
-	return b.String()
 }
 
 // line is the same for people.

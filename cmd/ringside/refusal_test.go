@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -81,15 +82,17 @@ func TestMisuse(t *testing.T) {
 func TestTheDemoSaysWhatToTry(t *testing.T) {
 	r := demoReady{Ready: true, Dir: t.TempDir(), Token: "secret", Sidecars: []demoSidecar{{Name: "a1", Redis: "h:1", Admin: "h:2"}}, Spares: []demoServer{{Name: "spare", Addr: "h:3"}}}
 	r.Sidecars[0].Postgres = "postgres://app:app@h:4/app?sslmode=disable"
-	const psql = "to run SQL: psql 'postgres://app:app@h:4/app?sslmode=disable'\n"
-	want := "to write a row: redis-cli -p 1 HSET user:1 name Ada\n" + psql
-	if got := r.hint("bin/ringside", false); got != want {
+	r.Sidecars[0].Config = filepath.Join(r.Dir, "a1.yaml")
+	const rows = `to write a row as a Redis key: redis-cli -p 1 SET user:42 '{"visits":7}'
+to change that row by SQL: psql postgres://app:app@h:4/app -c "UPDATE users SET name = 'Ada' WHERE id = 42"
+to read it: redis-cli -p 1 GET user:42
+`
+	if got := r.hint("bin/ringside", false); got != rows {
 		t.Errorf("without rows, and with the spare in the ring: %s", got)
 	}
 	r.Rows = 5000
-	want = "to read a row: redis-cli -p 1 GET user:1\n" +
-		"to load it: bin/ringside loadtest --demo DIR/demo.json --warm\n" + psql +
-		"to add the spare cache server: RINGSIDE_TOKEN=$(cat DIR/token) bin/ringside cache add spare h:3 --admin h:2 --wait\n"
+	want := rows + "to add the spare cache server: bin/ringside cache add spare h:3 --wait -c DIR/a1.yaml\n" +
+		"to run a load test: bin/ringside loadtest --demo DIR/demo.json --warm\n"
 	if got := r.hint("bin/ringside", true); got != strings.ReplaceAll(want, "DIR", r.Dir) {
 		t.Error(got)
 	}

@@ -41,6 +41,7 @@ func newClusterFor(t *testing.T, r release, b *build, catalog bool, config ...st
 	c := &cluster{catalog: catalog, format: r.format}
 	c.Cluster = rig.StartDemo(t, func(o *localcluster.Options) {
 		o.Binary, o.CachesOnly = b.binary, !catalog
+		o.Attached = true
 		o.Caches, o.Sidecars, o.Rows = 2, 1, loadedUsers
 		o.Config += "view_ttl: 200ms\n" // for quick changes of the ring
 		for _, line := range config {

@@ -22,6 +22,7 @@ func testRelayBesideARelease(t *testing.T, release, present *build) {
 	c := &cluster{catalog: true, format: release.format}
 	c.Cluster = rig.StartDemo(t, func(o *localcluster.Options) {
 		o.Binary, o.Caches, o.Sidecars, o.Rows = release.binary, 2, wait.Pollers, loadedUsers
+		o.Attached = true
 		o.Config += "invalidation: \"off\"\nverify_rate: 0\n" // either would mend a stale copy
 	})
 	old := c.First()

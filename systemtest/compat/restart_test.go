@@ -21,6 +21,7 @@ func testColdCopy(t *testing.T, release, present *build) {
 	c := &cluster{catalog: true, format: release.format}
 	c.Cluster = rig.StartDemo(t, func(o *localcluster.Options) {
 		o.Binary, o.Caches, o.Shards, o.Sidecars, o.Rows = present.binary, 1, 1, 1, loadedUsers
+		o.Attached = true
 	})
 	current, old, server := c.First(), c.Add(), c.Shards[0]
 	awaitToken := func() {

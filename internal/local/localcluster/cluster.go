@@ -33,8 +33,9 @@ type Options struct {
 	Rows     int    // of users; a fifth as many orders
 	// CachesOnly leaves out the shards, and with them the catalog and the keyspaces: all keys are plain.
 	CachesOnly bool
-	// Unattached leaves the tables without their guard, for a test that shards them itself.
-	Unattached bool
+	// Attached makes the tables movable by ringside.attach, which adds a column, in place of `ringside table shard`.
+	// Release 0.1.0 knows no other way.
+	Attached bool
 	// CacheArgs are more arguments of redis-server, by the name of a cache server: c1, c2 and so on, or spare.
 	CacheArgs map[string][]string
 	// Databases are the whole databases of the first topology: the name of a cache server, by number.
@@ -209,7 +210,7 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 			return err
 		}
 		if i == 0 {
-			if err := c.attach(ctx, s); err != nil {
+			if err := c.makeTablesMovable(ctx, s); err != nil {
 				return err
 			}
 			if err := c.load(ctx); err != nil {

@@ -3,6 +3,7 @@ package localcluster
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"sync/atomic"
 	"time"
 
@@ -60,6 +61,41 @@ func (c *Cluster) createTables(ctx context.Context) error {
 	})
 }
 
+// makeTablesMovable prepares the tables of a new cluster for several shards. first is the only sidecar that runs.
+func (c *Cluster) makeTablesMovable(ctx context.Context, first *Sidecar) error {
+	if c.o.Attached {
+		return c.attach(ctx, first)
+	}
+	if err := c.shardIfNew(ctx, first, "users", "id"); err != nil {
+		return err
+	}
+	return c.shardIfNew(ctx, first, "orders", "tenant")
+}
+
+// isNewSQL tells whether the table %s has neither rows nor ringside's guard. Otherwise it is from an earlier start,
+// which may have attached it, or whose user may have detached it.
+const isNewSQL = `select not exists (select from public.%s) and not exists (
+	select from pg_trigger where tgrelid = 'public.%[1]s'::regclass and tgname = 'ringside_guard')`
+
+// shardIfNew runs `ringside table shard`, unless the table is from an earlier start.
+func (c *Cluster) shardIfNew(ctx context.Context, first *Sidecar, table, shardKey string) error {
+	conn, err := pgx.Connect(ctx, c.Shards[0].DSN())
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }() // nothing is left to lose
+	var isNew bool
+	if err := conn.QueryRow(ctx, fmt.Sprintf(isNewSQL, table)).Scan(&isNew); err != nil || !isNew {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, c.o.Binary, "table", "shard", table, "--by", shardKey, "--wait", "--admin", first.Admin)
+	cmd.Env = []string{"RINGSIDE_TOKEN=" + c.Token} // the user's own variables may name another cluster
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("sharding table %s: %w: %s", table, err, out)
+	}
+	return nil
+}
+
 // forgetFingerprints has the next follower take the tables as it finds them. The released build has no such table.
 const forgetFingerprints = `do $$ begin
 if to_regclass('ringside.fingerprint') is not null then delete from ringside.fingerprint; end if; end $$`
@@ -67,9 +103,6 @@ if to_regclass('ringside.fingerprint') is not null then delete from ringside.fin
 // attach attaches the tables, for which the first sidecar has installed the schema. That sidecar is stopped meanwhile:
 // it would take the new column for a migration, and flush just when the first clients come.
 func (c *Cluster) attach(ctx context.Context, first *Sidecar) error {
-	if c.o.Unattached {
-		return nil
-	}
 	var needed atomic.Bool
 	err := c.onShards(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		var attached int
