@@ -90,7 +90,7 @@ caches:
     password: "env:C1_PASSWORD"   # default: from default_cache
     plain_keys: keep              # default: the top-level value
   - name: c2                      # example
-    sentinel:                     # default: none. In place of addr: see docs/guides/cache-servers.md
+    sentinel:                     # default: none. In place of addr: see docs/reference/redis.md
       master: mymaster            # example: the name in `sentinel monitor`
       addrs: ["sentinel-1:26379"] # example: all of the Sentinels
       username: ringside          # default: none. The login of the Sentinels, not that of the server
@@ -132,10 +132,10 @@ keyspaces:                        # must be the same on every sidecar
     shard_by: id                  # default: the pattern's only field
     ttl: 10m                      # required. Shortened at random by up to a tenth
     negative_ttl: 5s              # default: 0, which does not cache "no such row"
-    sql_reads: shard              # cached: answer a SELECT by key from the cache; see docs/guides/caching.md
+    sql_reads: shard              # cached: answer a SELECT by key from the cache; see docs/reference/caching.md
     near: 5ms                     # default: 0s, off. Hot rows from the sidecar's memory; each write waits this long
 
-# docs/guides/caching.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.
+# docs/guides/redis.md explains these. A lease is from 1ms to half of view_ttl. Later: ringside near set.
 near_prefixes:                    # default: none. GET of these plain keys from the sidecar's memory
   - prefix: "flags:"              # example
     lease: 20ms                   # example
@@ -151,7 +151,7 @@ view_ttl: 1s
 
 # docs/design/consistency.md explains these three.
 when_shard_unreachable: serve     # serve or refuse; `ringside init` writes refuse
-when_cache_unreachable: auto      # auto, error or close: see docs/guides/redis.md
+when_cache_unreachable: auto      # auto, error or close: see docs/reference/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar
 

@@ -191,4 +191,14 @@
 // (topology.Topology.Lost).
 //
 // explore_test.go runs all orders of these steps in a small model, and finds a wrong read if any rule is left out.
+//
+// # What a copy keeps
+//
+// Before a change, a trial copies one key of each type, and checks that the keys fit on each destination (trial.go).
+// Keys travel by DUMP and RESTORE, or by value where that fails (package keycopy). Expiry times stay exact if the two
+// servers' clocks agree. Otherwise a key keeps its remaining life. Streams with consumer groups are copied again in the
+// hold, because Redis does not report XREADGROUP and XACK as changes.
+//
+// If a new owner has served keys and is then lost, their leftovers on the source are deleted, since they may be
+// outdated.
 package handover

@@ -94,7 +94,7 @@ func TestBullMQRunsNoJobTwiceThroughRestartsOfRedis(t *testing.T) {
 	}
 }
 
-// The three ways in which a killed Redis makes BullMQ run a job twice, as docs/guides/redis.md lists them. Two need no
+// The three ways in which a killed Redis makes BullMQ run a job twice, as docs/reference/redis.md lists them. Two need no
 // sidecar.
 func TestWhenBullMQRunsAJobTwice(t *testing.T) {
 	rig.Soak(t)

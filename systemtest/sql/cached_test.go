@@ -16,7 +16,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards the promise of docs/guides/caching.md: an answer from the cache has PostgreSQL's bytes, and is never stale.
+// Guards the promise of docs/reference/caching.md: an answer from the cache has PostgreSQL's bytes, and is never stale.
 func TestCachedReads(t *testing.T) {
 	t.Parallel()
 	c := startCached(t) // the parts count its answers from the cache, so they run one after another

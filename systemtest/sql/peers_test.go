@@ -10,7 +10,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// Faults that other proxies have had across shards. docs/design/testing.md has the whole list, with these numbers.
+// Faults that other proxies have had across shards. doc.go has the whole list, with these numbers.
 func TestFaultsOfPeers(t *testing.T) {
 	t.Parallel()
 	c := start(t, plan{

@@ -10,7 +10,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards "What drivers send" in docs/guides/caching.md: these forms get PostgreSQL's bytes, and use no session.
+// Guards "What drivers send" in docs/reference/caching.md: these forms get PostgreSQL's bytes, and use no session.
 func TestHitsOfDriversTakeNoSession(t *testing.T) {
 	t.Parallel()
 	for _, shards := range []int{1, 2} {

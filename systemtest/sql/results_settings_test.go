@@ -10,7 +10,7 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards "Settings" in docs/guides/sql.md: a request whose reads all hit takes no session for its settings, and gets
+// Guards docs/reference/sql.md#cached-answers-to-set-and-show: a request whose reads all hit takes no session for its settings, and gets
 // PostgreSQL's bytes.
 func TestSettingsOfARequestTakeNoSession(t *testing.T) {
 	t.Parallel()

@@ -9,4 +9,10 @@
 //
 // The proof is here, and not in package plan, because a Schema needs it to tell which policies are local. Package plan
 // states the invariants that both keep.
+//
+// # Code on the server
+//
+// A shard can tell which tables a statement has used, but not which keys it has looked for. So code on a sharded table
+// must be proved to stay on its shard key (codekeys.go). A statement trigger may run on several shards if what it
+// writes for one key depends only on the transition rows of that key.
 package bind

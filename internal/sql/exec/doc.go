@@ -19,4 +19,25 @@
 //   - It has one snapshot on each shard, which it takes behind the barrier if the transaction asks for that (parts.go).
 //     Of several stages one searches the tables. The others find rows by their keys, and take their latest versions.
 //   - The rows that an execution holds are bounded.
+//
+// # Order
+//
+// The sidecar compares numbers, times and uuids itself. It asks the home shard for every other order, so it imitates no
+// collation.
+//
+// # Kept plans
+//
+// A plan is kept by the statement's shape, with holes for its literals. The next execution sends the parts at once.
+// Meanwhile the home shard binds the statement, and answers the planner's questions again, such as for a view's
+// definition. If the statement calls a user's function, the home shard also gives a stamp of its functions. The rows
+// wait for those answers. If the answers or the parts' columns have changed, the sidecar reads the system catalogs,
+// plans again and retries the statement.
+//
+// A read that is a whole transaction needs no BEGIN: each shard gets its requests under one Sync. A stage gets the rows
+// of earlier stages as array parameters.
+//
+// If a kept plan has all its rows on the shard of one row with a unique key, one shard is asked first (guess.go). It
+// runs the part with the ownership check, so a row that it finds is the present one. Each event loop guesses the shard
+// from 4 MiB of hashes of the rows that it has found (whereabouts.go). A wrong guess only costs a round trip, so
+// nothing invalidates the hashes.
 package exec

@@ -13,4 +13,8 @@
 //	I4  A vnode that the balancer has moved stays where it is for holdRounds.
 //	I5  Each imbalance that it corrects doubles the time for which the next one must last, and only calm shortens that
 //	    again. So load that alternates, however slowly, causes a bounded number of moves.
+//
+// A shard must have been above its share for as long as the move would take, or for an hour. The move must meet the
+// requirements of docs/reference/requirements.md, with max_size from the configuration file of the sidecar that acts.
+// If the network splits the sidecars, each side sees only its own load.
 package balancer

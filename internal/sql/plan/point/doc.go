@@ -10,5 +10,8 @@
 //
 // An answer has the bytes that PostgreSQL would send for that row. Each step accepts only what it knows to be so, and
 // the caller sends everything else to the shard. This is the reverse of package plan, which may accept a value that
-// a server rejects: here no server sees the value. docs/guides/caching.md has the rules as users see them.
+// a server rejects: here no server sees the value. docs/reference/caching.md has the rules as users see them.
+//
+// For example, the shard answers for a numeric NaN or infinity in binary format, for years outside 1 to 9999, and for a
+// key column that is a domain. It also answers for key literals such as '042', 42.0 and E'a'.
 package point
