@@ -15,6 +15,8 @@ import (
 	"ringside/sidecar/pgwire/internal/plain"
 )
 
+// firstApplyingStatement returns the index of the first of some row security policies that applies to the session's
+// role. It returns no row if none applies.
 var firstApplyingStatement = wire.Own(pgcatalog.FirstApplyingSQL)
 
 // SendPreamble prepares session s for statement st, which the last call of Choose has placed at p. It refuses a
@@ -281,13 +283,15 @@ func (pre *preamble) sendOwnershipCheck() {
 	}
 }
 
-// BeforeExecute precedes each Execute of a client's portal, since other statements may have run after its Bind.
+// BeforeExecute resumes the tracking of sequences and the audit for the portal of st, since other statements may have
+// run after its Bind. Call it before each Execute of a client's portal. st is nil for a cursor.
 func (s *Session) BeforeExecute(st *exec.Statement) {
 	s.client.sequences.Resume(&s.sequences, st, s.onHome())
 	s.client.tx.audits.BeforeExecute(s.Backend, st)
 }
 
-// SendPostamble sends what must follow a statement in its session.
+// SendPostamble sends what must follow st in its session. It locks the connection slot again if st may have released
+// advisory locks, and it ends the audit of st. The audit may wait for the server and refuse st.
 func (s *Session) SendPostamble(st *exec.Statement) error {
 	if st.Plan.Effects.Has(bind.Unlocks) {
 		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))
@@ -295,7 +299,8 @@ func (s *Session) SendPostamble(st *exec.Statement) error {
 	return s.client.tx.endAudit(s, st)
 }
 
-// noteEffects adds what the last located statement may do to its transaction.
+// noteEffects adds what the last located statement may do to its transaction: its effects, calls, triggers and
+// settings. It fails if the client would have too many settings.
 func (r *Router) noteEffects() error {
 	tx := r.c.tx
 	tx.effects |= r.route.Effects
@@ -307,7 +312,8 @@ func (r *Router) noteEffects() error {
 	return tx.settings.note(r.route.Settings, r.route.Effects.Has(bind.ChangesSettings), r.c.settings)
 }
 
-// refusePolicies returns 0A000 if one of the policies applies to the role that the session has at this point.
+// refusePolicies returns error 0A000 if one of the row security policies applies to the role that the session has at
+// this point. It takes a round trip unless policies is empty.
 func (s *Session) refusePolicies(policies []bind.Policy) error {
 	if len(policies) == 0 {
 		return nil

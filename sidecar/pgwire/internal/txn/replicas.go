@@ -12,14 +12,18 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file gives package replicas its facts.
+// This file describes a client's SELECT to package replicas, which runs it on a replica.
 
-// ReplicaQuery routes a cacheable SELECT of a client without a ResultObstacle, and returns all that the client's state
-// says of its run on a replica. It does not wait, and leaves the transaction as it is. The error is a *replicas.Refusal.
+// ReplicaQuery routes a cacheable SELECT, and returns all that a replica needs to run it for this client: the shard,
+// the settings and the ownership checks. The client must be allowed to use the result cache.
+//
+// ReplicaQuery does not wait, and leaves the transaction as it is. The error is a *replicas.Refusal, which says why a
+// primary must run the statement.
 func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replicas.Query, error) {
-	c, t := r.c, r.c.m.topology()
+	c := r.c
+	t := c.m.topology()
 	switch {
-	case c.m.cfg.ConsistentReads && !t.HomeOwnsAll(): // only a primary can wait for a prepared branch
+	case c.m.cfg.ConsistentReads && !t.HomeOwnsAll(): // Only a primary can wait for a prepared branch.
 		return nil, ineligible("consistent_reads is on, and several shards have rows")
 	case st.ParsedUnder != "" && (!c.KnowsLiteralRules() || st.ParsedUnder != c.settings.literals):
 		return nil, ineligible("its literals were read under other settings")
@@ -36,7 +40,9 @@ func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replica
 	c.m.noteRun(st)
 	statement := &st.Statement
 	if !st.Named {
-		statement = new(*statement) // so that no session takes it for one that it has parsed under other settings
+		// A session recognizes its unnamed statement by address. With a copy, no session takes the statement for one
+		// that it has parsed under other settings.
+		statement = new(*statement)
 	}
 	return &replicas.Query{
 		Task: &c.task, Memory: &c.Memory, Shard: p.Shard, User: c.User, Translates: (*borrower)(c).Translates(p.Shard),
@@ -44,8 +50,8 @@ func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replica
 	}, nil
 }
 
-// placeAtOnce is Locate for a statement that takes no part in the transaction. It reports false where Locate would
-// wait or fail.
+// placeAtOnce routes and places a statement under t as Locate does, but leaves the transaction out of it. It reports
+// false where Locate would wait or fail.
 func (r *Router) placeAtOnce(t *topology.Topology, st *exec.Statement, params *bind.Params) (exec.Placement, bool) {
 	c := r.c
 	schema := c.m.Schemas.Current(t)
@@ -62,11 +68,13 @@ func (r *Router) placeAtOnce(t *topology.Topology, st *exec.Statement, params *b
 	return p.WithPolicies(t, r.route.Policies), err == nil
 }
 
+// ineligible returns the refusal for a statement that no replica may run, for the given reason.
 func ineligible(reason string) error {
 	return &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: errors.New(reason)}
 }
 
-// settingSteps give a transaction the settings of the client's session, and then those of its own transaction.
+// settingSteps returns the statements that give a transaction on a replica the client's settings: first those of the
+// client's session, and then those of its own transaction.
 func (c *Client) settingSteps() (steps []replicas.Step) {
 	unnamed := func(sql string) replicas.Step {
 		return replicas.Step{Statement: &wire.Statement{SQL: []byte(sql)}, Arguments: wire.NoArguments}
@@ -85,8 +93,9 @@ func (c *Client) settingSteps() (steps []replicas.Step) {
 	return steps
 }
 
-// ownershipSteps are the checks of a placement that was made at an epoch. The epoch's own check covers a home table
-// that has been sharded since, and rows that have left the shard and come back.
+// ownershipSteps returns the statements by which a replica confirms that it has the rows of placement p, which was made
+// at the given epoch. The check of the epoch covers a home table that has been sharded since, and rows that have left
+// the shard and come back.
 func ownershipSteps(p exec.Placement, epoch uint64) []replicas.Step {
 	steps := []replicas.Step{{Statement: servesEpochStatement, Arguments: wire.BinaryArguments(wire.Int8(int64(epoch)))}}
 	switch p.Check {

@@ -10,27 +10,36 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// This file makes a session that another client has used fit for the next one.
+// This file resets a session that one client has used, and gives it the settings of the next client.
 
-// The statements that take a session's settings back, and those that remove the other things which a client may have
-// left in it, the values for lastval among them. unlockSQL follows the latter.
 var (
+	// resetSettings are the statements that return a session's role and settings to their defaults.
 	resetSettings = ownAll("set session authorization default", "reset all")
-	resetRest     = ownAll("close all", "unlisten *", "discard temp", "discard sequences")
+	// resetRest are the statements that remove a client's cursors, channels, temporary objects and sequence values from
+	// a session. unlockSQL follows them.
+	resetRest = ownAll("close all", "unlisten *", "discard temp", "discard sequences")
 
-	unlockSQL       = "select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL
+	// unlockSQL releases all advisory locks of a session but those of ringside. $1 is the session's connection slot,
+	// and $2 is its mark (see Session.mark).
+	unlockSQL = "select " + holdSlotSQL + ", pg_catalog.pg_advisory_unlock_all(), " + retakeSlotSQL
+	// unlockStatement is unlockSQL as a prepared statement.
 	unlockStatement = wire.Own(unlockSQL)
+	// commitStatement ends the transaction in which sendReset runs.
 	commitStatement = wire.Own("commit")
 
-	// The same for a Query, each with a semicolon at its end.
+	// resetSettingsSQL is resetSettings as the text of one Query, which ends with a semicolon.
 	resetSettingsSQL = joinAll(resetSettings)
-	resetRestFormat  = joinAll(resetRest) + strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(unlockSQL) + "; "
+	// resetRestFormat is resetRest and unlockSQL as the text of one Query, which ends with a semicolon. It has
+	// formatting verbs in place of the two parameters.
+	resetRestFormat = joinAll(resetRest) + strings.NewReplacer("$1", "%[1]d", "$2", "%[2]d").Replace(unlockSQL) + "; "
 )
 
+// ownAll makes a statement of the sidecar's own from each text.
 func ownAll(texts ...string) []*wire.Statement {
 	return each.Map(texts, wire.Own)
 }
 
+// joinAll returns the texts of the statements, each followed by a semicolon.
 func joinAll(statements []*wire.Statement) (sql string) {
 	for _, st := range statements {
 		sql += string(st.SQL) + "; "
@@ -38,21 +47,25 @@ func joinAll(statements []*wire.Statement) (sql string) {
 	return sql
 }
 
+// resetRestSQL returns the text of a Query that removes from s all that a client may have left there, except settings
+// and prepared statements.
 func resetRestSQL(s *Session) string {
 	return fmt.Sprintf(resetRestFormat, s.Server.Slot, s.Server.Owner)
 }
 
-// has reports whether the session has these settings.
+// has reports whether the session is known to have exactly the wanted settings.
 func (s *Session) has(wanted *settings) bool { return cmp.Or(s.settings, noSettings).sql == wanted.sql }
 
-// configure gives the session settings, and removes what another client may have left in it. It waits for the result,
-// since the client's statement must not run if that fails.
+// configure gives the session the wanted settings, and removes what another client may have left in it. It waits for
+// the result, since the client's statement must not run if that fails.
 func (s *Session) configure(wanted *settings) error {
 	if s.Lost() != nil {
 		return s.Lost()
 	}
 	fits := !s.foreign && s.has(wanted)
-	if fits || s.hasUnnamed { // a reset would lose those, and its client has changed settings in no other session
+	// A reset would lose the settings whose names are unknown. A session with such settings needs none, since its
+	// client has changed settings in no other session.
+	if fits || s.hasUnnamed {
 		s.settings = wanted
 		return nil
 	}
@@ -73,11 +86,15 @@ func (s *Session) configure(wanted *settings) error {
 	return err
 }
 
-// sendReset is configure that does not wait. It reports false, and sends nothing, if the caller has to use that.
+// sendReset sends the statements that give the session the wanted settings and remove what another client may have
+// left, and does not wait for the result. It reports false, and sends nothing, if the caller must use configure
+// instead.
 //
-// No Sync follows the reset, so if it fails the server skips the client's statement. It is a transaction of its own, so
-// it stays if that statement fails. A server reports changed parameters only with its next ReadyForQuery, and only the
-// net change. So the two by which a client's next text is scanned must be right already.
+// No Sync follows the reset, so the server skips the client's statement if the reset fails. The reset is a transaction
+// of its own, so it stays in force if that statement fails.
+//
+// A server reports changed parameters only with its next ReadyForQuery, and only the net change. The sidecar scans the
+// client's next text by client_encoding and standard_conforming_strings, so these two must be right already.
 func (s *Session) sendReset(wanted *settings) bool {
 	same := func(name string) bool { return s.Parameter(name) == wanted.reported[name] }
 	if s.Lost() != nil || s.kept || !s.foreign && s.has(wanted) || !same(clientEncoding) || !same(conformingStrings) {
@@ -86,7 +103,7 @@ func (s *Session) sendReset(wanted *settings) bool {
 	s.reset.from = s.Next()
 	s.Post(beginStatement, wire.NoArguments)
 	if s.foreign && s.sequences.ReadValues() {
-		s.Flush() // or their client would wait for the statement of this one
+		s.Flush() // Otherwise the client that needs these values would wait for the new client's statement.
 	}
 	for _, st := range resetSettings {
 		s.Post(st, wire.NoArguments)
@@ -110,15 +127,21 @@ func (s *Session) sendReset(wanted *settings) bool {
 	return true
 }
 
-// resetRun is the messages of a session's last sendReset.
-type resetRun struct{ from, until backend.Position }
+// resetRun is a range of consecutive messages that were sent to a session.
+type resetRun struct {
+	// from is the position of the first message of the range.
+	from backend.Position
+	// until is the position after the last message of the range.
+	until backend.Position
+}
 
-// resetting reports whether the server is answering sendReset.
+// resetting reports whether the server is answering the messages of the last sendReset.
 func (s *Session) resetting() bool {
 	return s.Answering() >= s.reset.from && s.Answering() < s.reset.until
 }
 
-// resetFailed reports whether the server has refused sendReset, and so has run nothing of the client's.
+// resetFailed reports whether the server has failed one of the messages of the last sendReset, and so has run nothing
+// of the client's.
 func (s *Session) resetFailed() bool {
 	fault := s.Fault()
 	return fault.Told && fault.At >= s.reset.from && fault.At < s.reset.until

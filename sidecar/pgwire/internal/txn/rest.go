@@ -9,17 +9,21 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file gives package rest its facts.
+// This file connects transactions to package rest. A shard is at rest while no move of rows is open on it. A
+// transaction can then take one lock there, the rest fence, in place of an ownership check for each statement.
 
-// restPoll is how often a task looks whether a shard has said if it rests.
+// restPoll is the interval at which a waiting task checks whether a shard has said if it is at rest.
 const restPoll = time.Millisecond
 
-// fencesAll reports whether the fence is to stand for exec.CheckAll. On one database without placed tables only unknown
-// names get that check, which is no reason to give the database the objects of a rest.
+// fencesAll reports whether the rest fence may replace the check that the home shard owns all rows (exec.CheckAll). On
+// a single database without sharded or reference tables, only statements with unknown names get that check. That is no
+// reason to create the objects of the fence there.
 func fencesAll(t *topology.Topology) bool { return t.HomeOwnsAll() && needsSchema(t) }
 
-// learnRest precedes the choice of a session. A transaction block waits briefly if the sidecar has yet to hear whether
-// its shards rest, as after a start or a move. Without the fence, a move that begins later would fail it.
+// learnRest waits briefly until the sidecar has heard whether the shards of p are at rest, so that no move of rows is
+// open on them. The answer may be missing after a start or a move. Call it before choosing a session.
+//
+// Only a transaction block under READ COMMITTED waits. Without the rest fence, a move that begins later would fail it.
 func (tx *Transaction) learnRest(p exec.Placement) error {
 	spreads := p.Method != plan.NoMethod
 	needsOwner := spreads || p.Check == exec.CheckKeys || p.Check == exec.CheckAll && fencesAll(tx.m.topology())
@@ -34,7 +38,8 @@ func (tx *Transaction) learnRest(p exec.Placement) error {
 	return nil
 }
 
-// expectsRest is rest.Shards.Expects for one shard, or for all.
+// expectsRest reports whether the sidecar is about to hear if a shard is at rest, so that no move of rows is open on
+// it. With all set, it reports whether that holds for any shard. It asks the shards whose answer is due.
 func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	t := m.topology()
 	for i := range t.Shards {
@@ -45,7 +50,9 @@ func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	return expects
 }
 
-// Fence precedes a statement, and reports whether that can rely on the shard to own all that t gives it.
+// Fence takes the rest fence if it can: a lock that keeps rows from leaving the shard until the transaction ends. It
+// reports whether the next statement can rely on the shard to own all that t gives it, and so needs no ownership check.
+// Call it before each such statement, since it also counts them.
 func (s *Session) Fence(t *topology.Topology) bool {
 	fenced := s.takeFence(t)
 	if fenced {
@@ -54,12 +61,15 @@ func (s *Session) Fence(t *topology.Topology) bool {
 	return fenced
 }
 
-// TakeFence takes the fence ahead of a statement's savepoint or claim, after which the branch would decline it.
+// TakeFence takes the rest fence if it can: a lock that keeps rows from leaving the shard until the transaction ends.
+// Call it before a statement sets a savepoint or claims a key, after which the session would decline the fence.
 func (s *Session) TakeFence(t *topology.Topology) { s.takeFence(t) }
 
+// takeFence takes the lock that keeps rows from leaving the shard, unless the transaction has it or must do without. It
+// reports whether that lock covers the next statement under t.
 func (s *Session) takeFence(t *topology.Topology) bool {
 	tx := s.client.tx
-	if s.saved { // the sidecar may roll back to its savepoint
+	if s.saved { // The sidecar may roll back to its savepoint, which would release the fence.
 		s.rest.Decline()
 	}
 	if tx.aboveReadCommitted() {
@@ -70,4 +80,6 @@ func (s *Session) takeFence(t *topology.Topology) bool {
 	return s.rest.Covers(s.m.resting, s.Backend, attempt)
 }
 
+// holdsFence reports whether the transaction holds the rest fence in this session, so that no rows can leave the shard
+// until it ends.
 func (s *Session) holdsFence() bool { return s.rest.Holds(s.m.resting, s.Backend) }

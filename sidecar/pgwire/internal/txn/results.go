@@ -8,18 +8,20 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// This file has what the cache of results must know of a client.
+// This file tells the result cache what it must know of a client.
 
 // Role returns the role that the client has logged in as.
 func (c *Client) Role() string { return c.User }
 
-// SplitSettings returns the settings of the client's session: a text for the built-in ones, and the custom ones.
+// SplitSettings returns the settings of the client's session in two parts. builtIn is a text that is equal for equal
+// values of PostgreSQL's own settings. custom has the application's settings, sorted by name.
 func (c *Client) SplitSettings() (builtIn string, custom []plan.Setting) {
 	return c.settings.builtIn, c.settings.custom
 }
 
-// ResultObstacle returns why the client's next statement can neither be answered from the cache nor fill it, or "".
-// A transaction that has done more than read may see its own changes, or rely on a lock for what it reads next.
+// ResultObstacle returns the reason why the client's next statement can neither be answered from the result cache nor
+// fill it, or "" if it can. A transaction that has done more than read may see its own changes, or rely on a lock for
+// what it reads next.
 func (c *Client) ResultObstacle() string {
 	switch tx := c.tx; {
 	case c.Shard != "" || tx != nil && (tx.override.Shard != "" || tx.override.Key != nil):
@@ -37,7 +39,8 @@ func (c *Client) ResultObstacle() string {
 	return ""
 }
 
-// ReadsCommitted reports whether the client's next statement runs at READ COMMITTED, given whether that is its default.
+// ReadsCommitted reports whether the client's next statement runs at READ COMMITTED. byDefault says whether that is the
+// client's default isolation level.
 func (c *Client) ReadsCommitted(byDefault bool) bool {
 	if c.tx == nil || c.tx.modes.Isolation == plan.DefaultIsolation {
 		return byDefault
@@ -45,7 +48,7 @@ func (c *Client) ReadsCommitted(byDefault bool) bool {
 	return c.tx.modes.Isolation == plan.ReadCommitted
 }
 
-// HasSessionBefore reports whether the client has a session that was opened before t.
+// HasSessionBefore reports whether the client holds a session whose connection was opened before t.
 func (c *Client) HasSessionBefore(t time.Time) bool {
 	return slices.ContainsFunc(c.held, func(s *Session) bool { return s.Connected.Before(t) })
 }
@@ -53,12 +56,13 @@ func (c *Client) HasSessionBefore(t time.Time) bool {
 // Sessions returns all sessions of the transaction.
 func (tx *Transaction) Sessions() []*Session { return tx.sessions() }
 
-// MayAsk reports whether the client has no session.
+// MayAsk reports whether the client holds no session, which AskHome requires.
 func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 
-// AskHome returns the one value of a statement of the sidecar's own, from a session of the home shard that has the
-// client's role and settings, and then locals. The client must have no session. shown has what set_config returns for
-// each of locals, and is nil if those change a parameter that a server reports.
+// AskHome runs question, a query of the sidecar's own, on the home shard and returns its single value. The query runs
+// under the client's role and settings, and then under locals. The client must hold no session.
+//
+// shown has what set_config returns for each of locals. It is nil if those change a parameter that a server reports.
 func (c *Client) AskHome(question *wire.Statement, locals []plan.Setting) (value []byte, shown []string, err error) {
 	s, err := c.acquireWith(c.m.topology().Home(), c.settings, request{shared: true})
 	if err != nil {

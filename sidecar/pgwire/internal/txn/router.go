@@ -17,34 +17,43 @@ import (
 )
 
 const (
-	// topologyPoll is how often a task looks whether the sidecar has caught up with the home shard.
+	// topologyPoll is the interval at which a waiting task checks whether it can go on, as when the sidecar must catch
+	// up with a shard's topology.
 	topologyPoll = 5 * time.Millisecond
-	// pinning are the effects that a transaction cannot take along to another shard.
+	// pinning are the effects that pin a transaction: after one of them it cannot be restarted on another shard.
 	pinning = bind.Writes | bind.Locks | bind.SessionState | bind.Unlocks | bind.Alters | bind.DeclaresCursor | bind.CopyIn
 )
 
-// NoParams stands for the parameters of a Query. It is never changed.
+// NoParams is the empty list of parameters, for a statement of a Query. Nothing may change it.
 var NoParams bind.Params
 
 // Router takes statements to their sessions: Analyze says what one is, Locate where it runs, Choose attaches the
 // transaction there, and SendPreamble sends what must come before it. Its memory is reused from statement to statement.
 type Router struct {
-	c       *Client
+	// c is the client whose statements are routed.
+	c *Client
+	// scanner splits the text of a statement into its shape and its literals. Its buffers are reused.
 	scanner syntax.Scanner
-	route   plan.Route // of the last statement that was located
-	lag     *bind.Lag  // of the schema by which it was routed
+	// route says where the most recently located statement must run, and what it may do.
+	route plan.Route
+	// lag describes the acknowledged DDL that was missing from the schema by which the last statement was routed.
+	lag *bind.Lag
+	// scratch is a reusable buffer for the encoded arguments of an ownership check.
 	scratch []byte
 }
 
-// Shrink frees the memory that a large statement has left.
+// Shrink frees the buffers that a large statement has left in the router.
 func (r *Router) Shrink() { *r = Router{c: r.c} }
 
-// Route returns the route of the last call of Locate or Choose.
+// Route returns the route of the statement that Locate or Choose was last called for. The next call overwrites it.
 func (r *Router) Route() *plan.Route { return &r.route }
 
-// Locate routes a statement, and places it under the present topology.
+// Locate routes a statement, and returns the shard and the ownership check that it needs under the present topology. It
+// may wait for the schema or for a migration. It takes a session only to read a changed search path.
 func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
-	c, m, tx := r.c, r.c.m, r.c.Transaction()
+	c := r.c
+	m := c.m
+	tx := c.Transaction()
 	pathStale := tx.settings.pathStale && (tx.current != nil || tx.holdsPathBack()) && !st.Is(plan.Set)
 	if pathStale && (needsSchema(m.topology()) || tx.settings.namesOwnSchema) {
 		if err := tx.readSearchPath(); err != nil {
@@ -55,7 +64,8 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 		if err := c.awaitFences(st.Plan); err != nil {
 			return exec.Placement{}, err
 		}
-		t, load := m.topology(), (*Client).loadSchema
+		t := m.topology()
+		load := (*Client).loadSchema
 		if schema := m.Schemas.Current(t); schema != nil {
 			tx.schema = cmp.Or(tx.schema, schema)
 			if err := tx.passFences(st.Plan); err != nil {
@@ -64,7 +74,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
 				return exec.Placement{}, err
 			}
-			holds := r.heedLag(t, schema, st.Plan, reloaded)
+			routeIsCurrent := r.heedLag(t, schema, st.Plan, reloaded)
 			schema, err := r.routeNewTables(schema, st, params)
 			if err != nil {
 				return exec.Placement{}, err
@@ -72,13 +82,15 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if err := tx.refuseOwnObjects(&st.Plan.Own, schema); err != nil {
 				return exec.Placement{}, err
 			}
-			// Functions and triggers are known as of the schema, and under the search path that was last read.
+			// The route knows functions and triggers only as the schema has them, under the search path that was last
+			// read. If either may be outdated, the router assumes the worst.
 			if tx.namesAreUnsure() {
 				r.route.Effects = st.Plan.Effects
 				r.route.RunsTriggers = true
 			}
-			// An unknown name may be of a view that another sidecar has just made.
-			if holds && (!r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() || r.lacksOnlyNewTables()) {
+			// An unknown name may be that of a view which another sidecar has just made, so it is worth one reload.
+			if routeIsCurrent &&
+				(!r.route.Unknown || reloaded || t.HomeOwnsAll() || tx.ddl.Ran() || r.lacksOnlyNewTables()) {
 				return r.place(t, schema, st)
 			}
 			if m.deps.Shards.Down(t.Home()) != nil {
@@ -93,18 +105,21 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 	}
 }
 
-// namesAreUnsure reports whether a name may mean something else in the transaction than in the sidecar's schema.
+// namesAreUnsure reports whether a name may mean something else in the transaction than in the sidecar's schema,
+// because the transaction may have run DDL or changed its search path.
 func (tx *Transaction) namesAreUnsure() bool {
 	return tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
 }
 
-// needsSchema reports whether the meaning of a name can decide where a statement runs, or behind which check.
+// needsSchema reports whether routing under t needs the schema. It does if the meaning of a name can decide where a
+// statement runs, or behind which check.
 func needsSchema(t *topology.Topology) bool {
 	placed := func(table topology.Table) bool { return table.Column != "" || table.MayHaveCopies() }
 	return len(t.Shards) > 1 || slices.ContainsFunc(t.Tables(), placed)
 }
 
-// place is exec.Place with what only the client's history tells.
+// place turns the route of st into a placement, as exec.Place does. It adds what only the client's history tells: its
+// cursors, PREPARE statements, DDL and temporary tables, and the shard to which a retry was redirected.
 func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.Statement) (exec.Placement, error) {
 	c := r.c
 	route := &r.route
@@ -113,7 +128,7 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 	case effects.Has(bind.UsesCursor) && c.cursors[st.Plan.Name] != "":
 		return exec.Placement{Shard: c.cursors[st.Plan.Name], Reason: "the cursor is there"}, nil
 	case effects.Has(bind.UsesCursor) && !effects.Has(bind.Writes):
-		return exec.Placement{}, nil // a function has opened it, in the transaction's session
+		return exec.Placement{}, nil // A function has opened the cursor, in the transaction's session.
 	case effects.Has(bind.Executes) && c.preparedOnAll:
 		route.Target = plan.AllRows
 		route.Reason = "PREPARE has named a sharded table"
@@ -133,7 +148,8 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 	return p.WithPolicies(t, route.Policies), err
 }
 
-// Choose attaches the transaction to the session in which a statement runs.
+// Choose routes a statement, and attaches the transaction to a session on the statement's shard. It returns that
+// session and the placement. It may wait for a session.
 func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec.Placement, error) {
 	tx := r.c.Transaction()
 	if err := tx.Usable(); err != nil {
@@ -184,13 +200,13 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	return s, p, err
 }
 
-// ChooseToParse returns a session that can parse a statement whose parameters are not known. The transaction's present
-// session may not do: temporary tables and those of CREATE TABLE AS exist on one shard only. hasPortal says that the
-// client's unnamed portal is in that session.
+// ChooseToParse returns a session that can parse a statement whose parameter values are not known yet. The
+// transaction's present session may not do, since temporary tables and those of CREATE TABLE AS exist on one shard
+// only. hasPortal is true if the client's unnamed portal is in the present session.
 func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
 	t := r.c.m.topology()
 	tx := r.c.Transaction()
-	if tx.snapshot.locksFirst && st.Is(plan.Query) { // Parse takes the session's snapshot
+	if tx.snapshot.locksFirst && st.Is(plan.Query) { // Parse would take the session's snapshot.
 		if err := tx.shareSnapshot(st.Plan, exec.Placement{}); err != nil {
 			return nil, err
 		}
@@ -199,7 +215,7 @@ func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, er
 	standing := tx.standingOverride()
 	away := standing.Key != nil || tx.current != nil && tx.current.Shard() != t.Home()
 	switch {
-	case hasPortal && !tx.pinned: // Attach would end the session that has the portal
+	case hasPortal && !tx.pinned: // Attaching elsewhere would give up the session that has the portal.
 	case st.Plan.Effects.Has(bind.UsesCursor):
 	case own.Shard != "" && t.ShardIndex(own.Shard) >= 0:
 		return tx.Attach(own.Shard)
@@ -226,10 +242,12 @@ func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, er
 	return tx.AttachAnywhere()
 }
 
-// functionCall stands for any FunctionCall message, by which libpq reads and writes large objects.
+// functionCall is the statement that represents any FunctionCall message, by which libpq reads and writes large
+// objects.
 var functionCall = &exec.Statement{Plan: &plan.Statement{Kind: plan.Query, Effects: bind.Writes | bind.Opaque}}
 
-// ChooseForFunctionCall is Choose and SendPreamble for a FunctionCall.
+// ChooseForFunctionCall returns a session that is ready to be sent a FunctionCall message. It does for that message
+// what Choose and SendPreamble do for a statement.
 func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	tx := r.c.Transaction()
 	if err := tx.Usable(); err != nil {
@@ -247,10 +265,11 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	return s, r.SendPreamble(s, functionCall, exec.Placement{}, nil, false)
 }
 
-// invalidOr returns the home shard's error if routing has refused a statement that is invalid anyway, and else err.
-// A client that prepares the statement gets that error too, before any routing.
+// invalidOr chooses the error for a statement that routing has refused with err. If the home shard finds the statement
+// invalid anyway, invalidOr returns the shard's error, and otherwise err. A client that prepares the statement gets the
+// shard's error too, before any routing.
 func (r *Router) invalidOr(st *exec.Statement, err error) error {
-	// An error with a routine is a server's, for an earlier statement of the pipeline.
+	// An error that names a routine comes from a server, and belongs to an earlier statement of the pipeline.
 	if e := sqlerr.ForClient(err); e.Code != sqlerr.NotSupported || e.Routine != "" || !st.Is(plan.Query) {
 		return err
 	}
@@ -267,13 +286,14 @@ func (r *Router) invalidOr(st *exec.Statement, err error) error {
 	return cmp.Or(home.Await(), err)
 }
 
-// behind reports whether a shard has been heard at a later epoch than the sidecar's.
+// behind reports whether the sidecar's topology is outdated: the named shard has reported a later epoch.
 func (r *Router) behind(name string) bool {
 	view, _ := r.c.m.deps.Shards.Confirmation(name).View()
 	return view.Epoch > r.c.m.topology().Epoch
 }
 
-// catchUp waits for the topology that a shard is at, in which a home table may be sharded.
+// catchUp waits until the sidecar has the topology that the named shard is at, since a home table may be sharded there.
+// It returns a conflict after query_wait.
 func (r *Router) catchUp(name string) error {
 	m := r.c.m
 	m.deps.Suspect()

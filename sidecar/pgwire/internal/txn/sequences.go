@@ -12,10 +12,11 @@ import (
 	"ringside/sidecar/pgwire/internal/sequences"
 )
 
-// This file gives package sequences its statements and sessions.
+// This file connects statements and sessions to package sequences, which allocates ids and keeps currval and lastval
+// right.
 
-// WithLastValues returns a statement whose calls of currval and lastval give what one server would. b is its Bind, or
-// nil for a Query. Any other statement is returned as it is.
+// WithLastValues rewrites a statement so that its calls of currval and lastval give what a single server would. b is
+// the statement's Bind, or nil for a Query. A statement that needs no change is returned as it is.
 func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	c := r.c
 	text := st.Scanned.Text
@@ -26,7 +27,7 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	tx := c.Transaction()
 	home := c.m.topology().Home()
 	named := cmp.Or(string(st.Scanned.Hint.Shard), tx.standingOverride().Shard, home)
-	if named != home || tx.Usable() != nil { // the client means that shard's own sequences
+	if named != home || tx.Usable() != nil { // A client that names a shard means that shard's own sequences.
 		return st, nil
 	}
 	if b != nil {
@@ -50,7 +51,7 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	}
 	othersFollow := c.batch.Block || (!c.batch.Synced && !c.front.EndsBatch())
 	if (atHome && !draws.None()) || othersFollow {
-		c.batch.Unmark() // a repetition would read what the first attempt has drawn afterwards
+		c.batch.Unmark() // A retry would read the values that the first attempt has allocated after this point.
 	}
 	if atHome && c.sequences.AllInSession() {
 		return st, nil
@@ -68,18 +69,22 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 		if _, err := r.Analyze(sql, &planned); err != nil {
 			return nil, err
 		}
-		filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
+		filled.SQL = planned.SQL
+		filled.Plan = planned.Plan
+		filled.Scanned = planned.Scanned.Clone()
 	}
 	filled.Types = st.ParameterTypes()
 	return filled, nil
 }
 
-// draws returns what the last located statement may draw, or nil.
+// draws returns the sequences that st, the last located statement, may advance. It returns nil if there are none.
 func (r *Router) draws(st *exec.Statement) *bind.Draws {
 	return sequences.DrawsOf(st, r.route.Draws, r.c.m.Schemas.Current(r.c.m.topology()), &r.c.dialect.Dialect)
 }
 
-// followSequences precedes each statement. portal is as in sequences.Statement.
+// followSequences records which sequences st may advance in s, so that currval and lastval stay right. Call it before
+// sending st. It fails if the statement's use of sequences cannot be supported. portal is true if st is bound to a
+// portal that other statements may interrupt.
 func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement, portal bool) error {
 	tx := r.c.tx
 	if !s.sequences.Checked() && st.Plan.MayCallNextval(tx.schema) {
@@ -94,15 +99,19 @@ func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placemen
 	})
 }
 
+// onHome reports whether the session is on the home shard.
 func (s *Session) onHome() bool { return s.Shard() == s.m.topology().Home() }
 
-// drawsInSession reports whether the transaction may have changed a sequence. Blocks are then out of date, and another
-// session would wait for the transaction's lock.
+// drawsInSession reports whether ids must be allocated in the client's own session, because the transaction may have
+// set or altered a sequence. The sidecar's blocks of ids are then out of date, and another session would wait for the
+// transaction's lock.
 func (tx *Transaction) drawsInSession() bool {
 	return tx.c.sequences.SetsSequence() || tx.effects.Has(bind.Alters)
 }
 
-// endDraws follows the end of the transaction, before the client learns of it.
+// endDraws ends the transaction's tracking of sequences. If the transaction may have changed a sequence, the sidecar
+// drops its blocks of ids and what it knows of the highest ids. Call it after the transaction has ended, before the
+// client is told.
 func (tx *Transaction) endDraws() {
 	if tx.drawsInSession() {
 		tx.m.deps.IDs.Drop()
@@ -111,7 +120,8 @@ func (tx *Transaction) endDraws() {
 	tx.c.sequences.EndTransaction()
 }
 
-// requireApart returns 0A000 unless code may draw from each shard's own copy of the sequences that it needs.
+// requireApart returns error 0A000 unless the server-side code in needs may take values from each shard's own copy of
+// its sequences. It may if an operator has set those copies apart, so that their values cannot collide.
 func (tx *Transaction) requireApart(needs []bind.Code) error {
 	var read sequences.ReadCatalogs
 	if tx.m.deps.ReadCatalogs != nil {
@@ -120,8 +130,9 @@ func (tx *Transaction) requireApart(needs []bind.Code) error {
 	return tx.m.apart.Require(needs, tx.m.topology(), tx.m.now(), read)
 }
 
-// drawAside is sequences.Client.DrawAside, once the client's earlier statements have used the sequence. In a pipeline
-// they may not have run yet, and would then get the higher values.
+// drawAside allocates the requested ids outside the client's session, and may return fewer than were requested. It
+// first waits for the client's earlier statements that may use the sequence. In a pipeline they may not have run yet,
+// and would then get the higher values.
 func (tx *Transaction) drawAside(r ids.Request) ([]int64, error) {
 	home := cmp.Or(tx.Other(tx.m.topology().Home()), tx.current)
 	if home != nil && tx.c.sequences.MayBeDrawing(&home.sequences, r.Sequence) {
@@ -132,13 +143,17 @@ func (tx *Transaction) drawAside(r ids.Request) ([]int64, error) {
 	return tx.c.sequences.DrawAside(r)
 }
 
-// drawer implements exec.Sequences.
-type drawer struct{ tx *Transaction }
+// drawer allocates ids for the new rows of a transaction. It implements exec.Sequences.
+type drawer struct {
+	// tx is the transaction whose rows get the ids.
+	tx *Transaction
+}
 
+// drawer returns the allocator of ids for the transaction's new rows.
 func (tx *Transaction) drawer() drawer { return drawer{tx} }
 
-// Next leaves to the client's session what the sidecar's own cannot draw, as while the sequence is locked or used up.
-// That waits or fails as it would on a single server.
+// Next allocates the requested ids, from the sidecar's blocks if it can. The client's own session allocates the rest,
+// as while the sequence is locked or used up. That waits or fails as it would on a single server.
 func (d drawer) Next(r ids.Request) (values []int64, err error) {
 	if !d.tx.drawsInSession() {
 		if values, err = d.tx.drawAside(r); err != nil || len(values) == r.Count {
@@ -148,8 +163,11 @@ func (d drawer) Next(r ids.Request) (values []int64, err error) {
 	return d.drawInSession(r, values)
 }
 
+// NextInSession allocates the requested ids in the client's own session on the home shard.
 func (d drawer) NextInSession(r ids.Request) ([]int64, error) { return d.drawInSession(r, nil) }
 
+// drawInSession completes values to the number of ids that r requests. It allocates the missing ones in the client's
+// own session on the home shard, which joins the transaction.
 func (d drawer) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 	d.tx.ids.inSession = true
 	home, err := d.tx.include(d.tx.m.topology().Home())
@@ -167,6 +185,9 @@ func (d drawer) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 	return d.tx.c.sequences.DrawIn(&home.sequences, r, values)
 }
 
+// Check waits until the home shard's sequences are safe to use, since they must first be raised if the server has a new
+// incarnation. Call it before a statement that may call nextval in the session. It does nothing unless the session is
+// on the home shard of a cluster with several shards.
 func (d drawer) Check(session exec.Session) error {
 	s := session.(*Session)
 	if len(d.tx.m.topology().Shards) == 1 || !s.onHome() {
@@ -175,27 +196,35 @@ func (d drawer) Check(session exec.Session) error {
 	return d.tx.c.sequences.Check(&s.sequences)
 }
 
-// Close ends the session. One that is idle first tells its last client's values.
+// Close closes the session's connection. If the session is in the pool, the sidecar first reads the values of currval
+// and lastval that its last client has left there.
 func (s *Session) Close() {
 	if s.client != nil || s.relay != nil || !s.collectValues(s.Backend.Close) {
 		s.Backend.Close()
 	}
 }
 
-// collectValues is sequences.Session.Collect. The values stay in the session, so even their client needs a reset.
+// collectValues starts to read the values of currval and lastval from a session without a client, and calls done
+// afterwards. It reports false, and does not call done, if there is nothing to read. The values stay in the session, so
+// even their own client needs a reset before it uses the session again.
 func (s *Session) collectValues(done func()) bool {
 	collects := s.sequences.Collect(done)
 	s.foreign = s.foreign || collects
 	return collects
 }
 
-// pooledSession implements sequences.Pooled.
-type pooledSession struct{ s *Session }
+// pooledSession is a session as package sequences sees it. It implements sequences.Pooled.
+type pooledSession struct {
+	// s is the session that is wrapped.
+	s *Session
+}
 
+// MarkDirty notes that the session has something of its client, so that it is reset before another client uses it.
 func (p pooledSession) MarkDirty() { p.s.dirty = true }
 
-// CollectIfIdle does nothing if the pool refuses. That is about to give the session to another client or to close it,
-// and either reads the values too.
+// CollectIfIdle starts to read the values of currval and lastval from the session, unless a client holds it. It does
+// nothing if the pool refuses to lend the session. The pool is then about to give the session to another client or to
+// close it, and either reads the values too.
 func (p pooledSession) CollectIfIdle() {
 	wanted := p.s
 	pools := p.s.m.Pools

@@ -27,69 +27,122 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Session is a pooled session on a shard, and what it has in it. It implements exec.Session.
+// Session is a pooled connection to a shard, with what the sidecar knows of its state. It implements exec.Session.
 type Session struct {
+	// Backend is the connection, which sends the messages and matches their answers.
 	*backend.Backend
-	User            string
-	Connected, Used time.Time
+	// User is the role that the session has logged in as.
+	User string
+	// Connected is when the connection was opened.
+	Connected time.Time
+	// Used is when a client last took the session from the pool or gave it back.
+	Used time.Time
 
-	m       *Manager
-	client  *Client            // nil while it is in the pool
-	relay   func(wire.Message) // of the relay that has it instead of a client
-	kept    bool               // the client has it between transactions too
-	quiet   bool               // notices and changes of parameters are not the client's business
-	noticed bool               // a notice has been kept from the client
+	// m is the manager whose pools the session belongs to.
+	m *Manager
+	// client is the client that holds the session, or nil if none does.
+	client *Client
+	// relay receives the session's asynchronous messages while a relay of LISTEN notifications holds it in place of a
+	// client. Otherwise it is nil.
+	relay func(wire.Message)
+	// kept is true if the client holds the session between transactions too, because it has state there or is in
+	// session mode.
+	kept bool
+	// quiet is true while the session's notices and changes of parameters must not be passed to the client.
+	quiet bool
+	// noticed is true if a notice has been hidden from the client since the flag was last cleared.
+	noticed bool
 
-	settings   *settings // nil: those of its start; unknownSettings: any
-	hasUnnamed bool      // it may have settings of its client that settings lacks
-	unread     bool      // code may have changed its settings since their last reset (unread.go)
-	owner      uint32    // the client that held it last
-	dirty      bool      // a client may have left something in it
-	foreign    bool      // which the present one must not see
-	temporary  []string  // the names of its temporary relations, as of its last transaction
-	reset      resetRun
-	sequences  sequences.Session
+	// settings are the settings that the session has. nil means those of its start, and unknownSettings that it may
+	// have any.
+	settings *settings
+	// hasUnnamed is true if the client's code may have changed a setting in the session whose name the sidecar does not
+	// know. The field settings lacks such a setting, so the client keeps the session.
+	hasUnnamed bool
+	// unread is true if a user's code has run in the session since its last reset, and so may have changed settings
+	// that the sidecar has not read (unread.go).
+	unread bool
+	// owner is the id of the client that holds the session, or that held it last.
+	owner uint32
+	// dirty is true if a client may have left state in the session besides settings, such as sequence values.
+	dirty bool
+	// foreign is true if the session has leftover state that its present client must not see, and so needs a full reset
+	// first.
+	foreign bool
+	// temporary has the names of the session's temporary relations, as of the end of its last transaction.
+	temporary []string
+	// reset is the range of the messages that sendReset has last sent to the session.
+	reset resetRun
+	// sequences tracks the values for currval and lastval that the session has.
+	sequences sequences.Session
 
-	watched   backend.Position // Next at the last tick of its client's watchdog
-	idleLimit time.Duration    // after which the server may end it in the pool; 0: none
+	// watched is the position of the session's next message at the last tick of its client's watchdog. If the position
+	// is the same at the next tick, nothing was sent in between.
+	watched backend.Position
+	// idleLimit is the idle_session_timeout after which the server may end the session while it is in the pool. 0 means
+	// no limit.
+	idleLimit time.Duration
 
+	// branch is the session's part of the present transaction. It is reset when the session joins one.
 	branch
 }
 
 // branch is the part of a transaction that is in one session.
 type branch struct {
+	// State is what package commit records of this branch.
 	commit.State
-	replayed     int // steps of the transaction's prelude that the session has run
-	claims       exec.Claims
-	rest         rest.Branch
-	plain        plain.Branch
-	effects      bind.Effects // of the statements that it was sent
-	saved        bool         // it may be inside a savepoint of the sidecar's
+	// replayed is how many of the transaction's replayed statements (BEGIN, SET, savepoints) the session has been sent.
+	replayed int
+	// claims are the shard keys that the transaction relies on this shard to own.
+	claims exec.Claims
+	// rest tracks whether the branch holds the rest fence, the lock that keeps rows from leaving the shard.
+	rest rest.Branch
+	// plain is the state of the branch's fast-path writes, such as which of ringside's triggers are turned off.
+	plain plain.Branch
+	// effects is the union of what the statements that were sent to this session may do.
+	effects bind.Effects
+	// saved is true if the session may be inside a savepoint that the sidecar has set.
+	saved bool
+	// interruption describes the sidecar's last cancellation of a statement in this session, with the error that the
+	// client gets in place of the server's.
 	interruption interruption
-	undone       bool            // the client has rolled back to a savepoint, and perhaps all writes with it
-	setsUnnamed  bool            // its code may have changed a setting whose name is unknown
-	later        *wire.Statement // see PostLater
-	// ran says that it has run a statement of the client as it is, and not only the parts of one.
+	// undone is true after a rollback to a savepoint, which may have undone all writes of the branch.
+	undone bool
+	// setsUnnamed is true if code that has run in this branch may have changed a setting whose name the sidecar does
+	// not know.
+	setsUnnamed bool
+	// later is a statement that PostLater has deferred until the session is next used, or nil.
+	later *wire.Statement
+	// ran is true if the session has run a whole statement of the client, and not only parts of statements on several
+	// shards.
 	ran bool
-	// calling is the messages of its last calls of package unique. keepsRows says that their last check has rows.
-	calling   resetRun
+
+	// calling is the range of the messages of the latest calls that check unique values in this session. Their notices
+	// are hidden from the client.
+	calling resetRun
+	// keepsRows is true if the shard keeps written rows whose deferrable unique constraints must still be checked on
+	// the other shards.
 	keepsRows bool
-	compared  []uint32 // the indexes of its own DDL that have been searched for duplicates
+	// compared has the OIDs of the transaction's new indexes that have already been searched for duplicates across
+	// shards.
+	compared []uint32
 }
 
-// SessionOf returns the session behind a handler of the loop, or nil if it is none.
+// SessionOf returns the session whose connection an event loop handler serves, or nil if the handler serves something
+// else.
 func SessionOf(h evloop.Handler) *Session {
 	l, _ := backend.ListenerOf(h).(*listener)
 	return (*Session)(l)
 }
 
-// Client returns the client that has the session, or nil.
+// Client returns the client that holds the session, or nil if none does.
 func (s *Session) Client() *Client { return s.client }
 
-// Kept reports whether a client has the session between transactions too.
+// Kept reports whether a client holds the session between transactions too.
 func (s *Session) Kept() bool { return s.kept }
 
-// Save sends a SAVEPOINT before a statement that may be cancelled. made reports whether the server has set it.
+// Save sends st, which is a SAVEPOINT, ahead of a statement that may be cancelled. The cancellation spares st. made
+// reports whether the server has set the savepoint.
 func (s *Session) Save(st *wire.Statement) (made func() bool) {
 	s.saved = true
 	answer := s.Ask(st)
@@ -97,15 +150,19 @@ func (s *Session) Save(st *wire.Statement) (made func() bool) {
 	return func() bool { return answer.Done }
 }
 
-// PostLater has Post send a statement when the transaction next uses the session, if it does.
+// PostLater defers a statement without parameters until the transaction next uses the session. If the transaction never
+// does, the statement is not sent.
 func (s *Session) PostLater(st *wire.Statement) { s.later = st }
 
-// use precedes whatever a session of the transaction is sent for the client.
+// use prepares the session for more work of the client: it sends the deferred statements, and forgets the shard's
+// answer on whether the branch has written. Call it before sending anything for the client.
 func (s *Session) use() {
 	s.postDeferred()
 	s.ForgetWrote()
 }
 
+// postDeferred sends the statement of PostLater, unless the transaction has failed in the session. It also sends what a
+// fast-path write has left to be sent.
 func (s *Session) postDeferred() {
 	if s.later != nil && s.Status() != wire.StatusFailed {
 		s.Post(s.later, wire.NoArguments)
@@ -114,27 +171,30 @@ func (s *Session) postDeferred() {
 	s.plain.SendDue(s.Backend)
 }
 
-// Affect notes what the next statement may do.
+// Affect records what the session's next statement may do. If that may write while a check of unique values is under
+// way, Affect also has the shard note the written rows.
 func (s *Session) Affect(effects bind.Effects) {
 	if s.effects |= effects; effects.Has(bind.Writes) {
 		s.client.batch.watch.arm(s)
 	}
 }
 
-// Parameter returns a setting that the server reports.
+// Parameter returns the value that the server has last reported for a setting by ParameterStatus, or "".
 func (s *Session) Parameter(name string) string { return s.Server.Parameters[name] }
 
-// HasTemporary reports whether the session had a temporary relation at the end of its last transaction.
+// HasTemporary reports whether the session had a temporary relation of that name at the end of its last transaction.
 func (s *Session) HasTemporary(name string) bool { return slices.Contains(s.temporary, name) }
 
-// parameters returns a copy of what the session has reported, as a client is shown it.
+// parameters returns a copy of the settings that the server has reported by ParameterStatus, by name, as a client is to
+// see them.
 func (s *Session) parameters() map[string]string {
 	reported := maps.Clone(s.Server.Parameters)
 	reported[applicationName] = shownValue(applicationName, reported[applicationName])
 	return reported
 }
 
-// shownValue hides the name that a session has for want of a client's.
+// shownValue returns the value of a reported setting as a client is to see it. It hides the application_name that
+// ringside gives a session whose client has set none.
 func shownValue(name, value string) string {
 	if name == applicationName && value == pgpool.ClientApplicationName {
 		return ""
@@ -142,41 +202,49 @@ func shownValue(name, value string) string {
 	return value
 }
 
+// isIdle reports whether the server's last ReadyForQuery has said that the session is outside a transaction block.
 func (s *Session) isIdle() bool { return s.Status() == wire.StatusIdle }
 
-// onShard returns the session of a list that is on a shard, or nil.
+// onShard returns the session in list that is on the given shard, or nil.
 func onShard(list []*Session, shard string) *Session {
 	s, _ := each.Find(list, func(s *Session) bool { return s.Shard() == shard })
 	return s
 }
 
-// settleAll settles sessions in one round trip, and returns the first error.
+// settleAll waits, in one round trip, until each session has answered all that it was sent and is ready for a query. It
+// returns the first error.
 func settleAll(sessions []*Session) error { return backend.SettleAll(sessions) }
 
-// listener is a Session as its backend knows it.
+// listener is a Session in its role as the receiver of its connection's events. It has nothing to do with LISTEN.
 type listener Session
 
+// Closed removes the session from the manager and from its pool. The backend calls it when the connection has closed.
 func (l *listener) Closed() {
 	delete(l.m.sessions, (*Session)(l))
 	l.m.Pools.Closed((*Session)(l))
 }
 
+// Lost handles the loss of the session's connection, and reports whether the client can go on. It disconnects a client
+// that kept state in the session. It does the same if midMessage is true, which means that the client has got only a
+// part of a message.
 func (l *listener) Lost(midMessage bool) (survives bool) {
-	if !l.kept && !midMessage { // as for a relay, which is woken
+	if !l.kept && !midMessage { // This covers the session of a relay too, which is woken.
 		return true
 	}
-	// The client would go on as if it had its locks and temporary tables.
+	// The client must not go on, since it would assume that it still has its locks and temporary tables.
 	l.client.front.Disconnect(
 		sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.", "the session has ended: %v", l.Backend.Lost()))
 	return false
 }
 
+// Receive handles a message that answers no request: a notification, a notice or a ParameterStatus. It passes the
+// message on, hides it, or records the changed setting.
 func (l *listener) Receive(m wire.Message) {
 	c := l.client
 	switch {
 	case l.relay != nil:
 		l.relay(m)
-	case c == nil: // a collector has it
+	case c == nil: // No client has the session, as while its sequence values are being read.
 	case m.Kind() == wire.Notification:
 		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
 			c.listening.Receive(l.Backend, m)
@@ -185,7 +253,7 @@ func (l *listener) Receive(m wire.Message) {
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
 		l.noticed = l.noticed || m.Kind() == wire.Notice
 	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
-		// With debug_print_plan it would show the sidecar's key.
+		// The notice belongs to a check of unique values. With debug_print_plan it would show the sidecar's key.
 	case m.Kind() == wire.Notice:
 		c.batch.Out.Pass(m)
 	default:
@@ -198,13 +266,14 @@ func (l *listener) Receive(m wire.Message) {
 			c.tx.settings.literals.note(name)
 		}
 		if c.tx != nil && c.tx.effects.Has(bind.Writes) && shownValue(name, value) != c.settings.reported[name] {
-			c.tx.effects |= bind.ChangesSettings // a trigger may have
+			c.tx.effects |= bind.ChangesSettings // A trigger may have changed the setting.
 		}
 	}
 }
 
-// hidesNotice takes a report of changed keys, and recognizes the warning about a second BEGIN of the sidecar's making.
-// It also notes the warning about a cancelled wait for a standby.
+// hidesNotice reports whether the notice m must be hidden from the client, and records what it tells the sidecar. It
+// hides the reports of ringside's triggers, and the warning about a second BEGIN that the sidecar has caused. It also
+// notes DDL that the commit reports, and the warning about a cancelled wait for a standby.
 func (l *listener) hidesNotice(m wire.Message) bool {
 	var state, text, detail, routine []byte
 	for body := m.Body(); len(body.Rest) > 1; {
@@ -228,17 +297,20 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 		tx.ddl.NoteKeepsResults(l.Shard())
 		return true
 	}
-	second := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
+	ownBegin := tx != nil && (tx.wrapped && !tx.explicit || l.Busy() && !l.Relays())
 	if l.TakeNotice(state, text, detail, routine) {
 		return true
 	}
-	return second && string(state) == sqlerr.InTransaction
+	return ownBegin && string(state) == sqlerr.InTransaction
 }
 
+// Restate turns a server's error into the one that the sidecar acts on or gives the client. For example, a refusal by
+// ringside's guard becomes a conflict, which can be retried. byCheck is true if one of the sidecar's checks has failed,
+// and not the client's statement.
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	l.sequences.NoteError(pg.Code)
 	if byCheck {
-		pg.Position = 0 // it is in the check, which may name the client's table
+		pg.Position = 0 // The position is in the text of the check, which may name the client's table.
 	}
 	if c := l.client; c != nil && c.tx != nil {
 		c.tx.audits.NoteError(l.Backend, pg)
@@ -277,14 +349,16 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	return pg
 }
 
-// waitedForCluster reports whether a lock timeout has struck in the guard or the fence. Those wait only for the locks
-// of moves and ring changes, which the application knows nothing of. In every language the context names the functions.
+// waitedForCluster reports whether a lock timeout has struck in ringside's guard or fence. Those wait only for the
+// locks of moves and ring changes, which the application knows nothing of. The error's context names the functions in
+// every language of the server.
 func waitedForCluster(timeout *pgconn.PgError) bool {
 	return strings.Contains(timeout.Where, "ringside.admit(") || strings.Contains(timeout.Where, "ringside.hold_view(")
 }
 
-// unseenReferenceWrite returns the error for a write that a reference table's guard has refused, if a repetition would
-// not help: the transaction's topology t has the table, so the router has not seen the write. Otherwise it returns nil.
+// unseenReferenceWrite returns the error for a write that a reference table's guard has refused, if a retry would not
+// help. That is so if t, the transaction's topology, already has the table, since the router then cannot have seen the
+// write. Otherwise it returns nil.
 func unseenReferenceWrite(t *topology.Topology, refusal *pgconn.PgError) *pgconn.PgError {
 	if refusal.ConstraintName != origin.ReferenceGuard || t == nil {
 		return nil

@@ -14,11 +14,12 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// maxSetNames bounds the custom settings of a client.
+// maxSetNames is the largest number of settings that a client can have before further custom ones are refused.
 const maxSetNames = 256
 
-// settingsStatement lists what was set in the session, and the settings named in $1, which pg_settings hides. It
-// leaves out one that a SECURITY DEFINER function has set back, and that the client could not set in its next session.
+// settingsStatement returns the name and the value of each setting that was set in the session. It also returns the
+// settings named in $1, which pg_settings hides. It leaves out a setting that a SECURITY DEFINER function has set back,
+// and that the client could not set in its next session.
 var settingsStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.lower(name), 'UTF8'),
 pg_catalog.convert_to(setting, 'UTF8') from (
 	select name, setting from pg_catalog.pg_settings where source = 'session'
@@ -29,39 +30,63 @@ pg_catalog.convert_to(setting, 'UTF8') from (
 	from pg_catalog.unnest($1::pg_catalog.bytea[]) as b, pg_catalog.convert_from(b, 'UTF8') as name
 ) s where setting is not null`)
 
-// searchPathStatement also returns the modes of a transaction that names none.
+// searchPathStatement returns one row with the session's search path, its current role, its default isolation level,
+// and whether transactions are read-only by default.
 var searchPathStatement = wire.Own(`select pg_catalog.convert_to(pg_catalog.current_setting('search_path'), 'UTF8'),
 pg_catalog.convert_to(current_user::pg_catalog.text, 'UTF8'),
 pg_catalog.current_setting('default_transaction_isolation'),
 pg_catalog.current_setting('default_transaction_read_only')`)
 
-// settingsChange follows what the statements of a transaction do to the client's settings.
+// settingsChange records what the statements of a transaction do to the client's settings.
 type settingsChange struct {
-	custom       []string // the custom settings that they may have set for the session
-	lockTimeout  bool     // they have set lock_timeout
-	pathChanged  bool     // they may have changed the search path
-	pathStale    bool     // since the sidecar last read it
-	modesChanged bool     // they may have changed the defaults of transactions
-	read         bool     // the settings were read from the session, after the transaction's end
-	resetsAll    bool     // they have run RESET ALL
-	undone       bool     // the transaction is known to be rolled back
-	literals     literalRules
-	// namesOwnSchema says that they may have put the schema ringside into the search path.
+	// custom has the names of the custom settings that the transaction may have set for the whole session.
+	custom []string
+	// lockTimeout is true if a statement of the transaction has set lock_timeout.
+	lockTimeout bool
+	// pathChanged is true if a statement of the transaction may have changed the search path.
+	pathChanged bool
+	// pathStale is true if the search path may have changed since the sidecar last read it.
+	pathStale bool
+	// modesChanged is true if the transaction may have changed a default_transaction_ setting.
+	modesChanged bool
+	// read is true once the sidecar has read the client's settings from the session, after the transaction's end.
+	read bool
+	// resetsAll is true if the transaction has run RESET ALL, and has not rolled back to a savepoint since.
+	resetsAll bool
+	// undone is true if the transaction is known to be rolled back, and its changes of settings with it.
+	undone bool
+	// literals tracks the transaction's changes to the settings that decide how a server reads literals.
+	literals literalRules
+	// namesOwnSchema is true if the transaction may have put the schema ringside into the search path.
 	namesOwnSchema bool
-	// beforeRecall has the client's settings from before the first that Recall has changed in its block, until the block
-	// commits. Otherwise it is nil.
+	// beforeRecall has the settings that the client gets back if its transaction block does not commit. They are saved
+	// when the sidecar first answers a SET in the block without a server. It is nil before that, and after the commit.
 	beforeRecall *settings
 
-	missing    []string          // names in them that the schema lacks
-	ranNewCode bool              // one has followed DDL of the transaction
-	final      map[string]string // see noteFinalSettings
+	// missing has the names that the transaction's statements use and the sidecar's schema lacks. They may stand for
+	// new code that changes settings.
+	missing []string
+	// ranNewCode is true if a statement has run after DDL of the same transaction that may have added functions or
+	// triggers.
+	ranNewCode bool
+	// final maps the names of settings to the values that the transaction had just before its commit. It is nil unless
+	// several sessions have changed settings, which must then be merged.
+	final map[string]string
 
-	unrecorded    bool              // they may have changed settings in a way that the prelude lacks
-	carried       []string          // custom settings that such statements have named
-	carriedValues map[string]string // the settings as the prelude has them since
+	// unrecorded is true if a statement may have changed settings in a way that the replayed statements lack. The
+	// sidecar must then read the settings before it uses another session.
+	unrecorded bool
+	// carried has the names of the custom settings that statements which cannot be replayed may have set. Their values
+	// are copied to the transaction's other sessions.
+	carried []string
+	// carriedValues maps the names of settings to the values that were last read for the transaction's other sessions.
+	// It is nil if none were read yet.
+	carriedValues map[string]string
 }
 
-// note takes the settings that a statement names. lasts says that it sets them for the session.
+// note records the names of the settings that a statement changes. lasts is true if the change is for the session, and
+// not only for the transaction. have are the client's present settings. It fails if the client would have more than
+// maxSetNames.
 func (c *settingsChange) note(names []string, lasts bool, have *settings) error {
 	for _, name := range names {
 		c.noteName(name)
@@ -76,7 +101,7 @@ func (c *settingsChange) note(names []string, lasts bool, have *settings) error 
 	return nil
 }
 
-// noteName takes a setting that changes for the transaction at least.
+// noteName records that the named setting changes, for the transaction at least.
 func (c *settingsChange) noteName(name string) {
 	c.literals.note(name)
 	if changesSearchPath(name) {
@@ -87,7 +112,8 @@ func (c *settingsChange) noteName(name string) {
 	c.modesChanged = c.modesChanged || changesModes(name)
 }
 
-// noteUnrecorded notes that a statement which the prelude cannot repeat may change settings, such as the named ones.
+// noteUnrecorded records that a statement which cannot be replayed in other sessions may change settings, such as the
+// named ones.
 func (c *settingsChange) noteUnrecorded(names []string) {
 	c.unrecorded = true
 	for _, name := range names {
@@ -97,8 +123,8 @@ func (c *settingsChange) noteUnrecorded(names []string) {
 	}
 }
 
-// carrySettings adds to the prelude what a function may have set in the current session. Otherwise a tenant that it
-// has set for row security would hold on one shard only.
+// carrySettings reads what a function may have set in the current session, and adds a statement that sets the same to
+// the replayed statements. Otherwise a tenant that the function has set for row security would hold on one shard only.
 func (tx *Transaction) carrySettings() error {
 	change := &tx.settings
 	t := tx.m.topology()
@@ -121,7 +147,7 @@ func (tx *Transaction) carrySettings() error {
 	for _, row := range rows {
 		values[string(row[0])] = string(row[1])
 	}
-	// A setting that is as the client has it is left out at first: a role that is set may lack the right to set it.
+	// A setting that still has the client's value is left out, since the present role may lack the right to set it.
 	sql := setSQL(values, true, func(name string) bool {
 		was, known := change.carriedValues[name]
 		if !known {
@@ -130,16 +156,18 @@ func (tx *Transaction) carrySettings() error {
 		return values[name] != was && !(name == role && values[name] == "none" && was == "") &&
 			!strings.HasPrefix(name, "ringside.")
 	})
-	if change.unrecorded, change.carriedValues = false, values; sql != "" {
+	change.unrecorded = false
+	change.carriedValues = values
+	if sql != "" {
 		tx.record(ownStep(sql), wire.NoArguments)
 	}
 	return nil
 }
 
-// readSearchPath follows a change of the search path within a transaction. It sends no Sync, which would end an
-// implicit one.
+// readSearchPath reads the search path from the transaction's session into the client's dialect, after the transaction
+// may have changed it. It sends no Sync, which would end an implicit transaction.
 func (tx *Transaction) readSearchPath() error {
-	if tx.current == nil { // the change was held back
+	if tx.current == nil { // No session has run the change yet.
 		if _, err := tx.AttachAnywhere(); err != nil {
 			return err
 		}
@@ -153,13 +181,13 @@ func (tx *Transaction) readSearchPath() error {
 	return nil
 }
 
-// readSettings makes the settings of a session the client's. If that fails, the client is disconnected: it would go on
-// under settings that it has not chosen.
+// readSettings reads the settings of s after the transaction's end, and makes them the client's. If that fails, it
+// disconnects the client, which would otherwise go on under settings that it has not chosen.
 func (tx *Transaction) readSettings(s *Session) {
 	c := tx.c
 	defer c.task.Restore(c.task.Shield())
 	if s.Lost() != nil && tx.open() && !tx.survey.due {
-		return // the transaction is rolled back, or the client is told that it may not be
+		return // Either the transaction is rolled back, or the client is told that its outcome is unknown.
 	}
 	if err := c.adoptSettings(s); err != nil {
 		c.front.Disconnect(
@@ -172,7 +200,8 @@ func (tx *Transaction) readSettings(s *Session) {
 	}
 }
 
-// hiddenSettings returns the argument of settingsStatement for all that the client may have.
+// hiddenSettings returns the encoded array of the names that pg_settings hides and the client may have set: the role,
+// the session authorization and the custom settings. It is the argument of settingsStatement.
 func (tx *Transaction) hiddenSettings() []byte {
 	hidden := append([]string{role, sessionAuthorization}, tx.settings.custom...)
 	for name := range tx.c.settings.values {
@@ -183,6 +212,8 @@ func (tx *Transaction) hiddenSettings() []byte {
 	return wire.Array(wire.OIDBytea, hidden)
 }
 
+// adoptSettings makes the settings that s has after the transaction the client's own, together with the dialect that
+// follows from them.
 func (c *Client) adoptSettings(s *Session) error {
 	values, err := c.settingsIn(s)
 	if err != nil {
@@ -190,7 +221,7 @@ func (c *Client) adoptSettings(s *Session) error {
 	}
 	old := c.settings
 	next := newSettings(values)
-	survey := &c.tx.survey
+	queries := &c.tx.survey
 	next.reported = s.parameters()
 	changed := func(name string) bool { return next.values[name] != old.values[name] }
 	switch {
@@ -198,7 +229,7 @@ func (c *Client) adoptSettings(s *Session) error {
 		next = old
 	case changed(searchPath) || changed(role) || changed(sessionAuthorization) ||
 		changed("default_transaction_isolation") || changed("default_transaction_read_only"):
-		rows, err := survey.rows(s, survey.dialect, searchPathStatement)
+		rows, err := queries.rows(s, queries.dialect, searchPathStatement)
 		if err != nil {
 			return err
 		}
@@ -211,16 +242,17 @@ func (c *Client) adoptSettings(s *Session) error {
 	return nil
 }
 
-// settingsIn returns the client's settings after its transaction in s. It gives s those that RESET has taken too far.
+// settingsIn returns the values of the client's settings, by name, after its transaction has ended in s. If s differs
+// from them, as when RESET has gone back beyond the client's start-up values, it also corrects s.
 func (c *Client) settingsIn(s *Session) (map[string]string, error) {
-	survey := &c.tx.survey
-	if survey.only != "" && survey.answers(s, survey.settings) {
+	queries := &c.tx.survey
+	if queries.only != "" && queries.answers(s, queries.settings) {
 		values := map[string]string{}
 		maps.Copy(values, c.settings.values)
-		values[survey.only] = string(survey.settings.Rows[0][1])
+		values[queries.only] = string(queries.settings.Rows[0][1])
 		return values, nil
 	}
-	rows, err := survey.rows(s, survey.settings, settingsStatement, c.tx.hiddenSettings())
+	rows, err := queries.rows(s, queries.settings, settingsStatement, c.tx.hiddenSettings())
 	if err != nil {
 		return nil, err
 	}
@@ -233,14 +265,15 @@ func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 	if maps.Equal(values, inSession) {
 		return values, nil
 	}
-	survey.dialect = nil
-	if c.tx.settings.final != nil && !s.hasUnnamed { // another session may have reset a setting
+	queries.dialect = nil
+	if c.tx.settings.final != nil && !s.hasUnnamed { // Another session may have reset a setting.
 		return values, s.Exec(resetSettingsSQL + newSettings(values).sql)
 	}
 	return values, s.Exec(newSettings(values).sql)
 }
 
-// valuesOf takes the rows of settingsStatement.
+// valuesOf turns the rows of settingsStatement into a map from name to value. It leaves out ringside's own settings,
+// and a role or session authorization that has its default.
 func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 	values := map[string]string{}
 	for _, row := range rows {
@@ -254,7 +287,8 @@ func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 	return values
 }
 
-// fetchDefaults finds no timeouts if an operator has revoked the right to read the catalogs.
+// fetchDefaults asks the session for its dialect, and for its role's default timeouts. It finds no timeouts if an
+// operator has revoked the right to read the system catalogs.
 func (s *Session) fetchDefaults() (dialect, timeouts, error) {
 	path := s.Ask(searchPathStatement)
 	limits := s.Ask(defaultTimeoutsStatement, []byte(s.User))
@@ -264,13 +298,14 @@ func (s *Session) fetchDefaults() (dialect, timeouts, error) {
 	return s.dialectOf(path.Rows[0]), defaultTimeouts(limits.Rows, &s.m.cfg), nil
 }
 
-// dialectOf takes the row of searchPathStatement.
+// dialectOf returns the session's dialect, given the row that searchPathStatement has returned in it.
 func (s *Session) dialectOf(row [][]byte) dialect {
 	modes := plan.Modes{Isolation: plan.IsolationOf(string(row[2])), Access: plan.AccessOf(string(row[3]))}
 	return s.dialectWith(searchPathOf(row), modes, s.Connected)
 }
 
-// dialectWith completes a search path and modes with what the session has reported.
+// dialectWith returns a dialect with the given search path, modes and time, and with the encoding and the string syntax
+// that the session has reported.
 func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (d dialect) {
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)
@@ -281,4 +316,5 @@ func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (
 	return d
 }
 
+// searchPathOf returns the schemas of the search path in a row of searchPathStatement, with $user resolved.
 func searchPathOf(row [][]byte) []string { return bind.ParseSearchPath(string(row[0]), string(row[1])) }

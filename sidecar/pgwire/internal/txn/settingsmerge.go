@@ -7,12 +7,16 @@ import (
 	"ringside/internal/sql/bind"
 )
 
-// This file finds a client's settings after a transaction on several shards. The prelude repeats what code has set in
-// one session only until the transaction's end, so each session keeps just what its own code has set.
+// This file finds a client's settings after a transaction on several shards. What server-side code sets in one session
+// is replayed in the others, but there it lasts only until the transaction ends. So afterwards each session has just
+// what its own code has set, and the sidecar must merge the settings of all.
 
+// setsSettings reports whether a statement of the present transaction may have changed a setting for the whole session
+// in s.
 func (s *Session) setsSettings() bool { return s.effects.Has(bind.ChangesSettings) }
 
-// preferSetter makes a session current whose code may have set something, once the transaction has ended.
+// preferSetter makes a session whose code may have changed settings the current one, since the client's settings are
+// read from that session. Call it after the transaction has ended.
 func (tx *Transaction) preferSetter() {
 	if len(tx.others) == 0 {
 		return
@@ -28,7 +32,8 @@ func (tx *Transaction) preferSetter() {
 	}
 }
 
-// noteFinalSettings precedes the commit. If several sessions have set something, it notes which values have come last.
+// noteFinalSettings saves the transaction's latest settings if several sessions have changed some, so that the merge
+// after the commit knows which values came last. Call it before the commit.
 func (tx *Transaction) noteFinalSettings() error {
 	setters := slices.DeleteFunc(tx.sessions(), func(s *Session) bool { return !s.setsSettings() })
 	if len(setters) < 2 {
@@ -39,7 +44,8 @@ func (tx *Transaction) noteFinalSettings() error {
 	return err
 }
 
-// mergeOthers adds to the settings of the current session what code has set in the others.
+// mergeOthers returns values, the settings of the current session, merged with what code has set in the transaction's
+// other sessions. It does not change its argument.
 func (tx *Transaction) mergeOthers(values map[string]string) (map[string]string, error) {
 	if tx.settings.final == nil {
 		return values, nil
@@ -58,8 +64,11 @@ func (tx *Transaction) mergeOthers(values map[string]string) (map[string]string,
 	return values, nil
 }
 
-// mergeSettings takes a value of other if the transaction had it last, or else if only other has changed it: SET LOCAL
-// has hidden it then.
+// mergeSettings merges the settings of another session into values. before has the client's settings before the
+// transaction, and final those just before the commit.
+//
+// A value of other wins if it is the final one. It also wins if values has neither the final value nor a change, since
+// SET LOCAL has then hidden the change in other.
 func mergeSettings(values, other, before, final map[string]string) {
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(values)), maps.Keys(other)) {
 		value, has := other[name]

@@ -13,9 +13,10 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// settable are the built-in settings whose outcomes are remembered, besides the planner's enable_ flags. Any role may
-// set them, no value names an object that must exist, and none changes by itself. So no GRANT, REVOKE or DROP alters
-// what a server says. The two of dumpHeader are left out, and so are the timeouts that can end a pooled session.
+// settable lists the built-in settings whose SET the sidecar may answer from a cached outcome, besides the planner's
+// enable_ flags. Any role may set them, no value names an object that must exist, and none changes by itself. So no
+// GRANT, REVOKE or DROP alters what a server says. The two settings of dumpHeader are left out, and so are the timeouts
+// that can end a pooled session.
 var settable = []string{
 	applicationName, "array_nulls", "backslash_quote", "bytea_output", clientEncoding, "client_min_messages",
 	"cursor_tuple_fraction", "datestyle", "default_transaction_deferrable", "default_transaction_isolation",
@@ -26,24 +27,32 @@ var settable = []string{
 	"statement_timeout", "synchronous_commit", "timezone", "transform_null_equals", "work_mem", "xmlbinary",
 }
 
-// constants are the settings that only a restart of the server can change.
+// constants lists the settings that only a restart of the server can change.
 var constants = []string{
 	"block_size", "integer_datetimes", "lc_collate", "lc_ctype", "max_identifier_length", "max_index_keys",
 	"server_encoding", "server_version", "server_version_num",
 }
 
+// isSettable reports whether name is a built-in setting whose SET the sidecar may answer from a cached outcome.
 func isSettable(name string) bool {
 	return slices.Contains(settable, name) || strings.HasPrefix(name, "enable_") && !isCustom(name)
 }
 
-// settingStep is one execution of a statement that has a plan.Statement.Session.
+// settingStep is one execution of a statement that only sets, resets or shows settings of the session: SET, RESET, SHOW
+// or a SELECT of set_config.
 type settingStep struct {
-	given         []plan.Setting
-	shows, resets bool
-	startup       *settings // of the client, to which a reset goes back
+	// given has the settings that the statement names, with the values that it gives them.
+	given []plan.Setting
+	// shows is true if the statement is SHOW.
+	shows bool
+	// resets is true if the statement resets its settings, as RESET does.
+	resets bool
+	// startup has the client's start-up settings, to which a reset goes back.
+	startup *settings
 }
 
-// stepOf reports false if the statement's values are not certain, or the client has chosen its shard.
+// stepOf describes the execution of st with params, where st sets or shows settings of the session. It reports false if
+// the statement's values are not certain, or if the statement has a routing hint.
 func (c *Client) stepOf(st *exec.Statement, params *bind.Params) (settingStep, bool) {
 	form := st.Plan.Session
 	hint := st.Scanned.Hint
@@ -52,7 +61,8 @@ func (c *Client) stepOf(st *exec.Statement, params *bind.Params) (settingStep, b
 	return step, step.given != nil && hint.Shard == nil && hint.Key == nil
 }
 
-// names returns the settings that the step sets or shows in a session that has before.
+// names returns the names of the settings that the statement sets or shows. For RESET ALL these are all names in
+// before, the settings that the session had.
 func (p settingStep) names(before *settings) (names []string) {
 	for _, s := range p.given {
 		if s.Name == plan.AnySetting {
@@ -63,8 +73,8 @@ func (p settingStep) names(before *settings) (names []string) {
 	return names
 }
 
-// isPredictable reports whether a server answers the step alike in each session of the role that has before. alone says
-// that it is a whole transaction.
+// isPredictable reports whether a server answers the statement alike in each session of the role that has the settings
+// before, so that the answer can be cached. alone is true if the statement is a whole transaction.
 func (p settingStep) isPredictable(before *settings, alone bool) bool {
 	names := p.names(before)
 	if p.shows {
@@ -73,13 +83,14 @@ func (p settingStep) isPredictable(before *settings, alone bool) bool {
 	needsServer := func(name string) bool {
 		return !isSettable(name) && !isCustom(name) || strings.HasPrefix(name, "ringside.")
 	}
-	recodesOthers := len(p.given) > 1 && slices.Contains(names, clientEncoding) // the other columns of its row
+	// A new client_encoding would change how the other columns of the statement's row are encoded.
+	recodesOthers := len(p.given) > 1 && slices.Contains(names, clientEncoding)
 	fits := len(before.values)+len(p.given) <= maxSetNames
 	mayCallUsers := p.given[0].Set == "" && slices.Index(before.dialect.SearchPath, "pg_catalog") > 0
 	return fits && !recodesOthers && !mayCallUsers && !slices.ContainsFunc(names, needsServer)
 }
 
-// key is equal for steps that do the same, whatever their comments say.
+// key returns a cache key that is equal for statements which do the same, whatever their comments say.
 func (p settingStep) key() string {
 	var key []byte
 	for _, s := range p.given {
@@ -94,15 +105,19 @@ func (p settingStep) key() string {
 }
 
 var (
-	showStatement       = wire.Own("select pg_catalog.current_setting($1)")
+	// showStatement returns the value of the setting $1, as SHOW would.
+	showStatement = wire.Own("select pg_catalog.current_setting($1)")
+	// setSessionStatement gives the setting $1 the value $2 for the session.
 	setSessionStatement = wire.Own("select pg_catalog.set_config($1, $2, false)")
-	// placeholderStatement says whether a custom setting is an application's own. A library's may need a privilege.
+	// placeholderStatement returns whether the custom setting $1 is an application's own. One that a library defines
+	// may need a privilege.
 	placeholderStatement = wire.Own(
 		"select 'NO_SHOW_ALL' operator(pg_catalog.=) any (pg_catalog.pg_settings_get_flags($1))")
 )
 
-// try runs the step in a session that has before, and returns what has come of it. That is nil if the server has sent
-// an error or a notice, which the client must get from its own statement. general says that others may have it too.
+// try runs the statement in s, which has the settings before, and returns the outcome. That is nil if the server has
+// sent an error or a notice, which the client must get from its own statement. general is true if the outcome may be
+// cached for other clients.
 func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general bool) {
 	learnt = s.newOutcome()
 	s.noticed = false
@@ -131,7 +146,8 @@ func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general
 	return learnt, !slices.ContainsFunc(read.placeholders, ofLibrary)
 }
 
-// send sends the step, and returns an answer for each column of its result.
+// send sends s the equivalent of the statement without waiting. It returns a pending answer for each column of the
+// statement's result.
 func (p settingStep) send(s *Session) (columns []*backend.Answer) {
 	switch first := p.given[0]; {
 	case p.shows:
@@ -146,14 +162,19 @@ func (p settingStep) send(s *Session) (columns []*backend.Answer) {
 	return columns
 }
 
-// readings are the questions about what a step has set.
+// readings has the pending answers to the queries that read back what a statement has set.
 type readings struct {
-	values       map[string]*backend.Answer // of settingStatement, by name
+	// values maps the name of each setting to the answer that has its new value.
+	values map[string]*backend.Answer
+	// placeholders has an answer for each custom setting, which is true if the setting is an application's own and not
+	// a library's.
 	placeholders []*backend.Answer
-	dialect      *backend.Answer
+	// dialect is the answer that has the search path, the role and the default modes of transactions.
+	dialect *backend.Answer
 }
 
-// askReadings follows send. After a reset it first gives the session the client's start-up values again.
+// askReadings sends the queries that read back what the statement has set in s, whose settings were before. After a
+// reset it first gives the session the client's start-up values again. Call it after send.
 func (p settingStep) askReadings(s *Session, before *settings) readings {
 	names := p.names(before)
 	restore := setSQL(p.startup.values, false, func(name string) bool { return p.resets && slices.Contains(names, name) })
@@ -171,7 +192,8 @@ func (p settingStep) askReadings(s *Session, before *settings) readings {
 	return r
 }
 
-// valuesAfter takes readings.values.
+// valuesAfter returns the values of all the client's settings after the statement, by name. before has the earlier
+// settings, and read has the server's answer for each setting that the statement names.
 func (p settingStep) valuesAfter(before *settings, read map[string]*backend.Answer) map[string]string {
 	values := map[string]string{}
 	maps.Copy(values, before.values)
@@ -179,7 +201,7 @@ func (p settingStep) valuesAfter(before *settings, read map[string]*backend.Answ
 		switch atStartup, had := p.startup.values[name]; {
 		case p.resets && had:
 			values[name] = atStartup
-		case p.resets && !isCustom(name): // a custom setting goes on existing
+		case p.resets && !isCustom(name): // A custom setting still exists after RESET.
 			delete(values, name)
 		default:
 			values[name] = string(answer.Rows[0][1])

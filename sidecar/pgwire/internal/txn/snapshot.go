@@ -14,27 +14,34 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file gives a transaction above READ COMMITTED one snapshot of all shards. Nothing tells which of them it will
-// read, so its first statement takes a session on each that owns rows.
+// This file gives a transaction above READ COMMITTED one snapshot of all shards. Nothing tells which shards the
+// transaction will read, so its first statement takes a session on each shard that owns rows.
 
 var (
-	// A statement that waits for the barrier would have its snapshot before the wait. So the barrier is closed in a
-	// transaction of its own, and opened by the first query of the client's.
+	// beginBarrierStatement begins the transaction in which a reader closes the barrier. A statement that waits for the
+	// barrier would have its snapshot before the wait. So the barrier is closed in a transaction of its own, and opened
+	// by the first query of the client's transaction.
 	beginBarrierStatement = wire.Own("begin isolation level read committed")
-	rollbackStatement     = wire.Own("rollback")
+	// rollbackStatement ends a transaction of the sidecar's own.
+	rollbackStatement = wire.Own("rollback")
+	// takeSnapshotStatement takes the snapshot of the client's transaction, opens the barrier, and returns the
+	// isolation level.
 	takeSnapshotStatement = wire.Own(fmt.Sprintf("select pg_catalog.current_setting('transaction_isolation'), "+
 		"pg_catalog.pg_advisory_unlock_shared(%d, 0)", origin.LockBarrier))
 )
 
+// errLateSnapshot refuses a second shard to a transaction whose snapshot was not taken behind the barrier.
 var errLateSnapshot = sqlerr.Refuse(sqlerr.NotSupported,
 	"Keep it to one shard, or begin it with its modes and then a query.",
 	"a transaction cannot have one snapshot of several shards if it imports one, or if a shard has taken its own")
 
+// errOneShard refuses a second shard to a transaction whose BEGIN has the hint "one shard".
 var errOneShard = sqlerr.Refuse(sqlerr.NotSupported,
 	"Remove the comment from its BEGIN. Home tables, sequences, and reference tables by themselves need the home shard.",
 	"the transaction has begun with /* ringside: one shard */, and needs a second one")
 
-// needsFormat3 refuses consistent reads while sidecars may be running that pass no barrier.
+// needsFormat3 returns the error for consistent reads in a cluster whose format is below 3, and otherwise nil. Such a
+// cluster may have sidecars whose commits pass no barrier.
 func needsFormat3(t *topology.Topology) error {
 	if t.Format() >= topology.Format3 {
 		return nil
@@ -44,34 +51,45 @@ func needsFormat3(t *topology.Topology) error {
 		t.Format())
 }
 
-// commonSnapshot is the snapshot that a transaction has on its shards. The zero value stands for none.
+// commonSnapshot is the one snapshot that a transaction above READ COMMITTED has of all its shards. The zero value
+// means that the transaction has none.
 type commonSnapshot struct {
-	under   *topology.Topology
-	fixed   bool             // the servers have confirmed that each statement uses it
-	unused  []*Session       // that have it, and are no part of the transaction yet
-	missing map[string]error // why shards that own rows lack it
-	// locksFirst says that the transaction has begun with a LOCK that blocks writers (latesnapshot.go).
+	// under is the topology under which the snapshot was taken, or nil if there is no snapshot yet.
+	under *topology.Topology
+	// fixed is true if the snapshot was taken on all shards together, and each statement of the transaction is known to
+	// use it.
+	fixed bool
+	// unused has the sessions that hold the snapshot, but are not among the transaction's sessions yet.
+	unused []*Session
+	// missing maps each shard that owns rows and lacks the snapshot to the error for a statement that needs that shard.
+	missing map[string]error
+	// locksFirst is true if the transaction has begun with a LOCK that blocks writers, so that the snapshot must be
+	// taken after the locks (latesnapshot.go).
 	locksFirst bool
 }
 
+// aboveReadCommitted reports whether the transaction's isolation level is REPEATABLE READ or SERIALIZABLE.
 func (tx *Transaction) aboveReadCommitted() bool {
 	return tx.c.dialect.modes.With(tx.modes).Isolation == plan.HigherIsolation
 }
 
-// locksBeforeSnapshot reports whether nothing of the sidecar's may take a snapshot ahead of a statement. LOCK takes
-// none, so that the queries behind it see all that the writers have done for which it has waited.
+// locksBeforeSnapshot reports whether st is a LOCK that blocks writers, in a transaction above READ COMMITTED. The
+// sidecar must then send nothing ahead of st that takes a snapshot. LOCK takes none, so that later queries see the work
+// of the writers that it has waited for.
 func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
 	return st != nil && st.BlocksWriters && tx.aboveReadCommitted()
 }
 
-// shareSnapshot precedes each statement.
+// shareSnapshot gives a transaction above READ COMMITTED one snapshot of all shards, unless it has or needs none. If
+// that is impossible, it restricts the transaction to one shard. Call it before each statement st, whose placement is
+// p.
 func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
 	if tx.snapshot.under != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return nil
 	}
 	spreads := p.Method != plan.NoMethod
 	if b := tx.c.batch; !tx.open() && !spreads && !b.Block && (b.Synced || tx.c.front.EndsBatch()) {
-		return nil // the statement is the whole transaction
+		return nil // The statement is the whole transaction, and runs on one shard.
 	}
 	t := tx.m.topology()
 	if t.HomeOwnsAll() {
@@ -116,7 +134,8 @@ func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error
 	return tx.snapshot.take(tx, t, shards)
 }
 
-// keepToOneShard is shareSnapshot under the hint "one shard". The first statement that needs a shard chooses it.
+// keepToOneShard restricts a transaction with the hint "one shard" to the first shard that a statement needs, so that
+// it needs no snapshot of the other shards. It refuses a statement that runs on several.
 func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, shards []string) error {
 	switch {
 	case p.Method != plan.NoMethod:
@@ -129,7 +148,8 @@ func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, sh
 	return nil
 }
 
-// keepTo is for a transaction that has or will have its snapshot without the barrier, and so may read only one shard.
+// keepTo restricts the transaction to one shard: a statement that needs another of shards gets the error refusal. It is
+// for a transaction that takes its snapshot without the barrier.
 func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
 	*v = commonSnapshot{under: t, missing: map[string]error{}}
 	for _, name := range shards {
@@ -139,7 +159,8 @@ func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []str
 	}
 }
 
-// take leaves out a shard that cannot take part, so that only a statement which needs it fails.
+// take acquires a session on each of the shards, and takes the snapshot in all of them while the barrier keeps commits
+// out. It leaves out a shard that cannot take part, so that only a statement which needs that shard fails.
 func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []string) (err error) {
 	c := tx.c
 	*v = commonSnapshot{under: t, fixed: true, missing: map[string]error{}}
@@ -175,7 +196,8 @@ func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []st
 	return nil
 }
 
-// begin takes a session on each of the shards that is not missing.
+// begin acquires a session on each of the shards that is not missing, and begins the transaction there in which the
+// barrier is closed. A shard that gives no session becomes missing. It fails only if the client's task is interrupted.
 func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	for _, name := range shards {
 		if v.missing[name] != nil {
@@ -195,7 +217,8 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	return nil
 }
 
-// takeBehindBarrier begins the client's transaction in the sessions, all of which have closed the barrier.
+// takeBehindBarrier begins the client's transaction in the unused sessions, takes its snapshot in each, and opens the
+// barrier. All those sessions must have closed the barrier.
 func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 	taken := make([]*backend.Answer, len(v.unused))
 	for i, s := range v.unused {
@@ -220,7 +243,7 @@ func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 			backend.Query(s.Backend, "rollback; "+releaseBarrierSQL, backend.Discard)
 			holding = append(holding, s)
 		} else if plan.IsolationOf(string(taken[i].Rows[0][0])) != plan.HigherIsolation {
-			v.fixed = false // the role's default has just changed
+			v.fixed = false // The role's default isolation level has just changed.
 		}
 	}
 	defer tx.c.task.Restore(tx.c.task.Shield())
@@ -228,7 +251,8 @@ func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 	return cmp.Or(late, cmp.Or(errs...))
 }
 
-// admit returns why a shard cannot be used under the present topology.
+// admit returns nil if the transaction may use a shard under t, the present topology. It returns an error if the shard
+// lacks the snapshot, or has got its first rows since the snapshot was taken.
 func (v *commonSnapshot) admit(shard string, t *topology.Topology) error {
 	switch {
 	case v.under == nil:
@@ -243,7 +267,7 @@ func (v *commonSnapshot) admit(shard string, t *topology.Topology) error {
 	return nil
 }
 
-// use takes the session on a shard from the unused ones. It returns nil if there is none.
+// use removes the session on a shard from the unused ones, and returns it. It returns nil if there is none.
 func (v *commonSnapshot) use(shard string) *Session {
 	s := onShard(v.unused, shard)
 	v.unused = slices.DeleteFunc(v.unused, func(other *Session) bool { return other == s })
@@ -256,6 +280,8 @@ func (v *commonSnapshot) drop(tx *Transaction) {
 	*v = commonSnapshot{}
 }
 
+// releaseUnused rolls back sessions that were taken for the snapshot and have not joined the transaction, and gives
+// them back.
 func (tx *Transaction) releaseUnused(sessions []*Session) {
 	if len(sessions) == 0 {
 		return

@@ -17,25 +17,34 @@ import (
 	"ringside/sidecar/pgwire/internal/sqlpool"
 )
 
-// What needs no particular shard goes to the home shard, whose OIDs, clock and defaults clients know. While that is
-// down, another shard stands in for it (promise P11), but only where it gives the same answer (P10).
+// A statement that needs no particular shard goes to the home shard, whose OIDs, clock and defaults the clients know.
+// While the home shard is down, a fallback shard takes its place (promise P11), but only where that gives the same
+// answer (P10).
 
-// outage is what a batch has learnt of the home shard, which may be ahead of the sidecar's probes.
+// outage is what a batch has learnt about shards that it cannot reach, mainly the home shard. It may know of an outage
+// before the sidecar's probes do.
 type outage struct {
-	avoidable   bool // the batch has chosen the home shard for something that another shard could do
-	unreachable bool // no session could be opened there
-	avoided     bool // the batch is being repeated without it
+	// avoidable is true if the batch has chosen the home shard for something that another shard could do.
+	avoidable bool
+	// unreachable is true if the batch could not get a session on the home shard because that is down or silent.
+	unreachable bool
+	// avoided is true if the batch is being retried without the home shard.
+	avoided bool
 
+	// nearby records whether the batch has used the client's last shard in place of the home shard, and whether that
+	// has failed.
 	nearby nearbyChoice
 }
 
-// defaultShard returns the shard for what any can do. That is the home shard, unless it is down and another is not.
+// defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down and a
+// fallback shard is up.
 func (c *Client) defaultShard() string {
 	t := c.m.topology()
 	shards := c.m.deps.Shards
 	known := &c.batch.outage
 	home := t.Home()
-	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.Needs(home) { // it may have state there
+	// A client with a session or with channels on the home shard may have state there, and so stays.
+	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.Needs(home) {
 		return home
 	}
 	if !known.avoided && shards.Down(home) == nil {
@@ -52,7 +61,8 @@ func (c *Client) defaultShard() string {
 	return up[int(c.ID)%len(up)]
 }
 
-// noteRefusal follows a wait for a session that has failed. A shard that is only busy has answered the polls meanwhile.
+// noteRefusal records whether err, which has ended the wait for a session on the named shard, shows that the home shard
+// is unreachable. A shard that is only busy has answered the sidecar's polls meanwhile.
 func (c *Client) noteRefusal(name string, err error) {
 	if name != c.m.topology().Home() {
 		return
@@ -63,10 +73,12 @@ func (c *Client) noteRefusal(name string, err error) {
 	c.batch.outage.unreachable = silent || sqlerr.IsOutage(err)
 }
 
-// avoidOutage reports whether err shows an outage that the batch can avoid at its next attempt.
+// avoidOutage reports whether err shows an outage that the batch can avoid by another shard. If so, it has the next
+// attempt avoid the failed shard.
 func (b *Batch) avoidOutage(err error) bool { return b.avoidNearby(err) || b.avoidHome(err) }
 
-// avoidHome reports whether err shows an outage of the home shard that the batch can avoid at its next attempt.
+// avoidHome reports whether err shows an outage of the home shard that the batch can avoid. If so, it has the next
+// attempt use a fallback shard.
 func (b *Batch) avoidHome(err error) bool {
 	o := &b.outage
 	m := b.c.m
@@ -78,13 +90,15 @@ func (b *Batch) avoidHome(err error) bool {
 	switch home := m.topology().Home(); {
 	case o.unreachable:
 		o.avoided = lost || errors.Is(err, shard.ErrOverloaded)
-	case lost && down.Shard == home: // if only the session has ended, an operator may have stopped its statement
+	case lost && down.Shard == home:
+		// If only the session has ended, an operator may have stopped its statement, which must not run again.
 		o.avoided = errors.Is(err, sqlpool.ErrSilent) || m.deps.Shards.Down(home) != nil
 	}
 	return o.avoided
 }
 
-// attachDefault is Attach for the default shard.
+// attachDefault attaches the transaction to the home shard, or to a fallback shard while that is down. It returns the
+// session there.
 func (tx *Transaction) attachDefault() (*Session, error) {
 	shard := tx.c.defaultShard()
 	s, err := tx.Attach(shard)
@@ -92,15 +106,16 @@ func (tx *Transaction) attachDefault() (*Session, error) {
 	return s, err
 }
 
-// attachUnplaced attaches the transaction for a statement that the last Locate has given no shard.
+// attachUnplaced returns the session for st, the last located statement, which needs no particular shard. It attaches
+// the transaction there. It uses a fallback shard only if that gives the same answer as the home shard.
 func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	route := &r.route
 	home := r.c.m.topology().Home()
-	chosen := tx.current != nil && !tx.standsIn // by the client's earlier statements
+	chosen := tx.current != nil && !tx.standsIn // The client's earlier statements have chosen the shard.
 	switch {
 	case tx.Other(home) != nil:
-		return tx.Attach(home) // whose OIDs and clock the client has seen
+		return tx.Attach(home) // The client has seen the OIDs and the clock of that session.
 	case chosen && !route.Catalog:
 		return tx.AttachAnywhere()
 	case route.Portability < plan.WithHomeRows:
@@ -115,8 +130,9 @@ func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	return s, err
 }
 
-// attachForHome attaches the transaction for a statement that the last Locate has placed on the home shard alone. It
-// returns the placement in the session.
+// attachForHome attaches the transaction for st, the last located statement, which is placed on the home shard alone. A
+// shard with copies of the reference tables or a fallback shard may serve instead. It returns the session, and p with
+// the shard of that session.
 func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, exec.Placement, error) {
 	tx := r.c.tx
 	t := r.c.m.topology()
@@ -146,7 +162,8 @@ func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, 
 	return s, p, r.checkDatabase(s, st)
 }
 
-// attachHome adds to the error of an outage why no other shard would do.
+// attachHome attaches the transaction to the home shard. If that is down, the error includes why, the reason that no
+// other shard would do.
 func (r *Router) attachHome(why string) (*Session, error) {
 	t := r.c.m.topology()
 	s, err := r.c.tx.Attach(t.Home())
@@ -156,17 +173,20 @@ func (r *Router) attachHome(why string) (*Session, error) {
 	return s, err
 }
 
-// errHomeDown is the error of attachHome, for a caller that knows of the outage.
+// errHomeDown returns the error for a statement that needs the home shard while that is known to be down. why is the
+// reason that no other shard would do.
 func (r *Router) errHomeDown(why string) error {
 	home := r.c.m.topology().Home()
 	return needsHome(why, cmp.Or[error](r.c.m.deps.Shards.Down(home), &shard.DownError{Shard: home}))
 }
 
+// needsHome wraps down, the error of the home shard's outage, with the reason why the statement needs that shard.
 func needsHome(why string, down error) error {
 	return fmt.Errorf("the statement needs the home shard (%s): %w", why, down)
 }
 
-// homeIdentifiers returns those of the last schema, unless that was read from another shard.
+// homeIdentifiers returns the home shard's database name and type OIDs, from the current schema. It returns nil if
+// there is no schema, or if that was read from another shard.
 func (m *Manager) homeIdentifiers() *pgcatalog.Identifiers {
 	t := m.topology()
 	schema := m.Schemas.Current(t)
@@ -176,9 +196,11 @@ func (m *Manager) homeIdentifiers() *pgcatalog.Identifiers {
 	return schema.Identifiers()
 }
 
+// databaseStatement returns the name of the session's database.
 var databaseStatement = wire.Own("select pg_catalog.convert_to(pg_catalog.current_database(), 'UTF8')")
 
-// checkDatabase fails if a statement would give the name of a stand-in's database, and the home shard's is another.
+// checkDatabase fails if st asks for the name of the database, and the fallback shard of s would give another name than
+// the home shard.
 func (r *Router) checkDatabase(s *Session, st *exec.Statement) error {
 	if !st.Plan.NamesDatabase() {
 		return nil
@@ -193,7 +215,9 @@ func (r *Router) checkDatabase(s *Session, st *exec.Statement) error {
 	return nil
 }
 
-// WithHomeRows follows Choose. It returns st, unless that looks up types and s stands in for the home shard.
+// WithHomeRows rewrites a statement that looks up types in the system catalogs, if s is on a fallback shard. The new
+// statement reads the home shard's rows, as the sidecar has saved them, so the client gets the OIDs that it knows. Any
+// other statement is returned as it is. Call it after Choose.
 func (r *Router) WithHomeRows(s *Session, st *exec.Statement, p exec.Placement) (*exec.Statement, error) {
 	c := r.c
 	if r.route.Portability != plan.WithHomeRows || p.Shard != "" || s.Shard() == c.m.topology().Home() {

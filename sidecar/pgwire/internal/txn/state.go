@@ -13,25 +13,33 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// This file keeps what a client has put into a session with that client, and from all others. The sidecar does not
-// interpret statements for that: it asks the session after each transaction that may have changed something.
+// This file sees to it that a client keeps the state that it has put into a session, and that no other client gets
+// it. The sidecar does not interpret statements for that. It asks the session after each transaction that may have
+// changed something.
 
-// maySet are the effects after which a session's settings are read.
+// maySet are the effects that may change a session's settings, so that the sidecar reads those after the transaction.
 const maySet = bind.ChangesSettings | bind.Opaque
 
-// A session's slot of the budget is an advisory lock, which pg_advisory_unlock_all() would release. So the session
-// holds it for the transaction too before such a statement, and takes it again afterwards, with its sidecar's mark.
+// A session's connection slot is an advisory lock, which pg_advisory_unlock_all() would release. So before such a
+// statement the session takes the lock for the transaction too. Afterwards it takes the session lock again, together
+// with its mark, a second lock that identifies the session.
 var (
-	holdSlotSQL   = fmt.Sprintf("pg_catalog.pg_try_advisory_xact_lock(%d, $1::pg_catalog.int4)", pgpool.LockSlot)
+	// holdSlotSQL is an expression that locks the connection slot $1 for the transaction.
+	holdSlotSQL = fmt.Sprintf("pg_catalog.pg_try_advisory_xact_lock(%d, $1::pg_catalog.int4)", pgpool.LockSlot)
+	// retakeSlotSQL is an expression that takes the session locks on the connection slot $1 and on the mark $2. It is
+	// true if both succeed.
 	retakeSlotSQL = fmt.Sprintf("pg_catalog.pg_try_advisory_lock(%d, $1::pg_catalog.int4) and "+
 		"pg_catalog.pg_try_advisory_lock_shared(%d, $2::pg_catalog.int4)", pgpool.LockSlot, pgpool.LockOwner)
 
-	holdSlotStatement   = wire.Own("select " + holdSlotSQL)
+	// holdSlotStatement selects holdSlotSQL. It precedes a statement that may release advisory locks.
+	holdSlotStatement = wire.Own("select " + holdSlotSQL)
+	// retakeSlotStatement selects retakeSlotSQL. It follows a statement that may release advisory locks.
 	retakeSlotStatement = wire.Own("select " + retakeSlotSQL)
 )
 
-// inspectStatement says whether the session has its slot, whether it has state of the client other than channels, and
-// the names of its temporary relations and of its channels, with zero bytes between them.
+// inspectStatement returns one row that describes what a client has left in the session. Its columns are: whether the
+// session has its connection slot; whether it has client state other than channels; the names of its temporary
+// relations; and the names of its channels. Zero bytes separate the names.
 var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
 exists (select from pg_catalog.pg_cursors where is_holdable)
 or exists (select from pg_catalog.pg_prepared_statements where from_sql)
@@ -44,15 +52,20 @@ or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid =
 	from pg_catalog.pg_listening_channels() c)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
 
+// slot returns the number of the session's connection slot, encoded as an int4 parameter.
 func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
 
+// mark returns the session's mark, encoded as an int4 parameter. The mark is the key of an advisory lock by which other
+// sessions can identify this one and its sidecar.
 func (s *Session) mark() []byte { return wire.Int4(uint32(s.Server.Owner)) }
 
-// inspect finds out whether the client must keep a session. One that cannot tell, or has lost its slot, is closed.
+// inspect finds out whether the client has left state in the session, and so must keep it after the transaction. A
+// session that does not answer, or has lost its connection slot, is closed.
 func (s *Session) inspect() {
 	c := s.client
 	defer c.task.Restore(c.task.Shield())
-	s.kept = s.kept || c.tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
+	// The session counts as kept already, so that its loss before the answer disconnects the client.
+	s.kept = s.kept || c.tx.effects.Has(bind.SessionState)
 	rows, err := c.tx.survey.rows(s, c.tx.survey.state, inspectStatement, s.slot(), s.mark())
 	switch {
 	case err != nil:
@@ -62,13 +75,15 @@ func (s *Session) inspect() {
 	default:
 		otherState := wire.IsTrue(rows[0][1]) || s.hasUnnamed
 		channels := splitNames(rows[0][3])
-		s.kept, s.temporary = otherState || len(channels) > 0, splitNames(rows[0][2])
+		s.kept = otherState || len(channels) > 0
+		s.temporary = splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
 			c.listening.Learn(s.Backend, channels, otherState)
 		}
 	}
 }
 
+// splitNames splits a list of names that zero bytes separate. It returns nil for an empty list.
 func splitNames(joined []byte) []string {
 	if len(joined) == 0 {
 		return nil
@@ -76,8 +91,9 @@ func splitNames(joined []byte) []string {
 	return strings.Split(string(joined), "\x00")
 }
 
-// IsUntouchedBy reports whether a statement of a pool's reset would change nothing. A client that has no session has no
-// cursor or advisory lock.
+// IsUntouchedBy reports whether reset, a statement by which a driver's pool cleans a connection, would change nothing
+// for this client. The sidecar can then answer it without a server. A client that holds no session has no cursor or
+// advisory lock.
 func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 	if reset == plan.NoReset || len(c.held) > 0 || c.SessionMode {
 		return false
@@ -86,7 +102,7 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 		return false
 	}
 	switch reset {
-	case plan.UnlockAll: // a function of that name may come before the built-in one
+	case plan.UnlockAll: // If the path names pg_catalog, a user's function may shadow the built-in one.
 		return !slices.Contains(c.dialect.SearchPath, "pg_catalog")
 	case plan.UnlistenAll:
 		return !c.listening.Listens()
@@ -96,7 +112,9 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 	return true
 }
 
-// discardState does to a kept session what DISCARD ALL does, except that the slot and the shared statements stay.
+// discardState does to a session that the client has kept what DISCARD ALL does. The connection slot stays, and so do
+// the shared prepared statements unless the client may have added its own. A session that fails to be cleaned is
+// closed.
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept = false

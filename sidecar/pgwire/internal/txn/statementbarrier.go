@@ -9,24 +9,33 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// statementBarrier is the barrier of one statement under READ COMMITTED. It implements exec.Barrier.
+// statementBarrier keeps commits on several shards out while one statement under READ COMMITTED takes its snapshots. It
+// implements exec.Barrier.
 type statementBarrier struct {
+	// readBarrier closes and opens the barrier in the statement's sessions.
 	*readBarrier
-	bound map[*Session]backend.Position // follows the statement's Bind
+	// bound maps each session that has been sent the statement's Bind to the position after that Bind. The session has
+	// its snapshot once the answers have reached that position.
+	bound map[*Session]backend.Position
+	// timer calls expire when the barrier has been closed for too long.
 	timer *evloop.Timer
 }
 
+// NeedsBarrier reports whether a statement that reads several shards must keep commits out while it takes its
+// snapshots. It must if consistent reads are on, and the transaction has no common snapshot.
 func (e executor) NeedsBarrier() bool { return e.tx.m.cfg.ConsistentReads && !e.tx.snapshot.fixed }
 
+// CloseBarrier waits until no commit on several shards is under way on the shards of the sessions, and keeps further
+// ones out. The caller must call End on the result.
 func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	tx := e.tx
 	if err := needsFormat3(tx.m.topology()); err != nil {
 		return nil, err
 	}
 	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
-	// No shard may close its barrier while another is busy with what was sent before. That may wait for a prepared
-	// branch, or, as the home shard's Bind, for a migration whose commit needs the barrier. Once the Bind has its locks,
-	// no migration holds those tables on another shard, unless it is committing.
+	// No shard may close its barrier while another one is busy with earlier messages. Those may wait for a prepared
+	// branch. The home shard's Bind may also wait for a migration whose commit needs the barrier. Once that Bind has
+	// its locks, no migration holds those tables on another shard, unless it is committing.
 	busy := sessions
 	if !slices.Contains(sessions, tx.current) {
 		busy = append([]*Session{tx.current}, sessions...)
@@ -42,20 +51,24 @@ func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	return b, nil
 }
 
+// Bound records that a session has just been sent the statement's Bind, and has the server answer it.
 func (b *statementBarrier) Bound(on exec.Session) {
 	s := on.(*Session)
 	b.bound[s] = s.Next()
 	s.Flush()
 }
 
+// Open lets the commits on a session's shard go on, once the server has run what it was sent. It does not wait.
 func (b *statementBarrier) Open(on exec.Session) { b.open(on.(*Session)) }
 
+// End stops the timer, and opens the barrier wherever it is still closed. It may wait for the servers.
 func (b *statementBarrier) End() {
 	b.timer.Stop()
 	b.openAll()
 }
 
-// expire fails the statement if it still keeps commits out. It is called by the loop.
+// expire fails the statement if a session has still not answered its Bind, so that commits are kept out no longer. The
+// event loop calls it when the timer fires.
 func (b *statementBarrier) expire() {
 	for _, s := range b.sessions {
 		if after, bound := b.bound[s]; s.client == b.c && s.Lost() == nil && (!bound || s.Answering() < after) {

@@ -11,35 +11,54 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// survey is the questions about what a transaction has left in its session. They are sent together, and if possible
-// behind the transaction's last statement. One that has no answer at the end is asked again.
+// survey is the set of queries that ask what a transaction has left in its session, with their answers. They are sent
+// together, if possible in the round trip of the transaction's last statement. A query that has no answer at the end is
+// sent again.
 type survey struct {
-	of                       *Session
-	settings, dialect, state *backend.Answer
-	functions                *backend.Answer // their stamp
-	only                     string          // the one setting that settings is about; empty: it is about all
-	due                      bool            // the transaction has ended, and what it has set may last
+	// of is the session that the queries were sent to, or nil if none were sent.
+	of *Session
+	// settings is the answer that has the session's settings, or nil if they were not asked for.
+	settings *backend.Answer
+	// dialect is the answer that has the search path, the role and the default modes of transactions, or nil if they
+	// were not asked for.
+	dialect *backend.Answer
+	// state is the answer that tells of state which ties the client to the session, such as temporary tables. It is nil
+	// if that was not asked for.
+	state *backend.Answer
+	// functions is the answer that has the shard's function stamp, which changes when a function is redefined. It is
+	// nil if that was not asked for.
+	functions *backend.Answer
+	// only is the name of the single setting that the field settings has the value of. It is empty if all settings were
+	// asked for.
+	only string
+	// due is true if the queries were sent after the transaction's end, so that what it has set may last.
+	due bool
 }
 
-// settingStatement returns one setting. Building pg_settings would cost a hundred times as much.
+// settingStatement returns the name and the value of the setting $1. Building pg_settings would cost a hundred times as
+// much.
 var settingStatement = wire.Own(`select $1::pg_catalog.bytea,
 pg_catalog.convert_to(pg_catalog.current_setting(pg_catalog.convert_from($1, 'UTF8')), 'UTF8')`)
 
-// standsAlone reports whether SET changes just the named setting, to a value that current_setting gives back. Otherwise
-// the name stands for several, for another one, or for none that lasts.
+// standsAlone reports whether a SET of name changes just that setting, to a value that current_setting gives back.
+// Otherwise the name stands for several settings, for another one, or for none that lasts.
 func standsAlone(name string) bool {
 	return !strings.HasPrefix(name, "transaction_") && !slices.Contains(
 		[]string{plan.AnySetting, role, sessionAuthorization, "seed", "sort_mem", "vacuum_mem", "ssl_ecdh_curve"}, name)
 }
 
-// mayLeaveState reports whether a session must be inspected before it can go back to the pool.
+// mayLeaveState reports whether the transaction may have changed the state that ties its client to s. The sidecar must
+// then inspect s before it can go back to the pool.
 func (tx *Transaction) mayLeaveState(s *Session) bool { return needsInspection(s, tx.effects) }
 
+// needsInspection reports whether statements with these effects may have changed the state that ties a client to s, or
+// may have released its connection slot.
 func needsInspection(s *Session, effects bind.Effects) bool {
 	return effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
 }
 
-// surveyedEffects returns those for which the settings and the state of s are asked.
+// surveyedEffects returns the effects that decide what s is asked after the transaction. They lack bind.Opaque if the
+// schema proves that the transaction's functions leave nothing in the session.
 func (tx *Transaction) surveyedEffects(s *Session) bind.Effects {
 	if tx.trustsCalls(s) {
 		return tx.effects &^ bind.Opaque
@@ -47,7 +66,8 @@ func (tx *Transaction) surveyedEffects(s *Session) bind.Effects {
 	return tx.effects
 }
 
-// sendSurvey follows the message that ends the transaction in s.
+// sendSurvey sends the queries that ask what the transaction has left in s, and does not wait. Call it after the
+// message that ends the transaction there.
 func (tx *Transaction) sendSurvey(s *Session) {
 	tx.survey = survey{of: s}
 	if tx.surveyedEffects(s).Has(maySet) {
@@ -56,19 +76,23 @@ func (tx *Transaction) sendSurvey(s *Session) {
 	tx.sendRestOfSurvey(s)
 }
 
-// sendSurveyOf is sendSurvey for a transaction that is one SET of a name that standsAlone.
+// sendSurveyOf sends the queries that ask what the transaction has left in s, but reads only the named setting. It is
+// for a transaction that consists of one SET, whose name standsAlone accepts.
 func (tx *Transaction) sendSurveyOf(s *Session, name string) {
 	tx.survey = survey{of: s, only: strings.Clone(name), settings: s.Ask(settingStatement, []byte(name))}
 	tx.sendRestOfSurvey(s)
 }
 
+// sendRestOfSurvey sends s the queries about the search path, the session's state and the function stamp, each only if
+// the transaction's effects call for it.
 func (tx *Transaction) sendRestOfSurvey(s *Session) {
 	effects := tx.surveyedEffects(s)
 	if effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
 		tx.survey.dialect = s.Ask(searchPathStatement)
 	}
 	if needsInspection(s, effects) {
-		s.kept = s.kept || tx.effects.Has(bind.SessionState) // so that losing it disconnects the client
+		// The session counts as kept already, so that its loss before the answer disconnects the client.
+		s.kept = s.kept || tx.effects.Has(bind.SessionState)
 		tx.survey.state = s.Ask(inspectStatement, s.slot(), s.mark())
 	}
 	if tx.effects.Has(bind.Opaque) {
@@ -76,8 +100,9 @@ func (tx *Transaction) sendRestOfSurvey(s *Session) {
 	}
 }
 
-// completeSurvey asks the questions, unless the end of the transaction has brought their answers. It asks all of them
-// if the shard does not confirm the functions for which some were left out.
+// completeSurvey gets the answers about what the ended transaction has left in s, unless they have come with its end.
+// If some queries were left out because the functions seemed harmless, and the shard does not confirm those functions,
+// it sends all queries.
 func (tx *Transaction) completeSurvey(s *Session) {
 	if !tx.survey.answers(s, cmp.Or(tx.survey.settings, tx.survey.state, tx.survey.functions)) {
 		tx.runSurvey(s)
@@ -87,7 +112,8 @@ func (tx *Transaction) completeSurvey(s *Session) {
 	}
 }
 
-// runSurvey takes one round trip, if there are questions.
+// runSurvey sends the queries that ask what the transaction has left in s, and waits for the answers. It does nothing
+// if none is needed, or if the session or the client is gone.
 func (tx *Transaction) runSurvey(s *Session) {
 	if s.Lost() != nil || tx.c.task.Gone || !tx.effects.Has(maySet) && !tx.mayLeaveState(s) {
 		return
@@ -95,10 +121,11 @@ func (tx *Transaction) runSurvey(s *Session) {
 	defer tx.c.task.Restore(tx.c.task.Shield())
 	tx.sendSurvey(s)
 	tx.survey.due = true
-	_ = s.Settle() // the caller asks again what has no answer, and handles the error then
+	_ = s.Settle() // The caller sends each unanswered query again, and handles the error then.
 }
 
-// rows returns an answer about s, or else has s run the question.
+// rows returns the rows of a, if that is a complete answer from s. Otherwise it runs question with the values in s, and
+// returns those rows.
 func (v *survey) rows(s *Session, a *backend.Answer, question *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	if v.answers(s, a) {
 		return a.Rows, nil
@@ -106,4 +133,5 @@ func (v *survey) rows(s *Session, a *backend.Answer, question *wire.Statement, v
 	return s.Fetch(question, values...)
 }
 
+// answers reports whether the queries were sent to s, and a, one of their answers, has arrived. a may be nil.
 func (v *survey) answers(s *Session, a *backend.Answer) bool { return v.of == s && a != nil && a.Done }

@@ -16,41 +16,53 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// A server measures three limits for each of its sessions. They are meant for the client, which may be busy on another
-// shard, or have no session. So the sidecar measures them, and restarts the idle timers of the sessions that the client
-// holds. Those strike only if the sidecar has stopped.
+// A server measures three timeouts for each of its sessions. They are meant for the client, which may be busy on
+// another shard, or have no session. So the sidecar measures them for the client, and keeps restarting the servers'
+// idle timers in the sessions that the client holds. Those timers expire only if the sidecar has stopped.
 
-// The limits, as indexes of timeouts.
+// The three timeouts, as indexes of timeouts and timeoutNames.
 const (
+	// idleInTransaction is the index of idle_in_transaction_session_timeout.
 	idleInTransaction = iota
+	// idleSession is the index of idle_session_timeout.
 	idleSession
-	wholeTransaction // since PostgreSQL 17
+	// wholeTransaction is the index of transaction_timeout, which exists since PostgreSQL 17.
+	wholeTransaction
 )
 
+// timeoutNames has the name of the PostgreSQL setting for each of the three timeouts.
 var timeoutNames = [...]string{"idle_in_transaction_session_timeout", "idle_session_timeout", "transaction_timeout"}
 
-// timeouts has a value for each limit; 0: none.
+// timeouts has a duration for each of the settings in timeoutNames. 0 means no limit.
 type timeouts [len(timeoutNames)]time.Duration
 
+// terminating is how a server's message begins when a timeout ends the connection.
 const terminating = "terminating connection due to "
 
-// unknownTimeout is assumed of a limit from the statement that sets it to the end of its batch.
+// unknownTimeout is the value that the sidecar assumes for a timeout from the statement that sets it until the end of
+// that batch, when it reads the real one.
 const unknownTimeout = 200 * time.Millisecond
 
 var (
+	// showTimeout has a SHOW statement for each of the settings in timeoutNames.
 	showTimeout = ownAll("show "+timeoutNames[0], "show "+timeoutNames[1], "show "+timeoutNames[2])
 
-	// defaultTimeoutsStatement returns each limit as the role $1 or the database has it, and as RESET would leave it.
+	// defaultTimeoutsStatement returns a row for each timeout: its name, its default for the role $1 or the database,
+	// and the value that RESET would give it.
 	defaultTimeoutsStatement = wire.Own(`select p.name, (` + pgcatalog.LoginSettingSQL + `), p.reset_val
 from pg_catalog.pg_settings p where p.name in ('` + strings.Join(timeoutNames[:], "', '") + `')`)
 
+	// errIdleInTransaction ends a client that has exceeded idle_in_transaction_session_timeout.
 	errIdleInTransaction = sqlerr.Refuse(sqlerr.IdleTimeout, "", terminating+"idle-in-transaction timeout")
-	errIdleSession       = sqlerr.Refuse(sqlerr.IdleSessionTimeout, "", terminating+"idle-session timeout")
-	errLongTransaction   = sqlerr.Refuse(sqlerr.TransactionTimeout, "", terminating+"transaction timeout")
+	// errIdleSession ends a client that has exceeded idle_session_timeout.
+	errIdleSession = sqlerr.Refuse(sqlerr.IdleSessionTimeout, "", terminating+"idle-session timeout")
+	// errLongTransaction ends a client that has exceeded transaction_timeout.
+	errLongTransaction = sqlerr.Refuse(sqlerr.TransactionTimeout, "", terminating+"transaction timeout")
 )
 
-// defaultTimeouts takes the rows of defaultTimeoutsStatement. With postgres.idle_transaction, the sessions start with
-// an idle limit of the sidecar's, which hides that of the server's configuration.
+// defaultTimeouts returns a role's default timeouts, given the rows of defaultTimeoutsStatement. With
+// postgres.idle_transaction, the sessions start with an idle limit of the sidecar's, which hides that of the server's
+// configuration.
 func defaultTimeouts(rows [][][]byte, cfg *Config) (t timeouts) {
 	for _, row := range rows {
 		switch i := slices.Index(timeoutNames[:], string(row[0])); {
@@ -63,23 +75,25 @@ func defaultTimeouts(rows [][][]byte, cfg *Config) (t timeouts) {
 	return t
 }
 
+// timeoutUnits maps each unit that a timeout's value may have to its duration. A value without a unit is in
+// milliseconds.
 var timeoutUnits = map[string]time.Duration{
 	"us": time.Microsecond, "": time.Millisecond, "ms": time.Millisecond, "s": time.Second, "min": time.Minute,
 	"h": time.Hour, "d": 24 * time.Hour,
 }
 
-// parseTimeout reads a value that a server has accepted.
+// parseTimeout returns the duration for the text of a timeout that a server has accepted, such as "5s".
 func parseTimeout(value string) time.Duration {
 	value = strings.TrimSpace(value)
 	number := strings.TrimRight(value, "dhimnsu ")
-	n, _ := strconv.ParseFloat(number, 64)                         // 0 after an error
-	if whole, err := strconv.ParseInt(number, 0, 64); err == nil { // also octal or hexadecimal
+	n, _ := strconv.ParseFloat(number, 64)                         // The result is 0 after an error.
+	if whole, err := strconv.ParseInt(number, 0, 64); err == nil { // A server accepts octal and hexadecimal too.
 		n = float64(whole)
 	}
 	return time.Duration(n * float64(timeoutUnits[strings.TrimSpace(value[len(number):])])).Round(time.Millisecond)
 }
 
-// shortest returns the least of some limits, where 0 stands for none.
+// shortest returns the least of the limits, where 0 means no limit.
 func shortest(limits ...time.Duration) (least time.Duration) {
 	for _, d := range limits {
 		if d > 0 && (least == 0 || d < least) {
@@ -89,26 +103,41 @@ func shortest(limits ...time.Duration) (least time.Duration) {
 	return least
 }
 
-// watchdog follows the limits of one client.
+// watchdog measures the idle and transaction timeouts of one client. It also keeps the servers from ending the client's
+// sessions as idle while the client works elsewhere.
 type watchdog struct {
-	c        *Client
-	defaults timeouts  // of its role
-	lasting  timeouts  // under the settings of
-	of       *settings // nil: lasting is out of date
+	// c is the client whose timeouts are measured.
+	c *Client
+	// defaults are the default timeouts of the client's role.
+	defaults timeouts
+	// lasting caches the client's timeouts outside a transaction: the role's defaults, overridden by the client's
+	// settings.
+	lasting timeouts
+	// of points to the client's settings from which lasting was computed. It is nil if lasting must be computed again.
+	of *settings
 
-	// Of the present transaction.
-	current  timeouts
-	named    [len(timeoutNames)]bool // its statements have set the limit
-	stale    bool                    // since current was read
-	deadline time.Time               // zero: none
+	// current are the timeouts in the present transaction, as last read. They are zero between transactions.
+	current timeouts
+	// named is true for each timeout that a statement of the present transaction has set.
+	named [len(timeoutNames)]bool
+	// stale is true if the transaction may have changed a timeout since the field current was last read from a session.
+	stale bool
+	// deadline is when the present transaction exceeds its transaction_timeout. It is zero if there is no limit.
+	deadline time.Time
 
-	timer *evloop.Timer // nil while it does not run
-	due   time.Time
+	// timer is the pending call of tick, or nil if there is none.
+	timer *evloop.Timer
+	// due is when the timer fires.
+	due time.Time
 }
 
-func (w *watchdog) setDefaults(defaults timeouts) { w.defaults, w.of = defaults, nil }
+// setDefaults stores the default timeouts of the client's role, and discards what was computed from the old ones.
+func (w *watchdog) setDefaults(defaults timeouts) {
+	w.defaults = defaults
+	w.of = nil
+}
 
-// between returns the limits outside a transaction.
+// between returns the client's timeouts outside a transaction.
 func (w *watchdog) between() timeouts {
 	if now := cmp.Or(w.c.settings, w.c.startup); now != w.of {
 		w.of = now
@@ -122,7 +151,7 @@ func (w *watchdog) between() timeouts {
 	return w.lasting
 }
 
-// begin follows the start of a transaction.
+// begin gives a new transaction the client's timeouts, and starts its transaction_timeout if there is one.
 func (w *watchdog) begin() {
 	if w.current = w.between(); w.current[wholeTransaction] > 0 {
 		w.deadline = w.c.m.now().Add(w.current[wholeTransaction])
@@ -130,7 +159,8 @@ func (w *watchdog) begin() {
 	}
 }
 
-// end follows the end of a transaction, which may have changed the client's settings.
+// end forgets the timeouts of a transaction that has ended. If the client keeps sessions, it sets the timer again,
+// since the transaction may have changed the client's settings.
 func (w *watchdog) end() {
 	w.current = timeouts{}
 	w.stale = false
@@ -140,7 +170,8 @@ func (w *watchdog) end() {
 	}
 }
 
-// note takes the settings that a statement names. With nil it follows a rollback to a savepoint.
+// note marks the timeouts among settings, the names that a statement changes, as needing to be read again. Call it with
+// nil after a rollback to a savepoint, which may have undone earlier changes.
 func (w *watchdog) note(settings []string) {
 	for i, name := range timeoutNames {
 		w.named[i] = w.named[i] || slices.Contains(settings, name)
@@ -151,11 +182,12 @@ func (w *watchdog) note(settings []string) {
 	}
 }
 
-// knows reports whether current has a limit. A SET may be held back until the transaction has a session.
+// knows reports whether the field current has the right value for the timeout with the index limit. A new value is
+// unknown until a session is asked, and a SET may be held back until the transaction has a session.
 func (w *watchdog) knows(limit int) bool { return !w.stale || !w.named[limit] }
 
-// ask follows the last statement of a batch in s. The caller passes the result to take once s has settled. SHOW takes
-// no snapshot, so the transaction can still set its modes.
+// ask sends s a SHOW for each timeout whose value is unknown, after the last statement of a batch. The caller passes
+// the pending answers to take once s has settled. SHOW takes no snapshot, so the transaction can still set its modes.
 func (w *watchdog) ask(s *Session) (answers [len(timeoutNames)]*backend.Answer) {
 	for i := range answers {
 		if !w.knows(i) {
@@ -165,6 +197,8 @@ func (w *watchdog) ask(s *Session) (answers [len(timeoutNames)]*backend.Answer) 
 	return answers
 }
 
+// take stores the transaction's timeouts from the answers that ask has returned, and adjusts the deadline and the
+// timer.
 func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 	if !w.stale {
 		return
@@ -174,7 +208,8 @@ func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 			w.current[i] = parseTimeout(string(a.Rows[0][0]))
 		}
 	}
-	if limit := w.current[wholeTransaction]; limit == 0 { // as on a server, a timer that runs is only ever stopped
+	// As on a server, a new transaction_timeout can start or stop the timer, but does not change one that runs.
+	if limit := w.current[wholeTransaction]; limit == 0 {
 		w.deadline = time.Time{}
 	} else if w.deadline.IsZero() {
 		w.deadline = w.c.m.now().Add(limit)
@@ -183,7 +218,8 @@ func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 	w.arm()
 }
 
-// serverLimit returns a time for which the client's sessions may surely idle; 0: any.
+// serverLimit returns a time for which the client's sessions can surely idle before a server ends them. 0 means no
+// limit.
 func (w *watchdog) serverLimit() time.Duration {
 	own := shortest(w.between()[idleInTransaction], w.current[idleInTransaction])
 	limit := shortest(w.c.m.cfg.IdleTransaction, own, w.pooledLimit())
@@ -193,12 +229,15 @@ func (w *watchdog) serverLimit() time.Duration {
 	return limit
 }
 
-// pooledLimit is serverLimit for a session outside a transaction. RESET may have left it with the role's limit.
+// pooledLimit returns a time for which a session with the client's settings can surely idle outside a transaction. 0
+// means no limit. The role's default counts too, since RESET may have left the session with that.
 func (w *watchdog) pooledLimit() time.Duration {
 	return shortest(w.between()[idleSession], w.defaults[idleSession])
 }
 
-// arm has tick run in time. A busy client's timer is set once in each period, and not for each transaction.
+// arm sets the timer so that tick runs well before a server's idle timeout, and no later than the transaction's
+// deadline. It never postpones the timer. So a busy client's timer is set once in each period, and not for each
+// transaction.
 func (w *watchdog) arm() {
 	now := w.c.m.now()
 	after := w.serverLimit() / 4
@@ -216,7 +255,8 @@ func (w *watchdog) arm() {
 	}
 }
 
-// tick is called by the loop.
+// tick disconnects a client whose transaction has passed its deadline, and restarts the servers' idle timers in those
+// of its sessions that were not used since the last tick. The event loop calls it when the timer fires.
 func (w *watchdog) tick() {
 	c := w.c
 	w.timer = nil
@@ -236,14 +276,15 @@ func (w *watchdog) tick() {
 	}
 }
 
+// stop cancels the timer, when the client is removed.
 func (w *watchdog) stop() {
 	if w.timer != nil {
 		w.timer.Stop()
 	}
 }
 
-// IdleLimit returns how long the client's own settings let it idle after ReadyForQuery, and the error that it then
-// gets. 0 stands for no limit.
+// IdleLimit returns how long the client's own settings let it idle after ReadyForQuery, and the error that ends it
+// after that time. 0 means no limit.
 func (c *Client) IdleLimit() (time.Duration, *pgconn.PgError) {
 	switch w := &c.watchdog; {
 	case !c.InBlock():

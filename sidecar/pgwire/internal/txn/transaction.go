@@ -18,66 +18,129 @@ import (
 	"ringside/sidecar/topology"
 )
 
+// beginStatement opens a transaction block on the sidecar's own account.
 var beginStatement = wire.Own("begin")
 
 // Transaction is what a client does between two idle states: a transaction block, or one batch.
 //
-// It chooses its first session late. Until it is pinned, it has done nothing that its prelude would not repeat, so it
-// can be rolled back and begun again on another shard. After that it takes a further session for each further shard.
+// A transaction chooses its first session late. Until it is pinned, it has done nothing that its replayed statements
+// would not do again, so it can be rolled back and restarted on another shard. Once it is pinned, it takes a further
+// session for each further shard.
 type Transaction struct {
-	m     *Manager
-	c     *Client
+	// m is the manager of the client's event loop.
+	m *Manager
+	// c is the client that runs the transaction.
+	c *Client
+	// began is when the transaction began.
 	began time.Time
 
-	explicit   bool  // the client has sent BEGIN
-	wrapped    bool  // the sidecar has, so that it decides when to commit
-	failed     bool  // explicit, and aborted by an error
-	committing bool  // an error ends it
-	ownCommits bool  // its only statement is code that commits
-	abandoned  error // why the sidecar has rolled it back; the client is told at its next statement
+	// explicit is true if the client has sent BEGIN.
+	explicit bool
+	// wrapped is true if the sidecar has opened a transaction block that the client did not ask for, so that the
+	// sidecar decides when to commit.
+	wrapped bool
+	// failed is true if an error has aborted the client's transaction block, so that it accepts only a rollback.
+	failed bool
+	// committing is true once the transaction has begun to end, as by COMMIT. An error then ends it, and does not leave
+	// it in the failed state.
+	committing bool
+	// ownCommits is true if the transaction's only statement is a CALL or DO whose code commits by itself.
+	ownCommits bool
+	// abandoned is the reason why the sidecar has rolled the transaction back on its own, or nil if it has not. The
+	// client gets this error at its next statement.
+	abandoned error
 
-	current  *Session   // of the last statement; it has run all of the prelude
-	others   []*Session // the other shards' sessions, which owe no answer between statements
-	standsIn bool       // current is there in place of the home shard, and no statement has chosen it
-	pinned   bool
-	prelude  prelude
-	override exec.Override // by a comment on BEGIN
-	oneShard bool          // likewise: it needs no snapshot of other shards
+	// current is the session of the last statement, or nil if the transaction has no session yet. It has been sent all
+	// replayed statements.
+	current *Session
+	// others are the transaction's sessions on the other shards. They owe no answer between statements.
+	others []*Session
+	// standsIn is true if the current session is on another shard only in place of the home shard, and no statement has
+	// needed that shard.
+	standsIn bool
+	// pinned is true if the transaction has done something that a restart on another shard would lose, such as a write.
+	// It then keeps its sessions until it ends.
+	pinned bool
+	// prelude has the statements that each session of the transaction must replay, such as BEGIN, SET and SAVEPOINT.
+	prelude prelude
+	// override is the shard or shard key that a routing hint on BEGIN has named for all statements. It is zero without
+	// a hint.
+	override exec.Override
+	// oneShard is true if BEGIN had the hint "one shard", so that the transaction needs no snapshot of other shards.
+	oneShard bool
 
-	confirmed *topology.Topology // under which its changed rows were last known to be on their shards
-	schema    *bind.Schema       // by which its first statement was routed
+	// confirmed is the latest topology under which the rows that the transaction has changed were known to be still on
+	// their shards. It is nil before the first statement.
+	confirmed *topology.Topology
+	// schema is the schema by which the transaction's first statement was routed, or nil before that.
+	schema *bind.Schema
 
+	// moves records which rows the transaction uses, so that a move of rows can tell whether to pause it or wait for
+	// it.
 	moves movepause.Transaction
 
-	effects          bind.Effects    // of all statements so far
-	last             *plan.Statement // the last query
-	likelyTokens     string          // that it ends, if it is a plain write in autocommit
-	runsTriggers     bool            // a statement may have fired a trigger of the application
-	mayLeaveTraces   bool            // in its sessions, although effects does not say so
-	impure           bool            // a statement is not known to have only read tables
-	modes            plan.Modes      // that the client has named
-	snapshot         commonSnapshot
-	visibility       visibility
-	ids              drawnIDs
-	survey           survey
-	calls            calls
-	plain            plain.Transaction
-	draws            bool // a plain write may use a sequence
+	// effects is the union of what the transaction's statements so far may have done.
+	effects bind.Effects
+	// last is the plan of the most recent statement that SendPreamble has prepared a session for, or nil.
+	last *plan.Statement
+	// likelyTokens has the tokens of cached results that the last statement is expected to invalidate. It is empty
+	// unless that statement is a fast-path write in autocommit.
+	likelyTokens string
+	// runsTriggers is true if a statement may have fired one of the application's triggers.
+	runsTriggers bool
+	// mayLeaveTraces is true if a statement may have called a function that leaves state in its session, although the
+	// field effects does not say so.
+	mayLeaveTraces bool
+	// impure is true if some statement is not known to have only read tables or set known values. The transaction's
+	// later reads then bypass the result cache.
+	impure bool
+	// modes are the isolation level and the access mode that the client has named for this transaction, by BEGIN or SET
+	// TRANSACTION.
+	modes plan.Modes
+	// snapshot is the common snapshot of all shards, for a transaction above READ COMMITTED.
+	snapshot commonSnapshot
+	// visibility tracks where the transaction may have taken locks, and so which statements must first wait for other
+	// transactions' prepared branches.
+	visibility visibility
+	// ids has the allocated ids that the transaction has inserted without a check on the other shards. The commit
+	// confirms that they are unique.
+	ids drawnIDs
+	// survey has the queries that ask what the transaction has left in its session, with their answers.
+	survey survey
+	// calls sums up what the schema says of the functions that the transaction calls.
+	calls calls
+	// plain tracks whether the transaction has only reads and fast-path writes, and what its commit must then check.
+	plain plain.Transaction
+	// draws is true if one of the transaction's fast-path writes may advance a sequence, which leaves a value in the
+	// session.
+	draws bool
+	// committedPlainly is true if the transaction has committed by the fast path, in which the shard confirms that its
+	// writes have run no code of a user.
 	committedPlainly bool
-	settings         settingsChange
-	ddl              ddl.Change
-	routed           ddl.Routed
-	audits           ddl.Audits
-	ack              commit.Acknowledgement
+	// settings records what the transaction's statements do to the client's settings.
+	settings settingsChange
+	// ddl records the DDL that the transaction has run or may have run.
+	ddl ddl.Change
+	// routed records the statements that were routed so far, so that a migration's fence can tell whether it affects
+	// the transaction.
+	routed ddl.Routed
+	// audits has the audits of the transaction's statements, which ask a shard afterwards what server-side code has
+	// used.
+	audits ddl.Audits
+	// ack collects what the transaction's end must wait for before the client is told of the commit.
+	ack commit.Acknowledgement
 }
 
-// open reports whether the session has had a BEGIN, or will get one first.
+// open reports whether the transaction is a transaction block, by the client's BEGIN or the sidecar's. Each of its
+// sessions has been sent a BEGIN, or will get one first.
 func (tx *Transaction) open() bool { return tx.explicit || tx.wrapped }
 
-// Inert reports whether the transaction has done nothing that its end would change.
+// Inert reports whether the transaction has no transaction block and no effects, so that ending it would change
+// nothing.
 func (tx *Transaction) Inert() bool { return !tx.open() && tx.effects == 0 }
 
-// Usable returns the error that any statement gets unless it ends the transaction.
+// Usable returns nil if the transaction can run statements. If it has failed or was abandoned, Usable returns the error
+// for any statement that does not end it.
 func (tx *Transaction) Usable() error {
 	switch {
 	case tx.failed:
@@ -88,15 +151,16 @@ func (tx *Transaction) Usable() error {
 	return nil
 }
 
-// Pin keeps the transaction's session, as a named portal needs. Such a portal may run between any two messages, so all
-// triggers stay on from now on.
+// Pin makes the transaction keep its session until it ends, as a named portal needs. Such a portal may run between any
+// two messages, so Pin also rules out fast-path writes, which turn triggers off.
 func (tx *Transaction) Pin() {
 	tx.pinned = true
 	tx.plain.NoteOther()
 	tx.endPlainWrite()
 }
 
-// record adds a step that the transaction's session, if it has one, is running.
+// record adds st to the statements that each session of the transaction must replay. The current session, if there is
+// one, must have been sent st, or be sent it next. If there is no room for st, the transaction is pinned instead.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
 	if !tx.prelude.add(st, arguments) {
 		tx.pinned = true
@@ -105,7 +169,8 @@ func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
 	}
 }
 
-// wrap opens a transaction block unless there is one, so that Sync or the end of a Query commits nothing.
+// wrap opens a transaction block on the sidecar's own account unless there is one, so that Sync or the end of a Query
+// commits nothing.
 func (tx *Transaction) wrap() {
 	if !tx.open() {
 		if tx.wrapped = true; tx.current != nil {
@@ -114,7 +179,8 @@ func (tx *Transaction) wrap() {
 	}
 }
 
-// sessions returns all sessions of the transaction.
+// sessions returns a new slice with all sessions of the transaction, the current one first. It returns nil if there is
+// none.
 func (tx *Transaction) sessions() []*Session {
 	if tx.current == nil {
 		return nil
@@ -122,7 +188,8 @@ func (tx *Transaction) sessions() []*Session {
 	return append([]*Session{tx.current}, tx.others...)
 }
 
-// Conclude follows a batch whose messages have all been sent. It ends the transaction too, unless the client began it.
+// Conclude waits for the answers of a batch whose messages have all been sent. Unless the client has begun a
+// transaction block, it also commits and ends the transaction.
 func (tx *Transaction) Conclude() (err error) {
 	tx.visibility.inBatch = false
 	switch {
@@ -143,12 +210,13 @@ func (tx *Transaction) Conclude() (err error) {
 	return tx.end()
 }
 
-// rollback ends the transaction in its sessions. One that fails to is closed, which has the same effect.
+// rollback rolls the transaction back in all its sessions, and waits for that. A session that fails to roll back is
+// closed, which has the same effect.
 func (tx *Transaction) rollback() {
 	defer tx.c.task.Restore(tx.c.task.Shield())
 	sessions := tx.sessions()
 	for _, s := range sessions {
-		_ = s.Settle() // the caller has an error already, or the client wants none
+		_ = s.Settle() // The caller has an error already, or the client wants none.
 		if !s.isIdle() {
 			backend.Query(s.Backend, "rollback", backend.Discard)
 		}
@@ -163,27 +231,29 @@ func (tx *Transaction) rollback() {
 	}
 }
 
-// Abort marks a transaction block as failed. Its sessions stay, for ROLLBACK TO SAVEPOINT.
+// Abort marks the client's transaction block as failed after an error, and frees the locks that were taken since its
+// last savepoint. The sessions stay for ROLLBACK TO SAVEPOINT, unless one of them could not serve that.
 func (tx *Transaction) Abort() {
 	if tx.failed = true; tx.current == nil {
 		return
 	}
-	if slices.ContainsFunc(tx.sessions(), (*Session).isIdle) || !tx.freeLocks() { // a lost session is idle
+	if slices.ContainsFunc(tx.sessions(), (*Session).isIdle) || !tx.freeLocks() { // A lost session counts as idle.
 		tx.abandon(sqlerr.ErrFailedTransaction)
 	} else if tx.effects.Has(bind.ChangesSettings | bind.LocalSettings) {
-		tx.pinned = true // the prelude may have the failed step
+		tx.pinned = true // The replayed statements may include the one that has failed.
 	}
 }
 
-// abandon rolls a transaction block back on the sidecar's own account.
+// abandon rolls a transaction block back on the sidecar's own account, and gives its sessions back. The client's next
+// statement gets the error why.
 func (tx *Transaction) abandon(why error) {
 	tx.rollback()
 	tx.detach()
 	tx.abandoned = why
 }
 
-// detach takes the sessions from a transaction that has ended in them. The client keeps those that have state of its
-// own.
+// detach takes all sessions from a transaction that has ended in them. The client keeps those in which it has state,
+// and the others go back to the pool.
 func (tx *Transaction) detach() {
 	tx.snapshot.drop(tx)
 	for _, s := range tx.others {
@@ -200,6 +270,8 @@ func (tx *Transaction) detach() {
 	tx.visibility = visibility{}
 }
 
+// giveBack records what the ended transaction may have left in s, and returns s to the pool. If the client has state in
+// s, the client keeps it instead, or a relay takes it over for its channels.
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.UseTypes(nil)
@@ -224,8 +296,9 @@ func (tx *Transaction) giveBack(s *Session) {
 	}
 }
 
-// end follows the commit or rollback: it learns what the transaction has left in its session, and gives the session
-// back. The error means that the client must not take the transaction for acknowledged. tx is invalid afterwards.
+// end cleans up after the commit or rollback. It learns what the transaction has left in its sessions, gives them back,
+// and recycles tx, which is invalid afterwards. An error means that the client must not take the transaction for
+// acknowledged.
 func (tx *Transaction) end() (err error) {
 	m := tx.m
 	c := tx.c

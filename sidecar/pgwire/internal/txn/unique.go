@@ -18,53 +18,85 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-// This file runs a statement whose rows may conflict with rows of other shards. Package unique has the protocol.
+// This file runs a statement whose rows may violate a unique or exclusion constraint together with rows of other
+// shards. Package unique describes the protocol.
 
 const (
-	// copyPatience is how long a statement that cannot be repeated waits for a writer on an earlier shard before it
-	// yields.
+	// copyPatience is how long a statement that cannot be retried, such as COPY, waits for a conflicting writer on an
+	// earlier shard before it yields.
 	copyPatience = 250 * time.Millisecond
-	// maxMisdirected is how often an upsert is repeated whose rows have met other conflicts than were foreseen.
+	// maxMisdirected is the largest number of retries of an upsert whose rows have met other conflicts than were
+	// foreseen, and so went to the wrong shard.
 	maxMisdirected = 8
 )
 
 var (
-	watchUniqueStatement     = wire.Own(origin.WatchUniqueSQL)
+	// watchUniqueStatement has a shard note the rows to which the next statement gives new unique values.
+	watchUniqueStatement = wire.Own(origin.WatchUniqueSQL)
+	// uniqueSavepointStatement sets the savepoint to which a checked statement can be undone.
 	uniqueSavepointStatement = wire.Own("savepoint ringside_unique")
-	undoUniqueStatement      = wire.Own("rollback to ringside_unique")
-	releaseUniqueStatement   = wire.Own("release ringside_unique")
-	forgetRowsStatement      = wire.Own(`select pg_catalog.set_config('ringside.unique', 'over', true),
+	// undoUniqueStatement undoes a checked statement.
+	undoUniqueStatement = wire.Own("rollback to ringside_unique")
+	// releaseUniqueStatement releases the savepoint of a checked statement.
+	releaseUniqueStatement = wire.Own("release ringside_unique")
+	// forgetRowsStatement has a shard discard the rows that it has noted, and stop noting.
+	forgetRowsStatement = wire.Own(`select pg_catalog.set_config('ringside.unique', 'over', true),
 pg_catalog.set_config('ringside.unique_rows', '', true), pg_catalog.set_config('ringside.unique_rows_depth', '', true)`)
 )
 
-// UniqueWatch is one execution of such a statement.
+// UniqueWatch is one execution of a statement whose rows must be checked against the unique and exclusion constraints
+// on other shards. It withholds the statement's answer during the check, and may undo and retry the statement.
 type UniqueWatch struct {
+	// uniqueNeed describes which unique values the statement may write.
 	uniqueNeed
-	st           *plan.Statement // nil: there is no statement, and the rows are those kept for deferrable constraints
-	caller       uniqueCaller
-	leftToCommit bool // the commit tells whether it needs a check, and it has no savepoints
-	// maySkip says that its DO NOTHING may cover an index that is newer than its schema.
+	// st is the statement whose rows are checked. It is nil if the check is of the rows that earlier statements have
+	// kept for deferrable constraints.
+	st *plan.Statement
+	// caller makes the check's calls to the shards.
+	caller uniqueCaller
+	// leftToCommit is true if the statement's rows are checked only if the commit reports that they need it. The
+	// statement then has no savepoint.
+	leftToCommit bool
+	// maySkip is true if the statement may have an ON CONFLICT DO NOTHING that covers an index which is newer than the
+	// schema that it was routed by.
 	maySkip bool
 
-	// Of the present attempt.
-	check    unique.Check
-	armed    []armedSession
-	spreads  bool             // an operator writes the answer
-	shown    bool             // the answer has been withheld; so if it is not now, the client has a part of it
-	proposed *unique.Proposed // by an ON CONFLICT
+	// The remaining fields describe the present attempt.
+
+	// check is the check of the present attempt's rows.
+	check unique.Check
+	// armed has the sessions whose shards note the rows of the present attempt.
+	armed []armedSession
+	// spreads is true if an operator runs the statement on several shards and writes its answer. It is false if one
+	// session runs it.
+	spreads bool
+	// shown is true once the withholding of the present attempt's answer has begun. If the output withholds nothing
+	// after that, the client has already got a part of the answer.
+	shown bool
+	// proposed has the rows that the statement's ON CONFLICT proposes to insert, once their shards were looked up.
+	// Otherwise it is nil.
+	proposed *unique.Proposed
 }
 
-// armedSession is a session whose shard notes the statement's rows.
+// armedSession is a session whose shard notes the rows that a statement writes, for the check of their unique values.
 type armedSession struct {
+	// Session is the session that runs the statement, or a part of it.
 	*Session
-	take  unique.Call
-	taken *backend.Answer // nil: take has not been sent
+	// take is the call that fetches the noted rows from the shard.
+	take unique.Call
+	// taken is the pending answer with the noted rows. It is nil until the call that fetches them is sent.
+	taken *backend.Answer
 }
 
-// Watch follows SendPreamble. It returns nil if the statement's rows need no check on other shards. alone says that
-// this is so only while the home shard owns all rows, so that ConfirmAlone must follow the statement.
+// Watch returns the watch that runs st and checks its rows against unique constraints on other shards. It returns nil
+// if the rows need no such check. Call it after SendPreamble.
+//
+// alone is true if they need none only because the home shard owns all rows. ConfirmAlone must then follow the
+// statement.
 func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, alone bool) {
-	c, tx, route := r.c, r.c.tx, &r.route
+	c := r.c
+	tx := c.tx
+	route := &r.route
 	if !route.Effects.Has(bind.Writes) {
 		return nil, false
 	}
@@ -76,8 +108,8 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	unknown := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
 	standing := tx.standingOverride()
 	unknown = unknown || tx.routed.Watched()
-	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || standing.Shard != "" || standing.Key != nil ||
-		st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
+	hinted := standing.Shard != "" || standing.Key != nil || st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
+	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || hinted
 	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
 	if p.Method == plan.Scatter && len(route.Unique.Moved) > 0 {
 		// Another writer of the same value could probe the row's new shard before the move, and its old one after.
@@ -88,7 +120,8 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	switch {
 	case scope.Alone() && p.Method == plan.NoMethod:
 		return nil, need.hidden || len(route.Unique.Inserted)+len(route.Unique.Changed) > 0
-	case p.Method == plan.Insert && len(route.Unique.Inserted)+len(route.Unique.Random) > 0: // it may have to locate
+	case p.Method == plan.Insert && len(route.Unique.Inserted)+len(route.Unique.Random) > 0:
+		// The operator may have to locate the rows that the new ones conflict with, which needs a watch.
 	case !need.any():
 		return nil, false
 	}
@@ -96,16 +129,21 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	return &UniqueWatch{uniqueNeed: need, st: st.Plan, maySkip: tx.routed.Watched() && hasWord(st, "nothing")}, false
 }
 
-// ConfirmAlone has the shard confirm that it owns all rows. See unique.Scope.Alone.
+// ConfirmAlone sends a check that fails unless the shard still owns all rows. It follows a write that has skipped the
+// check of unique values on other shards for that reason. See unique.Scope.Alone.
 func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) }
 
-// Run calls run, which sends the statement to s, or with nil runs it on several shards. Then it checks the rows, and
-// withholds the answer until they have passed. If another writer goes first, it undoes the statement and calls run
-// again. last says that the batch ends with the statement.
+// Run runs the statement and checks its rows on the other shards. It withholds the answer until they have passed. If
+// another writer goes first, it undoes the statement and retries it.
+//
+// run sends the statement to s, or runs it on several shards if s is nil. Its argument is true for a retry. last is
+// true if the batch ends with the statement.
 func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) error {
-	tx, batch := w.tx, w.tx.c.batch
+	tx := w.tx
+	batch := tx.c.batch
 	last = last && !tx.explicit
-	// Where most executions leave the values alone, the commit tells of one that does not, which saves a round trip.
+	// Most executions of a statement that inserts nothing leave the unique values alone. So the commit reports the rare
+	// one that needs a check, which saves the others a round trip.
 	w.leftToCommit = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
 		tx.m.committer.TakesWatch(tx.describe())
 	w.caller = uniqueCaller{tx: tx, began: tx.m.now()}
@@ -115,7 +153,7 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 		w.begin(false)
 		if s != nil {
 			if attempt > 0 {
-				s.sendRecheck() // the wait may have been long
+				s.sendRecheck() // Rows may have moved during the wait before this attempt.
 			}
 			w.arm(s)
 		}
@@ -136,7 +174,8 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 	}
 }
 
-// begin starts an attempt, by the present topology.
+// begin resets the watch for a new attempt under the present topology, and makes it the batch's watch. final is true if
+// deferred constraints are due too, as before the commit.
 func (w *UniqueWatch) begin(final bool) {
 	tx := w.tx
 	w.scope = cmp.Or(tx.m.uniques().Scope(tx.m.topology()), w.scope)
@@ -150,7 +189,8 @@ func (w *UniqueWatch) begin(final bool) {
 	}
 }
 
-// arm precedes the statement in a session. w may be nil.
+// arm prepares s for the statement: it sets a savepoint, and has the shard note the written rows. It does nothing if w
+// is nil, if s is prepared already, or if no row needs a check.
 func (w *UniqueWatch) arm(s *Session) {
 	if w == nil || w.armedOf(s) != nil || w.st != nil && !w.any() {
 		return
@@ -173,6 +213,8 @@ func (w *UniqueWatch) arm(s *Session) {
 	s.Run(watchUniqueStatement, wire.BinaryArguments(w.argument()), use)
 }
 
+// armedOf returns the entry of s among the sessions whose shards note the statement's rows, or nil if s is not among
+// them.
 func (w *UniqueWatch) armedOf(s *Session) *armedSession {
 	if i := slices.IndexFunc(w.armed, func(a armedSession) bool { return a.Session == s }); i >= 0 {
 		return &w.armed[i]
@@ -180,11 +222,13 @@ func (w *UniqueWatch) armedOf(s *Session) *armedSession {
 	return nil
 }
 
+// sessions returns the sessions whose shards note the rows of the present attempt.
 func (w *UniqueWatch) sessions() []*Session {
 	return each.Map(w.armed, func(a armedSession) *Session { return a.Session })
 }
 
-// sendTake follows the statement in a session. w may be nil.
+// sendTake sends s the call that fetches the rows which its shard has noted. Call it after sending the statement. It
+// does nothing if w is nil, or if the shard notes no rows.
 func (w *UniqueWatch) sendTake(s *Session) {
 	if w == nil {
 		return
@@ -195,9 +239,10 @@ func (w *UniqueWatch) sendTake(s *Session) {
 	}
 }
 
-// checkRows waits for the statement, and returns its error or that of unique.Check.Run.
+// checkRows waits for the statement, and checks the rows that it has written on the other shards. It returns the
+// statement's error, or else that of unique.Check.Run.
 func (w *UniqueWatch) checkRows() error {
-	if w.st != nil && !w.any() { // the ids of a COPY have turned out to be new
+	if w.st != nil && !w.any() { // The ids of a COPY have turned out to be new, so its rows need no check.
 		for _, a := range w.armed {
 			a.Post(forgetRowsStatement, wire.NoArguments)
 		}
@@ -214,7 +259,8 @@ func (w *UniqueWatch) checkRows() error {
 	takes := make([]unique.Call, len(w.armed))
 	answers := make([][]byte, len(w.armed))
 	for i, a := range w.armed {
-		takes[i], answers[i] = a.take, a.taken.Rows[0][0]
+		takes[i] = a.take
+		answers[i] = a.taken.Rows[0][0]
 	}
 	if !w.repeatable() {
 		w.check.Patience = copyPatience
@@ -223,25 +269,28 @@ func (w *UniqueWatch) checkRows() error {
 	return w.check.Run(takes, answers)
 }
 
-// repeatable reports whether the statement can be run again without the client's help or knowledge.
+// repeatable reports whether the statement can be retried without the client's help or knowledge.
 func (w *UniqueWatch) repeatable() bool {
 	return w.st == nil || !w.copies() && (!w.shown || w.tx.c.batch.Out.Withholds())
 }
 
+// copies reports whether the statement is a COPY FROM STDIN, whose data the client cannot be asked for again.
 func (w *UniqueWatch) copies() bool { return w.st != nil && w.st.Effects.Has(bind.CopyIn) }
 
-// keep makes the attempt a part of the transaction, which with last is about to commit.
+// keep accepts an attempt that has passed its check: the client gets the withheld answer, and the savepoints are
+// released at the sessions' next use. last is true if the transaction commits next, which makes the release needless.
 func (w *UniqueWatch) keep(last bool) {
 	w.tx.c.batch.Out.Admit()
 	for _, a := range w.armed {
 		if a.keepsRows = a.keepsRows || slices.Contains(w.check.Kept, a.Shard()); last {
 			continue
 		}
-		a.PostLater(releaseUniqueStatement) // an operator's savepoint goes with it
+		a.PostLater(releaseUniqueStatement) // This releases an operator's later savepoint too.
 	}
 }
 
-// undo takes the statement and its answer back. It also waits for whatever else the sessions were sent.
+// undo rolls the statement back to its savepoint, and discards its withheld answer. It also waits for whatever else the
+// sessions were sent.
 func (w *UniqueWatch) undo() error {
 	w.tx.c.batch.Out.Withdraw()
 	if w.leftToCommit {
@@ -257,7 +306,10 @@ func (w *UniqueWatch) undo() error {
 	return settleAll(w.sessions())
 }
 
-// prepareRepeat handles the error of an attempt. It returns nil if the statement is undone, and is to run again.
+// prepareRepeat handles err, the error of an attempt. It returns nil if it has undone the statement for a retry, and
+// otherwise the error that ends the statement.
+//
+// moves paces the retries after rows have moved. misdirected counts those of an upsert that went to the wrong shard.
 func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected *int) error {
 	repeatable := w.repeatable() && !w.leftToCommit
 	violation, _ := errors.AsType[*unique.Violation](err)
@@ -286,7 +338,7 @@ func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected 
 	case violation != nil && (w.proposed == nil || !w.proposed.Decides(violation)):
 		return w.refuse(violation)
 	case violation == nil && !errors.Is(err, unique.ErrStrays):
-		if w.check.Probed { // the statement itself has succeeded
+		if w.check.Probed { // The statement itself has succeeded, so its answer must be taken back.
 			w.tx.c.batch.Out.Withdraw()
 		}
 		return err
@@ -297,7 +349,7 @@ func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected 
 	case !repeatable:
 		err = sqlerr.Refuse(sqlerr.Serialization, "Repeat the transaction.", "ON CONFLICT has met a concurrent write")
 	case *misdirected > maxMisdirected && violation != nil && !w.triggers && w.changes(violation.Index):
-		return w.refuse(violation) // DO UPDATE has given the value
+		return w.refuse(violation) // The conflicting value comes from DO UPDATE, so the violation is real.
 	case *misdirected > maxMisdirected:
 		err = sqlerr.Refuse(sqlerr.NotSupported, "Give the indexed columns the values that are stored, one row at a time.",
 			"ON CONFLICT cannot tell on which shard its rows conflict: a trigger or the statement changes their values")
@@ -307,7 +359,8 @@ func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected 
 	return cmp.Or(w.undo(), err)
 }
 
-// restateWait returns the error for the client after a wait for another writer. With repeats a move is none.
+// restateWait turns err, the result of a wait for another writer, into the error for the client. If repeats is true the
+// statement is retried anyway, so a move of rows is no error.
 func (w *UniqueWatch) restateWait(err error, repeats bool) error {
 	if moved, ok := errors.AsType[*unique.MovedError](err); ok {
 		if repeats {
@@ -321,11 +374,14 @@ func (w *UniqueWatch) restateWait(err error, repeats bool) error {
 	return err
 }
 
+// errYielded returns the conflict for a statement that had to give way to another writer, and cannot be retried by
+// itself.
 func errYielded(y *unique.Yield) error {
 	return sqlerr.Conflict(y.Shard(), "%v", y)
 }
 
-// refuse undoes the statement at once, so that its rows hold up no other writer, and returns its error.
+// refuse undoes a statement that has caused the violation v, and returns the error for the client. It undoes the
+// statement at once, so that its rows hold up no other writer.
 func (w *UniqueWatch) refuse(v *unique.Violation) error {
 	if w.mayBeCaught(v) {
 		return cmp.Or(w.undo(), errUncaught(v))
@@ -333,10 +389,12 @@ func (w *UniqueWatch) refuse(v *unique.Violation) error {
 	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 
-// isLeftToCommit reports whether the commit has to tell if the statement needs a check. w may be nil.
+// isLeftToCommit reports whether the commit has to tell if the statement's rows need a check on other shards. It
+// reports false if w is nil.
 func (w *UniqueWatch) isLeftToCommit() bool { return w != nil && w.leftToCommit }
 
-// checkLeftRows checks such a statement. w may be nil.
+// checkLeftRows checks the rows of a statement whose check was left to the commit, and releases its answer if they
+// pass. It does nothing for another statement, or if w is nil.
 func (w *UniqueWatch) checkLeftRows() error {
 	if !w.isLeftToCommit() {
 		return nil
@@ -349,10 +407,16 @@ func (w *UniqueWatch) checkLeftRows() error {
 	return nil
 }
 
-// watchedClient is the exec.Client of a transaction. An operator writes only when the sessions owe the client nothing,
-// so its first message begins the answer to the statement.
-type watchedClient struct{ c *Client }
+// watchedClient is the client as an operator of package exec sees it. It implements exec.Client, and withholds the
+// answer of a statement whose unique values must be checked first. An operator writes only when the sessions owe the
+// client nothing, so its first message begins the answer to the statement.
+type watchedClient struct {
+	// c is the client that gets the answer.
+	c *Client
+}
 
+// Output returns the buffer for the messages to the client. If the statement's unique values must be checked first, the
+// buffer withholds all that is written from then on.
 func (c watchedClient) Output() *wire.Output {
 	out := c.c.front.Output()
 	if w := c.c.batch.watch; w != nil && w.spreads && !w.shown && !w.copies() {
@@ -362,11 +426,18 @@ func (c watchedClient) Output() *wire.Output {
 	return out
 }
 
+// Relay sends st to s as a Query, gives the client the answer, and passes on the COPY data that the server may ask for.
+// It withholds the answer as Output does.
 func (c watchedClient) Relay(s exec.Session, st *exec.Statement) error {
 	c.Output()
 	return c.c.front.Relay(s, st)
 }
 
-func (c watchedClient) AwaitRoom() error       { return c.c.front.AwaitRoom() }
+// AwaitRoom waits while the client does not read what it is sent.
+func (c watchedClient) AwaitRoom() error { return c.c.front.AwaitRoom() }
+
+// PollCopy returns the client's next message of a COPY, or nil if none has arrived yet.
 func (c watchedClient) PollCopy() wire.Message { return c.c.front.PollCopy() }
-func (c watchedClient) AwaitInput()            { c.c.front.AwaitInput() }
+
+// AwaitInput waits for more input from the client, during a COPY.
+func (c watchedClient) AwaitInput() { c.c.front.AwaitInput() }

@@ -21,13 +21,17 @@ import (
 )
 
 var (
+	// uniqueCallStatement makes one call of the protocol of package unique on a shard.
 	uniqueCallStatement = wire.Own(origin.UniqueCallSQL)
-	maySeeKeyStatement  = wire.Own(`select ringside.may_see_key($1)`)
-	timeoutsStatement   = wire.Own(`select (pg_catalog.date_part('epoch', pg_catalog.current_setting(name)::pg_catalog.interval)
+	// maySeeKeyStatement returns whether the session's role may read the columns of the violated key that $1 describes.
+	maySeeKeyStatement = wire.Own(`select ringside.may_see_key($1)`)
+	// timeoutsStatement returns two rows: the session's lock_timeout and its statement_timeout, in milliseconds.
+	timeoutsStatement = wire.Own(`select (pg_catalog.date_part('epoch', pg_catalog.current_setting(name)::pg_catalog.interval)
 	operator(pg_catalog.*) 1000)::pg_catalog.int4 from (values ('lock_timeout'), ('statement_timeout')) v(name)`)
 )
 
-// uniques returns what the row service checks its own writes by, or nil if it has none.
+// uniques returns the sidecar's checker of unique constraints across shards, which the SQL port shares with the row
+// service. It returns nil if the row service has none.
 func (m *Manager) uniques() *unique.Cluster {
 	if rows, ok := m.deps.Rows.(interface{ Unique() *unique.Cluster }); ok {
 		return rows.Unique()
@@ -35,28 +39,37 @@ func (m *Manager) uniques() *unique.Cluster {
 	return nil
 }
 
-// uniqueCaller is a transaction as package unique knows it, for one statement. It implements unique.Caller.
+// uniqueCaller makes the calls to the shards that check the unique values of one statement. It implements
+// unique.Caller.
 //
-// A shard on which the transaction has neither written nor locked is asked in one of the sidecar's own sessions. So it
-// does not become a part of the commit, and no writer needs a second session of the clients' pool.
+// A shard on which the transaction has neither written nor locked is asked in one of the sidecar's own sessions. So
+// that shard does not become a part of the commit, and no writer needs a second session of the clients' pool.
 type uniqueCaller struct {
-	tx    *Transaction
-	began time.Time // of the statement
+	// tx is the transaction whose rows are checked.
+	tx *Transaction
+	// began is when the statement began. Its statement_timeout counts from then.
+	began time.Time
 
-	// Set at the first wait.
+	// waitingSince is when the statement first waited for another writer. It is zero if it has not waited.
 	waitingSince time.Time
-	deadline     time.Time // zero: none
-	timeout      error
+	// deadline is when the client's lock_timeout or statement_timeout ends the wait for another writer. It is zero
+	// before the first wait, and if there is no limit.
+	deadline time.Time
+	// timeout is the error that the statement gets once the deadline has passed.
+	timeout error
 }
 
 const (
-	// pollFor is how long a writer polls for the end of another one. After that it waits for the lock itself, in a
-	// session of the clients' pool, so that the search for deadlocks sees the wait.
+	// pollFor is how long a writer polls for the end of a conflicting one. After that it waits for the lock itself, in
+	// a session of the clients' pool, so that the search for deadlocks sees the wait.
 	pollFor = 250 * time.Millisecond
-	// probeWait limits each such wait. The search needs it to last well beyond deadlock.Timeout.
+	// probeWait limits each wait for a conflicting writer's lock. The search for deadlocks needs the wait to last well
+	// beyond deadlock.Timeout.
 	probeWait = 5 * time.Second
 )
 
+// session returns the session of the transaction in which call must run, or nil if it runs in one of the sidecar's own
+// sessions.
 func (c *uniqueCaller) session(call unique.Call) *Session {
 	s := c.tx.Other(call.Shard)
 	if current := c.tx.current; current != nil && current.Shard() == call.Shard {
@@ -69,6 +82,7 @@ func (c *uniqueCaller) session(call unique.Call) *Session {
 	return s
 }
 
+// Call runs all calls on their shards at the same time, and returns their encoded answers in the same order.
 func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 	inside := make([]*backend.Answer, len(calls))
 	var sessions []*Session
@@ -81,7 +95,8 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 			if limit := c.lockLimit(call); limit > 0 {
 				call = call.Waiting(limit)
 			}
-			inside[i], sessions = s.sendUniqueCall(call), append(sessions, s)
+			inside[i] = s.sendUniqueCall(call)
+			sessions = append(sessions, s)
 			s.Submit()
 		} else {
 			aside = append(aside, call)
@@ -102,14 +117,15 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 		if a != nil {
 			answers[i] = a.Rows[0][0]
 		} else {
-			answers[i], others = others[0], others[1:]
+			answers[i] = others[0]
+			others = others[1:]
 		}
 	}
 	return answers, nil
 }
 
-// awaitAside waits for the lock that has blocked a call in one of the sidecar's own sessions, which are too few for
-// long waits. It makes that call in a borrowed session, and rolls it back.
+// awaitAside waits for the lock that has blocked one of the calls in one of the sidecar's own sessions. Those are too
+// few for long waits. So it makes that call in a session that it borrows from the clients' pool, and rolls it back.
 func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
 	i := slices.IndexFunc(calls, func(call unique.Call) bool { return c.lockLimit(call) > 0 && c.session(call) == nil })
 	if i < 0 {
@@ -124,7 +140,8 @@ func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
 	return withoutParameters(s.Settle())
 }
 
-// lockLimit returns how long a call is to wait for a lock, or 0 if it polls.
+// lockLimit returns how long call is to wait on the server for another writer's lock. It returns 0 if the call is only
+// to poll.
 func (c *uniqueCaller) lockLimit(call unique.Call) time.Duration {
 	now := c.tx.m.now()
 	switch {
@@ -136,7 +153,8 @@ func (c *uniqueCaller) lockLimit(call unique.Call) time.Duration {
 	return min(probeWait, c.deadline.Sub(now))
 }
 
-// Sleep ends a wait for another writer as a wait for its lock would end: by the client's own limits.
+// Sleep pauses for d between two polls for another writer's end. It fails once the client's lock_timeout or
+// statement_timeout has passed, as a wait for that writer's lock would.
 func (c *uniqueCaller) Sleep(d time.Duration) error {
 	m := c.tx.m
 	if c.waitingSince.IsZero() {
@@ -151,6 +169,8 @@ func (c *uniqueCaller) Sleep(d time.Duration) error {
 	return c.tx.c.task.Sleep(d)
 }
 
+// setDeadline reads lock_timeout and statement_timeout from the transaction's session. It sets the deadline and its
+// error by the one that expires first.
 func (c *uniqueCaller) setDeadline() error {
 	rows, err := c.tx.current.Fetch(timeoutsStatement)
 	if err != nil {
@@ -170,7 +190,7 @@ func (c *uniqueCaller) setDeadline() error {
 	return nil
 }
 
-// sendUniqueCall sends a call without Sync.
+// sendUniqueCall sends one call of the check of unique values, without Sync, and returns its pending answer.
 func (s *Session) sendUniqueCall(call unique.Call) *backend.Answer {
 	if s.Answering() >= s.calling.until {
 		s.calling.from = s.Next()
@@ -180,7 +200,8 @@ func (s *Session) sendUniqueCall(call unique.Call) *backend.Answer {
 	return a
 }
 
-// withoutParameters takes the sidecar's key out of an error, where log_parameter_max_length_on_error would show it.
+// withoutParameters returns err after removing its context, if that shows the parameters of a call of package unique.
+// With log_parameter_max_length_on_error, the context would reveal the sidecar's key.
 func withoutParameters(err error) error {
 	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(pg.Where, "$3 = ") &&
 		strings.Contains(pg.Where, "ringside") {
@@ -189,7 +210,8 @@ func withoutParameters(err error) error {
 	return err
 }
 
-// maySee reports whether a server would show the session's role the values of a violation.
+// maySee asks the server whether the session's role may see the key values of a violation, as in the detail of an
+// error. It reports false if the query fails.
 func (s *Session) maySee(v *unique.Violation) bool {
 	// Strings always encode.
 	described, _ := json.Marshal(unique.Violation{Schema: v.Schema, Table: v.Table, Columns: v.Columns})

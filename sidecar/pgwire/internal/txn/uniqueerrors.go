@@ -9,7 +9,8 @@ import (
 	"ringside/internal/unique"
 )
 
-// writeError returns the error that one server gives the writer. shown says that the writer may read the key.
+// writeError returns the error that a single server would give a write that causes the violation v. shown is true if
+// the writer may see the key's values.
 func writeError(v *unique.Violation, shown bool) *pgconn.PgError {
 	e := violationError(v, v.Error())
 	switch e.Routine = "_bt_check_unique"; {
@@ -29,7 +30,8 @@ func writeError(v *unique.Violation, shown bool) *pgconn.PgError {
 	return e
 }
 
-// buildError returns the error that one server gives the statement which creates the index.
+// buildError returns the error that a single server would give a statement that builds an index over rows with the
+// violation v. shown is true if the client may see the key's values.
 func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
 	e := violationError(v, `could not create unique index "`+v.Constraint+`"`)
 	if e.Detail = "Duplicate keys exist."; v.Exclusion {
@@ -45,12 +47,14 @@ func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
 	return e
 }
 
-// errUncaught is for a violation that one server might have raised inside an EXCEPTION block.
+// errUncaught returns the refusal for a violation that a single server might have raised inside an EXCEPTION block. The
+// sidecar finds it only after the code has ended, so the block cannot handle it.
 func errUncaught(v *unique.Violation) error {
 	return sqlerr.Refuse(sqlerr.NotSupported, "Send the statement of that block yourself, and handle its error.",
 		"rows on two shards violate %s, and an EXCEPTION block cannot handle that", v.Index)
 }
 
+// violationError returns an error with the message, and with the SQLSTATE and the names of the violated constraint.
 func violationError(v *unique.Violation, message string) *pgconn.PgError {
 	e := &pgconn.PgError{
 		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: "23505", Message: message,

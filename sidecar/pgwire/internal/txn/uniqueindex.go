@@ -15,20 +15,26 @@ import (
 	"ringside/internal/unique"
 )
 
-// This file follows DDL that makes a unique or exclusion index without the shard key. Each shard has compared its own
-// rows; here they are compared with those of the others. No write may come between that and the first probe:
+// This file handles DDL that makes a unique or exclusion index without the shard key. Each shard has compared its own
+// rows, and the sidecar compares them with those of the other shards. No unchecked write may come between that
+// comparison and the time from which all writers probe the other shards. Two things prevent it:
 //
 //   - The table's trigger is committed with the index, and stops any write of the Redis port.
 //   - A fence (ddl/fences.go) stops the SQL statements that were routed by a schema without the index.
 
-// newIndexes is the work on them after one statement, or before the commit.
+// newIndexes checks a transaction's new unique and exclusion indexes across shards. One is made after a statement of
+// DDL, or before the commit.
 type newIndexes struct {
-	tx     *Transaction
-	scope  *unique.Scope
+	// tx is the transaction that has made the indexes.
+	tx *Transaction
+	// scope describes the shards, and the topology, across which the indexes must hold.
+	scope *unique.Scope
+	// caller makes the calls to the shards.
 	caller uniqueCaller
 }
 
-// newIndexes returns nil if no constraint can cross shards.
+// newIndexes returns a checker for the transaction's new unique and exclusion indexes. It returns nil if no constraint
+// can cross shards.
 func (tx *Transaction) newIndexes() *newIndexes {
 	scope := tx.m.uniques().Scope(tx.m.topology())
 	if scope == nil || tx.current == nil || tx.schema == nil || !tx.schema.Sharded() {
@@ -37,7 +43,8 @@ func (tx *Transaction) newIndexes() *newIndexes {
 	return &newIndexes{tx, scope, uniqueCaller{tx: tx, began: tx.m.now()}}
 }
 
-// expectIndexes precedes DDL on some tables. If it may make such an index, all sidecars watch their writers from now on.
+// expectIndexes has all sidecars check the unique values of every write to the tables from now on, if the DDL st may
+// give them a unique or exclusion index. Call it before running st.
 func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
 	n := tx.newIndexes()
 	if n == nil || n.scope.Alone() || !hasWord(st, "unique", "primary", "exclude") {
@@ -49,6 +56,7 @@ func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
 	}
 }
 
+// hasWord reports whether the text of st has one of the keywords, outside of strings and comments.
 func hasWord(st *exec.Statement, words ...string) bool {
 	lexer := syntax.NewLexer(st.Scanned.Text, false)
 	for t := lexer.Next(); t.Kind != syntax.EndToken; t = lexer.Next() {
@@ -59,7 +67,8 @@ func hasWord(st *exec.Statement, words ...string) bool {
 	return false
 }
 
-// checkDefinedIndexes follows a statement of DDL, so that it gets the error of its own index.
+// checkDefinedIndexes searches the unique and exclusion indexes that the DDL st has made for duplicates across shards.
+// Call it right after st, so that st itself gets the error.
 func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	n := tx.newIndexes()
 	switch {
@@ -76,7 +85,9 @@ func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	return n.compareCommitted()
 }
 
-// announceIndexes precedes the commit of DDL. It also finds the indexes that server code has made.
+// announceIndexes searches the transaction's new unique indexes for duplicates across shards, and then has all sidecars
+// stop the statements that would write their tables unchecked. It also finds the indexes that server-side code has
+// made. Call it before the commit of DDL.
 func (tx *Transaction) announceIndexes() error {
 	n := tx.newIndexes()
 	if n == nil {
@@ -89,7 +100,8 @@ func (tx *Transaction) announceIndexes() error {
 	return err
 }
 
-// compareOwn returns the indexes that the transaction has made. Its locks keep all writers out of their tables.
+// compareOwn searches the indexes that the open transaction has made for duplicates across shards, each only once. It
+// returns all those indexes. The transaction's locks keep all writers out of their tables.
 func (n *newIndexes) compareOwn() ([]unique.Index, error) {
 	indexes, err := n.adopt(true)
 	first := n.tx.sessions()[0]
@@ -103,8 +115,8 @@ func (n *newIndexes) compareOwn() ([]unique.Index, error) {
 	return indexes, err
 }
 
-// compareCommitted follows CREATE UNIQUE INDEX CONCURRENTLY. It has all writers checked first, and drops an index that
-// it cannot vouch for.
+// compareCommitted searches the index that CREATE UNIQUE INDEX CONCURRENTLY has committed for duplicates across shards.
+// It first makes all sidecars check their writes against the index. It drops an index that fails the search.
 func (n *newIndexes) compareCommitted() error {
 	tx := n.tx
 	indexes, err := n.adopt(false)
@@ -131,10 +143,11 @@ func (n *newIndexes) compareCommitted() error {
 	return n.markCompared(indexes)
 }
 
-// markCompared lets lookups rely on indexes that were built concurrently.
+// markCompared records on the home shard that concurrently built indexes have no duplicates across shards, so that
+// lookups may rely on them.
 func (n *newIndexes) markCompared(indexes []unique.Index) error {
 	home := onShard(n.tx.sessions(), n.scope.Topology.Home())
-	if home == nil || len(n.tx.sessions()) < len(n.scope.Shards) { // the client has named one shard
+	if home == nil || len(n.tx.sessions()) < len(n.scope.Shards) { // The client has named one shard.
 		return nil
 	}
 	for _, index := range indexes {
@@ -145,7 +158,8 @@ func (n *newIndexes) markCompared(indexes []unique.Index) error {
 	return nil
 }
 
-// adopt returns the enforced indexes, and gives their tables the trigger.
+// adopt returns the indexes that ringside enforces across shards, and gives their tables the trigger that notes written
+// rows. If recent is true, it takes only the indexes that the transaction has made.
 func (n *newIndexes) adopt(recent bool) ([]unique.Index, error) {
 	var shards []string
 	for _, s := range n.tx.sessions() {
@@ -156,13 +170,16 @@ func (n *newIndexes) adopt(recent bool) ([]unique.Index, error) {
 	return slices.DeleteFunc(indexes, func(index unique.Index) bool { return !index.Enforced }), err
 }
 
-// known reports whether the schema had the index before the transaction, or the one that it is a partition of.
+// known reports whether the schema had the index before the transaction. For the index of a partition, the parent index
+// counts.
 func (n *newIndexes) known(index unique.Index) bool {
 	schema, name, _ := strings.Cut(index.Index, ".")
 	_, known := n.tx.schema.Lookup(nil, schema, name)
 	return known
 }
 
+// compare searches all shards for two rows that conflict in the index, and returns the error for them. It also refuses
+// a new index that cannot be enforced across shards. It searches again if rows move meanwhile.
 func (n *newIndexes) compare(index unique.Index) error {
 	if index.Obstacle != "" && !n.known(index) && !n.scope.Alone() {
 		accept := display.Command("table", "unique", index.Index, "--per-shard")
@@ -189,13 +206,13 @@ func (n *newIndexes) compare(index unique.Index) error {
 	}
 }
 
-// fence returns when no sidecar runs a statement that would write the indexes' tables unchecked. The end of the
-// transaction lifts it.
+// fence has all sidecars stop the statements that would write the indexes' tables unchecked, and returns when none
+// runs. The end of the transaction lifts the fence.
 func (n *newIndexes) fence(indexes []unique.Index) {
 	tx := n.tx
 	var words []string
 	for _, index := range indexes {
-		if !index.Inherited || !n.known(index) { // the index of a new partition changes no statement
+		if !index.Inherited || !n.known(index) { // The index of a new partition changes no statement's checks.
 			words = append(words, tx.schema.WordsOfWriters(index.Root)...)
 		}
 	}

@@ -12,20 +12,23 @@ import (
 
 // This file checks deferrable constraints across shards: when SET CONSTRAINTS makes them due, and before the commit.
 
+// setConstraintsTag is the command tag of SET CONSTRAINTS.
 const setConstraintsTag = "SET CONSTRAINTS"
 
-// ControlChecked is Control with the checks that a statement makes due.
+// ControlChecked runs a statement that is no query, as Control does. Around DDL and after SET CONSTRAINTS, it also runs
+// the checks of unique values across shards that the statement makes due.
 func (c *Client) ControlChecked(st *exec.Statement) error {
 	tx := c.Transaction()
 	defines := st.Is(plan.DDL)
 	if !st.Is(plan.Commit) {
 		tx.endPlainWrite()
 	}
-	if defines && tx.Usable() == nil { // it may move the rows, which the shards know by their places
+	// The pending checks precede DDL. It may move the kept rows, which the shards know by their physical places.
+	if defines && tx.Usable() == nil {
 		if err := tx.checkKept(true); err != nil {
 			return err
 		}
-		if err := tx.ids.checkNow(tx); err != nil { // and it may rename their table
+		if err := tx.ids.checkNow(tx); err != nil { // DDL may also rename the table that has the new ids.
 			return err
 		}
 	}
@@ -40,9 +43,12 @@ func (c *Client) ControlChecked(st *exec.Statement) error {
 	return nil
 }
 
-// checkUniqueAtCommit precedes the commit.
+// checkUniqueAtCommit runs the checks of unique values across shards that are still open: those of deferred constraints
+// and of new indexes. Call it before the commit.
 func (tx *Transaction) checkUniqueAtCommit() error {
-	if len(tx.others) > 0 { // code has run DDL on them, so that the commit does not look for unique values
+	// If a statement has left its check to the commit, there are other sessions only because its code has run DDL in
+	// them. Such a commit does not look for unique values, so the check runs here.
+	if len(tx.others) > 0 {
 		if err := tx.c.batch.watch.checkLeftRows(); err != nil {
 			return err
 		}
@@ -53,7 +59,9 @@ func (tx *Transaction) checkUniqueAtCommit() error {
 	return tx.announceIndexes()
 }
 
-// checkKept checks the rows that earlier statements have kept. Unless the check is final, the shards keep them still.
+// checkKept checks, on the other shards, the rows that earlier statements have kept for deferrable unique constraints.
+// If final is true, all constraints are due. Otherwise only the immediate ones are, and the shards keep the rows for a
+// later check.
 func (tx *Transaction) checkKept(final bool) error {
 	keeps := func(s *Session) bool { return s.keepsRows }
 	if tx.current == nil || !keeps(tx.current) && !slices.ContainsFunc(tx.others, keeps) {
@@ -86,11 +94,12 @@ func (tx *Transaction) checkKept(final bool) error {
 	}
 }
 
-// constraintModes returns what the SET CONSTRAINTS of the transaction have said, but for those that were rolled back.
+// constraintModes returns what each SET CONSTRAINTS of the transaction has said, in order. It leaves out those that a
+// rollback to a savepoint has undone.
 func (tx *Transaction) constraintModes() (modes []unique.Mode) {
 	type savepoint struct {
 		name  string
-		modes int // before it
+		modes int // the number of modes that were set before the savepoint
 	}
 	var open []savepoint
 	for _, step := range tx.prelude.steps {
@@ -108,13 +117,14 @@ func (tx *Transaction) constraintModes() (modes []unique.Mode) {
 		case st.Kind == plan.Release && at >= 0:
 			open = open[:at]
 		case st.Kind == plan.RollbackTo && at >= 0:
-			open, modes = open[:at+1], modes[:open[at].modes]
+			modes = modes[:open[at].modes]
+			open = open[:at+1]
 		}
 	}
 	return modes
 }
 
-// modeOf reads a valid SET CONSTRAINTS.
+// modeOf parses the text of a SET CONSTRAINTS, which must be valid.
 func modeOf(sql []byte) (m unique.Mode) {
 	var tokens []syntax.Token
 	lexer := syntax.NewLexer(sql, false)

@@ -9,47 +9,63 @@ import (
 	"ringside/internal/unique"
 )
 
-// uniqueNeed tells whether a statement can give a row a value that a row of another shard may have.
+// uniqueNeed tells whether a statement can give a row a unique value that a row of another shard may have.
 type uniqueNeed struct {
-	tx       *Transaction
-	scope    *unique.Scope
-	writes   bind.UniqueWrites
-	triggers bool // it may fire the application's
-	hidden   bool // server code may, or the action of a foreign key
-	catches  bool // such code may handle a violation
-	filled   []filling
+	// tx is the transaction of the statement.
+	tx *Transaction
+	// scope describes the shards, and the topology, across which unique constraints must hold.
+	scope *unique.Scope
+	// writes lists the unique indexes in which the statement's own text inserts or changes values.
+	writes bind.UniqueWrites
+	// triggers is true if the statement may fire one of the application's triggers.
+	triggers bool
+	// hidden is true if the statement may write unique values that its text does not show, as by server-side code or
+	// the action of a foreign key.
+	hidden bool
+	// catches is true if the statement's server-side code may handle a violation in an EXCEPTION block.
+	catches bool
+	// filled has the columns for which all inserted rows get generated values, from a sequence or at random.
+	filled []filling
 }
 
-// filling is a column that all inserted rows get from its sequence, or without one at random.
+// filling describes a column for which all inserted rows get generated values, from a sequence or at random.
 type filling struct {
-	column   string
+	// column is the name of the column.
+	column string
+	// sequence is the OID of the sequence that gives the values, or 0 if they are random.
 	sequence uint32
-	lowest   int64
+	// lowest is the lowest id that was allocated for the column. It is 0 for random values.
+	lowest int64
 }
 
+// any reports whether the statement may write any unique value that must be checked on other shards.
 func (n *uniqueNeed) any() bool {
 	return n.hidden || slices.ContainsFunc(n.writes.Changed, n.enforced) || n.insertsAny()
 }
 
+// insertsAny reports whether the statement inserts rows with a unique value that another shard may have too.
 func (n *uniqueNeed) insertsAny() bool {
-	return slices.ContainsFunc(n.writes.Inserted, func(index bind.UniqueIndex) bool { return n.enforced(index) && !n.fresh(index) })
+	mayConflict := func(index bind.UniqueIndex) bool { return n.enforced(index) && !n.fresh(index) }
+	return slices.ContainsFunc(n.writes.Inserted, mayConflict)
 }
 
-// changes reports whether the statement assigns a column of an index.
+// changes reports whether the statement assigns a column of the named index in existing rows.
 func (n *uniqueNeed) changes(index string) bool {
 	return slices.ContainsFunc(n.writes.Changed, func(changed bind.UniqueIndex) bool { return changed.Root == index })
 }
 
-// mayBeCaught reports whether a violation is of a row that server code has written, and that code may handle it.
+// mayBeCaught reports whether v is the violation of a row that server-side code has written, and that code may handle
+// violations.
 func (n *uniqueNeed) mayBeCaught(v *unique.Violation) bool {
 	violated := func(index bind.UniqueIndex) bool { return index.Root == v.Index }
 	return n.catches && !slices.ContainsFunc(n.writes.Inserted, violated) && !n.changes(v.Index)
 }
 
+// enforced reports whether ringside enforces the index across shards. It does unless an operator has made an exception.
 func (n *uniqueNeed) enforced(index bind.UniqueIndex) bool { return !n.scope.Excepts(index.Root) }
 
-// fresh reports whether the inserted rows have values in an index that no other row has. If these are drawn ids, the
-// commit confirms that.
+// fresh reports whether the inserted rows have values in the index that no other row can have, because they are random
+// or newly allocated ids. It records such ids in the transaction, whose commit confirms that they were new.
 func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
 	if slices.ContainsFunc(n.filled, func(f filling) bool {
 		return f.sequence == 0 && slices.Contains(index.Distinguishes, f.column)
@@ -63,8 +79,9 @@ func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
 	return ok
 }
 
-// drawn returns the ids that tell the inserted rows apart in an index. They must be in its first column, by which a
-// shard finds its highest id.
+// drawn describes the allocated ids that tell the inserted rows apart in the index. ok is false if there are none. The
+// ids must be in the index's first column, by which a shard finds its highest id. The first call for a column waits for
+// the shards to report that id.
 func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	c := n.tx.c
 	ids := &n.tx.m.uniques().IDs
@@ -86,7 +103,8 @@ func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	return unique.Drawn{Column: column, Lowest: f.lowest, Bound: bound}, true
 }
 
-// onlyDrawn returns the columns in which the statement cannot have given an id.
+// onlyDrawn returns the unique columns in which the inserted rows have only ids that the sidecar has allocated, and
+// none that the statement has given.
 func (n *uniqueNeed) onlyDrawn() (all []unique.Drawn) {
 	for _, index := range n.writes.Inserted {
 		if n.hidden || !n.enforced(index) || n.changes(index.Root) {
@@ -99,7 +117,8 @@ func (n *uniqueNeed) onlyDrawn() (all []unique.Drawn) {
 	return all
 }
 
-// argument returns that of origin.WatchUniqueSQL.
+// argument returns the encoded argument of origin.WatchUniqueSQL. It names the indexes that the statement writes, and
+// those in which its new rows cannot conflict.
 func (n *uniqueNeed) argument() []byte {
 	var written, fresh []string
 	for _, index := range slices.Concat(n.writes.Inserted, n.writes.Changed) {
@@ -118,8 +137,10 @@ func (n *uniqueNeed) argument() []byte {
 	return n.scope.Watch(written, fresh)
 }
 
-// The following implement exec.Uniques.
+// The remaining methods implement exec.Uniques.
 
+// Filled records that all new rows of the running statement get the column's values from the sequence, or at random if
+// sequence is 0. values are some of the allocated ids. Such a column may spare the check on other shards.
 func (e executor) Filled(column string, sequence uint32, values []int64) {
 	w := e.tx.c.batch.watch
 	if w == nil {
@@ -136,10 +157,15 @@ func (e executor) Filled(column string, sequence uint32, values []int64) {
 	}
 }
 
+// Locates reports whether the running statement's unique values are checked across shards, so that Locate may be
+// called.
 func (e executor) Locates() bool { return e.tx.c.batch.watch != nil }
 
+// Inserts reports whether a new row of the running statement can still conflict with a row of another shard.
 func (e executor) Inserts() bool { return e.tx.c.batch.watch.insertsAny() }
 
+// Locate finds where the rows that an upsert proposes must go. For each row it returns the shard key of the existing
+// row that it will conflict with, or else the row's own key.
 func (e executor) Locate(p *unique.Proposed) ([][]byte, error) {
 	w := e.tx.c.batch.watch
 	owner := func(key []byte) string { return exec.OwnerOf(w.scope.Topology, bind.KeyOf(key)) }
@@ -151,4 +177,6 @@ func (e executor) Locate(p *unique.Proposed) ([][]byte, error) {
 	return keys, err
 }
 
+// Take asks s for the rows with new unique values that the statement has written there. Call it after the statement's
+// last message to s, so that the check needs no round trip to begin.
 func (e executor) Take(s exec.Session) { e.tx.c.batch.watch.sendTake(s.(*Session)) }

@@ -8,10 +8,12 @@ import (
 	"ringside/internal/sql/plan"
 )
 
-// This file judges a statement's code by the shards that run it, where their functions differ from the home shard's
-// (schemas.Source.Variant).
+// This file handles shards whose functions differ from the home shard's. The schema of such a shard is a variant
+// (schemas.Source.Variant). What a statement's code may do depends on the variants of the shards that run it.
 
-// heedVariants adds to the route what the statement's code does only on such shards. s is about to run it.
+// heedVariants adds to the route what the functions of st do on a shard that defines them differently from the home
+// shard. It considers the shard of s, or all shards if st may run on several. It may wait for a shard's functions to be
+// compared.
 func (r *Router) heedVariants(s *Session, st *exec.Statement, p exec.Placement) {
 	t := r.c.m.topology()
 	route := &r.route
@@ -30,7 +32,8 @@ func (r *Router) heedVariants(s *Session, st *exec.Statement, p exec.Placement) 
 	}
 }
 
-// variantOf waits for a check of the shard if one is due. If that fails, the last answer has to do.
+// variantOf returns the schema of a shard whose functions differ from the home shard's, or nil if they do not differ.
+// It waits for a new comparison if one is due. If that fails, it returns the last result.
 func (c *Client) variantOf(shard string) *bind.Schema {
 	m := c.m
 	variant, current := m.Schemas.Variant(shard)

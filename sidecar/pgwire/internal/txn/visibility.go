@@ -13,39 +13,54 @@ import (
 //  2. B gets the parent's lock, reads the old child, and overwrites A's change.
 //
 // All branches of A are prepared before any frees a lock. So B's statement on s2 first waits for the branches that are
-// prepared there. The wait travels with the statement, and keeps no commit out.
+// prepared there. The wait is sent in the same round trip as the statement, and holds up no commit.
 
 // locking are the effects of a statement that may wait for another transaction's lock.
 const locking = bind.Writes | bind.Locks | bind.Alters | bind.SessionState
 
 var (
+	// awaitPreparedStatement waits for the end of the branches that are prepared on the shard, for at most $1
+	// milliseconds.
 	awaitPreparedStatement = wire.Own("select ringside.await_prepared($1)")
-	endWaitStatement       = wire.Own("commit")
+	// endWaitStatement ends the transaction of that wait, so that the client's statement takes a new snapshot.
+	endWaitStatement = wire.Own("commit")
 )
 
-// lockedShards is a set of shards that tells only none, one and several apart.
+// lockedShards is a set of shards on which a transaction may have taken locks. It tells only none, one and several
+// apart.
 type lockedShards struct {
-	first   string
+	// first is a shard of the set, and the only one unless several is true. It is empty if the set is empty.
+	first string
+	// several is true if the set has more than one shard.
 	several bool
 }
 
+// hasOtherThan reports whether the set has any shard besides the given one.
 func (l lockedShards) hasOtherThan(shard string) bool {
 	return l.several || (l.first != "" && l.first != shard)
 }
 
-// visibility decides which statements of a transaction wait for prepared branches.
+// visibility decides which statements of a transaction must first wait for the prepared branches of other transactions
+// on their shard.
 type visibility struct {
-	locked  lockedShards // by all statements
-	earlier lockedShards // by those before the last one
-	inBatch bool         // a statement of the present batch may lock
-	chosen  *Session     // by Router.Choose, for the last statement
-	awaited *Session     // it has waited, and no other session has run a statement since; nil: none
-	// lockPending says that the last statement follows one in a pipeline that may still wait for its lock. No other
-	// shard may be sent the wait before that has ended.
+	// locked has the shards on which any statement of the transaction, including the last one, may have taken locks.
+	locked lockedShards
+	// earlier has the shards on which the statements before the last one may have taken locks.
+	earlier lockedShards
+	// inBatch is true if a statement of the present batch may take locks.
+	inBatch bool
+	// chosen is the session that Router.Choose has returned for the last statement.
+	chosen *Session
+	// awaited is the session that has already been sent the wait for prepared branches, if no other session has run a
+	// statement since. Otherwise it is nil.
+	awaited *Session
+	// lockPending is true if the last statement follows one in a pipeline that may still wait for its lock. No other
+	// shard may be sent the wait for prepared branches before that one has ended.
 	lockPending bool
 }
 
-// place notes a statement.
+// place records that a new statement with this route goes to s, and where it may take locks. spreads is true if the
+// statement runs on several shards.
 func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 	v.earlier = v.locked
 	v.chosen = s
@@ -56,15 +71,18 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 	}
 }
 
-// spread says that the last statement goes to all shards after all.
+// spread records that the last statement goes to all shards after all, and so may take its locks on several.
 func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
 
-// owes reports whether the last statement must wait in a session.
+// owes reports whether the last statement must first wait for the prepared branches on the shard of s. It must if an
+// earlier statement may have locked on another shard, and s has not waited since.
 func (v *visibility) owes(s *Session) bool {
 	return s != v.awaited && v.earlier.hasOtherThan(s.Shard())
 }
 
-// awaitPreparedFor precedes a client's statement in the session of Router.Choose.
+// awaitPreparedFor records where the client's statement st may take locks. If st could miss a commit that is still
+// prepared on its shard, it also sends s a statement that waits for such commits. s is the session that Router.Choose
+// has returned. The sidecar itself does not wait.
 func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.Placement, route *plan.Route) {
 	spreads := p.Method != plan.NoMethod
 	tx.visibility.place(route, s, spreads && !p.Guess.Made())
@@ -80,8 +98,8 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 	}
 }
 
-// awaitPrepared sends the wait if the next statement of s needs it, and reports whether it has. routed is false if the
-// client has named the shard.
+// awaitPrepared sends s a statement that waits for the branches that are prepared on its shard, if the next statement
+// needs that. It reports whether it has sent one. routed is false if the client has named the shard.
 func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
 	consistent := tx.m.cfg.ConsistentReads && routed && len(tx.m.topology().Shards) > 1
 	if !consistent && !tx.visibility.owes(s) {
@@ -92,7 +110,7 @@ func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
 		return false
 	}
 	s.Post(awaitPreparedStatement, wire.BinaryArguments(millisecondsOf(tx.m.cfg.barrierLimits().patience)))
-	if keepsSnapshot { // the statement is a whole transaction, whose snapshot must follow the wait
+	if keepsSnapshot { // The statement is a whole transaction, whose snapshot must follow the wait.
 		s.Post(beginStatement, wire.NoArguments)
 		s.Post(endWaitStatement, wire.NoArguments)
 	}

@@ -15,9 +15,11 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// WithIDs is the short way for an INSERT of rows for one shard that lack only their ids. It returns a statement that
-// has them, and so goes to its shard like any other: without a session on the home shard, and prepared if the client's
-// is. It adds the ids to b, which is nil for a Query. Any other statement is returned as it is.
+// WithIDs is the fast path for an INSERT whose rows go to one shard and lack only their ids. It allocates the ids, and
+// returns a statement that has them. That statement goes to its shard like any other: it needs no session on the home
+// shard, and is prepared if the client's is. Any other statement is returned as it is.
+//
+// b is the statement's Bind, to which the ids are added as parameters. It is nil for a Query.
 func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	batch := r.c.batch
 	batch.drawn = batch.drawn[:0]
@@ -34,7 +36,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 		}
 		drawn, err := r.c.tx.drawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
 		if len(drawn) < d.Count {
-			return st, err // without an error, the client's own session will try
+			return st, err // Without an error, the client's own session will try to allocate the ids.
 		}
 		if values = append(values, drawn...); d.Fills != "" {
 			fills = append(fills, filling{d.Fills, d.Sequence, slices.Min(drawn)})
@@ -54,7 +56,9 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	}
 	batch.drawn = append(batch.drawn, fills...)
 	filled := *st
-	filled.SQL, filled.Plan, filled.Scanned = planned.SQL, planned.Plan, planned.Scanned.Clone()
+	filled.SQL = planned.SQL
+	filled.Plan = planned.Plan
+	filled.Scanned = planned.Scanned.Clone()
 	if !slices.ContainsFunc(direct.Draws, func(d insert.Draw) bool { return d.ShardKey }) {
 		filled.Scanned.Hint = hint
 	}
@@ -68,9 +72,11 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	return &filled, nil
 }
 
-// direct returns nil unless WithIDs applies.
+// direct analyzes an INSERT for the fast path of WithIDs. The result says which ids the rows lack, and builds the
+// statement that has them. It is nil if st cannot take that path.
 func (r *Router) direct(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
-	c, t := r.c, r.c.m.topology()
+	c := r.c
+	t := c.m.topology()
 	if !st.Plan.Inserts() || len(t.Shards) == 1 || len(st.SQL) >= exec.LongText ||
 		c.Transaction().Usable() != nil || c.tx.drawsInSession() || st.Named && st.Signature == 0 {
 		return nil, nil

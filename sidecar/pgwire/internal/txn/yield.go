@@ -18,39 +18,54 @@ import (
 //  2. A migration locks it on s1, and waits on s2 for A.
 //  3. A reads it on s1, and waits for the migration.
 //
-// The migration then undoes its statement. Under steady traffic each repetition would meet another A, so all sidecars
-// first pause new transactions until the open ones have ended.
+// The migration then yields: it undoes its statement, and retries it. Under steady traffic each retry would meet
+// another A, so all sidecars first pause new transactions until the open ones have ended.
 
-// The wait for open transactions doubles with each repetition, from the first of these to the second.
 const (
+	// firstDrain is how long the first retry waits for the open transactions to end. The wait doubles with each retry.
 	firstDrain = 500 * time.Millisecond
-	lastDrain  = 4 * time.Second
+	// lastDrain is the longest that one retry waits for the open transactions to end.
+	lastDrain = 4 * time.Second
 )
 
+// These statements set, roll back to and release the savepoint by which a statement that yields is undone.
 const (
 	yieldSavepointSQL = "savepoint ringside_yield"
 	undoYieldSQL      = "rollback to ringside_yield"
 	releaseYieldSQL   = "release ringside_yield"
 )
 
-// errYield reaches the client if the repetitions have gone on for query_wait, or if the attempt was final.
+// errYield interrupts a statement that must yield. It reaches the client if the retries have gone on for query_wait, or
+// if the attempt could not be retried.
 var errYield = sqlerr.Refuse(sqlerr.LockNotAvailable, "Repeat it when fewer long transactions use the table.",
 	"could not lock the table on all shards: other transactions keep using it on several")
 
-// yielder runs one statement that locks tables on several shards.
+// yielder runs one statement that locks tables on several shards. If the statement is part of a lock cycle across
+// shards, it yields: the yielder undoes it, lets the other transactions end, and retries it.
 type yielder struct {
-	c        *Client
+	// c is the client whose statement runs.
+	c *Client
+	// sessions are the sessions in which the statement takes its locks.
 	sessions []*Session
-	yielded  []deadlock.Edge      // the waits for the statement that it was undone for
-	locks    []deadlock.TableLock // that it is known to need, or has waited for
-	asked    bool                 // to yield, in the present attempt
-	pause    movepause.Pause
-	planned  int  // how many of the first locks must precede the statement, which may rewrite a table (ddl/locks.go)
-	final    bool // the statement has begun without one of those, and so is not repeated
+	// yielded has the other transactions' waits for the statement that it has already been undone for.
+	yielded []deadlock.Edge
+	// locks are the table locks that each attempt takes before the statement: those that it is known to need, and then
+	// those that it has waited for.
+	locks []deadlock.TableLock
+	// asked is true if the search for deadlocks has asked the present attempt to yield.
+	asked bool
+	// pause holds back the new transactions of all sidecars while the statement is retried.
+	pause movepause.Pause
+	// planned is how many of the locks, counted from the first, were known in advance. These must precede the
+	// statement, since it may rewrite a table (ddl/locks.go).
+	planned int
+	// final is true if the statement has begun without a lock that had to precede it, and so is not retried.
+	final bool
 }
 
-// runYielding calls run, which sends a statement to the sessions and settles them, until no cycle interrupts it. Each
-// attempt first takes the locks in all sessions.
+// runYielding runs a statement that locks tables on several shards. Whenever a lock cycle interrupts the statement, it
+// undoes and retries it. run sends the statement to the sessions and settles them. Each attempt first takes the locks
+// in all sessions.
 func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
 	y := &yielder{c: c, sessions: sessions, locks: locks, planned: len(locks)}
 	defer y.endPause()
@@ -71,7 +86,7 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 			return err
 		}
 		for i, s := range sessions {
-			_ = s.Settle() // the rollback undoes whatever has failed
+			_ = s.Settle() // The rollback below undoes whatever has failed.
 			s.CloseOwnPortal()
 			s.replayed = replayed[i]
 		}
@@ -82,6 +97,8 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 	}
 }
 
+// attempt takes the known table locks in all sessions, and then calls run. Meanwhile the search for deadlocks may ask
+// the client to yield.
 func (y *yielder) attempt(run func() error) error {
 	y.c.yielder = y
 	y.asked = false
@@ -103,7 +120,8 @@ func (y *yielder) attempt(run func() error) error {
 	return run()
 }
 
-// located names the shard of an error, as the statement itself would.
+// located returns err with the name of the shard of s added, as an error of the statement itself would have it. An
+// error of the home shard stays as it is.
 func (y *yielder) located(s *Session, err error) error {
 	if s.Shard() == y.c.m.topology().Home() {
 		return err
@@ -111,8 +129,9 @@ func (y *yielder) located(s *Session, err error) error {
 	return sqlerr.FailedOn(s.Shard(), nil, err)
 }
 
-// lockAhead takes a lock before the statement, which may outlast the pause on its way to the next shard. It
-// leaves the lock to the statement if the role may not take it, or the session does not know the name.
+// lockAhead takes a table lock in s before the statement runs, since the statement may outlast the pause on its way to
+// the next shard. It leaves the lock to the statement if the session does not know the name, or if the role may not
+// take it. denied is true in the latter case.
 func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 	const insufficientPrivilege = "42501"
 	err = s.Exec("savepoint ringside_lock; " + lock.SQL())
@@ -123,13 +142,14 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 	return false, err
 }
 
-// takes reports whether undoing the statement may break a cycle. A wait that has outlasted that is for a lock of an
-// earlier statement, so the cycle is a deadlock on one server too.
+// takes reports whether undoing the statement may break the lock cycle, and if so records that the statement yields. A
+// wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a cycle is a deadlock on a single
+// server too.
 func (y *yielder) takes(cycle *deadlock.Cycle) bool {
 	own := cycle.Waits[0]
 	other := cycle.Waits[len(cycle.Waits)-1]
 	if y.asked {
-		return true // the request to cancel has not had its effect yet
+		return true // The request to cancel has not had its effect yet.
 	}
 	if slices.Contains(y.yielded, other.Edge) {
 		return false
@@ -142,6 +162,7 @@ func (y *yielder) takes(cycle *deadlock.Cycle) bool {
 	return true
 }
 
+// onAll runs sql in all sessions of the statement, waits for them, and returns the first error.
 func (y *yielder) onAll(sql string) error {
 	for _, s := range y.sessions {
 		backend.Query(s.Backend, sql, backend.Discard)
@@ -149,6 +170,7 @@ func (y *yielder) onAll(sql string) error {
 	return settleAll(y.sessions)
 }
 
+// drain has all sidecars pause new transactions, and waits for about limit at most until the open ones have ended.
 func (y *yielder) drain(limit time.Duration) {
 	c := y.c
 	c.m.deps.Counts.Retries++
@@ -157,14 +179,16 @@ func (y *yielder) drain(limit time.Duration) {
 	c.draining = false
 }
 
-// endPause does not wait, since the transaction may hold the table's locks.
+// endPause lets all sidecars begin new transactions again, if the statement has yielded. It does not wait, since the
+// transaction may hold the table's locks.
 func (y *yielder) endPause() {
 	if len(y.yielded) > 0 {
 		y.c.m.deps.Runner.Go(func(ctx context.Context) { y.pause.Resume(ctx) })
 	}
 }
 
-// awaitQuiescence keeps a transaction from its first session while a migration has paused new transactions.
+// awaitQuiescence waits while a migration has paused new transactions, unless the client's transaction has a session
+// already.
 func (c *Client) awaitQuiescence() error {
 	for c.m.moves.Quiesces(c.m.now()) && !c.tx.hasSession() {
 		if err := c.task.Sleep(topologyPoll); err != nil {
@@ -174,6 +198,8 @@ func (c *Client) awaitQuiescence() error {
 	return nil
 }
 
+// hasSession reports whether the transaction holds any session, even one that only has its snapshot. It reports false
+// if tx is nil.
 func (tx *Transaction) hasSession() bool {
 	return tx != nil && (tx.current != nil || len(tx.snapshot.unused) > 0)
 }
