@@ -13,62 +13,85 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Config has the limits of cached results.
+// Config holds the options of cached results.
 type Config struct {
-	VerifyRate int // hits a second that are compared with the shards; 0: none
-	// ConsistentReads keeps the results apart from those of sidecars whose statements may see half of a transaction.
+	// VerifyRate is the most hits per second that a Cache also runs on the shards, to compare the answers. Zero turns
+	// that off.
+	VerifyRate int
+	// ConsistentReads is true if this sidecar's statements never see half of a transaction. Its results then get other
+	// keys than those of sidecars whose statements may.
 	ConsistentReads bool
 }
 
 // Services are the parts of the sidecar that cached results use. Any goroutine may call them.
 type Services struct {
-	Shards Shards // not used: Catalogs has the sidecar's watcher
-	// Degraded reports whether direct writes on a shard may be noticed late.
+	// Shards is not used: Catalogs reads the system catalogs through the sidecar's watcher.
+	Shards Shards
+	// Degraded reports whether direct writes on a shard may be noticed late, because its WAL reader is absent or lags.
 	Degraded func(shard string) bool
-	// Memory returns the bytes that a cache server uses, and its limit, as resultcache.Server has them.
+	// Memory returns the bytes that the named cache server uses, and its memory limit, as in resultcache.Server.
 	Memory func(server string) (used, limit int64)
-	// HasOlderPeer reports whether a sidecar of a released build has the SQL port. It may be nil.
+	// HasOlderPeer reports whether another sidecar with the SQL port runs a release that needs the older result keys
+	// (see description.byStamps). It may be nil, which stands for false.
 	HasOlderPeer func() bool
-	// EndCatalog ends the token of the catalogs.
+	// EndCatalog invalidates the catalog token, and with it all cached results. It blocks.
 	EndCatalog func(ctx context.Context) error
-	Usage      *tabletoken.Usage
-	// ReplicaReads lets the shards' replicas run the statements that miss.
+	// Usage counts each cached table's hits and misses, from which its keyed columns and its pauses are chosen.
+	Usage *tabletoken.Usage
+	// ReplicaReads is true if the shards' standbys may run the statements that miss.
 	ReplicaReads bool
 }
 
-// Shards reads the system catalogs of a shard. *origin.Fleet is one.
+// Shards reads the system catalogs of a shard. *origin.Fleet implements it.
 type Shards interface {
+	// CatalogStamp returns a short text that changes whenever the shard's system catalogs do.
 	CatalogStamp(ctx context.Context, shard string) (string, error)
+	// ResultCatalog returns the encoded description of the shard's system catalogs that cached results need, and the
+	// stamp that goes with it.
 	ResultCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
 }
 
 // Deps are the parts of the SQL port that a Cache uses.
 type Deps struct {
 	Services
-	Runner   *task.Runner
+	// Runner runs the tasks and timers of the Cache's event loop.
+	Runner *task.Runner
+	// Topology holds the cluster's current topology.
 	Topology *topology.Holder
-	NewLink  func(*resultcache.Lookup, func()) resultcache.Link
-	Budget   *resultcache.Budget // of all event loops
-	Catalogs *Catalogs           // likewise
-	// RenewSessions has each session replaced as soon as no client uses it.
+	// NewLink returns a link that serves the given Lookup on the cache servers. The link calls the given function each
+	// time a Find, Claim or Poll has ended.
+	NewLink func(*resultcache.Lookup, func()) resultcache.Link
+	// Budget limits how much is stored on each cache server, and for how long. All event loops share it.
+	Budget *resultcache.Budget
+	// Catalogs builds the snapshots. All event loops share it.
+	Catalogs *Catalogs
+	// RenewSessions makes the pools replace each session as soon as no client uses it. The Cache calls it when the
+	// default settings of a role or of the database may have changed.
 	RenewSessions func()
-	Counts        *sqlstats.Counts
-	Panics        *panics.Reporter
-	Log           *slog.Logger
+	// Counts holds the event loop's counters of hits, misses and faults.
+	Counts *sqlstats.Counts
+	// Panics recovers and reports a panic during a background check of the system catalogs.
+	Panics *panics.Reporter
+	Log    *slog.Logger
 }
 
-// Cache is what the reads of all clients share.
+// Cache holds the state that the lookups of all clients on one event loop share.
 type Cache struct {
 	cfg  Config
 	deps Deps
 
+	// snapshots keeps this loop's current snapshot of each scope. The index is the scope.
 	snapshots [scopes]*snapshots
-	asking    map[*profileEntry]*shared // the profiles that a client of this loop is reading
-	verifier  verifier
-	narrowed  lists
+	// asking maps each profile that a client of this loop is reading from the home shard to that load, so that the
+	// loop's other clients can wait for it.
+	asking map[*profileEntry]*shared
+	// verifier compares a sample of the hits with the shards' answers.
+	verifier verifier
+	// narrowed keeps the strings of Answer.Narrowed, so that a lookup need not allocate one.
+	narrowed lists
 }
 
-// New returns a Cache that has read nothing. It asks no server before the first lookup.
+// New returns the Cache of one event loop. It asks no server before the first lookup.
 func New(cfg Config, deps Deps) *Cache {
 	c := &Cache{cfg: cfg, deps: deps, asking: map[*profileEntry]*shared{}}
 	c.verifier.cache = c
@@ -78,17 +101,19 @@ func New(cfg Config, deps Deps) *Cache {
 	return c
 }
 
-// EndCatalog ends all results and descriptions. It blocks, so it is not for the loop.
+// EndCatalog invalidates the catalog token, and with it all cached results and statement descriptions. It blocks, so do
+// not call it on the event loop.
 func (c *Cache) EndCatalog(ctx context.Context) error { return c.deps.EndCatalog(ctx) }
 
-// admitToken is resultcache.Lookup.Admit.
+// admitToken implements resultcache.Lookup.Admit. It asks the budget whether the named cache server may store one more
+// token of a value, and sets that token's lifetime in r.lookup. It returns the reason for a refusal, or "".
 func (r *Read) admitToken(server string) (refusal string) {
 	c := r.cache
 	r.lookup.ValueLife, refusal = c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))
 	return refusal
 }
 
-// server returns what the budget goes by for the cache server of that name.
+// server returns what the budget needs to know of the named cache server: its memory, and the number of servers.
 func (c *Cache) server(name string) resultcache.Server {
 	s := resultcache.Server{Name: name, Among: len(c.deps.Topology.Current().Caches)}
 	s.Used, s.Limit = c.deps.Memory(name)
@@ -98,15 +123,19 @@ func (c *Cache) server(name string) resultcache.Server {
 // shareWait is how long after its start a load may keep other statements waiting.
 const shareWait = time.Second
 
-// shared is a load that one party carries out and that tasks wait for.
+// shared is a load that is carried out once, while other tasks of the same event loop wait for it to end.
 type shared struct {
-	began   time.Time // zero: none is under way
+	// began is when the load in progress started. It is zero if no load is in progress.
+	began time.Time
+	// waiters are the tasks to wake when the load ends.
 	waiters []*task.Task
 }
 
+// running reports whether a load is in progress.
 func (s *shared) running() bool { return !s.began.IsZero() }
 
-// await returns when the load has ended or has taken shareWait, or when the task is interrupted.
+// await suspends t until the load has ended or has run for shareWait, or until t is interrupted. It returns at once if
+// no load is in progress.
 func (s *shared) await(t *task.Task, now time.Time) {
 	began := s.began
 	if left := shareWait - now.Sub(began); s.running() && left > 0 {
@@ -115,6 +144,7 @@ func (s *shared) await(t *task.Task, now time.Time) {
 	}
 }
 
+// end marks the load as finished, and wakes the tasks that wait for it.
 func (s *shared) end() {
 	waiters := s.waiters
 	*s = shared{}

@@ -10,17 +10,21 @@ import (
 	"ringside/internal/schema"
 )
 
-// configuration has the settings that shape answers, as a shard's configuration gives them. A result's key needs those
-// that a profile's digest lacks: the extensions' settings, and all of another shard than the home shard.
+// configuration holds the shaping settings as one shard's server configuration gives them. A result's key needs those
+// that a profile's digest lacks: the settings of extensions, and those of the shards other than the home shard.
 type configuration struct {
+	// settings maps the name of each shaping setting to its configured value.
 	settings shapingSettings
 
-	// What was known of the shard before settings were read:
-	stamps      schema.Stamps
-	definitions string // pgcatalog.ResultFacts.Version, which changes when an extension is installed
+	// stamps are the shard's polled stamps from just before settings was read. They reveal a later restart or reload.
+	stamps schema.Stamps
+	// definitions is the shard's pgcatalog.ResultFacts.Version from just before settings was read. It changes when an
+	// extension is installed.
+	definitions string
 }
 
-// refreshed returns c, unless the shard may have read its files since, or has other definitions than source.
+// refreshed returns the shard's current configuration. It asks the shard only if c may be outdated: the server may have
+// reread its configuration files, or source has other definitions than c was read under.
 func (c configuration) refreshed(
 	ctx context.Context, watcher *schema.Watcher, shard string, source *schema.Snapshot,
 ) (configuration, error) {
@@ -42,8 +46,9 @@ func (c configuration) precedes(polled schema.Polled) bool {
 	return c.stamps.Started != polled.Started || c.stamps.Configured != polled.Configured
 }
 
-// version returns the part of c that belongs into a key. It is empty for shards that are configured alike and leave
-// their extensions' defaults alone, so that their results have the keys that released builds give them.
+// version returns the text that c contributes to a result's key: the settings of extensions, and the built-in settings
+// that differ from home, the home shard's configuration. The text is empty for shards that are configured alike and
+// leave their extensions' defaults alone, so that their results have the keys that earlier releases give them.
 func (c configuration) version(home configuration) string {
 	own := maps.Clone(c.settings)
 	maps.DeleteFunc(own, func(name, value string) bool {
@@ -53,5 +58,5 @@ func (c configuration) version(home configuration) string {
 	if len(own) == 0 {
 		return ""
 	}
-	return fmt.Sprintf(" %q", own) // in the order of the names
+	return fmt.Sprintf(" %q", own) // fmt prints a map in the order of its keys.
 }

@@ -11,35 +11,42 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
+// checksumStatement asks a session for the checksum of the definitions of some relations and functions.
 var checksumStatement = wire.Own(pgcatalog.ChecksumSQL)
 
 // confirmation asks the sessions that have run a missed statement whether its definitions are still the snapshot's. A
-// key leaves out the settings that the snapshot says no statement can read, so without it:
+// key leaves out the settings that no statement can read according to the snapshot, so this could happen otherwise:
 //
 //  1. Direct DDL gives a table a policy that reads app.tenant. No sidecar has polled since.
-//  2. Tenant A inserts a row through the port, which ends the table's token.
+//  2. Tenant A inserts a row through the SQL port, which invalidates the table's token.
 //  3. A's read misses, and stores A's rows under the key that all tenants share.
 //  4. Tenant B's read hits.
 //
-// A client without any such setting needs it too, since the policy may show that client all rows.
+// A client without any such setting needs the confirmation too, since the policy may show that client all rows.
 type confirmation struct {
-	snapshot  *snapshot
-	session   *cacheable.Session
+	// snapshot is the snapshot under which the statement was found cacheable.
+	snapshot *snapshot
+	// session holds the search path and time zone under which the statement was found cacheable.
+	session *cacheable.Session
+	// questions has one checksum request for each session that has been asked.
 	questions []question
 }
 
-// question is the checksum that one session has been asked for.
+// question is a request to one session for the checksum of a statement's definitions.
 type question struct {
+	// answer receives the session's reply.
 	answer *backend.Answer
-	want   int64
+	// want is the checksum that the snapshot predicts.
+	want int64
 }
 
-// ask must follow the statement. Before it, DDL could commit between the two, as it does when the statement waits for
-// the DDL's lock.
+// ask sends be a request for the checksum of the definitions that shape uses, and does not wait for the reply. Call it
+// after sending the statement. If the request came first, DDL could commit between the two, as it does when the
+// statement waits for the DDL's lock.
 func (c *confirmation) ask(be *backend.Backend, shape *cacheable.Select) {
 	shard := slices.Index(c.snapshot.shards, be.Shard())
 	if shard < 0 {
-		return // the statement reads only home tables, and the session is there for an earlier one
+		return // The statement reads only home tables, and the session belongs to an earlier statement.
 	}
 	d := shape.Definitions(c.snapshot.schema, c.session, shard)
 	answer := be.Ask(checksumStatement,
@@ -49,7 +56,8 @@ func (c *confirmation) ask(be *backend.Backend, shape *cacheable.Select) {
 	c.questions = append(c.questions, question{answer, d.Checksum})
 }
 
-// holds reports whether a session was asked, and all that were have confirmed the snapshot.
+// holds reports whether at least one session was asked, and each has replied with the checksum that the snapshot
+// predicts.
 func (c *confirmation) holds() bool {
 	differs := func(q question) bool {
 		return !q.answer.Done || !bytes.Equal(q.answer.Rows[0][0], wire.Int8(q.want))

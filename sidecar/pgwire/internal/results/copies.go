@@ -9,30 +9,36 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// catalogCopy is the value that one cache server has had for the token of the catalogs.
+// catalogCopy is the value of the catalog token as it was fetched from one cache server.
 type catalogCopy struct {
+	// Place names the cache server, and has the epochs under which the value was fetched.
 	resultcache.Place
+	// stamp is the token's value.
 	stamp [resultcache.StampSize]byte
 }
 
+// catalogCopyOf returns the copy of the catalog token that a finished lookup has fetched as its first token.
 func catalogCopyOf(l *resultcache.Lookup) catalogCopy {
 	return catalogCopy{l.Place, [resultcache.StampSize]byte(l.Stamps)}
 }
 
-// catalogCopies are those that were fetched before a snapshot was read, by server. They are immutable.
+// catalogCopies maps the name of a cache server to the copy of the catalog token that was fetched from it before a
+// snapshot was read. The map is immutable.
 type catalogCopies map[string]catalogCopy
 
-// confirm reports whether a later copy shows that no DDL has come in between. An equal value is not enough:
+// confirm reports whether a copy that was fetched later shows that no DDL has invalidated the token in between. An
+// equal value is not enough, since the server must also have had its vnode all the time:
 //
-//  1. Server A is drained, so writers no longer clean it.
-//  2. DDL ends the other servers' copies.
+//  1. Server A is drained, so writers stop invalidating its entries.
+//  2. DDL invalidates the other servers' copies.
 //  3. A gets vnodes again, and still has its value.
 func (all catalogCopies) confirm(later catalogCopy) bool {
 	seen, found := all[later.Server]
 	return found && seen.stamp == later.stamp && later.Generation <= seen.Epoch
 }
 
-// with returns the copies of t's servers, of which the fetched ones replace those before.
+// with returns a new map in which the fetched copies replace the earlier ones. It drops the earlier copies of servers
+// that t does not have.
 func (all catalogCopies) with(fetched []catalogCopy, t *topology.Topology) catalogCopies {
 	next := catalogCopies{}
 	maps.Copy(next, all)
@@ -43,27 +49,37 @@ func (all catalogCopies) with(fetched []catalogCopy, t *topology.Topology) catal
 	return next
 }
 
-// copyFetcher fetches the token of the catalogs from all cache servers at once. It belongs to one event loop.
+// copyFetcher fetches the catalog token from all cache servers at once. It belongs to one event loop.
 type copyFetcher struct {
+	// newLink is Deps.NewLink, which makes the link to the cache servers for each probe.
 	newLink func(*resultcache.Lookup, func()) resultcache.Link
-	// done follows each fetch, with the copies that could be had. If there are none, it is told why.
-	done func(fetched []catalogCopy, obstacle string)
+	// done is called at the end of each fetch, with the copies that could be fetched. If there are none, reason says
+	// why.
+	done func(fetched []catalogCopy, reason string)
 
-	probes   []*probe
-	owed     int
-	fetched  []catalogCopy
+	// probes has one lookup for each vnode that a fetch asks by. Later fetches reuse them.
+	probes []*probe
+	// owed counts the probes of the current fetch that have not answered yet.
+	owed int
+	// fetched collects the copies that the current fetch has received so far.
+	fetched []catalogCopy
+	// obstacle is the reason why the most recently failed probe got no copy.
 	obstacle string
 }
 
-// probe fetches one copy.
+// probe fetches the catalog token from one cache server.
 type probe struct {
+	// lookup holds the request for the token, and then its answer.
 	lookup resultcache.Lookup
-	link   resultcache.Link
+	// link sends lookup to the cache server.
+	link resultcache.Link
 }
 
-// fetch asks by one vnode of each of t's servers, and by one more: during a ring change, readers use other servers too.
-func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, also uint16) {
-	vnodes := append(vnodeOfEachServer(t), also)
+// fetch starts to fetch the catalog token from each of t's cache servers, and calls f.done when all have answered. It
+// asks by one vnode of each server, and by extraVnode, because readers use other servers too during a ring change.
+// homeOnly is as in resultcache.Lookup.
+func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint16) {
+	vnodes := append(vnodeOfEachServer(t), extraVnode)
 	for len(f.probes) < len(vnodes) {
 		p := &probe{}
 		p.lookup.Tokens = []*resultcache.Token{{Key: tabletoken.Catalog.Key()}}
@@ -74,11 +90,14 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, also uint16) {
 	f.fetched = nil
 	for i, vnode := range vnodes {
 		l := &f.probes[i].lookup
-		l.Vnode, l.HomeOnly, l.Since = vnode, homeOnly, t.Results().Since
+		l.Vnode = vnode
+		l.HomeOnly = homeOnly
+		l.Since = t.Results().Since
 		f.probes[i].link.Find()
 	}
 }
 
+// take records the answer of one probe, and calls f.done if it was the last one outstanding.
 func (f *copyFetcher) take(l *resultcache.Lookup) {
 	if l.Outcome == resultcache.Bypass {
 		f.obstacle = l.Reason
@@ -91,6 +110,7 @@ func (f *copyFetcher) take(l *resultcache.Lookup) {
 	}
 }
 
+// vnodeOfEachServer returns one vnode of each of t's cache servers that has any.
 func vnodeOfEachServer(t *topology.Topology) (vnodes []uint16) {
 	for server := range t.Caches {
 		if vnode := slices.Index(t.CacheTable(), uint16(server)); vnode >= 0 {

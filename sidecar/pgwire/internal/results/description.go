@@ -14,13 +14,16 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// scope says which shards a statement's result depends on. Each has snapshots of its own, so that a shard that is down
-// does not keep the results of home tables from being served (promise P11).
+// scope says which shards a statement's result depends on. Each scope has its own snapshots, so that a shard that is
+// down does not keep the results of home tables from being served (promise P11).
 type scope uint8
 
 const (
+	// homeShard is the scope of statements whose tables are only on the home shard.
 	homeShard scope = iota
+	// allShards is the scope of all other statements.
 	allShards
+	// scopes is the number of scopes.
 	scopes
 )
 
@@ -35,41 +38,71 @@ func (s scope) shardsOf(t *topology.Topology) []string {
 	return names
 }
 
-// description is the part of a snapshot that lasts for as long as the catalogs and the enrolment do.
+// description is the part of a snapshot that lasts for as long as the system catalogs and the set of cached tables stay
+// the same. Successive snapshots share it.
 type description struct {
-	scope      scope
-	serial     uint64             // is higher in each later description of the scope
-	format     int                // of the cluster
-	since      uint64             // topology.Results.Since
-	shards     []string           // of the scope
-	sources    []*schema.Snapshot // by shard
-	configured []string           // likewise; see configuration.version
-	versions   []string           // likewise; pgcatalog.ResultFacts.Version and configured
-	defaults   []string           // likewise; see pgcatalog.ResultFacts
-	schema     *cacheable.Schema
-	// byStamps gives results the keys that 0360664 does, which any change of the catalogs replaces. Both builds then
-	// share their entries during an upgrade.
+	// scope says which shards the description covers.
+	scope scope
+	// serial numbers the descriptions of one scope. A later description has a higher number.
+	serial uint64
+	// format is the cluster format of the topology that the description was built for.
+	format int
+	// since is the epoch in which that topology's cached tables last changed (topology.Results.Since).
+	since uint64
+	// shards names the shards of the scope, the home shard first.
+	shards []string
+	// sources holds the system catalogs of each shard, in the order of shards.
+	sources []*schema.Snapshot
+	// configured holds what each shard's server configuration contributes to a result's key (see
+	// configuration.version), in the order of shards.
+	configured []string
+	// versions holds the version of each shard that goes into every result's key, in the order of shards. It is
+	// pgcatalog.ResultFacts.Version, or the catalog stamp under byStamps, followed by the shard's entry in configured.
+	versions []string
+	// defaults holds for each shard, in the order of shards, a text that changes with the default settings of its
+	// database and roles (pgcatalog.ResultFacts.Defaults).
+	defaults []string
+	// schema is the view of sources from which package cacheable decides whether a statement is cacheable.
+	schema *cacheable.Schema
+	// byStamps is true if results get the keys of release 0.3.0, all of which change with any change of the system
+	// catalogs. Sidecars of both releases then share their entries during an upgrade.
 	byStamps bool
 
+	// catalog is the catalog token, on which every lookup depends.
 	catalog resultcache.Token
-	tables  []table // in the order of the topology's records
+	// tables holds the cached tables, in the order of the topology's records.
+	tables []table
 }
 
-// table is an enrolled table.
+// table holds the tokens and the counters of a table whose results are cached.
 type table struct {
-	own, bulk  resultcache.Token
-	ownVersion int64         // see cacheable.Tokens
-	keyed      []keyedColumn // that readers may use, the best first
-	notWide    string        // why they may not use own; empty: they may
-	usage      *tabletoken.Counter
+	// own is the token that any write of the table invalidates. A read that is not narrowed depends on it.
+	own resultcache.Token
+	// bulk is the token that a write invalidates if its values are not reported. Every narrowed read depends on it.
+	bulk resultcache.Token
+	// ownVersion is added to the version in the key of each result that depends on the table's own token (see
+	// cacheable.Tokens).
+	ownVersion int64
+	// keyed lists the keyed columns by which readers may narrow a read, the best first.
+	keyed []keyedColumn
+	// notWide is the reason why readers may not use the table's own token, so that only narrowed reads are cached. It
+	// is empty if they may.
+	notWide string
+	// usage counts the table's hits and misses.
+	usage *tabletoken.Counter
 }
 
+// keyedColumn is a column of a cached table that has a token for each of its values.
 type keyedColumn struct {
-	name, qualified string
-	id              tabletoken.Column
+	// name is the column's name alone.
+	name string
+	// qualified is the name as schema.table.column.
+	qualified string
+	// id makes the keys of the tokens of the column's values.
+	id tabletoken.Column
 }
 
-// describes reports whether d is of the enrolment and the shards of t.
+// describes reports whether d was built for the cached tables, the cluster format and the shards that t has.
 func (d *description) describes(t *topology.Topology) bool {
 	if d.since != t.Results().Since || d.format != t.Format() || d.shards[0] != t.Home() {
 		return false
@@ -81,13 +114,15 @@ func (d *description) describes(t *topology.Topology) bool {
 	return len(d.shards) == len(t.Shards) && !slices.ContainsFunc(t.Shards, lacks)
 }
 
-// hasInputsOf reports whether derive would give next what d has, under the same topology.
+// hasInputsOf reports whether d and next have the same inputs, so that derive would make next equal to d under the same
+// topology.
 func (d *description) hasInputsOf(next *description) bool {
 	return d.byStamps == next.byStamps && slices.Equal(d.sources, next.sources) &&
 		slices.Equal(d.configured, next.configured)
 }
 
-// onlyHome reports whether t has all tables of a statement on the home shard and nowhere else.
+// onlyHome reports whether all tables that the statement of v reads are on the home shard and nowhere else, according
+// to t. It is always false under byStamps.
 func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool {
 	return !d.byStamps && !v.Guarded && !slices.ContainsFunc(v.Tables, func(i int) bool {
 		record := t.Table(d.tables[i].own.Table)
@@ -95,7 +130,7 @@ func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool 
 	})
 }
 
-// derive completes d from its sources and t's records.
+// derive fills in d's versions, defaults, schema, catalog token and tables, from its sources and t's records.
 func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	var catalogs []*cacheable.Catalog
 	for i, source := range d.sources {
@@ -115,6 +150,7 @@ func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	}
 }
 
+// enrolledOf converts the topology's record of a cached table into the form that package cacheable takes.
 func enrolledOf(record enrolment.Table) cacheable.Enrolled {
 	e := cacheable.Enrolled{Name: record.Name, Token: string(tabletoken.Of(record.Name)), Keyed: record.Keyed}
 	switch record.State {
@@ -128,6 +164,7 @@ func enrolledOf(record enrolment.Table) cacheable.Enrolled {
 	return e
 }
 
+// tableOf builds the table for a record of the topology. usable says which of its tokens readers may use.
 func tableOf(record enrolment.Table, usable cacheable.Tokens, usage *tabletoken.Usage) table {
 	id := tabletoken.Of(record.Name)
 	t := table{

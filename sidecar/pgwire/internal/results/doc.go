@@ -1,24 +1,52 @@
-// Package results answers SELECTs from cached results, and fills the cache (promise P3).
+// Package results answers SELECTs from cached results, and fills the cache. It keeps promise P3, "no stale read", of
+// docs/design/architecture.md.
 //
-// Catalogs has what all clients share: a snapshot of the catalogs, by which package cacheable judges statements, and a
-// profile of each role under its settings. Read is one worker's lookup:
+// # Types
 //
-//  1. It fetches the tokens that the statement needs (needs.go), and the result, in one round.
-//  2. If the result's stamps are the tokens, it is a hit.
-//  3. Otherwise the statement goes to its shards, and its answer is stored with the tokens of step 1.
+//	Catalogs  one for the sidecar; builds snapshots from the shards' system catalogs (shared.go)
+//	Cache     one for each event loop; keeps that loop's snapshots up to date (cache.go, snapshot.go)
+//	Read      one for each worker; looks up one statement at a time, and stores its answer after a miss (read.go)
+//	Premises  let a standby run a statement that has missed (premises.go)
+//
+// Cache and Read belong to one event loop. Catalogs is safe for concurrent use.
+//
+// # A lookup
+//
+//  1. Read checks that the statement is cacheable under the current snapshot and the client's profile (plan.go).
+//  2. It fetches the tokens on which the statement depends (needs.go), and the stored result, in one round trip.
+//  3. If the result's stamps equal the tokens' values, the lookup is a hit.
+//  4. Otherwise the statement goes to its shards, and Read stores the answer with the values of step 2 (store.go).
+//
+// # Terms
+//
+//   - A token is a cache entry with a random value, which a write invalidates (package tabletoken). A table has its
+//     own token for all writes, a token for each value of a keyed column, and a bulk token for writes whose values are
+//     not reported. A read is narrowed if it depends on tokens of values instead of the table's own token.
+//   - The catalog token is the token that DDL invalidates. Each cache server has an independent copy of it.
+//   - A result's stamps are the values that its tokens had before its statement was sent.
+//   - A snapshot is what the system catalogs and the topology say about the cached tables. Package cacheable decides
+//     from it whether a statement is cacheable. A check builds a new snapshot, or renews the last one.
+//   - A scope is the set of shards that a snapshot covers: the home shard, or all shards.
+//   - A profile is what the home shard reports for one role under one set of settings, such as its search path.
+//   - A shape is a statement without its literal values. A shaping setting is one that may change an answer.
+//   - Locals are the settings of the client's transaction, from SET LOCAL or set_config.
+//   - A bypass sends a statement to its shards without using the cache. Its reason is a text for the user.
+//   - The polls are the periodic queries by which the sidecars notice that a shard's system catalogs have changed.
+//   - Direct DDL and direct writes are those that reach a shard without passing through a sidecar.
 //
 // # Invariants
 //
-//   - A result is stored only with tokens that were fetched before its statement was sent, none of them poison.
-//   - A snapshot is read after the token of the catalogs, and judges only for readers that find their cache
-//     server's copy of it unchanged.
-//   - It lasts for as long as the polls confirm it, and then no shard is asked. A change that they tell of ends it
-//     within changeGrace, unless such changes come so often that reading the catalogs would burden the shards.
-//   - A key has all else that the answer depends on: text, values, formats, role, settings, the last flush, and the
-//     versions of the definitions that it uses. So only a role's own success can give it a result.
-//   - A result is stored only if each session that has computed it confirms the snapshot's definitions, so that after
-//     direct DDL it is at most late, and never one of another client's settings (confirmation.go).
+//   - A result is stored only with token values that were fetched before its statement was sent. None of them is a
+//     write intent.
+//   - A snapshot is read after the catalog token. A reader uses the snapshot only if it finds its cache server's copy
+//     of that token unchanged.
+//   - A snapshot lasts for as long as the polls confirm it, and no shard is asked meanwhile. A change that the polls
+//     report ends it within changeGrace, unless such changes come so often that reading the system catalogs would
+//     burden the shards.
+//   - A result's key covers everything besides the tokens that the answer depends on: text, values, formats, role,
+//     settings, the last flush, and the versions of the definitions that it uses. So a role is served only results of
+//     statements that have succeeded for that same role.
+//   - A result is stored only if each session that has computed it confirms the snapshot's definitions. So after direct
+//     DDL a result is at most late, and was never computed under another client's settings (confirmation.go).
 //   - Any failure of the cache sends the statement to its shards.
-//
-// Cache and Read belong to one event loop.
 package results

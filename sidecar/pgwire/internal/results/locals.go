@@ -8,14 +8,17 @@ import (
 	sqlplan "ringside/internal/sql/plan"
 )
 
-// This file tells what a server would say to a statement that only gives its transaction settings.
+// This file predicts a server's answer to a statement that only changes the settings of its transaction, so that such
+// a statement needs no session.
 
-// needsServer reports whether a setting may shape an answer, or be refused.
+// needsServer reports whether only a server can tell the effect of a setting, because the setting may shape an answer
+// or may be refused.
 func needsServer(schema *cacheable.Schema, s sqlplan.Setting) bool {
 	return !s.Plain || schema.MayRead(s.Name)
 }
 
-// KnowsSetConfig reports whether the client's calls of set_config are those of the built-in function.
+// KnowsSetConfig reports whether the client's calls of set_config are certain to reach the built-in function. It may
+// wait for a snapshot.
 func (r *Read) KnowsSetConfig(c Client) bool {
 	if c.ResultObstacle() != "" {
 		return false
@@ -24,8 +27,9 @@ func (r *Read) KnowsSetConfig(c Client) bool {
 	return why == "" && !snap.schema.HasOwnSetConfig()
 }
 
-// Foresee returns what set_config gives for each of the client's next settings, if a server accepts them and reports no
-// changed parameter. Otherwise it returns nil. Like a hit, the answer follows all DDL that has been acknowledged.
+// Foresee predicts what set_config returns for each of next, the settings that the client is about to give its
+// transaction. It returns nil unless a server is known to accept them all without reporting a changed parameter. Like a
+// hit, the prediction reflects all DDL that has been acknowledged.
 func (r *Read) Foresee(c Client, next []sqlplan.Setting) (shown []string, err error) {
 	if c.ResultObstacle() != "" {
 		return nil, nil
@@ -46,10 +50,10 @@ func (r *Read) Foresee(c Client, next []sqlplan.Setting) (shown []string, err er
 		if !slices.ContainsFunc(next, asked) {
 			return p.show(next), nil
 		}
-		if p.by != r.cache.deps.Topology.Current() { // it has changed during a wait
+		if p.by != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
 			continue
 		}
-		r.scratch = append(r.scratch[:0], make([]byte, keyHead)...) // no entry has this key
+		r.scratch = append(r.scratch[:0], make([]byte, keyHead)...) // No entry has this key: only the token matters.
 		r.needs.findDefinitions(p.snapshot, 0)
 		confirmed := r.lookUp(c, p)
 		if r.lookup.Outcome == resultcache.Bypass {
@@ -62,13 +66,15 @@ func (r *Read) Foresee(c Client, next []sqlplan.Setting) (shown []string, err er
 	return nil, nil
 }
 
-// show returns the values of the last settings of the profile's transaction.
+// show returns what set_config returns for each of last, which are the final locals of the plan's profile.
 func (p plan) show(last []sqlplan.Setting) []string {
-	shown, said := make([]string, len(last)), p.profile.shown
+	shown := make([]string, len(last))
+	byServer := p.profile.shown
 	for i, s := range slices.Backward(last) {
 		shown[i] = s.Value
 		if needsServer(p.snapshot.schema, s) {
-			shown[i], said = said[len(said)-1], said[:len(said)-1]
+			shown[i] = byServer[len(byServer)-1]
+			byServer = byServer[:len(byServer)-1]
 		}
 	}
 	return shown

@@ -2,7 +2,8 @@ package results
 
 import "ringside/internal/sql/cacheable"
 
-// countMiss adds a miss to the history of its shape and to the usage of its tables. It returns Answer.InvalidatedBy.
+// countMiss adds a miss to the history of its shape and to the usage of its tables. It returns the table whose write
+// has caused the miss, or "" if there is none.
 func (r *Read) countMiss(shape *cacheable.Select) (invalidatedBy string) {
 	if ended := r.lookup.Ended; ended != nil && ended.Table != "" {
 		invalidatedBy = ended.Table
@@ -14,7 +15,7 @@ func (r *Read) countMiss(shape *cacheable.Select) (invalidatedBy string) {
 	return invalidatedBy
 }
 
-// whyBackedOff returns the Answer.Bypass of a statement whose history wants no lookup.
+// whyBackedOff returns the reason for the bypass of a statement whose history says that a lookup is not worthwhile.
 func whyBackedOff(h *cacheable.History) string {
 	if h.NeverRepeats() {
 		return "it has backed off, since its values never repeat"

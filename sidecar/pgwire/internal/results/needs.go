@@ -11,36 +11,55 @@ import (
 	"ringside/internal/tabletoken"
 )
 
-// maxValueTokens bounds the tokens of values in one lookup.
+// maxValueTokens is the most tokens of values that one lookup may depend on.
 const maxValueTokens = 4 * bind.MaxValues
 
-// needs works out the tokens on which one execution of a statement depends. It allocates nothing once warm.
+// needs works out the tokens on which one execution of a statement depends. It reuses its memory, so it allocates
+// nothing once it is warm.
 type needs struct {
-	tokens   []*resultcache.Token
-	values   []*resultcache.Token // those of values; it keeps the memory of earlier ones beyond its length
-	narrowed []string             // the keyed columns that it uses
-	version  int64                // of the definitions, and of the triggers behind the tokens
-	tables   []tableUse
-	reads    []countedRead
+	// tokens lists all tokens that the execution depends on: the catalog token, those of its tables, and those of
+	// values.
+	tokens []*resultcache.Token
+	// values lists the distinct tokens of keyed columns' values. The tokens of earlier executions stay beyond its
+	// length, for reuse.
+	values []*resultcache.Token
+	// narrowed names the keyed columns whose tokens the execution uses, as schema.table.column.
+	narrowed []string
+	// version goes into the result's key. It changes with the definitions that the statement uses, and with the
+	// triggers that invalidate its tokens.
+	version int64
+	// tables has an entry for each table that the statement reads, for counting hits and misses.
+	tables []tableUse
+	// reads has an entry for each mention of a table in the statement, for counting which columns restrict reads.
+	reads []countedRead
 
+	// reader extracts the values of keyed columns from the statement's literals and parameters.
 	reader bind.KeyReader
+	// params holds the execution's parameters for reader, only while find runs.
 	params bind.Params
-	keys   []bind.Key
+	// keys is scratch space for the values that reader returns.
+	keys []bind.Key
 }
 
-// tableUse is a table that the statement reads.
+// tableUse records how a statement depends on one of the tables that it reads.
 type tableUse struct {
+	// usage counts the table's hits and misses.
 	usage *tabletoken.Counter
-	wide  bool // it depends on the table's own token
+	// wide is true if the read is not narrowed, and so depends on the table's own token.
+	wide bool
 }
 
-// countedRead is one of tabletoken.Reads.
+// countedRead is one mention of a table in a statement, as tabletoken.Reads counts it.
 type countedRead struct {
-	usage     *tabletoken.Counter
+	// usage is the counter of the mentioned table.
+	usage *tabletoken.Counter
+	// confining names the columns, keyed or not, that restrict the mention to a few values. It is empty if there are
+	// none, or if the values are of no use.
 	confining enrolment.Columns
 }
 
-// find returns why the statement cannot be cached with the tokens that its tables have, or "".
+// find fills n with the tokens on which the request depends. It returns why the statement cannot be cached with the
+// tokens that its tables have, or "". utf8 is true if the client's encoding is UTF-8.
 func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 	st := q.Statement
 	n.params = bind.Params{}
@@ -48,7 +67,7 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 		n.params = q.Binding.Params
 		n.params.Types = st.ParameterTypes()
 	}
-	sameSettings := st.RunsUnder == "" // otherwise its literals may be in another encoding
+	sameSettings := st.RunsUnder == "" // Otherwise the statement's literals may be in another encoding.
 	n.reader.Reset(&st.Scanned, &n.params, utf8 && sameSettings)
 	n.findDefinitions(p.snapshot, p.verdict.Version)
 
@@ -67,12 +86,13 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 		}
 	}
 	n.tokens = append(n.tokens, n.values...)
-	n.reader.Reset(nil, nil, false) // the statement and its parameters may be large
+	n.reader.Reset(nil, nil, false) // Drop the references: the statement and its parameters may be large.
 	n.params = bind.Params{}
 	return bypass
 }
 
-// findDefinitions is find for an answer that depends on no rows.
+// findDefinitions resets n for an answer that depends on no rows, and so only on the catalog token of s. version is
+// that of the definitions which the answer uses.
 func (n *needs) findDefinitions(s *snapshot, version int64) {
 	n.version = version
 	n.tokens = append(n.tokens[:0], &s.catalog)
@@ -82,7 +102,8 @@ func (n *needs) findDefinitions(s *snapshot, version int64) {
 	n.reads = n.reads[:0]
 }
 
-// narrow adds the tokens of values for all mentions of a table, or for none.
+// narrow tries to make the read of t depend on tokens of values instead of t's own token, and reports whether it has.
+// It adds the tokens for all mentions of the table, or for none.
 func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	if len(mentions) == 0 {
 		n.reads = append(n.reads, countedRead{t.usage, ""})
@@ -95,7 +116,7 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 		read := countedRead{t.usage, mentions[i].Columns}
 		keyed, narrowed := n.narrowMention(t, mentions[i].By)
 		if keyed && !narrowed {
-			read.confining = "" // by its values, which are too many or not understood
+			read.confining = "" // The keyed column does not help: its values are too many or not understood.
 		}
 		n.reads = append(n.reads, read)
 		all = all && narrowed
@@ -107,7 +128,9 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	return all
 }
 
-// narrowMention uses the first keyed column whose values it can read.
+// narrowMention adds the tokens of values for one mention of t, which the conditions in by restrict. It uses the first
+// keyed column whose values it can read. keyed is true if some condition is on a keyed column, and narrowed is true if
+// tokens were added.
 func (n *needs) narrowMention(t *table, by []bind.Confinement) (keyed, narrowed bool) {
 	for _, column := range t.keyed {
 		at := slices.IndexFunc(by, func(c bind.Confinement) bool { return c.Column == column.name })
@@ -130,6 +153,7 @@ func (n *needs) narrowMention(t *table, by []bind.Confinement) (keyed, narrowed 
 	return keyed, false
 }
 
+// addValue adds the token for one value of a keyed column of t to n.values, unless it is there already.
 func (n *needs) addValue(t *table, column tabletoken.Column, value []byte) {
 	known := len(n.values)
 	n.values = slices.Grow(n.values, 1)[:known+1]
@@ -145,14 +169,15 @@ func (n *needs) addValue(t *table, column tabletoken.Column, value []byte) {
 	}
 }
 
-// size returns about the bytes that a long array has left.
+// size estimates the bytes that n.keys keeps allocated, which are many after a statement with a long array.
 func (n *needs) size() int {
 	const perKey = 48
 	return perKey * cap(n.keys)
 }
 
-// count adds the lookup to what the choice of keyed columns and of pauses goes by. hits is 0 unless it has hit.
-// Its columns count only if the statement's values repeat, since otherwise no keyed column could give it a hit.
+// count adds the lookup to the tables' usage counters, from which keyed columns and pauses are chosen. hits is the
+// weight of a hit, or 0 for any other outcome. repeats is true if the statement's values repeat. Only then are its
+// restricting columns counted, since otherwise no keyed column could give it a hit.
 func (n *needs) count(hits uint64, repeats bool) {
 	if repeats {
 		for _, read := range n.reads {
@@ -171,15 +196,18 @@ func (n *needs) count(hits uint64, repeats bool) {
 	}
 }
 
-// maxLists bounds a lists.
+// maxLists is the most strings that a joinedLists keeps. It starts afresh when it is full.
 const maxLists = 1024
 
-// lists joins names by commas, and allocates only for a new list.
+// lists joins names with commas, and keeps each joined string so that only a new list allocates.
 type lists struct {
+	// known maps each joined string to itself.
 	known map[string]string
-	text  []byte
+	// text is the buffer in which join builds a list.
+	text []byte
 }
 
+// join returns the names separated by ", ", or "" if there are none.
 func (l *lists) join(names []string) string {
 	if len(names) == 0 {
 		return ""

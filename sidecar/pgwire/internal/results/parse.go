@@ -9,8 +9,9 @@ import (
 // This file keeps a server's description of a cacheable statement beside its results, so that a driver's Parse needs no
 // session. A description depends on the definitions and the profile, and on no table's token.
 
-// Describe returns the ParameterDescription and the RowDescription of a statement, which are valid until the task
-// waits. If it returns none, keeps says that it has begun to capture out, and the caller must call KeepDescription.
+// Describe looks up the cached ParameterDescription and RowDescription of st. The messages are valid until the task
+// waits. If there are none, keeps may be true: Describe has then begun to capture out, and the caller must call
+// KeepDescription after asking a server.
 func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (messages []byte, keeps bool, err error) {
 	q := Request{Statement: st, parses: true}
 	if refusal(c, q) != "" || st.Plan.Select.History.BackedOff() {
@@ -29,7 +30,8 @@ func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (message
 	return nil, true, nil
 }
 
-// KeepDescription stores what the server has said, unless that is nil, or the server has given a notice too.
+// KeepDescription ends the capture that Describe has begun, and stores messages, the server's description of the
+// statement. It stores nothing if messages is nil or too large, or if the server has sent a notice too.
 func (r *Read) KeepDescription(out *wire.Output, messages []byte) {
 	out.EndCapture()
 	if messages == nil || r.capture.Spoiled || len(messages) > resultcache.MaxSize {

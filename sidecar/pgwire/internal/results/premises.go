@@ -8,18 +8,22 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// Premises are the definitions and settings by which a statement was judged to do nothing but read its tables, with
-// the same answer on any server that has the same rows. They let a replica's session confirm that.
+// Premises are the definitions and settings under which a statement was found to do nothing but read its tables, with
+// the same answer on any server that has the same rows. They let a standby's session confirm that it has the same.
 type Premises struct {
-	shape        *cacheable.Select
-	profile      *profile
+	// shape is the analyzed SELECT.
+	shape *cacheable.Select
+	// profile is the client's profile, whose settings the standby must match.
+	profile *profile
+	// confirmation holds the snapshot, and the standby's reply on whether its definitions match that snapshot.
 	confirmation confirmation
 }
 
-// Premises follows a Find that has given no hit. It returns nil unless a replica may run the statement. That includes
-// one that has backed off, or whose table is paused. The error is the statement's.
+// Premises returns the premises under which a standby may run the statement, or nil if only the primary may. A standby
+// may also run a statement that has backed off, or whose table is paused. Call it after a Find that has given no hit.
+// The caller must fail the statement with an error that it returns.
 func (r *Read) Premises(c Client, q Request) (*Premises, error) {
-	if r.cached != nil && r.Missed() { // a replica may give rows in another order than the verified result has
+	if r.cached != nil && r.Missed() { // A standby may order the rows differently from the result being verified.
 		return nil, nil
 	}
 	if refusal(c, q) != "" {
@@ -35,32 +39,34 @@ func (r *Read) Premises(c Client, q Request) (*Premises, error) {
 	}
 	judged := confirmation{snapshot: p.snapshot, session: &p.profile.session}
 	if r.Missed() && (judged.snapshot != r.confirmation.snapshot || judged.session != r.confirmation.session) {
-		return nil, nil // the result's key was made under other premises
+		return nil, nil // The result's key was made under other premises.
 	}
 	return &Premises{shape: q.Statement.Plan.Select, profile: p.profile, confirmation: judged}, nil
 }
 
-// Confirmed says that the statement of a miss has run under p, so that End may store its answer.
+// Confirmed records that a standby has run the statement of a miss under p, so that End may store its answer.
 func (r *Read) Confirmed(p *Premises) {
 	if r.Missed() {
 		r.confirmation = p.confirmation
 	}
 }
 
-// Covers reports whether the definitions of a shard are among the premises.
+// Covers reports whether the snapshot of the premises has the definitions of the named shard.
 func (p *Premises) Covers(shard string) bool {
 	return slices.Contains(p.confirmation.snapshot.shards, shard)
 }
 
-// AskDefinitions follows the statement in its session, and waits for nothing.
+// AskDefinitions asks the session be for the checksum of the statement's definitions, and does not wait for the reply.
+// Call it after sending the statement to be.
 func (p *Premises) AskDefinitions(be *backend.Backend) { p.confirmation.ask(be, p.shape) }
 
-// SameDefinitions reports whether that session has confirmed the definitions.
+// SameDefinitions reports whether the session given to AskDefinitions has replied that its definitions are the
+// snapshot's.
 func (p *Premises) SameDefinitions() bool { return p.confirmation.holds() }
 
-// AskSettings asks a session for its settings. Once they have come, difference names one that may shape an answer
-// otherwise than the client's does on the home shard, or is empty. Rights need no comparison: a standby enforces those
-// that it has replayed.
+// AskSettings asks the session be for its shaping settings, and does not wait for the reply. Call difference once the
+// reply has come. It names a setting that differs from the client's on the home shard, or returns "". Rights need no
+// comparison: a standby enforces those that it has replayed.
 func (p *Premises) AskSettings(be *backend.Backend) (difference func() (string, error)) {
 	answer := be.Ask(shapingStatement)
 	return func() (string, error) {
@@ -69,13 +75,15 @@ func (p *Premises) AskSettings(be *backend.Backend) (difference func() (string, 
 	}
 }
 
-// Comparable reports whether AskSettings covers all settings that the statement may read.
+// Comparable reports whether AskSettings covers all settings that the statement may read. It does not if a function
+// computes the name of a setting.
 func (p *Premises) Comparable() bool {
 	_, computed := p.profile.shaping[pgcatalog.ComputedSetting]
 	return !computed
 }
 
-// SettingsID identifies what AskSettings compares with.
+// SettingsID returns a digest of the client's settings with which AskSettings compares. Equal digests mean the same
+// comparison.
 func (p *Premises) SettingsID() [32]byte { return p.profile.shapingID }
 
 // StatementTimeout returns the client's statement_timeout.

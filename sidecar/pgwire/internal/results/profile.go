@@ -25,15 +25,22 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// maxProfiles bounds the profiles of a snapshot.
+// maxProfiles is the most profiles that a snapshot keeps. All are dropped when one more is needed.
 const maxProfiles = 1024
 
+// profileStatement asks a session for three lines: the stamp of the roles, its shaping settings, and its profile.
 var profileStatement = wire.Own(pgcatalog.StampedProfileSQL)
 
-// profileKey names the clients that have the same profile.
-type profileKey struct{ user, settings string }
+// profileKey identifies the clients that have the same profile.
+type profileKey struct {
+	// user is the role that the clients have logged in as.
+	user string
+	// settings encodes those of their session settings and locals that may affect a cacheable statement.
+	settings string
+}
 
-// keyOf leaves out the settings that no cacheable statement can read. It also returns the locals that are left.
+// keyOf returns the key of the client's profile under locals. The key leaves out the settings that no cacheable
+// statement can read. keyOf also returns the locals that the key includes.
 func keyOf(client Client, schema *cacheable.Schema, locals []sqlplan.Setting) (profileKey, []sqlplan.Setting) {
 	builtIn, custom := client.SplitSettings()
 	matters := func(s sqlplan.Setting) bool { return needsServer(schema, s) }
@@ -50,54 +57,80 @@ func keyOf(client Client, schema *cacheable.Schema, locals []sqlplan.Setting) (p
 	return key, locals
 }
 
-// profile is what a session says for them. It is immutable.
+// profile is what a session on the home shard reports for the role and the settings of one profileKey. It is immutable.
 type profile struct {
-	session       cacheable.Session
-	readCommitted bool          // by default
-	patience      time.Duration // how long a statement may wait for another's execution
-	digest        [32]byte      // of all this, the key and the snapshot's versions
+	// session holds the search path and the kind of time zone, on which the meaning of a statement depends.
+	session cacheable.Session
+	// readCommitted is true if the default isolation level is READ COMMITTED, or the equivalent READ UNCOMMITTED.
+	readCommitted bool
+	// patience is how long a statement that has missed may wait for another reader to compute the same result.
+	patience time.Duration
+	// digest is a hash of the profile's key, the session's report and the snapshot's versions. It goes into each
+	// result's key.
+	digest [32]byte
 
-	shaping          shapingSettings
-	shapingID        [32]byte // a digest of shaping and of digest, which changes when an extension is installed
+	// shaping holds the session's values of the shaping settings that a cacheable statement may read.
+	shaping shapingSettings
+	// shapingID is a hash of the shaping settings and of digest, which changes when an extension is installed.
+	shapingID [32]byte
+	// statementTimeout is the session's statement_timeout, as the server shows it.
 	statementTimeout string
 
-	shown   []string // what set_config returns for each local setting of the key
-	reports bool     // those change a parameter that a server reports; then shown is nil
+	// shown holds what set_config returns for each of the locals in the profile's key.
+	shown []string
+	// reports is true if the locals in the profile's key change a parameter that a server reports to its client. shown
+	// is then nil.
+	reports bool
 }
 
-// profiles are those of a snapshot. All event loops share them.
+// profiles holds the profiles that belong to a snapshot. All event loops share them.
 type profiles struct {
-	mu    sync.RWMutex
+	// mu guards byKey.
+	mu sync.RWMutex
+	// byKey has an entry for each combination of role and settings that clients have used.
 	byKey map[profileKey]*profileEntry
 }
 
-// profileEntry has the last profile of one key.
+// profileEntry holds the latest profile of one key, and the state of reading the next.
 type profileEntry struct {
-	last    atomic.Pointer[datedProfile] // its profile is nil before the first
-	readers atomic.Int32                 // the clients that are reading the next one
-	fault   atomic.Pointer[profileFault] // nil unless the last reading has failed for a lasting cause
+	// last is the most recently read profile. It is never nil, but its profile field is nil before the first reading.
+	last atomic.Pointer[datedProfile]
+	// readers counts the clients, on all event loops, that are reading this profile from the home shard.
+	readers atomic.Int32
+	// fault is set if the last reading has failed for a lasting cause, and is nil otherwise.
+	fault atomic.Pointer[profileFault]
 }
 
 // profileFault is a server's refusal to give a profile.
 type profileFault struct {
-	reason  string    // why results are not cached
-	retryAt time.Time // until then no client asks again, so that not every statement logs an error on the server
+	// reason tells the user why results are not cached.
+	reason string
+	// retryAt is the time before which no client asks for the profile again, so that not every statement logs an error
+	// on the server.
+	retryAt time.Time
 }
 
-// faultPause is the time from a profileFault to the next reading.
+// faultPause is how long after a profileFault the profile is read again.
 const faultPause = time.Second
 
+// datedProfile is a profile with the facts that tell whether it is still current.
 type datedProfile struct {
 	*profile
+	// Freshness says when the profile is due to be read again and when it expires, unless the polls confirm it.
 	schema.Freshness
-	serial uint64 // of the description under which it was read
-	logins uint64 // likewise, schema.Polled.Logins
-	roles  string // schema.Stamps.Roles, as its session has seen it
+	// serial is the serial of the description under which the profile was read.
+	serial uint64
+	// logins is the home shard's schema.Polled.Logins when the profile was read. That counts the changes which may give
+	// a session other roles or settings.
+	logins uint64
+	// roles is the stamp of the roles (schema.Stamps.Roles), as seen by the session that reported the profile.
+	roles string
 }
 
-// freshnessUnder is never due while the polls confirm the profile. It has expired if they have told of other roles or
-// settings, or if the catalogs have changed since the profile was read. DDL that changes a grant often changes a
-// membership too, and the old profile must not meet the new grant in one key:
+// freshnessUnder returns how long the profile may be used with snap. The profile is never due while the polls confirm
+// it. It has expired if they have reported other roles or settings, or if the system catalogs have changed since it was
+// read. DDL that changes a grant often changes a membership too, and the old profile must not meet the new grant in one
+// key:
 //
 //  1. Direct DDL gives a group a view, and a role that group. The sidecar reads the catalogs.
 //  2. The role's result is stored under the view's new version and the profile without the group.
@@ -112,6 +145,7 @@ func (p *datedProfile) freshnessUnder(snap *snapshot, now time.Time) schema.Fres
 	return p.Freshness
 }
 
+// entry returns the entry for key, and creates an empty one if there is none.
 func (p *profiles) entry(key profileKey) *profileEntry {
 	p.mu.RLock()
 	entry := p.byKey[key]
@@ -131,13 +165,15 @@ func (p *profiles) entry(key profileKey) *profileEntry {
 	return p.byKey[key]
 }
 
-// longestPatience bounds the wait for another reader's execution.
+// longestPatience is the longest that any statement waits for another reader to compute the same result.
 const longestPatience = time.Minute
 
+// noProfile is the reason for a bypass while the client has no valid profile.
 const noProfile = "its role's settings are being read"
 
-// profileOf returns the profile of a client whose transaction has these settings, or why there is none. It may ask the
-// home shard, and then fails as the statement would if that is overloaded.
+// profileOf returns the profile of a client whose transaction has the settings locals. If there is none, it returns nil
+// and the reason for the bypass. It may ask the home shard, and then fails as the statement would if that shard is
+// overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry := snap.profiles.entry(key)
@@ -148,7 +184,7 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 	paused := fault != nil && now.Before(fault.retryAt)
 	switch {
 	case !freshness.Due(now), leftToOthers, paused:
-	case c.asking[entry] != nil: // a task can wait only for a client of its own loop
+	case c.asking[entry] != nil: // A task can wait only for a client of its own loop.
 		c.asking[entry].await(client.Task(), now)
 	case client.MayAsk():
 		if err := c.askProfile(client, snap, key, locals, entry); err != nil {
@@ -164,6 +200,9 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 	return nil, noProfile, nil
 }
 
+// askProfile reads the profile for key from the home shard, in a session with the client's role and settings, and
+// stores it in entry. If the server rejects the request or is down, askProfile stores no profile and returns nil, so
+// that the statement runs without the cache.
 func (c *Cache) askProfile(
 	client Client, snap *snapshot, key profileKey, locals []sqlplan.Setting, entry *profileEntry,
 ) error {
@@ -178,12 +217,13 @@ func (c *Cache) askProfile(
 	}()
 	answer, shown, err := client.AskHome(profileStatement, locals)
 	pg, rejected := errors.AsType[*pgconn.PgError](err)
-	byOwnTimeout := len(locals) > 0 && client.Task().Interrupted() == nil // which the client's SET would not have met
+	// A timeout among the locals may have cancelled the request. The client's own SET would not have met that timeout.
+	byOwnTimeout := len(locals) > 0 && client.Task().Interrupted() == nil
 	if rejected && pg.Routine != "" && (pg.Code != sqlerr.Cancelled || byOwnTimeout) {
 		c.noteRejection(entry, pg, len(locals) > 0)
-		return nil // the server may still take the statement
+		return nil // The server may still accept the client's statement.
 	} else if sqlerr.IsOutage(err) {
-		return nil // the statement may need only other shards
+		return nil // The client's statement may need only other shards.
 	} else if err != nil {
 		return err
 	}
@@ -205,9 +245,10 @@ func (c *Cache) askProfile(
 	next.shown = shown
 	next.reports = len(shown) < len(locals)
 	if last := entry.last.Load().profile; last != nil && last.equals(next) {
-		next = last // by which the verdicts are kept
+		next = last // Keep the same pointer, since Read.Premises compares profiles by their addresses.
 	} else if last != nil {
-		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) }) // as in checker.after
+		// The results of the old profile must not return if the change is undone. checker.check does the same.
+		c.deps.Runner.Go(func(ctx context.Context) { _ = c.deps.EndCatalog(ctx) })
 	}
 	entry.fault.Store(nil)
 	freshness := schema.FreshnessOf(now, c.deps.Runner.Now(), schema.CheckEvery)
@@ -215,8 +256,9 @@ func (c *Cache) askProfile(
 	return nil
 }
 
-// noteRejection records that the home shard has answered the request for a profile with an error. Under the settings of
-// a transaction, that error may be the client's own and may quote its values, so it is only counted.
+// noteRejection records that the home shard has answered the request for a profile with pg, if that error is a lasting
+// one. underLocals is true if the request ran under a transaction's settings. The error may then be the client's own
+// and may quote its values, so it is only counted.
 func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLocals bool) {
 	if !pgcatalog.Recurs(pg) {
 		return
@@ -230,17 +272,19 @@ func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLoca
 	}
 }
 
-// equals reports whether a profile that was read later has the same results. The digest lacks an extension's settings
-// that come from the server's configuration.
+// equals reports whether next, a profile that was read later, gives the same results as p. It compares the shaping
+// settings too, because the digest lacks an extension's settings that come from the server's configuration.
 func (p *profile) equals(next *profile) bool {
 	return p.digest == next.digest && p.shaping.firstDifference(next.shaping) == ""
 }
 
+// cutLine splits text at its first newline.
 func cutLine(text []byte) (line, rest []byte) {
 	line, rest, _ = bytes.Cut(text, []byte("\n"))
 	return line, rest
 }
 
+// newProfile decodes a session's report, which is JSON. The profile's digest also covers key and versions.
 func newProfile(answer []byte, key profileKey, versions []string) (*profile, error) {
 	var said struct {
 		Path, Timeouts  []string
@@ -262,13 +306,13 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 	}
 	for _, timeout := range said.Timeouts {
 		if d := durationOf(timeout); d > 0 {
-			p.patience = min(p.patience, d/2) // the statement may yet have to run, and get its error
+			p.patience = min(p.patience, d/2) // Leave time for the statement to run after all, and to get its error.
 		}
 	}
 	return p, nil
 }
 
-// durationOf reads a time as the server shows it. It returns 0 for none, and for one of a day or more.
+// durationOf parses a duration as the server shows it. It returns 0 if the setting is off, or is a day or more.
 func durationOf(setting string) time.Duration {
 	if minutes, ok := strings.CutSuffix(setting, "min"); ok {
 		setting = minutes + "m"

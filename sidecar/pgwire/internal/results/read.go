@@ -15,225 +15,136 @@ import (
 	"ringside/internal/sql/wire"
 	"ringside/sidecar/pgwire/internal/backend"
 	"ringside/sidecar/pgwire/internal/task"
-	"ringside/sidecar/topology"
 )
 
-// Client is the client whose statement is looked up. *txn.Client is one.
+// Client is the client whose statement is looked up. *txn.Client implements it.
 type Client interface {
+	// Task returns the task that runs the client's statements, which a lookup suspends while it waits.
 	Task() *task.Task
+	// Role returns the role that the client has logged in as.
 	Role() string
-	// SplitSettings returns those of its session, and Locals those of its transaction.
+	// SplitSettings returns the settings of the client's session: one text for the built-in ones, and a list of the
+	// custom ones.
 	SplitSettings() (builtIn string, custom []sqlplan.Setting)
+	// Locals returns the settings of the client's transaction, in the order in which they were made.
 	Locals() []sqlplan.Setting
+	// Dialect returns the settings under which the client's SQL text is read, such as its encoding.
 	Dialect() *exec.Dialect
-	// ResultObstacle returns why the client's state keeps it from the cache, or "".
+	// ResultObstacle returns why the client's state keeps its next statement from using the cache, or "".
 	ResultObstacle() string
-	// ReadsCommitted reports whether its next statement runs at READ COMMITTED, given whether that is its default.
+	// ReadsCommitted reports whether the client's next statement runs at READ COMMITTED. byDefault is true if that is
+	// the client's default level.
 	ReadsCommitted(byDefault bool) bool
-	// HasSessionBefore reports whether its transaction has a session that was opened before that time.
+	// HasSessionBefore reports whether the client has a session that was opened before the given time.
 	HasSessionBefore(time.Time) bool
-	// MayAsk reports whether it has no session, which AskHome requires. AskHome returns the one value of a statement
-	// under further settings, and what set_config returns for each: nil if a server would report a changed parameter.
+	// MayAsk reports whether the client holds no session, which AskHome requires.
 	MayAsk() bool
+	// AskHome runs a statement that returns one value, in a session on the home shard that has the client's role and
+	// settings, and then the given locals. shown has what set_config returns for each of those locals. It is nil if
+	// they change a parameter that a server reports.
 	AskHome(*wire.Statement, []sqlplan.Setting) (value []byte, shown []string, err error)
 }
 
-// Request is a SELECT that ends its batch, and is fetched at once.
+// Request is an execution of a SELECT that ends its batch, and whose rows are fetched at once.
 type Request struct {
+	// Statement is the SELECT.
 	Statement *exec.Statement
-	Binding   *wire.Binding // nil: it is a Query
-	Describes bool          // a Describe of the portal comes before Execute
-	Limit     uint32        // of Execute
+	// Binding holds the parameters and formats of the Bind message. It is nil for a simple Query.
+	Binding *wire.Binding
+	// Describes is true if the client has sent a Describe of the portal before the Execute.
+	Describes bool
+	// Limit is the row limit of the Execute message. Zero means all rows.
+	Limit uint32
 
-	parses bool // only the statement's description is wanted
+	// parses is true if only the statement's description is wanted, to answer a Parse, and not its rows.
+	parses bool
 }
 
 // Answer says what the cache has for a Request.
 type Answer struct {
-	// Result is set for a hit. Its messages follow BindComplete, and are valid until the task waits.
+	// Result is the cached result if Hit is true. Its messages are those that follow BindComplete, and are valid until
+	// the task waits.
 	Result resultcache.Result
-	Hit    bool
-	// Bypass is why there was no lookup. If it is empty and there is no hit, the caller must call End.
+	// Hit is true if the caller can send Result instead of running the statement.
+	Hit bool
+	// Bypass is the reason why the statement does not use the cache. If Find returns neither a reason nor a hit, the
+	// caller must run the statement and then call End.
 	Bypass string
-	Pure   bool // see cacheable.Verdict
+	// Pure is true if the statement is known to do nothing but read tables (see cacheable.Verdict).
+	Pure bool
 	// Narrowed names the keyed columns whose tokens the lookup has used, as in "public.a.x, public.b.y".
 	Narrowed string
 	// InvalidatedBy is the table whose write has caused a miss. It is empty if the cache had no result.
 	InvalidatedBy string
 }
 
-// Read serves the statements of one worker, one at a time.
+// Read looks up the statements of one worker, one at a time, and stores the answer after a miss.
 type Read struct {
+	// cache is the Cache of the worker's event loop.
 	cache *Cache
 
-	needs   needs
-	lookup  resultcache.Lookup
-	link    resultcache.Link
-	waiter  *task.Task // for the link; nil: none
-	pending bool       // the link has not called back
+	// needs holds the tokens on which the current statement depends.
+	needs needs
+	// lookup holds the current request to the cache servers, and then its outcome.
+	lookup resultcache.Lookup
+	// link sends lookup to the cache servers.
+	link resultcache.Link
+	// waiter is the task that is suspended until link calls back, or nil.
+	waiter *task.Task
+	// pending is true from a request of link until link calls back.
+	pending bool
+	// scratch holds the bytes that are hashed into the result's key: keyHead bytes, and then the encoded request.
 	scratch []byte
 
-	// Of a miss, until End.
-	shape        *cacheable.Select
+	// shape is the SELECT that has missed and is running on the shards. It is nil outside a miss, which lasts from Find
+	// to End.
+	shape *cacheable.Select
+	// confirmation collects, during a miss, the sessions' replies on whether the statement's definitions are unchanged.
 	confirmation confirmation
-	began        time.Time
-	capture      wire.Capture
-	renewal      *evloop.Timer // of its lease; nil: it has none
-	cached       []byte        // the messages of a hit that is being verified
-	text         []byte        // and its normalized statement
+	// began is when the statement of the miss started, moved forward by the waits that are not part of its cost.
+	began time.Time
+	// capture receives a copy of the messages that the client is sent during a miss.
+	capture wire.Capture
+	// renewal is the timer that renews this reader's lease on the missing result. It is nil if the reader has no lease.
+	renewal *evloop.Timer
+	// cached holds the messages of a hit that is treated as a miss, to be compared with the shards' answer. It is nil
+	// for a real miss.
+	cached []byte
+	// text is the normalized statement of the hit that is being verified, for the log.
+	text []byte
 }
 
-// NewRead returns the memory for one worker's lookups.
+// NewRead returns a Read for one worker, which reuses it for all its lookups.
 func (c *Cache) NewRead() *Read {
 	r := &Read{cache: c}
 	r.lookup.Admit = r.admitToken
 	r.link = c.deps.NewLink(&r.lookup, func() {
-		if r.pending = false; r.waiter != nil {
+		r.pending = false
+		if r.waiter != nil {
 			r.waiter.Wake()
 		}
 	})
 	return r
 }
 
-// Size returns the bytes that r keeps for its next use.
+// Size returns the size in bytes of the largest buffer that r keeps for its next use.
 func (r *Read) Size() int {
 	return max(cap(r.scratch), cap(r.capture.Messages), r.needs.size(), len(r.lookup.Result.Messages))
 }
 
-// call makes a request of the link, and waits for its end.
+// call invokes request on the link, and suspends t until the link calls back.
 func (r *Read) call(t *task.Task, request func(resultcache.Link)) {
 	r.pending = true
 	request(r.link)
-	for r.waiter = t; r.pending; {
+	r.waiter = t
+	for r.pending {
 		t.Suspend()
 	}
 	r.waiter = nil
 }
 
-// plan is what a lookup is made by.
-type plan struct {
-	by       *topology.Topology
-	snapshot *snapshot
-	profile  *profile
-	verdict  *cacheable.Verdict
-	homeOnly bool // its tables are on no other shard
-}
-
-// Explain returns the Bypass and Narrowed of a statement, without a lookup.
-func (r *Read) Explain(c Client, q Request) (Answer, error) {
-	if why := refusal(c, q); why != "" {
-		return Answer{Bypass: why}, nil
-	}
-	p, a, err := r.judge(c, q)
-	if err == nil && a.Bypass == "" {
-		r.findNeeds(c, q, p, &a)
-	}
-	return a, err
-}
-
-func (r *Read) findNeeds(c Client, q Request, p plan, a *Answer) {
-	if q.parses {
-		r.needs.findDefinitions(p.snapshot, p.verdict.Version)
-		return
-	}
-	a.Bypass = r.needs.find(p, q, c.Dialect().UTF8)
-	if a.Bypass == "" {
-		a.Narrowed = r.cache.narrowed.join(r.needs.narrowed)
-	}
-}
-
-// refusal returns the reasons for a bypass that need no snapshot.
-func refusal(c Client, q Request) string {
-	st := q.Statement
-	switch hint := st.Scanned.Hint; {
-	case st.Plan.Select.Refusal() != "":
-		return st.Plan.Select.Refusal()
-	case hint.Shard != nil || hint.Key != nil:
-		return "the client chooses the shard"
-	case len(st.Scanned.Text) > cacheable.MaxText || q.Binding != nil && len(q.Binding.Arguments) > cacheable.MaxText:
-		return cacheable.TooLong
-	case !st.Plan.Select.ASCII && !c.Dialect().UTF8:
-		return "it has names that are not ASCII, and the encoding is not UTF8"
-	}
-	for _, oid := range st.Types {
-		if wire.IsUserType(oid) || oid == oidTimetz {
-			return "a parameter is declared as timetz, or of a user's type"
-		}
-	}
-	return c.ResultObstacle()
-}
-
-const oidTimetz = 1266
-
-// judge returns the plan, unless the answer has a Bypass. Only a verdict tells the scope, so it tries the last one
-// first.
-func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
-	shape := q.Statement.Plan.Select
-	for range scopes {
-		t := r.cache.deps.Topology.Current()
-		tried := homeShard
-		if shape.BeyondHome {
-			tried = allShards
-		}
-		p, a, err = r.judgeIn(r.cache.snapshots[tried], t, c, q)
-		if p.verdict == nil {
-			shape.BeyondHome = false // the home shard may do by now
-		}
-		if err != nil || a.Bypass != "" {
-			return p, a, err
-		}
-		p.homeOnly = p.snapshot.onlyHome(t, p.verdict)
-		shape.BeyondHome = !p.homeOnly && len(t.Shards) > 1
-		if shape.BeyondHome == (tried == allShards) {
-			return p, a, nil
-		}
-	}
-	return p, Answer{Bypass: beingRead}, nil
-}
-
-func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
-	cache := r.cache
-	st := q.Statement
-	p.by = t
-	if p.snapshot, a.Bypass = snapshots.get(t, c.Task()); a.Bypass != "" {
-		return p, a, nil
-	}
-	locals := c.Locals()
-	if len(locals) > 0 && p.snapshot.schema.HasOwnSetConfig() {
-		return p, Answer{Bypass: "its transaction has settings, and the database has a set_config of its own"}, nil
-	}
-	if p.profile, a.Bypass, err = cache.profileOf(c, p.snapshot, locals); p.profile == nil {
-		return p, a, err
-	}
-	p.verdict = st.Plan.Select.Judge(p.snapshot.schema, &p.profile.session)
-	a.Pure = p.verdict.Pure
-	a.Bypass = p.verdict.Refusal
-	if a.Bypass == "" {
-		a.Bypass = cache.obstacle(c, q, p)
-	}
-	return p, a, nil
-}
-
-// obstacle returns why this execution must go to the primary although its shape may be cacheable, or "".
-func (c *Cache) obstacle(client Client, q Request, p plan) string {
-	var params [][]byte
-	if q.Binding != nil {
-		params = q.Binding.Params.Values
-	}
-	switch snapshots := c.snapshots[p.snapshot.scope]; {
-	case !client.ReadsCommitted(p.profile.readCommitted):
-		return "its isolation level is above READ COMMITTED"
-	case cacheable.ReadsClock(&q.Statement.Scanned, params):
-		return cacheable.UsesClock
-	case client.HasSessionBefore(snapshots.sessionsFrom):
-		return "its session may have outdated defaults"
-	case snapshots.anyDegraded():
-		return "the WAL reader of a shard is absent or late"
-	}
-	return ""
-}
-
-// Find looks a statement up. After a miss it has begun to capture out. The error is the statement's.
+// Find looks up the result of a statement. After a miss it has begun to capture out, and the caller must run the
+// statement and then call End. The caller must fail the statement with an error that Find returns.
 func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
@@ -242,7 +153,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	shape := q.Statement.Plan.Select
 	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
 	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
-		_, judged, err := r.judge(c, q) // so that the later reads of its transaction can still hit
+		// The caller must still learn whether the statement is pure, so that later reads of its transaction can hit.
+		_, judged, err := r.judge(c, q)
 		return Answer{Bypass: whyBackedOff(&shape.History), Pure: judged.Pure}, err
 	}
 	p, a, err := r.fetch(c, q)
@@ -262,14 +174,17 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 		shape.History.Hit()
 		r.needs.count(cacheable.Worth(r.lookup.Result.Took), true)
 		if outcome == resultcache.NearHit || !r.cache.verifier.wants(r.lookup.Result.Took) {
-			if deps.Counts.ResultHits++; outcome == resultcache.NearHit {
+			deps.Counts.ResultHits++
+			if outcome == resultcache.NearHit {
 				deps.Counts.ResultNearHits++
 			}
 			a.Hit = true
 			a.Result = r.lookup.Result
 			return a, nil
 		}
-		r.cached, r.text = bytes.Clone(r.lookup.Result.Messages), q.Statement.Scanned.AppendNormalized(nil)
+		// The verifier has chosen this hit, so the statement runs on the shards as after a miss.
+		r.cached = bytes.Clone(r.lookup.Result.Messages)
+		r.text = q.Statement.Scanned.AppendNormalized(nil)
 	case resultcache.Claimed:
 		r.renewal = deps.Runner.AfterFunc(resultcache.LeaseLife/3, r.renew)
 		fallthrough
@@ -277,37 +192,43 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 		a.InvalidatedBy = r.countMiss(shape)
 	}
 	deps.Counts.ResultMisses++
-	r.shape, r.began, r.capture.Limit = shape, deps.Runner.Now(), resultcache.MaxSize
+	r.shape = shape
+	r.began = deps.Runner.Now()
+	r.capture.Limit = resultcache.MaxSize
 	r.confirmation = confirmation{snapshot: p.snapshot, session: &p.profile.session}
 	out.Capture(&r.capture)
 	return a, nil
 }
 
-// Discount takes a wait out of the time of a miss, which stands for the work that each hit saves.
+// Discount subtracts a wait from the measured duration of the current miss. That duration stands for the work that each
+// later hit saves.
 func (r *Read) Discount(waited time.Duration) { r.began = r.began.Add(waited) }
 
-// Missed reports whether the statement of a miss is under way.
+// Missed reports whether the current statement has missed, and End has not been called yet.
 func (r *Read) Missed() bool { return r.shape != nil }
 
-// Confirm follows the statement of a miss in each session that has run it, and waits for nothing. End stores the answer
-// only if all of them have replied that its definitions are unchanged.
+// Confirm asks the session be whether the definitions of the missed statement are unchanged, and does not wait for the
+// reply. Call it after the statement, for each session that has run it. End stores the answer only if all of them have
+// confirmed the definitions.
 func (r *Read) Confirm(be *backend.Backend) { r.confirmation.ask(be, r.shape) }
 
-// fetchTries bounds the lookups of one statement while the catalogs keep changing.
+// fetchTries is the most lookups that one statement makes while the system catalogs or the topology keep changing.
 const fetchTries = 3
 
-// fetch gets the tokens and the result, under a snapshot that the token of the catalogs confirms.
+// fetch makes a plan for the request, and fetches its tokens and its result into r.lookup. It tries again if the
+// catalog token does not confirm the plan's snapshot.
 func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	for range fetchTries {
 		if p, a, err = r.judge(c, q); err != nil || a.Bypass != "" {
 			return p, a, err
 		}
-		if p.by != r.cache.deps.Topology.Current() { // it has changed during a wait
+		if p.by != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
 			continue
 		}
 		r.findNeeds(c, q, p, &a)
 		if a.Bypass != "" {
-			// Only a lookup could show that its values repeat, and it gets none before its table has other tokens.
+			// Assume that the statement's values repeat. Only a lookup could show that, and the statement gets none
+			// until its table has other tokens.
 			r.needs.count(0, !q.Statement.Plan.Select.History.NeverRepeats())
 			return p, a, nil
 		}
@@ -323,7 +244,8 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	return p, Answer{Bypass: beingRead}, nil
 }
 
-// lookUp asks for r.needs and the entry of r.scratch. It reports whether the token of the catalogs confirms p.
+// lookUp fetches the tokens of r.needs, and the result of the request in r.scratch, into r.lookup. It reports whether
+// the catalog token confirms p's snapshot. If the token has changed, it marks that snapshot as stale.
 func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	l := &r.lookup
 	r.aim(p)
@@ -338,7 +260,8 @@ func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	return true
 }
 
-// aim fills in the lookup's question. A result lives with its first value, so that a hit asks one server.
+// aim fills in the request fields of r.lookup from p, r.needs and r.scratch. A narrowed result is stored on the vnode
+// of its first token of a value, so that a hit asks only one server.
 func (r *Read) aim(p plan) {
 	l := &r.lookup
 	results := p.by.Results()
@@ -357,10 +280,12 @@ func (r *Read) aim(p plan) {
 	}
 }
 
-// keyHead is the room before a request, for the version of its needs, the profile's digest and the flush.
+// keyHead is the number of bytes that Read.scratch reserves before the request, for needs.version, the profile's digest
+// and the epoch of the last flush.
 const keyHead = 8 + sha256.Size + 8
 
-// key returns that of the request in r.scratch.
+// key returns the cache key of the request in r.scratch, whose first keyHead bytes it fills in. flush is the epoch in
+// which the results were last flushed.
 func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(r.needs.version))
 	head = append(head, p.profile.digest[:]...)
@@ -371,18 +296,20 @@ func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 	return sha256.Sum256(r.scratch)
 }
 
-// append appends all that the answer depends on, besides the client and the database. It leaves out comments.
+// append appends to dst everything in the request that the answer depends on: the statement without its comments, its
+// values, and the kind of messages that ask for it. The client and the database are not included.
 func (q Request) append(dst []byte) []byte {
 	st := q.Statement
 	if st.Named && !q.parses {
-		// The key has the settings under which a server has read the literals. The signature keeps a client from the
-		// columns that a migration has given the statement since, which a server would refuse it.
+		// ResultKey covers the settings under which a server has read the literals. The signature keeps the client from
+		// being served columns that a migration has given the statement since. A server would refuse it those too.
 		dst = binary.BigEndian.AppendUint64(append(append(dst, 'N'), st.ResultKey[:]...), uint64(st.Signature))
 	} else {
 		dst = wire.AppendValue(wire.AppendTypes(append(dst, 'U'), st.Types), st.Scanned.Shape)
 		dst = st.AppendLiterals(dst)
 	}
-	if !st.Named && st.Signature != 0 { // likewise, if the statement was described in a round trip of its own
+	// An unnamed statement needs the signature too, if it was described in a round trip of its own.
+	if !st.Named && st.Signature != 0 {
 		dst = binary.BigEndian.AppendUint64(append(dst, 'S'), uint64(st.Signature))
 	}
 	switch {
@@ -396,101 +323,4 @@ func (q Request) append(dst []byte) []byte {
 		dst = append(dst, wire.Execute)
 	}
 	return append(binary.BigEndian.AppendUint32(dst, q.Limit), q.Binding.Arguments...)
-}
-
-// share takes the lease on a result, or waits for the reader that has it. A client that has a session must not wait:
-// its locks could keep that reader's statement behind a migration.
-func (r *Read) share(t *task.Task, patience time.Duration) {
-	const shortestPause, longestPause = 2 * time.Millisecond, 100 * time.Millisecond
-	runner := r.cache.deps.Runner
-	began := runner.Now()
-	for r.call(t, resultcache.Link.Claim); r.lookup.Outcome == resultcache.Leased; r.call(t, resultcache.Link.Poll) {
-		waited := runner.Now().Sub(began)
-		if waited >= patience || t.Sleep(min(max(waited/4, shortestPause), longestPause)) != nil {
-			return
-		}
-	}
-}
-
-func (r *Read) renew() {
-	r.link.Renew()
-	r.renewal.Reset(resultcache.LeaseLife / 3)
-}
-
-// End follows the batch of a miss. If that has succeeded, it stores the answer, or returns why it does not.
-func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
-	if r.shape == nil {
-		return ""
-	}
-	if out.EndCapture(); succeeded {
-		bypass = r.store()
-	}
-	if r.renewal != nil {
-		r.renewal.Stop()
-		r.link.Release()
-	}
-	r.shape = nil
-	r.renewal = nil
-	r.cached = nil
-	r.text = nil
-	r.confirmation = confirmation{}
-	return bypass
-}
-
-func (r *Read) store() (bypass string) {
-	cache := r.cache
-	result := resultcache.Result{Took: cache.deps.Runner.Now().Sub(r.began)}
-	var whole bool
-	result.Messages, result.Rows, whole = answerIn(r.capture.Messages)
-	switch {
-	case !whole || r.capture.Spoiled:
-		bypass = "its answer exceeds 64 KiB, or has a notice"
-	case !r.confirmation.holds():
-		bypass = "a definition that it uses has changed since the system catalogs were read"
-		judgedBy := r.confirmation.snapshot
-		cache.snapshots[judgedBy.scope].refute(judgedBy)
-	default:
-		if r.cached != nil {
-			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
-		}
-		bypass = r.takeRoom(&result)
-	}
-	if r.shape.History.Ran(result.Took, bypass == ""); bypass == "" {
-		r.link.Store(result)
-		cache.deps.Counts.ResultBytes += uint64(len(result.Messages))
-	}
-	return bypass
-}
-
-// takeRoom sets a result's expiry, or returns why the lookup's server is not to be given it.
-func (r *Read) takeRoom(result *resultcache.Result) (bypass string) {
-	now := r.cache.deps.Runner.Now()
-	size := len(result.Messages) + len(r.lookup.Stamps) + entryOverhead
-	life, bypass := r.cache.deps.Budget.Take(now, size, r.cache.server(r.lookup.Server))
-	result.Expires = now.Add(life)
-	return bypass
-}
-
-// entryOverhead is about what a cache server needs for an entry besides its stamps and messages.
-const entryOverhead = 230
-
-// answerIn returns the part of a batch's output that follows BindComplete, and its rows. It reports false unless that
-// is a SELECT's whole answer.
-func answerIn(output []byte) (messages []byte, rows int, whole bool) {
-	messages = output
-	for rest := output; len(rest) >= wire.HeaderSize && wire.Size(rest) <= len(rest); {
-		kind := rest[0]
-		switch rest = rest[wire.Size(rest):]; kind {
-		case wire.ParseComplete, wire.BindComplete:
-			messages = rest
-		case wire.RowDescription:
-		case wire.DataRow:
-			rows++
-		case wire.CommandComplete, wire.PortalSuspended:
-			return messages, rows, len(rest) == 0
-		default:
-			return nil, 0, false
-		}
-	}
-	return nil, 0, false
 }

@@ -10,13 +10,14 @@ import (
 	"ringside/internal/sql/wire"
 )
 
+// shapingStatement asks a session for its shaping settings, as JSON.
 var shapingStatement = wire.Own(pgcatalog.ShapingSettingsSQL)
 
-// shapingSettings are a session's values of the settings that may shape an answer, by name. Two sessions may have
-// loaded different modules, so only the names that both have can be compared.
+// shapingSettings maps the name of each setting that may shape an answer to its value in a session. Two sessions may
+// have loaded different modules, so only the names that both have can be compared.
 type shapingSettings map[string]string
 
-// parseShapingSettings takes the value of shapingStatement, or of pgcatalog.ConfiguredSettingsSQL.
+// parseShapingSettings decodes the value of shapingStatement, or of pgcatalog.ConfiguredSettingsSQL.
 func parseShapingSettings(answer []byte) (shapingSettings, error) {
 	var settings shapingSettings
 	if err := json.Unmarshal(answer, &settings); err != nil {
@@ -25,7 +26,8 @@ func parseShapingSettings(answer []byte) (shapingSettings, error) {
 	return settings, nil
 }
 
-// firstDifference names a setting that both have, with different values. It returns "" if there is none.
+// firstDifference names the first setting that both s and other have, with different values. It returns "" if there is
+// none.
 func (s shapingSettings) firstDifference(other shapingSettings) string {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		if value, known := other[name]; known && value != s[name] {

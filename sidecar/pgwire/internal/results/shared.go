@@ -16,18 +16,26 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// snapshot is what the shards' catalogs said after the token of the catalogs had certain values. It is immutable.
+// snapshot is what the shards' system catalogs said at a time when the catalog token had known values. It is immutable.
 type snapshot struct {
 	*description
+	// copies holds each cache server's value of the catalog token from before the system catalogs were read. A lookup
+	// may use the snapshot only if it finds the same value.
 	copies catalogCopies
+	// Freshness says when the snapshot is due for a check, and when it expires.
 	schema.Freshness
+	// profiles holds the profiles of the clients that use the snapshot.
 	profiles *profiles
-	seal     *resultcache.Seal
+	// seal protects stored results from being read or forged on a cache server. It is nil before cluster format 4.
+	seal *resultcache.Seal
 
-	checked time.Time     // it heeds all that the polls had told by then
-	home    schema.Polled // what they had told of the home shard
+	// checked is when the check that made the snapshot began. Only what the polls report later calls for another check.
+	checked time.Time
+	// home is what the polls had reported of the home shard at the time of that check.
+	home schema.Polled
 
-	configurations map[string]configuration // by shard
+	// configurations maps the name of each shard of the scope to its configured shaping settings.
+	configurations map[string]configuration
 }
 
 // reconfigured reports whether the polls have told of a shard's restart or reload since s was made.
@@ -37,34 +45,48 @@ func (s *snapshot) reconfigured(watcher *schema.Watcher) bool {
 	})
 }
 
-// Catalogs derives the snapshots of all event loops from those of the sidecar's watcher. It is safe for concurrent use.
+// Catalogs derives the snapshots of all event loops from the system catalogs that the sidecar's watcher reads. It is
+// safe for concurrent use.
 type Catalogs struct {
-	watcher  *schema.Watcher
+	// watcher reads the shards' system catalogs, and has what the polls report of them.
+	watcher *schema.Watcher
+	// checkers holds the checker that makes the snapshots of each scope. The index is the scope.
 	checkers [scopes]checker
 }
 
-// NewCatalogs reads nothing.
+// NewCatalogs returns a Catalogs that reads through watcher. It asks no shard before the first lookup.
 func NewCatalogs(watcher *schema.Watcher) *Catalogs {
 	return &Catalogs{watcher, [scopes]checker{{watcher: watcher, scope: homeShard}, {watcher: watcher, scope: allShards}}}
 }
 
-// checker makes the snapshots of one scope.
+// checker makes the snapshots of one scope, for all event loops.
 type checker struct {
+	// watcher reads the shards' system catalogs, and has what the polls report of them.
 	watcher *schema.Watcher
-	scope   scope
+	// scope says which shards the snapshots cover.
+	scope scope
 
-	mu     sync.Mutex // held during a check
-	last   *snapshot
-	early  schema.EarlyChecks
+	// mu is held for the whole of a check, and guards the fields below.
+	mu sync.Mutex
+	// last is the most recent snapshot, or nil before the first.
+	last *snapshot
+	// early limits how often the shards are asked before the last snapshot is due.
+	early schema.EarlyChecks
+	// secret is the secret under which results are sealed, as last read from the home shard.
 	secret string
-	seal   *resultcache.Seal // of secret
-	// secretVersion is the schema.Stamps.Secret that was known before secret was read.
+	// seal is the seal that was made from secret, or nil if no secret has been read.
+	seal *resultcache.Seal
+	// secretVersion is the row version of the secret (schema.Stamps.Secret) that the polls had reported before secret
+	// was read. While they report the same, the secret need not be read again.
 	secretVersion string
 }
 
+// errTooOften means that a check was refused, because too many checks have come before they were due.
 var errTooOften = errors.New(beingRead)
 
-// after returns a snapshot for t that was read after these copies were fetched, and is not refuted, which may be nil.
+// after returns a snapshot for t that was read after the copies in fetched. It asks the shards unless those copies and
+// the polls confirm the last snapshot. refuted is a snapshot that a session has contradicted, which the polls cannot
+// confirm, or nil. The call blocks, and may fail with errTooOften.
 func (c *checker) after(
 	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
 ) (*snapshot, error) {
@@ -78,7 +100,7 @@ func (c *checker) after(
 	}
 	unchanged := len(each.Filter(fetched, seen.confirm))
 	early := last != nil && !last.Due(began)
-	// Then only DDL that has passed no sidecar can have outdated last, and the polls tell of that.
+	// If the catalog token is unchanged, only direct DDL can have outdated last, and the polls report that.
 	sameToken := last != nil && unchanged == len(fetched) && last.describes(t) && last != refuted
 	home := c.watcher.Polled(t.Home())
 	if sameToken {
@@ -114,8 +136,8 @@ func (c *checker) after(
 	case unchanged == 0:
 	case !slices.Equal(last.versions, d.versions):
 		// The change has passed no sidecar. The versions in the keys keep old results out of reach, but only until the
-		// change is undone, so the token is ended too.
-		_ = services.EndCatalog(ctx) // the other sidecars try too
+		// change is undone, so this sidecar invalidates the catalog token too.
+		_ = services.EndCatalog(ctx) // If this fails, the other sidecars try too.
 	case unchanged == len(fetched):
 		next.profiles = last.profiles
 	}
@@ -123,7 +145,8 @@ func (c *checker) after(
 	return next, nil
 }
 
-// byPolls returns the successor of c.last if no shard has to be asked for it, and otherwise nil.
+// byPolls returns c.last, or a renewed copy of it, if what the polls have reported makes it unnecessary to ask a shard.
+// Otherwise it returns nil. home is their latest report of the home shard.
 func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) *snapshot {
 	last := c.last
 	_, changed := c.watcher.ChangedSince(last.checked)
@@ -147,9 +170,11 @@ func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) 
 	return &next
 }
 
+// hasOlderPeer calls HasOlderPeer, and returns false if that is nil.
 func (s Services) hasOlderPeer() bool { return s.HasOlderPeer != nil && s.HasOlderPeer() }
 
-// readSeal reads the secret, so that all sidecars follow an operator's change of it.
+// readSeal reads the secret from the home shard, and returns the seal for it. Reading it again lets all sidecars follow
+// an operator's change of the secret. The seal is nil before cluster format 4.
 func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schema.Polled) (*resultcache.Seal, error) {
 	if t.Format() < enrolment.KeyedFormat {
 		return nil, nil
@@ -165,7 +190,9 @@ func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schem
 	return c.seal, err
 }
 
-// describe returns the last description if the catalogs, the configurations and the enrolment are still as it says.
+// describe brings the system catalogs and the configurations of the scope's shards up to date. It returns their
+// description, and the configurations by shard. It returns the last description itself if neither they nor the cached
+// tables have changed.
 func (c *checker) describe(
 	ctx context.Context, t *topology.Topology, services Services,
 ) (*description, map[string]configuration, error) {

@@ -10,47 +10,69 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// The pauses after a check that has failed at a shard, and after one that has got no token. The latter is short, since
-// each change of a cached table causes it until the shards have the new epoch, and no result is served meanwhile.
 const (
-	retryAfter   = 250 * time.Millisecond
+	// retryAfter is the pause after a check that has failed at a shard, or was refused as too early.
+	retryAfter = 250 * time.Millisecond
+	// refetchAfter is the pause after a check that could not fetch the catalog token. It is short, because each change
+	// of a cached table causes that failure until the shards have the new epoch, and no result is served meanwhile.
 	refetchAfter = 20 * time.Millisecond
 )
 
-// changeGrace is how long hits go on after a poll has told of a change. Most checks end sooner, so no statement waits
+// changeGrace is how long hits go on after a poll has reported a change. Most checks end sooner, so no statement waits
 // for them.
 const changeGrace = 250 * time.Millisecond
 
 // snapshots keeps one event loop's snapshot of one scope up to date while statements ask for it.
 type snapshots struct {
-	deps  *Deps
+	// deps are the dependencies of the Cache that owns this value.
+	deps *Deps
+	// scope says which shards the snapshots cover.
 	scope scope
 
-	current    *snapshot // nil: none
-	stale      bool      // a reader has found another token than that of current
-	staleAt    uint16    // the vnode of the last such reader
-	refuted    bool      // a session has denied the description of current, which has caused one early check
-	checkEarly bool      // that check is still to begin
-	// sessionsFrom is when the roles' default settings were last seen to change. Older sessions may have other ones.
+	// current is the latest snapshot that this loop has received, or nil before the first.
+	current *snapshot
+	// stale is true if a reader has found a value of the catalog token that does not confirm current. No statement uses
+	// current then.
+	stale bool
+	// staleAt is the vnode of the last lookup that set stale. The next check also fetches the catalog token by that
+	// vnode.
+	staleAt uint16
+	// refuted is true if a session has contradicted the description of current. That causes only one early check for
+	// each description.
+	refuted bool
+	// checkEarly is true while the check that a session's contradiction calls for has yet to begin.
+	checkEarly bool
+	// sessionsFrom is when the roles' default settings were last seen to change. A session that was opened earlier may
+	// have other defaults, so its client bypasses the cache.
 	sessionsFrom time.Time
 
-	check    shared
-	retryAt  time.Time
-	obstacle string // of the last check
-	copies   copyFetcher
-	by       *topology.Topology // of the check under way
+	// check is the check in progress, if any, for which statements can wait.
+	check shared
+	// retryAt is the time before which no check begins, because the last one has failed.
+	retryAt time.Time
+	// obstacle is the reason why the last check has failed, or "". While it is set, a statement that lacks a valid
+	// snapshot bypasses the cache instead of waiting.
+	obstacle string
+	// copies fetches the catalog token from all cache servers, as the first step of a check.
+	copies copyFetcher
+	// by is the topology for which the check in progress was started.
+	by *topology.Topology
 
-	degraded     bool
+	// degraded is the last answer of anyDegraded: true if direct writes on some shard may be noticed late.
+	degraded bool
+	// degradedAsOf is when degraded was computed.
 	degradedAsOf time.Time
 }
 
+// newSnapshots returns the snapshots of one scope, with no current snapshot yet.
 func newSnapshots(deps *Deps, of scope) *snapshots {
 	s := &snapshots{deps: deps, scope: of}
 	s.copies = copyFetcher{newLink: deps.NewLink, done: s.gotCopies}
 	return s
 }
 
-// degradedLife spares most lookups the followers' locks. It is short beside the lag from which a shard is degraded.
+// degradedLife is how long anyDegraded reuses its answer, which spares most lookups the locks behind Services.Degraded.
+// It is short compared with the lag from which a shard counts as degraded.
 const degradedLife = 50 * time.Millisecond
 
 // anyDegraded reports whether direct writes on one of the current snapshot's shards may be noticed late.
@@ -62,9 +84,11 @@ func (s *snapshots) anyDegraded() bool {
 	return s.degraded
 }
 
+// beingRead is the reason for a bypass while there is no valid snapshot.
 const beingRead = "the system catalogs are being read"
 
-// get returns the snapshot for t, or why there is none. It may wait for a check.
+// get returns a valid snapshot for t, or nil and the reason for the bypass. It starts a check if one is needed, and may
+// suspend waiter until that check ends.
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
 		now := s.deps.Runner.Now()
@@ -84,14 +108,15 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 			return last, ""
 		case s.obstacle != "":
 			return nil, s.obstacle
-		case tries == 2: // the first wait may have been for a check that began too early
+		case tries == 2: // A statement waits twice, since the first check may have begun too early.
 			return nil, beingRead
 		}
 		s.check.await(waiter, now)
 	}
 }
 
-// outdate notes that the reader of a result in a vnode has found a copy of the token that old does not confirm.
+// outdate marks the current snapshot as stale, if that is still old. Call it when a lookup in vnode has found a copy of
+// the catalog token that old does not confirm.
 func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 	if s.current == old {
 		s.stale = true
@@ -99,9 +124,9 @@ func (s *snapshots) outdate(old *snapshot, vnode uint16) {
 	}
 }
 
-// refute has the catalogs checked early, after a session has shown other definitions than old has. It does so once for
-// a description, since a lasting difference, such as another search path on one shard, must not cause check after
-// check. Hits go on meanwhile: they are at most late.
+// refute schedules an early check of the system catalogs, after a session has shown other definitions than old has. It
+// does so only once for each description, since a lasting difference, such as another search path on one shard, must
+// not cause check after check. Hits go on meanwhile: they are at most late.
 func (s *snapshots) refute(old *snapshot) {
 	if s.current.description == old.description && !s.refuted {
 		s.refuted = true
@@ -109,19 +134,21 @@ func (s *snapshots) refute(old *snapshot) {
 	}
 }
 
-// begin starts a check, with the token.
+// begin starts a check for t by fetching the catalog token. gotCopies continues the check.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	if now.Sub(s.retryAt) > 3*retryAfter {
-		s.obstacle = "" // it is too old to keep a statement from waiting
+		s.obstacle = "" // The last failure is too old to keep a statement from waiting for this check.
 	}
 	s.check.began = now
 	s.by = t
 	s.copies.fetch(t, s.scope == homeShard, s.staleAt)
 }
 
-func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
+// gotCopies continues a check once the copies of the catalog token have been fetched. It runs the checker on another
+// goroutine, and then has install called on the event loop. If no copy was fetched, the check fails with reason.
+func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	if len(fetched) == 0 {
-		s.fail(obstacle, refetchAfter)
+		s.fail(reason, refetchAfter)
 		return
 	}
 	if s.deps.Runner.Abandoned() {
@@ -145,12 +172,16 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, obstacle string) {
 	})
 }
 
-func (s *snapshots) fail(obstacle string, pause time.Duration) {
+// fail ends the check in progress without a snapshot. Statements bypass the cache with reason, and no check begins
+// during pause.
+func (s *snapshots) fail(reason string, pause time.Duration) {
 	s.retryAt = s.deps.Runner.Now().Add(pause)
-	s.obstacle = obstacle
+	s.obstacle = reason
 	s.check.end()
 }
 
+// install ends the check in progress. It makes next the current snapshot, or records err as the check's failure. If the
+// default settings have changed, it has the pooled sessions replaced.
 func (s *snapshots) install(next *snapshot, err error) {
 	if errors.Is(err, errTooOften) {
 		s.fail(beingRead, retryAfter)

@@ -10,40 +10,54 @@ import (
 )
 
 const (
-	// verifyOneIn and verifyQuick bound what verifying costs: the client of a verified hit waits for the shard.
+	// verifyOneIn is the least number of hits for each verified one. It bounds the cost of verifying, since the client
+	// of a verified hit waits for the shard.
 	verifyOneIn = 200
+	// verifyQuick is the longest that a statement may take if its hits are to be verified.
 	verifyQuick = 50 * time.Millisecond
-	// verifyPause is the time without hits after which the sidecar may have no session. The next hit is no sample,
-	// since its client would wait for a login too.
+	// verifyPause is the time without hits after which the sidecar may have no open session. The next hit is not
+	// verified, since its client would wait for a login too.
 	verifyPause = time.Second
 	// verifyGrace is how long the token of a changed table may remain: the lag after which a shard counts as degraded.
 	verifyGrace = 2 * time.Second
 )
 
-// verifier has a few hits run on the shards instead, and compares the answers, as an independent check of the protocol.
+// verifier runs a sample of the hits on the shards instead, and compares the answers. It is an independent check of the
+// invalidation protocol.
 type verifier struct {
-	cache   *Cache
+	// cache is the Cache that owns the verifier.
+	cache *Cache
+	// sampler chooses the hits to verify.
 	sampler sampler
 
-	suspect []byte // the stamps of a result that has differed; nil: none is being looked into
-	shape   []byte
-	lookup  resultcache.Lookup
-	link    resultcache.Link
+	// suspect holds the stamps of a cached result that has differed from the shards' answer, until conclude has decided
+	// whether it was stale. It is nil if there is no such result.
+	suspect []byte
+	// shape is the normalized statement of the suspect result, for the log.
+	shape []byte
+	// lookup fetches the tokens of the suspect result again, after verifyGrace.
+	lookup resultcache.Lookup
+	// link sends lookup to the cache servers. It is nil until a result first differs.
+	link resultcache.Link
 }
 
-// wants reports whether a hit is to be a sample. took is how long its statement takes.
+// wants counts a hit, and reports whether it is to be verified. took is how long its statement takes on the shards.
 func (v *verifier) wants(took time.Duration) bool {
 	return v.sampler.picks(v.cache.cfg.VerifyRate, took, v.cache.deps.Runner.Now())
 }
 
-// sampler chooses the hits that are verified. It is pure.
+// sampler chooses the hits that are verified. It does no I/O and reads no clock.
 type sampler struct {
-	hits    int // since the last sample
+	// hits counts the hits since the last one that was chosen.
+	hits int
+	// lastHit is the time of the most recent hit.
 	lastHit time.Time
-	next    time.Time // no sample before
+	// next is the earliest time at which another hit may be chosen.
+	next time.Time
 }
 
-// picks takes a hit, and chooses at most rate of them a second.
+// picks counts a hit, and reports whether it is to be verified. It chooses at most rate hits per second. took is how
+// long the hit's statement takes on the shards.
 func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
 	paused := now.Sub(s.lastHit) >= verifyPause
 	s.lastHit = now
@@ -51,31 +65,36 @@ func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
 	if rate == 0 || s.hits < verifyOneIn || took > verifyQuick || paused || now.Before(s.next) {
 		return false
 	}
-	s.hits, s.next = 0, now.Add(time.Second/time.Duration(rate))
+	s.hits = 0
+	s.next = now.Add(time.Second / time.Duration(rate))
 	return true
 }
 
-// compare takes a sample. An answer that differs is stale if its tokens stand after verifyGrace, since otherwise a
-// write has come in between.
-func (v *verifier) compare(cached, fresh []byte, of *resultcache.Lookup, shape []byte) {
+// compare compares a cached answer with the fresh one from the shards. If they differ, it fetches the tokens of the
+// hit's lookup again after verifyGrace. The result was stale only if they are unchanged then, since otherwise a write
+// has come in between. statement is the text for the log.
+func (v *verifier) compare(cached, fresh []byte, hit *resultcache.Lookup, statement []byte) {
 	deps := &v.cache.deps
-	if deps.Counts.ResultsVerified++; sameRows(cached, fresh) || v.suspect != nil {
+	deps.Counts.ResultsVerified++
+	if sameRows(cached, fresh) || v.suspect != nil {
 		return
 	}
 	if v.link == nil {
 		v.link = deps.NewLink(&v.lookup, v.conclude)
 	}
-	v.suspect = bytes.Clone(of.Stamps)
-	v.shape = shape
-	v.lookup = resultcache.Lookup{Vnode: of.Vnode, HomeOnly: of.HomeOnly, Admit: of.Admit}
-	for _, token := range of.Tokens {
+	v.suspect = bytes.Clone(hit.Stamps)
+	v.shape = statement
+	v.lookup = resultcache.Lookup{Vnode: hit.Vnode, HomeOnly: hit.HomeOnly, Admit: hit.Admit}
+	for _, token := range hit.Tokens {
 		own := *token
-		own.Key.Text = bytes.Clone(own.Key.Text) // the reader uses its memory again
+		own.Key.Text = bytes.Clone(own.Key.Text) // The Read reuses this memory for its next statement.
 		v.lookup.Tokens = append(v.lookup.Tokens, &own)
 	}
 	deps.Runner.AfterFunc(verifyGrace, v.link.Find)
 }
 
+// conclude is called when the tokens of the suspect result have been fetched again. If they are unchanged, it counts
+// and logs a stale result.
 func (v *verifier) conclude() {
 	if deps := &v.cache.deps; v.lookup.Outcome != resultcache.Bypass && bytes.Equal(v.lookup.Stamps, v.suspect) {
 		deps.Counts.ResultsStale++
@@ -89,6 +108,7 @@ func (v *verifier) conclude() {
 // sameRows reports whether two answers have the same messages, in any order.
 func sameRows(a, b []byte) bool { return slices.EqualFunc(sorted(a), sorted(b), bytes.Equal) }
 
+// sorted splits an answer into its protocol messages, and sorts them bytewise.
 func sorted(answer []byte) (messages [][]byte) {
 	for len(answer) >= wire.HeaderSize {
 		size := min(max(wire.Size(answer), wire.HeaderSize), len(answer))
