@@ -14,19 +14,25 @@ import (
 // This file invalidates the cached rows that DDL has changed.
 
 // migration finds the keyspaces whose rows a transaction's DDL has changed, by comparing their tables' fingerprints
-// from just before and after its commit. The transaction's report misses DDL that runs outside a transaction block, or
-// that takes no exclusive lock on such a table: DETACH PARTITION CONCURRENTLY, or renaming an enum's value or a schema.
+// from just before and after its commit. It has an entry, by name, for each shard on which the transaction may commit
+// DDL.
 //
-// It has an entry for each shard on which the transaction may commit DDL.
+// The transaction's report is not enough. It misses DDL that runs outside a transaction block, or that takes no
+// exclusive lock on such a table: DETACH PARTITION CONCURRENTLY, or renaming an enum's value or a schema.
 type migration map[string]*shardMigration
 
+// shardMigration is the state of a migration on one shard.
 type shardMigration struct {
-	before  map[string]string // fingerprints by table
-	flushed map[string]bool   // the keyspaces, by name, that the commit has flushed already
+	// before maps the name of each keyspace's table to the fingerprint of its definition before the commit.
+	before map[string]string
+	// flushed is the set of keyspaces, by name, that the commit's own report has already flushed.
+	flushed map[string]bool
 }
 
-// WatchMigration precedes a statement that commits on the shards, which must not be sent after an error. It does
-// nothing unless the transaction is known to have run DDL, and may be repeated.
+// WatchMigration reads the fingerprints of the keyspaces' tables on the given shards, so that AfterEnd can tell which
+// cached rows the DDL has changed. Call it before a statement that commits on those shards, and do not send that
+// statement after an error. It does nothing unless the transaction is known to have run DDL, and skips the shards that
+// it has already read.
 func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
 	if !env.Alters || env.Fingerprints == nil || len(env.Keyspaces.Keyspaces()) == 0 {
 		return nil
@@ -48,7 +54,8 @@ func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
 	return nil
 }
 
-// NoteFlushed takes a shard's report that the row service has invalidated.
+// NoteFlushed records which keyspaces the commit on the named shard has flushed entirely, so that AfterEnd does not
+// flush them again. report is that shard's report, whose rows the row service has invalidated.
 func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
 	if on := c.migration[name]; on != nil {
 		for _, ks := range keyspaces.Keyspaces() {
@@ -59,11 +66,12 @@ func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keys
 	}
 }
 
-// flush returns when no reader can be given a row from before the DDL. It follows a failure too, since DDL outside a
-// transaction block may have committed a part. The error wraps shard.ErrOutcomeUnknown.
+// flush invalidates all cached rows of each keyspace whose table's fingerprint has changed. It returns when no reader
+// can be given a row from before the DDL. It runs after a failure too, since DDL outside a transaction block may have
+// committed a part. The error wraps shard.ErrOutcomeUnknown.
 func (m migration) flush(ctx context.Context, deps *Deps) error {
 	t := deps.Topology.Current()
-	var all errgroup.Group // so that the shards share a flush
+	var all errgroup.Group // The shards are handled concurrently, so that they can share one flush.
 	for name, on := range m {
 		all.Go(func() error {
 			after, err := deps.Fingerprints(ctx, name)
@@ -84,7 +92,8 @@ func (m migration) flush(ctx context.Context, deps *Deps) error {
 	return all.Wait()
 }
 
-// finishMigration runs flush for the transaction that has ended.
+// finishMigration invalidates the cached rows that the ended transaction's DDL has changed. It runs migration.flush off
+// the event loop, and waits for it.
 func (c *Change) finishMigration(env Env) (err error) {
 	env.Task.Offload(func(ctx context.Context) { err = c.migration.flush(ctx, env.Deps) })
 	return err

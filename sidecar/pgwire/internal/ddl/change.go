@@ -19,74 +19,105 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// Change follows what a transaction's DDL does to routing. By their polls alone, the sidecars' schemas would lack
-// that DDL until some time after its commit: they would split statements by the old columns, and let them run under a
-// policy that reads rows of other shards.
+// Change tracks the DDL of one transaction, and what it does to routing and to the caches. The zero value is a
+// transaction without DDL.
+//
+// By their polls alone, the sidecars' schemas would lack that DDL until some time after its commit. They would split
+// statements by the old columns, and let them run under a policy that reads rows of other shards.
 type Change struct {
-	ran          bool // the transaction has run DDL that the router has seen
-	namedSharded bool // which has named a sharded table, so names that the schema lacks may lead to it
+	// ran is true if the transaction has run a DDL statement, or an audit has found DDL in its code.
+	ran bool
+	// namedSharded is true if the DDL has named or created a sharded table. Names that the committed schema lacks may
+	// then lead to such a table.
+	namedSharded bool
 
-	possible bool         // the transaction has run DDL that may change how statements are routed
-	fence    string       // the ID of the one that it has set; empty: none
-	code     bool         // some of it may have added or changed a function, an operator or a domain
-	own      *bind.Schema // as the home shard's session has shown it since the last DDL; nil: it has not been asked
+	// possible is true if the transaction has run DDL that may change how statements are routed.
+	possible bool
+	// fence is the ID of the fence that the transaction has set, or "" if it has set none.
+	fence string
+	// code is true if the DDL may have added or changed a function, an operator or a domain.
+	code bool
+	// own is the schema with the transaction's uncommitted DDL, as its session on the home shard has shown it. It is
+	// nil if it has not been read since the last DDL.
+	own *bind.Schema
 
-	defaults   bool // some of its DDL may have changed the settings that new sessions start with
-	everywhere bool // some of its DDL was meant for all shards, and not for one that the client has named
-	hidden     bool // some of it was inside code
-	catches    bool // which may handle a unique violation
-	deferral   deferral
-	results    resultToken
-	review     review
-	types      newTypes
-	servers    sharedServers
-	migration  migration // nil unless DDL is about to commit, or has
+	// defaults is true if the DDL may have changed the settings that new sessions start with.
+	defaults bool
+	// everywhere is true if some of the DDL was meant for all shards, and not just for one that the client has named.
+	everywhere bool
+	// hidden is true if some of the DDL ran inside code, where only an audit has found it.
+	hidden bool
+	// catches is true if code that has run DDL may catch a unique violation.
+	catches bool
+	// deferral tracks whether the DDL is simple enough to skip the review and the reload of the schemas.
+	deferral deferral
+	// results tracks whether the DDL must invalidate all cached results.
+	results resultToken
+	// review validates the resulting tables before the commit.
+	review review
+	// types lets the transaction use the types that it has created, on all shards.
+	types newTypes
+	// servers records which shards share a server, and so must get a statement on roles or tablespaces only once.
+	servers sharedServers
+	// migration finds the cached rows that the DDL has changed. It is nil unless DDL is about to commit, or has
+	// committed.
+	migration migration
 }
 
-// Ran reports whether the transaction has run DDL that the router has seen.
+// Ran reports whether the transaction has run a DDL statement, or an audit has found DDL in its code.
 func (c *Change) Ran() bool { return c.ran }
 
 // Possible reports whether the transaction has run DDL that may change how statements are routed.
 func (c *Change) Possible() bool { return c.possible }
 
-// NamedSharded reports whether the DDL has named a sharded table, to which names that the schema lacks may lead.
+// NamedSharded reports whether the DDL has named or created a sharded table. Names that the committed schema lacks may
+// then lead to such a table.
 func (c *Change) NamedSharded() bool { return c.namedSharded }
 
-// Own returns the schema as the transaction has made it, or nil if that has not been read since the last DDL.
+// Own returns the schema with the transaction's uncommitted DDL, or nil if that has not been read since the last DDL.
+// Unlike Schema, it never asks a shard.
 func (c *Change) Own() *bind.Schema { return c.own }
 
-// Catches reports whether code has run some of the DDL, and may handle a unique violation.
+// Catches reports whether some of the DDL ran inside code that may catch a unique violation.
 func (c *Change) Catches() bool { return c.catches }
 
-// NoteStatement precedes a DDL statement. everywhere says that it is meant for all shards.
+// NoteStatement records that a DDL statement is about to run. namesSharded is true if it names a sharded table, and
+// everywhere is true if it is meant for all shards.
 func (c *Change) NoteStatement(namesSharded, everywhere bool) {
 	c.ran = true
 	c.namedSharded = c.namedSharded || namesSharded
 	c.everywhere = c.everywhere || everywhere
 }
 
-// NoteAtCommit says that a shard has told of DDL during the commit.
+// NoteAtCommit records that a shard has reported DDL during the commit. Nothing more is known of that DDL, so it counts
+// as changing routes and code.
 func (c *Change) NoteAtCommit() {
 	c.possible = true
 	c.code = true
 	c.deferral.refuse()
 }
 
-// NoteOwnCommits precedes code that commits by itself, and so may run any DDL without a shard's report.
+// NoteOwnCommits records that code which commits by itself is about to run. Such code may run any DDL without a shard's
+// report, so the schemas are reloaded and all cached results are invalidated afterwards.
 func (c *Change) NoteOwnCommits() {
 	c.NoteAtCommit()
 	c.results.due = true
 }
 
-// MayAddCode reports whether the DDL may have added code that changes a setting or a route.
+// MayAddCode reports whether the DDL may have added code that changes a setting or a route. That is assumed of all DDL
+// that cannot be deferred.
 func (c *Change) MayAddCode() bool { return c.deferral.refused }
 
-// HasCreated reports whether the DDL has created a relation of a name, and has added no such code.
+// HasCreated reports whether the transaction's DDL has created a relation with this name. It is false if the DDL cannot
+// be deferred.
 func (c *Change) HasCreated(name string) bool { return c.deferral.lag.HasCreated(name) }
 
+// catalogStatement describes the system catalogs as a client's session sees them, for Schemas.Uncommitted.
 var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
-// Follow gives a statement that is about to run the policies and the code as the transaction has them. It notes DDL.
+// Follow records st if it is DDL. If earlier DDL of the transaction may have changed the policies or the code that st
+// meets, Follow amends route and returns p with the policies of the transaction's own schema. Otherwise it returns p
+// unchanged. Call it before sending each statement.
 func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
@@ -94,7 +125,11 @@ func (c *Change) Follow(
 		c.defaults = c.defaults || st.Plan.Defaults.Changes
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
-			defer func() { c.possible, c.own = true, nil }()
+			// The statement has not run yet, so it counts only after the rest of this function.
+			defer func() {
+				c.possible = true
+				c.own = nil
+			}()
 			c.code = c.code || st.Plan.Definition == nil
 			c.deferral.note(env, st.Plan)
 			c.results.noteStatement(st.Plan)
@@ -121,9 +156,9 @@ func (c *Change) Follow(
 	return p.WithPolicies(t, st.Plan.Amend(schema, env.SearchPath, &st.Scanned, route)), nil
 }
 
-// JudgeUnknown refuses the route of a statement with names that the committed schema lacks, since the transaction's DDL
-// may have led them to a sharded table. A new home table passes, so that a migration can fill it. usable says that
-// the transaction can run statements.
+// JudgeUnknown changes route into a refusal, for a statement with names that the committed schema lacks, since the
+// transaction's DDL may have led those names to a sharded table. It leaves route alone if they are all new home tables,
+// so that a migration can fill them. usable is true if the transaction can run statements.
 func (c *Change) JudgeUnknown(
 	env Env, committed *bind.Schema, st *exec.Statement, route *plan.Route, usable bool,
 ) error {
@@ -140,7 +175,8 @@ func (c *Change) JudgeUnknown(
 	return nil
 }
 
-// noteHidden follows DDL that code has run. catches is as in bind.CodeRun.
+// noteHidden records that an audit has found DDL inside code. catches is true if that code may catch a unique
+// violation.
 func (c *Change) noteHidden(catches bool) {
 	c.ran = true
 	c.possible = true
@@ -152,10 +188,12 @@ func (c *Change) noteHidden(catches bool) {
 	c.own = nil
 }
 
-// Forget follows a rollback to a savepoint, which may have brought a policy back.
+// Forget drops the transaction's own schema, so that it is read again when needed. Call it after a rollback to a
+// savepoint, which may have brought a policy back.
 func (c *Change) Forget() { c.own = nil }
 
-// Schema returns the schema as the transaction has made it.
+// Schema returns the schema with the transaction's uncommitted DDL. It reads that from the transaction's session on the
+// home shard, unless it has done so since the last DDL.
 func (c *Change) Schema(env Env) (*bind.Schema, error) {
 	if c.own != nil {
 		return c.own, nil
@@ -172,8 +210,8 @@ func (c *Change) Schema(env Env) (*bind.Schema, error) {
 	return c.own, err
 }
 
-// BeforeCommit reviews the transaction's DDL, and sets a fence if that changes how statements are routed. The
-// transaction has a session on the home shard.
+// BeforeCommit reviews the transaction's DDL, and sets a fence if the DDL changes how statements are routed. After an
+// error the transaction must not commit. The transaction must have a session on the home shard.
 func (c *Change) BeforeCommit(env Env) error {
 	if !c.possible || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
 		return nil
@@ -192,8 +230,9 @@ func (c *Change) BeforeCommit(env Env) error {
 	return err
 }
 
-// rerouted returns the words to fence for the schema own. The transaction's first schema may lack a table of deferred
-// DDL, by which other sidecars route already.
+// rerouted returns the words to fence: those of the names that own, the transaction's own schema, routes differently.
+// After deferred DDL it also compares own with a freshly loaded schema, since the transaction's first schema may lack a
+// table by which other sidecars already route.
 func rerouted(env Env, own *bind.Schema) ([]string, error) {
 	words := own.Rerouted(env.Schema)
 	if env.Schemas.Lag(env.Schema) == nil {
@@ -206,9 +245,9 @@ func rerouted(env Env, own *bind.Schema) ([]string, error) {
 	return append(words, own.Rerouted(committed)...), nil
 }
 
-// explainViolation follows DDL that the home shard has run and another shard has failed. A new check that needs other
-// shards' rows may have failed for that reason alone, so the client gets the refusal that the commit would have given.
-// It returns nil if the shard's own error stands.
+// explainViolation returns a refusal to replace failure, another shard's error for DDL that the home shard has
+// accepted. A new check constraint that needs other shards' rows may have failed for that reason alone, so the client
+// gets the refusal that the commit would have given. The result is nil if the shard's own error stands.
 func (c *Change) explainViolation(env Env, failure error) error {
 	if sqlerr.StateOf(failure) != sqlerr.CheckViolation || !env.InBlock {
 		return nil
@@ -223,11 +262,13 @@ func (c *Change) explainViolation(env Env, failure error) error {
 	return nil
 }
 
-// AfterEnd returns when the transaction's DDL is in force: in the schemas of all sidecars, and in the cache.
-// keepsSchema says that the sidecar has a use for its schema. The report says when the client may be told. The error
-// wraps shard.ErrOutcomeUnknown.
+// AfterEnd returns when the transaction's DDL is in force: in the schemas of all sidecars, and in the cache. Call it
+// after the commit or rollback. keepsSchema is true if the sidecar has a use for its schema. The report says when the
+// client may be told. The error wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
-	if c.defaults { // before the token ends, or a session with the old defaults could describe a role anew
+	if c.defaults {
+		// The sidecars must replace their sessions before the catalog token is invalidated. Otherwise one could read a
+		// role's settings anew from a session that still has the old defaults.
 		env.broadcast(FenceMessage{Defaults: true})
 	}
 	report, err = c.results.end(env)
@@ -236,7 +277,7 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 	case c.fence == "" && c.deferral.holds(env):
 		c.deferral.commit(env)
 	default:
-		_ = env.Client.ReloadSchema() // a later statement that finds a name unknown tries again
+		_ = env.Client.ReloadSchema() // After a failure, a later statement that finds a name unknown tries again.
 		c.followTables(env)
 		c.publish(env)
 	}
@@ -246,8 +287,9 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 	return report, err
 }
 
-// followTables has the cluster's records follow the tables that the DDL has dropped or renamed. It precedes publish, so
-// that the fence keeps statements off these names until all sidecars route them by the new records.
+// followTables updates the topology's records of the tables that the DDL has dropped or renamed, and warns the client
+// if that fails. It must precede publish, so that the fence keeps statements off these names until all sidecars route
+// them by the new records.
 func (c *Change) followTables(env Env) {
 	t := env.Topology.Current()
 	oids := vacated(t, env.Schema, env.Schemas.Current(t))
@@ -256,7 +298,7 @@ func (c *Change) followTables(env Env) {
 	}
 	var err error
 	env.Task.Offload(func(ctx context.Context) { err = env.FollowTables(ctx, oids) })
-	_ = env.Client.ReloadSchema() // for the new records; a later statement tries again
+	_ = env.Client.ReloadSchema() // The schema needs the new records. After a failure, a later statement tries again.
 	if err == nil {
 		return
 	}
@@ -266,8 +308,8 @@ func (c *Change) followTables(env Env) {
 		fmt.Sprintf("the cluster has not followed the change of %s: %v", strings.Join(names, ", "), err))
 }
 
-// vacated returns the recorded names whose tables have gone from them, or have become partitions, with the OIDs of
-// those tables. A schema may be nil.
+// vacated finds the tables with a record in t that have lost their name between the schemas before and after, or have
+// become partitions. It maps each recorded name to the OID that its table had before. Either schema may be nil.
 func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32 {
 	if before == nil || after == nil || before == after {
 		return nil
@@ -284,8 +326,8 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 	return oids
 }
 
-// publish follows a reload of the schema. It warns the client of each new bind.Policy, and returns when the other
-// sidecars have the new schema too, and have lifted the fence.
+// publish makes the other sidecars reload their schemas and lift the fence, and waits for them. It also warns the
+// client of each new bind.Policy. Call it after this sidecar has reloaded its own schema.
 func (c *Change) publish(env Env) {
 	t := env.Topology.Current()
 	before := env.Schema

@@ -9,11 +9,13 @@ import (
 // This file gives all shards the default settings that DDL gives the home shard's database. Their databases may have
 // other names.
 
+// databaseStatement returns the name of the session's database, in UTF-8 and as a quoted identifier.
 var databaseStatement = wire.Own(`select pg_catalog.convert_to(name, 'UTF8'), pg_catalog.quote_ident(name)
 	from pg_catalog.current_database() name`)
 
-// NamesOtherDatabase reports whether DDL changes the defaults of a database that is not the home shard. It must not
-// reach the other shards then. If it changes those of the home shard, each shard is from now on sent its own name.
+// NamesOtherDatabase reports whether the statement changes the default settings of a database other than the home
+// shard's. It must not reach the other shards then. If it names the home shard's database, NamesOtherDatabase arranges
+// that each shard gets the statement with the name of its own database.
 func (d *Definition) NamesOtherDatabase() (bool, error) {
 	named := d.Statement.Plan.Defaults.Database
 	if named == "" {
@@ -30,6 +32,7 @@ func (d *Definition) NamesOtherDatabase() (bool, error) {
 	return false, nil
 }
 
+// sendForOwnDatabase runs the statement in s, with the name of the database replaced by that of the session's own.
 func (d *Definition) sendForOwnDatabase(s *backend.Backend) error {
 	rows, err := s.Fetch(databaseStatement)
 	if err != nil {

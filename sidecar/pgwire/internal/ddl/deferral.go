@@ -9,34 +9,43 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// maxDeferred bounds the statements and names of a transaction, so that they fit into a message between sidecars.
-// Beside so much DDL, one reading costs little.
+// maxDeferred is the most statements and names together that a transaction's deferred DDL may have, so that the names
+// fit into a message between sidecars. Compared with that much DDL, one reading of the system catalogs costs little.
 const maxDeferred = 2000
 
 // deferral finds out whether a transaction's DDL leaves the sidecars' schemas usable (bind.Schema.Outdates). Such DDL
-// has no catalog read, neither for a review nor after its commit, so its cost does not grow with the database.
+// causes no reading of the system catalogs, either for a review or after its commit, so its cost does not grow with the
+// database.
 type deferral struct {
-	refused    bool
+	// refused is true once some DDL of the transaction cannot be deferred. The other fields are then zero.
+	refused bool
+	// statements lists the transaction's DDL so far, so that it can be evaluated again under a newer schema.
 	statements []definedUnder
 
-	by       *bind.Schema // that has judged the statements
+	// by is the committed schema under which the statements were evaluated, or nil before the first evaluation.
+	by *bind.Schema
+	// outdated lists the names about which the statements make the committed schema wrong. The sidecars are sent it
+	// after the commit.
 	outdated bind.Outdated
-	lag      bind.Lag // of outdated
+	// lag holds the tables in outdated, and all objects that lead to them.
+	lag bind.Lag
 }
 
-// definedUnder is DDL with its search path.
+// definedUnder is a DDL statement with the search path under which it ran.
 type definedUnder struct {
 	*bind.Definition
+	// path is the search path that resolves the statement's names.
 	path []string
 }
 
-// refuse follows DDL of which too little is known.
+// refuse records that the transaction's DDL cannot be deferred, as when too little is known of it.
 func (d *deferral) refuse() { *d = deferral{refused: true} }
 
-// note precedes a statement that may change definitions.
+// note adds st, which may change definitions, to the deferred DDL, or refuses the deferral if st does not qualify. Call
+// it before st runs.
 func (d *deferral) note(env Env, st *plan.Statement) {
 	if st.Definition != nil && st.Definition.CallsUsers() {
-		env.Schemas.Want() // the function may change a setting, and then the other sidecars must hear of the DDL
+		env.Schemas.Want() // The function may change a setting, and then the other sidecars must learn of the DDL.
 	}
 	if st.Definition == nil || !d.holds(env) {
 		d.refuse()
@@ -47,8 +56,8 @@ func (d *deferral) note(env Env, st *plan.Statement) {
 	d.judge(env, next)
 }
 
-// holds reports whether all DDL so far may be deferred. It judges again if the schema has been replaced, since another
-// migration may have changed a function that the DDL uses.
+// holds reports whether all DDL so far may be deferred. It evaluates the statements again if the sidecar's schema has
+// been replaced, since another migration may have changed a function that the DDL uses.
 func (d *deferral) holds(env Env) bool {
 	if d.refused {
 		return false
@@ -65,6 +74,8 @@ func (d *deferral) holds(env Env) bool {
 	return !d.refused
 }
 
+// judge adds the names that st outdates to d.outdated and d.lag. It refuses the deferral if st needs a new schema at
+// once, may change a table's record, or exceeds maxDeferred.
 func (d *deferral) judge(env Env, st definedUnder) {
 	if d.refused {
 		return
@@ -82,7 +93,8 @@ func (d *deferral) judge(env Env, st definedUnder) {
 	d.outdated.Created = append(d.outdated.Created, o.Created...)
 }
 
-// mayChangeRecord reports whether DDL creates or drops a table that the cluster may have a record of.
+// mayChangeRecord reports whether the DDL d creates or drops a table that t may have a record of. names are the tables
+// that d outdates, without their schemas.
 func mayChangeRecord(t *topology.Topology, d *bind.Definition, names []string) bool {
 	if !d.Drops && d.Created.Name == "" {
 		return false
@@ -93,8 +105,8 @@ func mayChangeRecord(t *topology.Topology, d *bind.Definition, names []string) b
 	})
 }
 
-// commit tells the sidecars what the DDL has outdated. With one shard no route depends on that, and the others learn
-// of it by their polls.
+// commit tells the sidecars which names the committed DDL has outdated. With one shard no route depends on that, so the
+// other sidecars learn of it by their polls.
 func (d *deferral) commit(env Env) {
 	env.Schemas.Defer(d.outdated)
 	if len(env.Topology.Current().Shards) > 1 {

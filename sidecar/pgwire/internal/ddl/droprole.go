@@ -6,10 +6,11 @@ import (
 	"ringside/internal/sql/sqlerr"
 )
 
+// dependentObjectsExist is the SQLSTATE of a DROP that other objects or grants prevent.
 const dependentObjectsExist = "2BP01"
 
-// ExplainOwnGrant adds the cure to the error of a DROP ROLE that has failed for the sidecars' grant on the schema
-// ringside, which a role has for as long as a client may assume it. It returns any other error as it is.
+// ExplainOwnGrant adds a hint to the error of a DROP ROLE that has failed because of the sidecars' grant on the schema
+// ringside. A role has that grant for as long as a client may assume it. Any other error is returned unchanged.
 func (d *Definition) ExplainOwnGrant(err error) error {
 	if !d.Statement.Plan.Alteration.ServerWide || sqlerr.StateOf(err) != dependentObjectsExist {
 		return err

@@ -13,7 +13,7 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// This file audits a statement that has failed, for which the server has skipped the audit. Without that:
+// This file audits a statement that has failed, since the server skips the audit after an error. Otherwise:
 //
 //  1. A function reads a sharded table on the home shard, and does not find a row that s2 has.
 //  2. It raises an error, from which the client learns that the row does not exist.
@@ -21,21 +21,31 @@ import (
 // The error takes the mark away, so the sidecar keeps a copy. The shard keeps its counts until the session is idle.
 
 var (
-	readMarkStatement    = wire.Own("select pg_catalog.current_setting('ringside.mark')")
+	// readMarkStatement returns the session's mark, so that the sidecar can keep a copy.
+	readMarkStatement = wire.Own("select pg_catalog.current_setting('ringside.mark')")
+	// restoreMarkStatement gives the session the mark $1 again, after a rollback has removed it.
 	restoreMarkStatement = wire.Own("select pg_catalog.set_config('ringside.mark', $1, true)")
 )
 
-// auditedRun is the messages of a statement that follow its mark.
+// auditedRun is one execution of an audited statement: the messages that follow its mark in a session.
 type auditedRun struct {
-	audit   *Audit
+	// audit is the statement's audit.
+	audit *Audit
+	// session is the session in which the statement runs.
 	session *backend.Backend
-	mark    *backend.Answer
-	until   backend.Position // 0: more may follow
-	err     *pgconn.PgError
+	// mark receives the sidecar's copy of the mark, which an error would remove from the session.
+	mark *backend.Answer
+	// until is the position that follows the execution's last message. It is 0 while more messages may follow.
+	until backend.Position
+	// err is the server's error for the execution. It is nil unless the execution has failed.
+	err *pgconn.PgError
 }
 
+// answered reports whether the execution has ended, and the session has answered all its messages.
 func (r auditedRun) answered() bool { return r.until != 0 && r.session.Answering() >= r.until }
 
+// mark sends the mark of a to s. If the statement may fail for the lack of other shards' rows, it also asks for a copy
+// of the mark, and adds the execution to as.runs.
 func (as *Audits) mark(s *backend.Backend, a *Audit) {
 	a.mark(s)
 	if a.mayMisread {
@@ -44,38 +54,43 @@ func (as *Audits) mark(s *backend.Backend, a *Audit) {
 	}
 }
 
+// endRun records that no more messages belong to the latest execution in as.runs.
 func (as *Audits) endRun() {
 	if last := len(as.runs) - 1; last >= 0 && as.runs[last].until == 0 {
 		as.runs[last].until = as.runs[last].session.Next()
 	}
 }
 
-// NoteError takes each error of the transaction's sessions as it arrives. It is called by the loop.
+// NoteError remembers the audited execution to which the error pg belongs, if the lack of other shards' rows may have
+// caused it. The event loop calls it for each error of the transaction's sessions, as the error arrives.
 func (as *Audits) NoteError(s *backend.Backend, pg *pgconn.PgError) {
 	const cancelled, raisedByCode = "57014", "P0"
 	for _, r := range as.runs {
 		if r.session != s || !r.mark.Done || r.answered() {
 			continue
 		}
-		// The counts do not tell the scans of DDL from those of a query, and the error has freed the locks that do.
+		// The counters cannot tell the scans of DDL from those of a query. The locks could, but the error has freed
+		// them.
 		mayBeOfDDL := r.audit.showsDDL && !strings.HasPrefix(pg.Code, raisedByCode)
 		if !mayBeOfDDL && pg.Code != cancelled && pg.Code != sqlerr.NotSupported {
 			r.err = pg
 			as.failed = r
 		}
-		as.runs = nil // the transaction has failed, so the others do not run
+		as.runs = nil // The transaction has failed, so the other executions do not run.
 		return
 	}
 }
 
-// Suspects reports whether err is that of a statement which needs JudgeFailed.
+// Suspects reports whether err comes from an audited statement that may have failed for the lack of other shards' rows.
+// The caller must then call AuditFailed.
 func (as *Audits) Suspects(err error) bool {
 	r := as.failed
 	return r.err != nil && errors.Is(err, r.err) && r.session.Status() == wire.StatusFailed
 }
 
-// JudgeFailed returns the refusal that the statement would have got without its error, or else err. The caller has
-// rolled the statement back, and has kept its session in a transaction block.
+// JudgeFailed runs the audit that the server has skipped because the statement failed with err. It returns the audit's
+// refusal if the code has used a forbidden table, and otherwise err. The caller must have rolled the statement back,
+// and kept its session in a transaction block.
 func (as *Audits) JudgeFailed(err error) error {
 	r := as.failed
 	as.failed = auditedRun{}

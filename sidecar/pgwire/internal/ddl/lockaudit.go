@@ -7,15 +7,26 @@ import (
 )
 
 var (
-	markLocksStatement  = wire.Own("select ringside.mark_locks()")
+	// markLocksStatement makes the shard remember the transaction's locks before an audited statement.
+	markLocksStatement = wire.Own("select ringside.mark_locks()")
+	// judgeLocksStatement fails if the statement since the mark has taken a table lock ($1) or a row lock ($2) that
+	// every shard would need.
 	judgeLocksStatement = wire.Own("select ringside.judge_locks($1, $2)")
 )
 
 // lockAudit fails a statement whose code has taken, on its shard alone, a lock that every shard needs. It reads the
-// server's whole lock table, so only code with the words of such a lock gets one. The methods of nil send nothing.
-type lockAudit struct{ tables, rows bool }
+// server's whole lock table, so only code that contains the keywords of such a lock gets one. The methods of a nil
+// *lockAudit send nothing.
+type lockAudit struct {
+	// tables is true if the audit looks for table locks that stop the writes of a sharded table.
+	tables bool
+	// rows is true if the audit looks for row locks that stop new children of a reference table.
+	rows bool
+}
 
-// newLockAudit passes over the table locks of code with DDL, since the shard cannot tell LOCK's from those of the DDL.
+// newLockAudit returns the audit for code that may take the given locks, or nil if none is needed. showsDDL is true if
+// the code may contain DDL. Its table locks are then not audited, since the shard cannot tell those of LOCK from those
+// of the DDL.
 func newLockAudit(locks bind.HiddenLocks, showsDDL bool) *lockAudit {
 	a := lockAudit{tables: locks&bind.HiddenTableLock != 0 && !showsDDL, rows: locks&bind.HiddenRowLock != 0}
 	if !a.tables && !a.rows {
@@ -24,12 +35,14 @@ func newLockAudit(locks bind.HiddenLocks, showsDDL bool) *lockAudit {
 	return &a
 }
 
+// mark sends s the statement that remembers the locks held before the audited statement. It does not wait.
 func (a *lockAudit) mark(s *backend.Backend) {
 	if a != nil {
 		s.Post(markLocksStatement, wire.NoArguments)
 	}
 }
 
+// judge sends s the statement that fails if the audited statement has taken a forbidden lock. It does not wait.
 func (a *lockAudit) judge(s *backend.Backend) {
 	if a != nil {
 		s.Post(judgeLocksStatement, wire.BinaryArguments(wire.Bool(a.tables), wire.Bool(a.rows)))

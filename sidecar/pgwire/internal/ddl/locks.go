@@ -6,11 +6,11 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// ALTER TABLE takes its locks on all shards before it runs on any, so that a cycle undoes only a LOCK. A rewrite then
-// runs once, and PostgreSQL's logical decoding does not meet this:
+// ALTER TABLE takes its locks on all shards before it runs on any, so that breaking a deadlock undoes only a LOCK.
+// A rewrite of the table then runs once, and PostgreSQL's logical decoding does not meet this case:
 //
 //  1. ALTER TABLE updates a row of pg_class, and is rolled back to a savepoint.
-//  2. Its repetition rewrites the table, and stores another row of pg_class in the same place.
+//  2. Its retry rewrites the table, and stores another row of pg_class in the same place.
 //  3. The decoder dates that row by step 1, sees it too early, and fails with "unexpected duplicate for tablespace".
 
 // lockedTablesStatement resolves the names in $1, of which the first is the altered table. It adds, at position 0, the
@@ -37,11 +37,16 @@ var lockedTablesStatement = wire.Own(`
 
 // TableLock is a lock as LOCK TABLE names it.
 type TableLock struct {
-	Table, Mode string
-	Children    bool // with the table's partitions and heirs
+	// Table is the table's quoted name, with its schema.
+	Table string
+	// Mode is the lock mode in SQL, such as "access exclusive".
+	Mode string
+	// Children is true if the lock also covers the table's partitions and the tables that inherit from it.
+	Children bool
 }
 
-// TableLocks returns the locks that the statement is certain to take, in its own order.
+// TableLocks returns the locks that the statement is certain to take, in the order in which it takes them. It asks the
+// home shard to resolve the names. It returns none unless d.Required is set.
 func (d *Definition) TableLocks() ([]TableLock, error) {
 	alteration := &d.Statement.Plan.Alteration
 	known := &alteration.Locks
@@ -70,6 +75,7 @@ func (d *Definition) TableLocks() ([]TableLock, error) {
 	return locks, nil
 }
 
+// quoted returns n as quoted SQL, with its schema if it has one.
 func quoted(n bind.Name) string {
 	if n.Schema == "" {
 		return syntax.Quote(n.Name)

@@ -23,11 +23,12 @@ import (
 // migration holds a lock that keeps writers out, and sets a fence (Change.BeforeCommit). If a sidecar misses that and
 // sends a row to the home shard, the guard refuses it unless it belongs there.
 
-// movesRowsSQL tells whether a shard gives or takes rows.
+// movesRowsSQL returns "true" if the shard is giving or taking rows in a move.
 const movesRowsSQL = `select pg_catalog.convert_to((exists (
 	select from ringside.part where state in ('owned', 'incoming', 'frozen', 'closed')))::text, 'UTF8')`
 
-// hasRowStatement is strayRowStatement for a table of which the transaction's snapshot may lack rows:
+// hasRowStatement replaces strayRowStatement for a table of which the transaction's snapshot may lack rows. Above READ
+// COMMITTED it also counts a table as having rows if its file is not empty, because of this race:
 //
 //  1. A migration takes its snapshot at REPEATABLE READ.
 //  2. Another client inserts into the empty home table, and commits.
@@ -36,20 +37,28 @@ var hasRowStatement = wire.Own(`select ringside.has_stray_row($1, $2)
 	or pg_catalog.current_setting('transaction_isolation') not in ('read committed', 'read uncommitted')
 		and pg_catalog.pg_relation_size(pg_catalog.convert_from($1, 'UTF8')::pg_catalog.regclass) > 0`)
 
-// newTables are those that one transaction shards.
+// newTables tracks the tables that one transaction shards, because it has given them a foreign key to a sharded table.
 type newTables struct {
-	expected bool             // its DDL may have added a foreign key
-	asOf     *bind.Schema     // its own schema after the last search for them
-	guarded  []check.NewTable // a rollback to a savepoint may have undone some
+	// expected is true if a DDL statement of the transaction may have added a foreign key.
+	expected bool
+	// asOf is the transaction's own schema after the last search for tables to shard, or nil before the first. No
+	// search is needed while it is current.
+	asOf *bind.Schema
+	// guarded lists the tables that the transaction has sharded by giving them the guard. A rollback to a savepoint may
+	// have undone that for some.
+	guarded []check.NewTable
 }
 
-// ExpectForeignKey precedes DDL that is meant for all shards, and may add a foreign key.
+// ExpectForeignKey records that the next DDL statement, which is meant for all shards, may add a foreign key.
+// ShardNewTables then searches for tables to shard.
 func (c *Change) ExpectForeignKey() { c.review.tables.expected = true }
 
-// HasNewTables reports whether ShardNewTables has sharded any. Only the transaction's own schema can route their rows.
+// HasNewTables reports whether ShardNewTables has sharded any table in this transaction. Only the transaction's own
+// schema can route the rows of such a table.
 func (c *Change) HasNewTables() bool { return len(c.review.tables.guarded) > 0 }
 
-// ShardNewTables precedes the commit, and each statement that may use a table. It reports whether it has sharded any.
+// ShardNewTables shards the tables to which the transaction has given a foreign key to a sharded table, and reports
+// whether this call has sharded any. Call it before the commit, and before each statement that may use a table.
 func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	n := &c.review.tables
 	mayRefer := n.expected && c.namedSharded || c.hidden && !env.Topology.Current().HomeOwnsAll()
@@ -71,8 +80,9 @@ func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	return len(tables) > 0, err
 }
 
-// shardNewTables returns the tables that it has given the guard. While the home shard has all rows, their foreign keys
-// hold without that, so it leaves all alone if one has rows.
+// shardNewTables finds the tables that the migration's DDL requires to be sharded, gives them the guard on every shard,
+// and returns them. It refuses the migration if their rows or a running move prevent that. While the home shard has all
+// rows, the foreign keys hold without sharding, so then it shards no table if one of them has rows.
 func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	if err := r.remember(env); err != nil {
 		return nil, err
@@ -98,7 +108,7 @@ func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	if err := refuseDuringMove(env, sessions, tables[0]); err != nil {
 		return nil, err
 	}
-	for _, s := range sessions { // in the order in which DDL takes its locks
+	for _, s := range sessions { // The shards come in the order in which DDL takes its locks.
 		for _, table := range tables {
 			s.Post(guardTableStatement, wire.BinaryArguments([]byte(table.Quoted), []byte(table.Key.Name)))
 		}
@@ -106,7 +116,7 @@ func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 			return nil, sqlerr.FailedOn(s.Shard(), nil, err)
 		}
 	}
-	filled, err := r.findFilled(sessions, tables) // under the locks that the guards have taken
+	filled, err := r.findFilled(sessions, tables) // Adding the guards has locked the tables, so no row can arrive.
 	if filled != nil {
 		return nil, refuseMigration(cureFilled(filled.Plain(), filled.Key.Name),
 			"%s refers to the sharded table %s, and cannot be sharded with it since it has rows already",
@@ -115,14 +125,15 @@ func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	return tables, err
 }
 
-// cureFilled is for a home table that has got rows before its foreign key to a sharded table.
+// cureFilled returns the hint for a home table that has got rows before its foreign key to a sharded table. column is
+// the shard key to suggest.
 func cureFilled(table, column string) string {
 	return "Add the foreign key before the first row, which shards the table. If the rows are committed, first run " +
 		display.Command("table", "shard", table, "--by", column) + "."
 }
 
-// findFilled returns a table whose rows keep it from being sharded, or nil. One that the transaction has created may
-// have rows that are on the right shard.
+// findFilled returns the first of tables whose rows keep it from being sharded, or nil. A table that existed before
+// must be empty. One that the transaction has created may have rows that are on the right shard.
 func (r *review) findFilled(sessions []*backend.Backend, tables []check.NewTable) (*check.NewTable, error) {
 	for _, table := range tables {
 		for _, part := range table.Tree() {
@@ -143,8 +154,9 @@ func (r *review) findFilled(sessions []*backend.Backend, tables []check.NewTable
 	return nil, nil
 }
 
-// refuseDuringMove spares a running move. Its driver cancels it on finding a sharded table that it has not copied. A
-// later move waits for the migration's lock on the parent. If it looks too early, that cancelling keeps the rows safe.
+// refuseDuringMove returns a refusal to shard table if a shard of the sessions is moving rows. That spares the move,
+// whose driver would cancel it on finding a sharded table that it has not copied. A later move waits for the
+// migration's lock on the parent. If the check comes too early, that cancellation keeps the rows safe.
 func refuseDuringMove(env Env, sessions []*backend.Backend, table check.NewTable) error {
 	for _, s := range sessions {
 		moves, err := env.ReadCommitted(s.Shard(), movesRowsSQL)
@@ -159,7 +171,8 @@ func refuseDuringMove(env Env, sessions []*backend.Backend, table check.NewTable
 	return nil
 }
 
-// RecordNewTables follows AfterEnd. It tells the client which tables its commit has sharded, and has them recorded.
+// RecordNewTables tells the client which tables its commit has sharded, and adds their records to the topology. It
+// warns the client if the latter fails. Call it after AfterEnd.
 func (c *Change) RecordNewTables(env Env) {
 	if !c.HasNewTables() {
 		return

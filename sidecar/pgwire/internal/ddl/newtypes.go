@@ -11,16 +11,21 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
+// userTypesStatement lists the user-defined types that a session sees, with their OIDs on its shard.
 var userTypesStatement = wire.Own("select convert_to((" + pgcatalog.UserTypesSQL + ")::text, 'UTF8')")
 
 // newTypes lets a transaction use the types that it has created, as a migration does that adds a column of an enum and
 // fills it. Each shard has its own OID for such a type, and only the transaction's session there can tell it. That
-// session must be asked before the statement, since it is busy once its answer has an unknown OID.
+// session must be asked before the statement, since it is busy by the time an unknown OID appears in its answer.
 type newTypes struct {
-	asOf *bind.Schema // the transaction's own schema when the sessions were last asked
+	// asOf is the transaction's own schema when the sessions were last asked for their types, or nil if they never
+	// were.
+	asOf *bind.Schema
 }
 
-// share precedes a statement of a transaction that has run DDL on all shards, and has made the schema own.
+// share asks the transaction's session on each shard for its types, and gives each session the translation to the home
+// shard's OIDs. It does nothing if it has already done so for own, the transaction's own schema, or if p runs the
+// statement on the home shard alone. Call it before a statement that follows DDL on all shards.
 func (n *newTypes) share(env Env, own *bind.Schema, p exec.Placement) error {
 	if n.asOf == own || p.Shard == env.Topology.Current().Home() && p.Method == plan.NoMethod {
 		return nil

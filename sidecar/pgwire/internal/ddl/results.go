@@ -16,14 +16,19 @@ import (
 // results valid (ringside.keeps_definitions). A shard of an older schema never sends it.
 const KeepsResultsNotice = "ringside_results"
 
-// resultToken ends the token of the catalogs if a transaction has changed a definition or a right.
+// resultToken invalidates the catalog token, and with it all cached results, if a transaction has changed a definition
+// or a right.
 type resultToken struct {
-	keptOn []string // the shards that have sent KeepsResultsNotice
-	due    bool
-	lift   func() // takes away the poison; nil: there is none
+	// keptOn lists the shards that have sent KeepsResultsNotice, whose DDL leaves the cached results valid.
+	keptOn []string
+	// due is true if the catalog token must be invalidated when the transaction ends.
+	due bool
+	// lift removes the transaction's write intent from the catalog token. It is nil if the transaction has set none.
+	lift func()
 }
 
-// noteStatement precedes DDL. No shard is asked about a statement that may commit by itself.
+// noteStatement marks the catalog token for invalidation if the DDL statement st may commit by itself, since no shard
+// is asked about such a statement. Mere maintenance is exempt. Call it before st runs.
 func (r *resultToken) noteStatement(st *plan.Statement) {
 	mayCommit := st.Effects.Has(bind.NoTransaction) || st.Unparsed
 	if mayCommit && !st.Maintains {
@@ -31,17 +36,19 @@ func (r *resultToken) noteStatement(st *plan.Statement) {
 	}
 }
 
-// NoteKeepsResults takes a shard's KeepsResultsNotice.
+// NoteKeepsResults records that the named shard has sent KeepsResultsNotice, so that its DDL does not invalidate the
+// cached results.
 func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.results.keptOn, shard) }
 
-// PoisonCatalog follows the report of a shard that is about to commit. If DDL concerns results, none is served or
-// stored from then until the token is ended. Otherwise:
+// PoisonCatalog puts a write intent on the catalog token, if the DDL that the named shard is about to commit concerns
+// cached results. Call it after that shard's report. No result is then served or stored until the token is invalidated.
+// This could happen otherwise:
 //
 //  1. The DDL makes a view read table B, and commits.
-//  2. A reader that has judged the old view gets B's rows, and stores them without B's token.
+//  2. A reader that still has the old definition of the view gets B's rows, and stores them without B's token.
 //  3. Another client's write of B is acknowledged, and the next reader is given those rows.
 //
-// If the poison fails, the DDL counts as made outside ringside until it is acknowledged.
+// If the write intent cannot be set, the DDL counts as made outside ringside until it is acknowledged.
 func (c *Change) PoisonCatalog(env Env, shard string) {
 	r := &c.results
 	if !env.Alters || slices.Contains(r.keptOn, shard) {
@@ -50,16 +57,17 @@ func (c *Change) PoisonCatalog(env Env, shard string) {
 	r.poison(env)
 }
 
-// maxSuspension bounds SuspendResults, since a batch job must not send all reads to the shard for hours. It is below
-// the life of a poison.
+// maxSuspension is the longest that SuspendResults lasts, since a batch job must not send all reads to the shard for
+// hours. It is shorter than the lifetime of a write intent.
 const maxSuspension = 10 * time.Second
 
 // SuspendResults keeps all sidecars from serving or storing results until the transaction ends, or for maxSuspension.
-// It precedes code that commits by itself and may notify. The sidecar cannot act before such a commit, so otherwise:
+// Call it before code that commits by itself and may notify. The sidecar cannot act before such a commit, so this could
+// happen otherwise:
 //
 //  1. The code changes a row, sends NOTIFY and commits.
 //  2. A listener gets the notification, and is served the old result.
-//  3. The WAL reader or the code's reply ends the token.
+//  3. The WAL reader or the code's reply invalidates the token.
 func (c *Change) SuspendResults(env Env) {
 	r := &c.results
 	r.poison(env)
@@ -74,7 +82,8 @@ func (c *Change) SuspendResults(env Env) {
 	}
 }
 
-// poison puts a write intent on the token of the catalogs, unless the transaction has one there.
+// poison puts a write intent on the catalog token, unless the transaction has one there or no results are cached. In
+// any case it marks the token for invalidation.
 func (r *resultToken) poison(env Env) {
 	r.due = true
 	t := env.Topology.Current()
@@ -86,7 +95,9 @@ func (r *resultToken) poison(env Env) {
 	env.Task.Offload(func(ctx context.Context) { r.lift = env.Poison(ctx, t.Home(), &report) })
 }
 
-// end follows the transaction. From the acknowledgement on, no sidecar serves a result that its DDL has outdated.
+// end removes the write intent and invalidates the catalog token, if that is due. Call it when the transaction has
+// ended. The report says when the client may be told. From then on, no sidecar serves a result that the DDL has
+// outdated.
 func (r *resultToken) end(env Env) (report origin.Report, err error) {
 	if r.due && env.EndCatalog != nil {
 		env.Task.Offload(func(ctx context.Context) {

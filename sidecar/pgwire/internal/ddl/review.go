@@ -17,29 +17,41 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file judges a migration by its result, before it commits. The transaction's own sessions show that result, and
+// This file validates a migration by its result, before it commits. The transaction's sessions show that result, and
 // the sidecar's sessions still show the tables as they were. Package check has the rules; only what the migration has
 // added counts, so that a database with an old fault can be migrated, and repaired.
 
+// sharedDefinitionsSQL lists the definitions that every shard needs alike, in a form that can be compared between
+// shards.
 const sharedDefinitionsSQL = "select ringside.shared_definitions()"
 
 var (
-	definitionsStatement       = wire.Own(pgcatalog.DefinitionsSQL)
-	shardKeysStatement         = wire.Own("select ringside.shard_keys()")
+	// definitionsStatement describes a shard's tables for package check.
+	definitionsStatement = wire.Own(pgcatalog.DefinitionsSQL)
+	// shardKeysStatement returns the shard key of each table that has the guard, by the table's OID, as JSON.
+	shardKeysStatement = wire.Own("select ringside.shard_keys()")
+	// sharedDefinitionsStatement runs sharedDefinitionsSQL in a client's session.
 	sharedDefinitionsStatement = wire.Own(sharedDefinitionsSQL)
-	strayRowStatement          = wire.Own("select ringside.has_stray_row($1, $2)")
-	clientTextStatement        = wire.Own("select pg_catalog.convert_from($1, 'UTF8')") // in the client's encoding
-	guardTableStatement        = wire.Own(`select ringside.guard_table(
+	// strayRowStatement tells whether the table $1 has a row whose shard key $2 belongs on another shard. If $2 is
+	// empty, any row counts.
+	strayRowStatement = wire.Own("select ringside.has_stray_row($1, $2)")
+	// clientTextStatement converts $1 from UTF-8 to the client's encoding.
+	clientTextStatement = wire.Own("select pg_catalog.convert_from($1, 'UTF8')")
+	// guardTableStatement puts the guard on the table $1, with the shard key $2.
+	guardTableStatement = wire.Own(`select ringside.guard_table(
 		pg_catalog.convert_from($1, 'UTF8')::pg_catalog.regclass, pg_catalog.convert_from($2, 'UTF8')::pg_catalog.name)`)
 )
 
-// review is that of one transaction.
+// review validates the tables that one transaction's DDL results in, by comparing them with the committed ones.
 type review struct {
-	before *check.Placed // the home shard, as committed; nil until it is read
+	// before holds the home shard's tables as they are committed, without the transaction's DDL. It is nil until they
+	// are read.
+	before *check.Placed
+	// tables tracks the tables that the transaction shards because of a new foreign key.
 	tables newTables
 }
 
-// remember reads the home shard's tables as they are committed, unless it has.
+// remember reads the home shard's committed tables into r.before, unless it has already done so.
 func (r *review) remember(env Env) (err error) {
 	if r.before == nil {
 		r.before, err = env.committedTables(env.Topology.Current().Home())
@@ -47,8 +59,9 @@ func (r *review) remember(env Env) (err error) {
 	return err
 }
 
-// judge returns 0A000 if the transaction's DDL must not commit. own is the schema that it has made, and hidden says
-// that code has run some of the DDL.
+// judge returns a refusal with SQLSTATE 0A000 if the transaction's DDL must not commit, and warns the client of lesser
+// findings. It also gives the guard to partitions that the DDL has detached. own is the transaction's own schema, and
+// hidden is true if code has run some of the DDL.
 func (r *review) judge(env Env, own *bind.Schema, hidden bool) error {
 	if err := cmp.Or(r.remember(env), r.judgeCode(env, own)); err != nil {
 		return err
@@ -92,16 +105,18 @@ func (r *review) judge(env Env, own *bind.Schema, hidden bool) error {
 	return r.findStrayRows(sessions, check.Unverified(r.before, after[0]))
 }
 
-func refuseMigration(cure, format string, args ...any) error {
-	err := sqlerr.Refuse(sqlerr.NotSupported, cure, "the migration cannot commit: %s", fmt.Sprintf(format, args...))
+// refuseMigration returns the error, with SQLSTATE 0A000, that keeps a migration from committing. fix becomes its hint.
+func refuseMigration(fix, format string, args ...any) error {
+	err := sqlerr.Refuse(sqlerr.NotSupported, fix, "the migration cannot commit: %s", fmt.Sprintf(format, args...))
 	err.Detail = "No shard has been changed."
 	return err
 }
 
-// judgeCode refuses code that writes which work now would be refused for.
+// judgeCode refuses a migration that adds code for which the sidecar would have to refuse writes that work without it.
+// It only warns of code that needs its statement to stay on one shard. own is the transaction's own schema.
 func (r *review) judgeCode(env Env, own *bind.Schema) error {
 	added := check.AddedCode(env.Schema.Code(), own.Code())
-	if len(added) > 0 { // the schema may lack code that was just made directly on the shards
+	if len(added) > 0 { // The schema may lack code that was just created directly on the shards.
 		if err := env.Client.ReloadSchema(); err != nil {
 			return err
 		}
@@ -118,7 +133,8 @@ func (r *review) judgeCode(env Env, own *bind.Schema) error {
 	return nil
 }
 
-// report returns the error for the first finding that refuses a migration. If there is none, it warns of each.
+// report returns the error for the first finding that refuses a migration. If there is none, it warns the client of
+// each finding.
 func (r *review) report(env Env, found []check.Finding) error {
 	if i := slices.IndexFunc(found, check.Finding.RefusesMigration); i >= 0 {
 		return refuseMigration(found[i].MigrationCure(), "%s", found[i].Message)
@@ -129,7 +145,8 @@ func (r *review) report(env Env, found []check.Finding) error {
 	return nil
 }
 
-// compare refuses new differences between the tables of the home shard and another.
+// compare reports the differences that the migration has added between the uncommitted tables of the home shard and
+// those of another shard. As in report, each either refuses the migration or causes a warning.
 func (r *review) compare(env Env, home, other *check.Placed) error {
 	found := check.Differences(home.Shard, other.Shard, home.Layout)
 	if len(found) == 0 {
@@ -142,7 +159,8 @@ func (r *review) compare(env Env, home, other *check.Placed) error {
 	return r.report(env, check.Added(check.Differences(r.before.Shard, was.Shard, r.before.Layout), found))
 }
 
-// compareDefinitions follows DDL inside code, which may have taken another path on each shard.
+// compareDefinitions refuses a migration that makes the shared definitions differ between the home shard, whose session
+// is first, and another shard. It is needed after DDL inside code, which may have taken another path on each shard.
 func (r *review) compareDefinitions(env Env, sessions []*backend.Backend) error {
 	values, err := describeIn(sessions, sharedDefinitionsStatement)
 	if err != nil {
@@ -173,8 +191,9 @@ func (r *review) compareDefinitions(env Env, sessions []*backend.Backend) error 
 	return nil
 }
 
-// tryLink validates a foreign key that is NOT VALID and does not join the shard keys, and undoes that. One server would
-// protect the parents of the older rows too, but no shard sees a row whose parent is on another.
+// tryLink refuses a NOT VALID foreign key that does not join the shard keys, if an existing row may refer to a row on
+// another shard. It validates the key on each shard, and rolls that back. A single server would protect the parents of
+// the older rows too, but no shard sees a row whose parent is on another.
 func tryLink(sessions []*backend.Backend, link *pgcatalog.ForeignKey) error {
 	validate := fmt.Sprintf("savepoint ringside_link; alter table %s validate constraint %s; "+
 		"rollback to ringside_link; release ringside_link", link.From.Quoted, link.Quoted)
@@ -196,7 +215,8 @@ func tryLink(sessions []*backend.Backend, link *pgcatalog.ForeignKey) error {
 	return nil
 }
 
-// findStrayRows searches tables whose rows no guard has checked.
+// findStrayRows refuses the migration if one of the tables has a row on a shard where it does not belong. The tables
+// are those whose rows no guard has checked.
 func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Sharded) error {
 	for _, table := range tables {
 		switch shard, err := findRow(sessions, strayRowStatement, table); {
@@ -214,7 +234,7 @@ func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Shard
 	return nil
 }
 
-// findRow returns the first shard on which a search of a table answers yes; empty: none does.
+// findRow runs search for the table in all sessions. It returns the first shard that answers true, or "" if none does.
 func findRow(sessions []*backend.Backend, search *wire.Statement, table check.Sharded) (shard string, err error) {
 	for _, s := range sessions {
 		s.TakeRows()
@@ -231,6 +251,8 @@ func findRow(sessions []*backend.Backend, search *wire.Statement, table check.Sh
 	return shard, nil
 }
 
+// uncommittedTables returns the tables as each of the transaction's sessions sees them, with its uncommitted DDL, in
+// the order of sessions.
 func (env Env) uncommittedTables(sessions []*backend.Backend) ([]*check.Placed, error) {
 	values, err := describeIn(sessions, definitionsStatement, shardKeysStatement)
 	all := make([]*check.Placed, len(sessions))
@@ -247,8 +269,8 @@ func (env Env) uncommittedTables(sessions []*backend.Backend) ([]*check.Placed, 
 	return all, err
 }
 
-// committedTables takes the shard keys from the schema. To ask the shard for a key that was renamed would wait for the
-// transaction's own lock.
+// committedTables returns a shard's tables as they are committed, without the transaction's DDL. It takes the shard
+// keys from the schema, because asking the shard for a key that was renamed would wait for the transaction's own lock.
 func (env Env) committedTables(shard string) (placed *check.Placed, err error) {
 	definitions, err := env.ReadCommitted(shard, pgcatalog.DefinitionsSQL)
 	if err != nil {
@@ -264,8 +286,8 @@ func (env Env) committedTables(shard string) (placed *check.Placed, err error) {
 	return placed, err
 }
 
-// placedTables joins a shard's tables with the cluster's records, as routing does: a guard makes a table sharded too,
-// and names its key.
+// placedTables decodes a shard's definitions, and classifies its tables by the records in t, as routing does. A guard
+// makes a table sharded too. keyOf returns the shard key that a table's guard names, or "".
 func placedTables(
 	t *topology.Topology, shard string, definitions []byte, keyOf func(*pgcatalog.Table) string,
 ) (*check.Placed, error) {
@@ -290,7 +312,8 @@ func placedTables(
 	return placed, nil
 }
 
-// describingStatements surround queries of the catalogs in a client's session, whose settings they leave as they were.
+// describingStatements are sent before and after queries of the system catalogs in a client's session. They give those
+// queries fixed settings, and then restore the client's.
 var describingStatements = struct{ before, after []*wire.Statement }{
 	before: []*wire.Statement{
 		wire.Own("savepoint ringside_catalog"),
@@ -301,7 +324,8 @@ var describingStatements = struct{ before, after []*wire.Statement }{
 	after: []*wire.Statement{wire.Own("rollback to ringside_catalog"), wire.Own("release ringside_catalog")},
 }
 
-// describeIn runs queries of one value each in several sessions, in one round trip. It sends no Sync.
+// describeIn runs queries of the system catalogs that return one value each, in all sessions and in one round trip.
+// values[i][j] is the value of query j in session i. It sends no Sync.
 func describeIn(sessions []*backend.Backend, queries ...*wire.Statement) (values [][][]byte, err error) {
 	for _, s := range sessions {
 		s.TakeRows()

@@ -13,24 +13,27 @@ import (
 //  2. Its session on s2 creates the same role, and waits to see whether the first one commits.
 //  3. The transaction commits only after both have answered.
 
+// instanceSQL returns a text that identifies the shard's server, and is equal for the databases of one server.
 const instanceSQL = `select convert_to(` + pgcatalog.InstanceSQL + `, 'UTF8')`
 
 // sharedServers knows which shards of a transaction get a server-wide statement through another shard. It is empty
 // until the transaction runs such a statement.
 type sharedServers struct {
-	// through has an entry for each shard that has been asked: the shard that runs these statements on its server.
+	// through maps each shard that has been asked to the shard that runs the server-wide statements on its server,
+	// which may be itself.
 	through map[string]string
-	// first is the same by pgcatalog.Server.Instance.
+	// first maps the identity of a server (pgcatalog.Server.Instance) to the first shard that was found on it. That
+	// shard runs the server-wide statements there.
 	first map[string]string
 }
 
-// learn asks the shards of t for their servers, unless it has.
+// learn finds out which server each shard of t is on. It skips the shards that it has already asked.
 func (s *sharedServers) learn(env Env, t *topology.Topology) error {
 	if s.through == nil {
 		s.through = map[string]string{}
 		s.first = map[string]string{}
 	}
-	if err := s.ask(env, t.Home()); err != nil { // it runs each statement first
+	if err := s.ask(env, t.Home()); err != nil { // The home shard is asked first, since it runs each statement first.
 		return err
 	}
 	for _, shard := range t.Shards {
@@ -41,6 +44,8 @@ func (s *sharedServers) learn(env Env, t *topology.Topology) error {
 	return nil
 }
 
+// ask reads the identity of the named shard's server, unless it is known, and records which shard runs the server-wide
+// statements there.
 func (s *sharedServers) ask(env Env, shard string) error {
 	if s.through[shard] != "" || env.ReadCatalogs == nil {
 		return nil
@@ -56,13 +61,15 @@ func (s *sharedServers) ask(env Env, shard string) error {
 	return nil
 }
 
-// follows reports whether another shard runs the transaction's server-wide statements for this one.
+// follows reports whether another shard on the same server runs the transaction's server-wide statements for the named
+// shard.
 func (s *sharedServers) follows(shard string) bool {
 	return s.through[shard] != "" && s.through[shard] != shard
 }
 
-// explainMissing returns the refusal for a statement that a shard has failed for an unknown object, which may be a role
-// that the transaction has created in another session. It returns nil if the shard's own error stands.
+// explainMissing returns a refusal to replace failure, a shard's error for an unknown object, if that object may be a
+// role which the transaction has created through another shard of the same server. It returns nil if the shard's own
+// error stands.
 func (s *sharedServers) explainMissing(shard string, failure error) error {
 	if sqlerr.StateOf(failure) != sqlerr.UndefinedObject || !s.follows(shard) {
 		return nil

@@ -18,47 +18,76 @@ import (
 )
 
 var (
-	guardNowStatement         = wire.Own(origin.GuardNowSQL)
-	beginDefinitionStatement  = wire.Own(origin.BeginDefinitionSQL)
+	// guardNowStatement fires the transaction's deferred guards, since the server refuses to alter a table while
+	// trigger events are pending.
+	guardNowStatement = wire.Own(origin.GuardNowSQL)
+	// beginDefinitionStatement precedes DDL, and lets it truncate reference tables. It returns the shards that have
+	// copies of those.
+	beginDefinitionStatement = wire.Own(origin.BeginDefinitionSQL)
+	// resumeDefinitionStatement replaces beginDefinitionStatement when code has already run the DDL.
 	resumeDefinitionStatement = wire.Own("select ringside.resume_definition()")
-	endDefinitionStatement    = wire.Own(origin.EndDefinitionSQL)
+	// endDefinitionStatement follows DDL, and returns names and digests of reference tables, by which the shards'
+	// copies are compared.
+	endDefinitionStatement = wire.Own(origin.EndDefinitionSQL)
+	// discardSequencesStatement makes the session forget its calls of nextval, for judgeSequencesStatement.
 	discardSequencesStatement = wire.Own("discard sequences")
-	judgeSequencesStatement   = wire.Own("select ringside.judge_sequences()")
-	unguardStatement          = wire.Own("select ringside.unguard(pg_catalog.to_regclass(pg_catalog.convert_from($1, 'UTF8')))")
+	// judgeSequencesStatement fails if the session has called nextval since discardSequencesStatement.
+	judgeSequencesStatement = wire.Own("select ringside.judge_sequences()")
+	// unguardStatement takes the guard off the table $1, which is about to become a partition and get its parent's
+	// guard.
+	unguardStatement = wire.Own("select ringside.unguard(pg_catalog.to_regclass(pg_catalog.convert_from($1, 'UTF8')))")
 )
 
-// Definition is a statement that has DDL.
+// Definition is one statement with DDL, which runs on the home shard first and then on the other shards.
 type Definition struct {
+	// Statement is the client's statement, which is DDL or has code that runs DDL.
 	Statement *exec.Statement
-	Required  bool // a shard must not lack what it names
+	// Required is true if every shard must have the objects that the statement names. Otherwise a shard that lacks one
+	// skips the statement.
+	Required bool
 
-	change  *Change
-	home    *backend.Backend
-	send    func(*backend.Backend) error // runs it in a session
-	begin   *wire.Statement              // of LockReferences
-	remote  bind.Effects                 // that it has on the other shards
-	numbers bool                         // it may fill a column of a sharded table, which no shard's own sequence may do
-	keyCure string                       // for a foreign key of the table that it alters, unless that is sharded
+	// change tracks all DDL of the statement's transaction.
+	change *Change
+	// home is the session in which the statement runs first. It is on the home shard, unless the client has named
+	// another.
+	home *backend.Backend
+	// send runs the statement in the given session, and waits for its answer.
+	send func(*backend.Backend) error
+	// begin is the statement that LockReferences runs: beginDefinitionStatement, or resumeDefinitionStatement if code
+	// has already run the DDL.
+	begin *wire.Statement
+	// remote holds the effects that the statement has on the sessions of the other shards.
+	remote bind.Effects
+	// numbers is true if the statement may fill a column of a sharded table. It must then not call nextval on the other
+	// shards, whose own copies of a sequence would give duplicate values.
+	numbers bool
+	// keyCure is the hint for RefuseForeignKey if the altered table is a home table or a reference table. It is empty
+	// otherwise.
+	keyCure string
 }
 
-// Define returns the Definition of a DDL statement that is to run first in home.
+// Define returns the Definition of the DDL statement st, which is to run first in the session home. It sends nothing.
 func (c *Change) Define(home *backend.Backend, st *exec.Statement) *Definition {
 	send := func(s *backend.Backend) error {
 		backend.Query(s, st.SQL, backend.Discard)
 		return s.Settle()
 	}
-	remote := st.Plan.Effects &^ bind.Writes // so that it can commit there without prepared transactions
+	// On the other shards the statement counts as no write, so that they can commit without prepared transactions.
+	remote := st.Plan.Effects &^ bind.Writes
 	return &Definition{Statement: st, change: c, home: home, send: send, begin: beginDefinitionStatement, remote: remote}
 }
 
+// temporaryStatement tells whether any of the names in $1 is a temporary relation of the session, and whether any is
+// not.
 var temporaryStatement = wire.Own(`
 	select pg_catalog.bool_or(c.oid is not null), pg_catalog.bool_or(c.oid is null)
 	from pg_catalog.unnest($1::pg_catalog.bytea[]) n left join pg_catalog.pg_class c
 	on c.relnamespace = pg_catalog.pg_my_temp_schema()
 		and pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8') = n`)
 
-// NamesTemporary reports whether DDL acts on temporary relations of the home shard's session. It must not reach the
-// other shards then, where the same names would stand for permanent tables.
+// NamesTemporary reports whether the statement acts on temporary relations of the home shard's session. It must not
+// reach the other shards then, where the same names would stand for permanent tables. A statement that names both kinds
+// is refused.
 func (d *Definition) NamesTemporary() (bool, error) {
 	names, others := d.Statement.Plan.Relations()
 	if len(names) == 0 {
@@ -75,8 +104,9 @@ func (d *Definition) NamesTemporary() (bool, error) {
 	return true, nil
 }
 
-// PrepareAlteration precedes ALTER TABLE while several shards have rows. It refuses to compute for the rows of one
-// shard what needs those of others. It reports whether the statement may leave a foreign key that no shard can check.
+// PrepareAlteration checks an ALTER TABLE before it runs, while several shards have rows, and adjusts how d runs it. It
+// refuses a statement that would compute for the rows of one shard what needs those of others. refersAcross is true if
+// the statement may leave a foreign key that no shard can check.
 func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	alteration := &d.Statement.Plan.Alteration
 	path := env.SearchPath
@@ -116,16 +146,18 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	return alteration.RefersAcrossShards(schema, path), err
 }
 
-// RefuseForeignKey returns the error that replaces a shard's 23503, if PrepareAlteration has reported such a key.
+// RefuseForeignKey returns the refusal that replaces a shard's foreign key violation (23503). Use it if
+// PrepareAlteration has reported a foreign key that no shard can check.
 func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
-	const cureSharded = "Let it join the shard keys of both tables, or refer to a reference table. " +
+	const fixSharded = "Let it join the shard keys of both tables, or refer to a reference table. " +
 		"Change shard keys by UPDATE, not by USING."
-	return sqlerr.Refuse(sqlerr.NotSupported, cmp.Or(d.keyCure, cureSharded),
+	return sqlerr.Refuse(sqlerr.NotSupported, cmp.Or(d.keyCure, fixSharded),
 		"the foreign key %s of table %s.%s cannot hold, since its rows may be on different shards",
 		violation.ConstraintName, violation.SchemaName, violation.TableName)
 }
 
-// LockReferences precedes DDL that will run on every shard of t. No table gets a copy until the transaction ends.
+// LockReferences keeps any table from getting a new copy as a reference table until the transaction ends. Call it
+// before the DDL is spread to every shard of t.
 func (d *Definition) LockReferences(t *topology.Topology) error {
 	rows, err := d.home.Fetch(d.begin)
 	if err == nil {
@@ -134,8 +166,8 @@ func (d *Definition) LockReferences(t *topology.Topology) error {
 	return err
 }
 
-// FindServers precedes DDL that is meant for every shard of t, so that Spread sends a server-wide statement only once
-// to each server.
+// FindServers finds out which shards of t share a server, if the statement is server-wide, so that Spread sends it only
+// once to each server. Call it before DDL that is meant for every shard.
 func (d *Definition) FindServers(env Env, t *topology.Topology) error {
 	if !d.Statement.Plan.Alteration.ServerWide || len(t.Shards) == 1 {
 		return nil
@@ -143,14 +175,14 @@ func (d *Definition) FindServers(env Env, t *topology.Topology) error {
 	return d.change.servers.learn(env, t)
 }
 
-// RunAtHome runs the statement in its first session, and returns the tag for the client.
+// RunAtHome runs the statement in its first session, and returns the command tag for the client.
 func (d *Definition) RunAtHome() (tag string, err error) {
 	err = d.send(d.home)
 	return d.home.TakeTag(), err
 }
 
-// Spread runs the statement on the other shards of t, after the home shard. It returns the reference tables whose
-// copies must be given the home shard's rows.
+// Spread runs the statement on the other shards of t, after the home shard has run it. It returns the names of the
+// reference tables that the DDL has filled differently, whose copies must be given the home shard's rows.
 func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, err error) {
 	sessions := []*backend.Backend{d.home}
 	done := []string{d.home.Shard()}
@@ -181,8 +213,8 @@ func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, 
 	return d.compareReferences(sessions)
 }
 
-// runOn runs DDL on a shard that is not the home shard. A home table need not exist there, so DDL that names no
-// sharded or reference table is left out where its object is missing.
+// runOn runs the statement in s, a session on a shard other than the home shard. A home table need not exist there. So
+// unless d.Required is set, a missing object only causes a notice that the shard was skipped.
 func (d *Definition) runOn(env Env, s *backend.Backend) error {
 	if env.InBlock {
 		s.Post(guardNowStatement, wire.NoArguments)
@@ -225,8 +257,8 @@ func (d *Definition) runOn(env Env, s *backend.Backend) error {
 	return err
 }
 
-// compareReferences returns the reference tables that the DDL has filled differently on some shard, as a new column
-// with the default now() does.
+// compareReferences returns the names of the reference tables that the DDL has filled differently in one of the
+// sessions than on the home shard, as a new column with the default now() does.
 func (d *Definition) compareReferences(sessions []*backend.Backend) ([][]byte, error) {
 	for _, s := range sessions {
 		s.TakeRows()
