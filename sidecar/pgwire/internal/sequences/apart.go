@@ -11,31 +11,40 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// For so long an answer of the shards stands. A sequence that is apart stays so for many more values than that.
 const (
-	apartFor    = 10 * time.Second
+	// apartFor is how long the shards' answer that a sequence is set apart is reused. Such a sequence stays apart for
+	// many more values than can be allocated in that time.
+	apartFor = 10 * time.Second
+	// notApartFor is how long the shards' answer that a sequence is not set apart is reused.
 	notApartFor = time.Second
 )
 
-// Apart knows which sequences an operator has set apart, so that code may draw from each shard's own copy.
+// Apart remembers, by the name schema.sequence, whether an operator has set a sequence apart. If so, code may allocate
+// from each shard's own copy of it.
 type Apart map[string]apartness
 
+// apartness is the shards' last answer on whether one sequence is set apart.
 type apartness struct {
-	apart  bool
-	shards int // that were asked
-	until  time.Time
+	// apart is true if the shards' copies of the sequence give different values.
+	apart bool
+	// shards is the number of shards that were asked. The answer is void once the topology has another number.
+	shards int
+	// until is when the answer expires.
+	until time.Time
 }
 
-// ReadCatalogs has a session of the sidecar's own run a query of one value. With nil, no sequence counts as apart.
+// ReadCatalogs runs a query that returns one value on a shard, in one of the sidecar's own sessions. If the function is
+// nil, no sequence counts as set apart.
 type ReadCatalogs func(shard, sql string) ([]byte, error)
 
-// Require returns 0A000 unless the sequence of each of some needs is apart.
+// Require returns a refusal with SQLSTATE 0A000 unless the sequence that each of needs uses is set apart. It asks the
+// shards of t through read if it has no recent answer.
 func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Time, read ReadCatalogs) error {
 	for _, need := range needs {
 		a := known[need.Uses]
 		shards := len(t.Shards)
 		if now.After(a.until) || a.shards != shards {
-			// Other clients go on by the last answer meanwhile, and so does this one if a shard is down.
+			// Other clients use the last answer while this one asks the shards. So does this one if a shard is down.
 			known[need.Uses] = apartness{a.apart, a.shards, now.Add(notApartFor)}
 			if apart, err := askApart(need.Uses, t, read); err == nil {
 				a = apartness{apart, shards, now.Add(notApartFor)}
@@ -55,6 +64,8 @@ func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Tim
 	return nil
 }
 
+// askApart reads the state of the named sequence on every shard of t, and reports whether the copies give different
+// values.
 func askApart(sequence string, t *topology.Topology, read ReadCatalogs) (bool, error) {
 	if read == nil {
 		return false, nil

@@ -14,24 +14,32 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// This file gives statements the client's values for currval and lastval.
+// This file rewrites a statement's calls of currval and lastval, so that they return the client's last values.
 
+// cureOfLastValues is the hint of the errors that refuse a call of currval or lastval.
 const cureOfLastValues = "Read the id with INSERT ... RETURNING, and pass it as a parameter."
 
+// errValueInCode refuses a call of currval or lastval that the sidecar cannot rewrite, and whose value the session
+// lacks.
 var errValueInCode = sqlerr.Refuse(sqlerr.NotSupported, cureOfLastValues,
 	"currval and lastval in a function, a default, a cursor or PREPARE do not know the ids that the sidecar has drawn, "+
 		"or that the client has drawn in another pooled session")
 
-// AllInSession follows Gather. It reports whether a statement on the home shard can keep its calls.
+// AllInSession reports whether the sidecar holds none of the client's last values, so that a statement on the home
+// shard can call currval and lastval unchanged. Call it after Gather.
 func (q *Client) AllInSession() bool { return q.values.empty() }
 
-// ReplaceCalls follows Gather. It returns the text of a statement that runs in the client's session on the home shard.
+// ReplaceCalls returns text with its calls of currval and lastval rewritten, so that they also know the last values
+// that the sidecar holds. The statement must run in the client's session on the home shard. backslashes is true if
+// backslashes are escapes in its string literals. Call ReplaceCalls after Gather.
 func (q *Client) ReplaceCalls(text []byte, backslashes bool) []byte {
 	calls, expressions := q.callsOf(text, backslashes)
 	return replaceCalls(text, calls, expressions)
 }
 
-// EvaluateCalls is ReplaceCalls for a statement that may run anywhere, and may draw. It takes a round trip.
+// EvaluateCalls returns text with its calls of currval and lastval replaced by constants, so that the statement can run
+// on any shard. It computes them in the session home, which takes a round trip. It refuses a call whose value the
+// statement itself may change, according to draws. backslashes is as for ReplaceCalls. Call EvaluateCalls after Gather.
 func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, draws *bind.Draws) ([]byte, error) {
 	calls, expressions := q.callsOf(text, backslashes)
 	if err := evaluateCalls(home, text, calls, expressions, draws); err != nil {
@@ -40,7 +48,8 @@ func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, dra
 	return replaceCalls(text, calls, expressions), nil
 }
 
-// callsOf returns the calls of currval and lastval in a text, and what stands for each on the home shard.
+// callsOf returns the calls of currval and lastval in text, and for each the expression that replaces it on the home
+// shard.
 func (q *Client) callsOf(text []byte, backslashes bool) (calls []plan.SequenceCall, expressions []string) {
 	for _, call := range plan.SequenceCalls(text, backslashes) {
 		if call.Function == "currval" || call.Function == "lastval" {
@@ -51,7 +60,8 @@ func (q *Client) callsOf(text []byte, backslashes bool) (calls []plan.SequenceCa
 	return calls, expressions
 }
 
-// call returns the expression that stands for a call on the home shard.
+// call returns the SQL expression that replaces one call of currval or lastval in text on the home shard. The
+// expression has the values of v as arguments.
 func (v *lastValues) call(call plan.SequenceCall, text []byte) string {
 	arguments := text[call.Open+1 : call.Close]
 	switch {
@@ -63,6 +73,7 @@ func (v *lastValues) call(call plan.SequenceCall, text []byte) string {
 	return fmt.Sprintf("ringside.lastval(%s%s)", arguments, v.lastvalArguments())
 }
 
+// replaceCalls returns a copy of text in which each call is replaced by the expression with the same index.
 func replaceCalls(text []byte, calls []plan.SequenceCall, expressions []string) (sql []byte) {
 	from := 0
 	for i, call := range calls {
@@ -73,7 +84,8 @@ func replaceCalls(text []byte, calls []plan.SequenceCall, expressions []string) 
 	return append(sql, text[from:]...)
 }
 
-// evaluateCalls replaces the expressions by their values, so that the statement can run on any shard and by its keys.
+// evaluateCalls computes the expressions in the session home, and overwrites each with its value as a constant. The
+// statement can then run on any shard, and be routed by those values.
 func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expressions []string, draws *bind.Draws) error {
 	var list []string
 	for i, call := range calls {
@@ -108,8 +120,9 @@ func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expres
 	return nil
 }
 
-// ExplainUndefined returns the error for a call on the home shard that the sidecar has not replaced, if the session
-// only lacks the value. It returns any other error as it is.
+// ExplainUndefined replaces the server's error that currval or lastval is not yet defined by a refusal, if the client
+// has last values that its session home lacks. That concerns the calls which the sidecar could not rewrite. It returns
+// any other error unchanged.
 func (q *Client) ExplainUndefined(home *Session, pg *pgconn.PgError) *pgconn.PgError {
 	if pg.Routine != "lastval" && pg.Routine != "currval_oid" {
 		return pg

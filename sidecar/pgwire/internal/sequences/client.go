@@ -10,21 +10,34 @@ import (
 	"ringside/sidecar/pgwire/internal/task"
 )
 
-// IDs is what clients need of *ids.Source.
+// IDs allocates ids from the home shard's sequences. *ids.Source implements it.
 type IDs interface {
+	// Begin returns as many of the requested ids as the sequence's block has. It does not wait.
 	Begin(ids.Request) []int64
+	// Complete appends the missing ids to values, the result of Begin, from one of the sidecar's own sessions. After an
+	// error it returns the ids so far.
 	Complete(ctx context.Context, r ids.Request, values []int64) ([]int64, error)
+	// CompleteBy appends the missing ids to values by calling draw, which returns the sequence's next n values. It
+	// keeps no block.
 	CompleteBy(r ids.Request, values []int64, draw func(n int) ([]int64, error)) ([]int64, error)
+	// MarkDrawn keeps the sequence's values up to id, which the caller has allocated by itself, from being given out
+	// again after a failover.
 	MarkDrawn(ctx context.Context, sequence uint32, id int64) error
+	// Check returns nil if the caller may call nextval by itself, in a session on the home shard that it has already
+	// opened.
 	Check(context.Context) error
 }
 
-// Shared is what the clients and sessions of one event loop share.
+// Shared holds what the clients and sessions of one event loop share.
 type Shared struct {
-	runner    *task.Runner
-	source    IDs
+	// runner runs the tasks and timers of the event loop.
+	runner *task.Runner
+	// source allocates ids from the home shard's sequences.
+	source IDs
+	// queryWait is the timeout of a client's wait for ids, or for the last values in a session that it has used before.
 	queryWait time.Duration
-	// unreadable has the users whose sessions are not asked for their last values, with the time until which.
+	// unreadable maps a user to the time until which its sessions are not asked for their last values, because one of
+	// them could not call ringside.last_values.
 	unreadable map[string]time.Time
 }
 
@@ -33,43 +46,59 @@ func New(runner *task.Runner, source IDs, queryWait time.Duration) *Shared {
 	return &Shared{runner: runner, source: source, queryWait: queryWait, unreadable: map[string]time.Time{}}
 }
 
-// Client is one client's use of sequences. Its task calls the methods. It must not be copied once it is in use.
+// Client is the state of one client's use of sequences. Only the client's task calls its methods. It must not be copied
+// once it is in use.
 type Client struct {
+	// shared is the state of the client's event loop.
 	shared *Shared
-	task   *task.Task
+	// task is the client's task, which waits while ids or last values are fetched.
+	task *task.Task
 
-	values    lastValues
-	pending   []*sessionValues // that values lacks so far
-	statement *bind.Draws      // of the statement for which ids are drawn
-	batchAt   uint64           // the clock of values when the batch began
+	// values holds the client's last values that the sidecar has allocated, or has read from sessions.
+	values lastValues
+	// pending lists the client's last values that are still in sessions, or are being read from them, and that values
+	// therefore lacks.
+	pending []*sessionValues
+	// statement lists the sequences from which the current statement may allocate. It may be nil.
+	statement *bind.Draws
+	// batchAt is the client's clock at the start of the current batch.
+	batchAt uint64
 
 	transaction
 }
 
-// transaction is what the client's present transaction has done.
+// transaction records what the client's current transaction has done with sequences.
 type transaction struct {
+	// setsSequence is true if a statement of the transaction calls setval.
 	setsSequence bool
-	// drawsLate says that it may yet draw unannounced, by a cursor WITH HOLD, a deferred trigger or a portal on several
-	// shards. Those values would be later than all that the client has now.
-	drawsLate      bool
-	running        *exec.Statement // of the last Follow or Resume
-	drawingPortals []*Session      // that have been given a portal or a cursor which may draw
+	// drawsLate is true if the transaction may still allocate at a moment that the sidecar is not told of: in a cursor
+	// WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that the
+	// client has so far.
+	drawsLate bool
+	// running is the statement most recently passed to Follow or Resume. It is nil for a cursor.
+	running *exec.Statement
+	// drawingPortals lists the sessions in which the transaction has opened a portal or a cursor that may allocate when
+	// it continues.
+	drawingPortals []*Session
 }
 
-// Client returns that of a new connection.
+// Client returns the Client for a new connection, whose task is t.
 func (sh *Shared) Client(t *task.Task) Client { return Client{shared: sh, task: t} }
 
-// BeginBatch precedes each batch of the client.
+// BeginBatch records the client's clock, so that FailBatch can tell which ids the batch has allocated. Call it before
+// each batch.
 func (q *Client) BeginBatch() { q.batchAt = q.values.clock }
 
-// FailBatch follows an error that the client is told of.
+// FailBatch marks the last values that the sidecar has allocated during the batch as unknown, since a single server
+// might have failed before allocating them. Call it when the client is sent an error.
 func (q *Client) FailBatch() { q.values.doubt(q.batchAt) }
 
-// SetsSequence reports whether the present transaction has called setval.
+// SetsSequence reports whether the current transaction has called setval.
 func (q *Client) SetsSequence() bool { return q.setsSequence }
 
-// EndTransaction follows each commit and rollback.
+// EndTransaction forgets what the transaction has done, and keeps the client's last values. Call it after each commit
+// and rollback.
 func (q *Client) EndTransaction() { q.transaction = transaction{} }
 
-// Discard forgets the client's values, as DISCARD ALL does.
+// Discard forgets all of the client's last values, as DISCARD ALL does.
 func (q *Client) Discard() { q.discard(nil) }

@@ -9,22 +9,31 @@ import (
 	"ringside/internal/sql/plan"
 )
 
-// This file notes what each statement may do to its client's values.
+// This file notes what each statement may do to its client's last values.
 
-// Statement is one that is about to be sent.
+// Statement describes a statement that is about to be sent, for Client.Follow.
 type Statement struct {
 	*exec.Statement
+	// Method is how the sidecar executes the statement. plan.NoMethod means that one session runs it as it is.
 	Method plan.Method
-	Draws  *bind.Draws // by DrawsOf
-	OnHome bool        // its session is on the home shard
-	// Unbound says that the schema may not tell what its names stand for, after DDL or a change of the search path.
+	// Draws lists the sequences from which the statement may allocate, as DrawsOf returns them. It may be nil.
+	Draws *bind.Draws
+	// OnHome is true if the statement's session is on the home shard.
+	OnHome bool
+	// Unbound is true if the schema may not tell what the statement's names refer to, after DDL or a change of the
+	// search path.
 	Unbound bool
-	Portal  bool         // it is bound to one that other statements may interrupt
-	Written []string     // as in plan.Reach
-	Schema  *bind.Schema // at least as old as that of its route; may be nil
+	// Portal is true if the statement is bound to a portal, between whose executions other statements may run.
+	Portal bool
+	// Written names the tables that the statement writes, as schema.table (see plan.Reach).
+	Written []string
+	// Schema is the schema that tells which triggers the written tables have. It is no newer than the one by which the
+	// statement was routed, and may be nil.
+	Schema *bind.Schema
 }
 
-// DrawsOf adds a statement's own calls to the draws that its route has found. found, schema and the result may be nil.
+// DrawsOf returns the sequences from which st may allocate: those in found, which routing has found in defaults and
+// other code, and those that st itself passes to functions such as nextval. found, schema and the result may be nil.
 func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect *exec.Dialect) *bind.Draws {
 	if !st.Plan.Effects.Has(bind.Traces) || st.Plan.Effects.Has(bind.Prepares) || !st.Is(plan.Query) {
 		return found
@@ -46,7 +55,9 @@ func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect
 	return &all
 }
 
-// Follow precedes each statement.
+// Follow records which sequences st may advance, so that currval and lastval stay right. Call it before sending each
+// statement to s. It may first send s statements that read and clear outdated last values. It refuses code that might
+// catch the error for a last value that s lacks.
 func (q *Client) Follow(s *Session, st Statement) error {
 	draws := st.Draws
 	effects := st.Plan.Effects
@@ -62,7 +73,7 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	q.setsSequence = q.setsSequence || st.Plan.Calls("setval")
 	if !draws.None() {
 		held := effects.Has(bind.DeclaresCursor) && effects.Has(bind.SessionState)
-		// Resume is not told when a portal on several shards goes on.
+		// Resume is not called when a portal on several shards continues.
 		scattered := st.Portal && st.Method == plan.Scatter
 		suspends := st.Portal || effects.Has(bind.DeclaresCursor)
 		if suspends && !slices.Contains(q.drawingPortals, s) {
@@ -91,8 +102,9 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	return nil
 }
 
-// Resume precedes each Execute of a portal in s, whose statement is nil for a cursor. If other statements have run
-// since Follow, the portal's draws are later than theirs.
+// Resume records that a portal in s continues. If other statements have run in between, the values that the portal
+// allocates are later than theirs. st is the portal's statement, or nil for a cursor, and onHome is true if s is on the
+// home shard. Call Resume before each Execute.
 func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
 	interrupted := st == nil || st != q.running
 	q.running = st
@@ -101,6 +113,8 @@ func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
 	}
 }
 
+// resumeIn records that a portal or a cursor in s may allocate from any sequence, if s has one that allocates at all.
+// onHome is true if s is on the home shard. On another shard the client's last values become unknown.
 func (q *Client) resumeIn(s *Session, onHome bool) {
 	switch unknown := (&bind.Draws{Any: true}); {
 	case !slices.Contains(q.drawingPortals, s):
@@ -112,11 +126,13 @@ func (q *Client) resumeIn(s *Session, onHome bool) {
 	}
 }
 
-// isOutdated reports whether the client has values in s, and later ones elsewhere.
+// isOutdated reports whether the client has last values in s, and later ones elsewhere.
 func (q *Client) isOutdated(s *Session) bool {
 	return q.inSession(s) != nil && s.values.at != q.values.clock
 }
 
+// followOnHome is the part of Follow for a statement whose session s is on the home shard. It clears outdated last
+// values from s, and records from which of the sequences in draws s itself may allocate.
 func (q *Client) followOnHome(s *Session, st Statement, draws *bind.Draws) {
 	inSession := *draws
 	if st.Method == plan.Insert || st.Method == plan.Copy {

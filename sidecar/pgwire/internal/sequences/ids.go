@@ -14,16 +14,21 @@ import (
 	"ringside/shard"
 )
 
+// nextValuesStatement allocates $2 values from the sequence with the OID $1.
 var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid)
 from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
 
-// DrawFor says what else the statement may draw for which DrawAside is about to be called, if Follow has not.
+// DrawFor starts a new statement, and records all sequences from which it may allocate. They decide whether an id from
+// the sidecar is certain to be the client's lastval. Follow calls it. Call it directly to allocate a statement's ids
+// before Follow.
 func (q *Client) DrawFor(statement *bind.Draws) {
 	q.values.endWrites()
 	q.statement = statement
 }
 
-// DrawAside takes values from a block, or from a session of the sidecar's own. It returns too few if that is refused.
+// DrawAside allocates the requested ids outside the client's sessions: from a block, or else in one of the sidecar's
+// own sessions. If that session is refused, it returns too few ids and no error, and the caller allocates the rest in
+// the client's session.
 func (q *Client) DrawAside(r ids.Request) ([]int64, error) {
 	values := q.shared.source.Begin(r)
 	if len(values) == r.Count {
@@ -46,8 +51,8 @@ func (q *Client) DrawAside(r ids.Request) ([]int64, error) {
 	return values, nil
 }
 
-// MayBeDrawing reports whether s has yet to answer statements of the client that may draw from a sequence, or set it.
-// A COPY that is under way has no such statement before it.
+// MayBeDrawing reports whether s has yet to answer statements of the client that may allocate from the sequence, or set
+// it. It is false during a COPY, since all statements before the COPY have been answered.
 func (q *Client) MayBeDrawing(s *Session, sequence uint32) bool {
 	v := q.inSession(s)
 	if v == nil || !s.Busy() || s.Copying() {
@@ -56,7 +61,8 @@ func (q *Client) MayBeDrawing(s *Session, sequence uint32) bool {
 	return v.all || slices.Contains(v.sequences, sequence)
 }
 
-// DrawIn appends the values that are missing, from the transaction's session on the home shard.
+// DrawIn appends the ids that values still lacks for r, by calling nextval in home, the transaction's session on the
+// home shard.
 func (q *Client) DrawIn(home *Session, r ids.Request, values []int64) ([]int64, error) {
 	q.keepLatest(home)
 	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
@@ -72,8 +78,9 @@ func (q *Client) DrawIn(home *Session, r ids.Request, values []int64) ([]int64, 
 	return values, err
 }
 
-// Check precedes nextval in a client's session on the home shard of several. It waits until the sequences are raised,
-// if the server has a new incarnation. Once is enough, since the next one ends the session.
+// Check waits until it is safe to call nextval in s, a client's session on the home shard of a cluster with several
+// shards. If the server has a new incarnation, as after a failover, its sequences must be raised first. One check for
+// each session is enough, since the next incarnation ends the session.
 func (q *Client) Check(s *Session) (err error) {
 	if s.checked {
 		return nil
@@ -87,6 +94,8 @@ func (q *Client) Check(s *Session) (err error) {
 	return cmp.Or(err, q.task.Interrupted())
 }
 
+// noteDrawn records the last of values as the client's last value of r's sequence, if values has all ids that r asks
+// for.
 func (q *Client) noteDrawn(r ids.Request, values []int64) {
 	if len(values) == r.Count && r.Count > 0 {
 		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence) && !q.drawsLate)

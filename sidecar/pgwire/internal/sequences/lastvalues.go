@@ -11,35 +11,53 @@ import (
 	"ringside/internal/sql/bind"
 )
 
-// lastValues are a client's values that no session has. Reports arrive in any order, so each has a time on the client's
-// own clock, and the latest counts. The zero value is that of a new connection.
+// lastValues holds those of a client's values for currval and lastval that the sidecar keeps, because no session has
+// them. They arrive in any order, so each has a time on the client's clock, and the latest counts. The zero value is
+// the state of a new connection.
 type lastValues struct {
+	// clock is the client's logical time. It advances when the sidecar records an allocation, or a session begins to
+	// hold values of the client.
 	clock uint64
-	of    map[uint32]lastValue // for currval, by the sequence's OID on the home shard
-	last  lastValue            // for lastval
-	// lastOf is the sequence of last, or 0 if that is not known.
+	// of maps the OID of a sequence on the home shard to the value for currval.
+	of map[uint32]lastValue
+	// last is the value for lastval.
+	last lastValue
+	// lastOf is the OID of the sequence that the value for lastval came from, or 0 if that is not known.
 	lastOf uint32
-	// lostAt is when the client has last drawn unknown values from unknown sequences, and setAt when it may have called
-	// setval. 0: never.
-	lostAt, setAt uint64
-	// written has the tables whose triggers may have drawn, oldest first, and writing those of the present statement.
-	written, writing []writtenTable
+	// lostAt is the clock when the client last allocated unknown values from unknown sequences, or 0 if it never has.
+	// All earlier values count as unknown.
+	lostAt uint64
+	// setAt is the clock when the client may last have called setval, or 0 if it never has.
+	setAt uint64
+	// written lists the tables that the client's earlier statements have written, oldest first. A trigger on them that
+	// the sidecar did not know may have allocated.
+	written []writtenTable
+	// writing lists the tables that the current statement writes. endWrites moves them to written.
+	writing []writtenTable
 }
 
+// lastValue is one value for currval or lastval.
 type lastValue struct {
-	at     uint64 // 0: there is none
+	// at is the client's clock when the value was allocated. It is 0 if there is no value.
+	at uint64
+	// number is the value itself. It is meaningful only if known is true.
 	number int64
-	known  bool
-	drawn  bool // by the sidecar
+	// known is true if number is certain to be what a single server would return.
+	known bool
+	// drawn is true if the sidecar has allocated the value as an id, and false if it comes from a session.
+	drawn bool
 }
 
+// tick advances the client's clock, and returns the new time.
 func (v *lastValues) tick() uint64 {
 	v.clock++
 	return v.clock
 }
 
+// empty reports whether v has no value, known or unknown, for currval or lastval.
 func (v *lastValues) empty() bool { return len(v.of) == 0 && v.last.at == 0 }
 
+// put stores value for currval of the sequence, unless v has a later one.
 func (v *lastValues) put(sequence uint32, value lastValue) {
 	if v.of == nil {
 		v.of = map[uint32]lastValue{}
@@ -49,6 +67,8 @@ func (v *lastValues) put(sequence uint32, value lastValue) {
 	}
 }
 
+// putLast stores value for lastval, unless v has a later one. sequence is the OID of its sequence, or 0 if that is not
+// known.
 func (v *lastValues) putLast(sequence uint32, value lastValue) {
 	if value.at >= v.last.at {
 		v.last = value
@@ -56,15 +76,17 @@ func (v *lastValues) putLast(sequence uint32, value lastValue) {
 	}
 }
 
-// draw takes the last id that the sidecar has drawn for a statement. alone says that the statement uses no other
-// sequence. Otherwise the order in which one server would use them is not known.
+// draw records id, the last one that the sidecar has allocated from the sequence for a statement. alone is true if the
+// statement uses no other sequence. Otherwise lastval becomes unknown, since the order in which a single server would
+// use the sequences is not known.
 func (v *lastValues) draw(sequence uint32, id int64, alone bool) {
 	at := v.tick()
 	v.put(sequence, lastValue{at: at, number: id, known: true, drawn: true})
 	v.putLast(sequence, lastValue{at: at, number: id, known: alone, drawn: true})
 }
 
-// doubt follows an error. One server may have stopped before any of the draws that the sidecar has made after since.
+// doubt marks as unknown the values that the sidecar has allocated after the time since. It is called after an error,
+// because a single server might have stopped before any of those allocations.
 func (v *lastValues) doubt(since uint64) {
 	for sequence, value := range v.of {
 		if value.drawn && value.at > since {
@@ -76,7 +98,8 @@ func (v *lastValues) doubt(since uint64) {
 	}
 }
 
-// lose takes draws whose values cannot be had: from some sequences, and with all from any other.
+// lose records that the client has allocated values at the time at that the sidecar cannot learn. lastval becomes
+// unknown, and so does currval of the given sequences, or of every sequence if all is true.
 func (v *lastValues) lose(at uint64, sequences []uint32, all bool) {
 	for _, sequence := range sequences {
 		v.put(sequence, lastValue{at: at})
@@ -87,14 +110,16 @@ func (v *lastValues) lose(at uint64, sequences []uint32, all bool) {
 	v.putLast(0, lastValue{at: at})
 }
 
-// loseDraws is lose for a statement that runs on another shard than the home shard.
+// loseDraws marks as unknown the values that a statement may allocate by d on a shard other than the home shard. It
+// leaves out d.Sharded, whose ids the sidecar allocates.
 func (v *lastValues) loseDraws(d *bind.Draws) {
 	if d.Any || len(d.Others) > 0 {
 		v.lose(v.tick(), d.Others, d.Any)
 	}
 }
 
-// take takes the rows of ringside.last_values, of which that for lastval is the last.
+// take stores the rows that ringside.last_values has returned, as values of the time at. Each row has a sequence's OID
+// and its value. The final row has the OID 0, and is the value for lastval.
 func (v *lastValues) take(at uint64, rows [][][]byte) {
 	seen := map[int64][]uint32{}
 	for _, row := range rows {
@@ -109,7 +134,7 @@ func (v *lastValues) take(at uint64, rows [][][]byte) {
 			if value.known {
 				seen[value.number] = append(same, sequence)
 			}
-		case len(same) == 1:
+		case len(same) == 1: // Only one sequence has the value of lastval, so lastval came from that sequence.
 			v.putLast(same[0], value)
 		default:
 			v.putLast(0, value)
@@ -117,6 +142,8 @@ func (v *lastValues) take(at uint64, rows [][][]byte) {
 	}
 }
 
+// literal returns value as SQL text. That is "null" if the value is unknown, or if a later unknown allocation may have
+// replaced it.
 func (v *lastValues) literal(value lastValue) string {
 	if !value.known || value.at < v.lostAt {
 		return "null"
@@ -124,11 +151,13 @@ func (v *lastValues) literal(value lastValue) string {
 	return strconv.FormatInt(value.number, 10)
 }
 
-// currvalArguments returns those of ringside.currval that follow the sequence.
+// currvalArguments returns, as SQL text, the arguments of ringside.currval that follow the sequence. They list all
+// values for currval that v holds.
 func (v *lastValues) currvalArguments() string {
 	var sequences, numbers, earlier []string
 	for _, sequence := range slices.Sorted(maps.Keys(v.of)) {
-		sequences, numbers = append(sequences, fmt.Sprint(sequence)), append(numbers, v.literal(v.of[sequence]))
+		sequences = append(sequences, fmt.Sprint(sequence))
+		numbers = append(numbers, v.literal(v.of[sequence]))
 		earlier = append(earlier, strconv.Itoa(v.writtenBefore(v.of[sequence])))
 	}
 	values := fmt.Sprintf("'{%s}', '{%s}', %t", strings.Join(sequences, ","), strings.Join(numbers, ","), v.lostAt == 0)
@@ -138,7 +167,8 @@ func (v *lastValues) currvalArguments() string {
 	return fmt.Sprintf("%s, '{%s}', %s", values, strings.Join(earlier, ","), triggerArguments(v.written))
 }
 
-// lastvalArguments returns those of ringside.lastval. setval of the last sequence changes lastval too.
+// lastvalArguments returns the arguments of ringside.lastval as SQL text: the sequence and the value. It allows for a
+// later setval of that sequence, which changes lastval too.
 func (v *lastValues) lastvalArguments() string {
 	value := v.last
 	if later := v.of[v.lastOf]; value.known && later.at > value.at {

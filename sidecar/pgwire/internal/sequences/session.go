@@ -13,81 +13,111 @@ import (
 	"ringside/sidecar/pgwire/internal/task"
 )
 
-// This file reads a client's values for currval and lastval from a session on the home shard before that loses them:
-// with the reset for its next client, or before it is closed. A client that keeps its session pays nothing.
+// This file reads a client's values for currval and lastval from a session on the home shard before the session loses
+// them: with the reset for its next client, or before it is closed. A client that keeps its session pays nothing.
 
 const (
-	// collectWait is how long a session without a client has to tell its values.
+	// collectWait is how long a session without a client may take to report its last values. It is closed after that.
 	collectWait = 5 * time.Second
-	// valuesPoll is how often a client looks whether the values of a former session have arrived.
+	// valuesPoll is how often a waiting client checks whether the last values of a session that it has used before have
+	// arrived.
 	valuesPoll = time.Millisecond
-	// unreadableFor is how long a user's sessions are not asked after one could not call the function. Each such
-	// failure costs a session.
+	// unreadableFor is how long a user's sessions are not asked for their last values, after one of them could not call
+	// ringside.last_values. Each such failure costs a session.
 	unreadableFor = time.Minute
 )
 
 var (
-	lastValuesStatement       = wire.Own("select * from ringside.last_values($1)")
-	allLastValuesStatement    = wire.Own("select * from ringside.last_values(null)")
+	// lastValuesStatement reads a session's values for lastval, and for currval of the sequences with the OIDs $1.
+	lastValuesStatement = wire.Own("select * from ringside.last_values($1)")
+	// allLastValuesStatement reads a session's values for lastval, and for currval of all sequences.
+	allLastValuesStatement = wire.Own("select * from ringside.last_values(null)")
+	// discardSequencesStatement clears a session's values for currval and lastval.
 	discardSequencesStatement = wire.Own("discard sequences")
 )
 
-// Pooled is a session as its pool knows it.
+// Pooled is what this package needs of the pool's record of a session.
 type Pooled interface {
-	// MarkDirty says that the session must be reset before another client's statement.
+	// MarkDirty records that the session must be reset before it runs another client's statement.
 	MarkDirty()
-	// CollectIfIdle has Session.Collect or Session.ReadValues called, unless a client has the session.
+	// CollectIfIdle starts to read the session's last values, by Session.Collect or Session.ReadValues. It does nothing
+	// if a client holds the session.
 	CollectIfIdle()
 }
 
-// Session is what a pooled session has of sequences. It must not be copied once it is in use.
+// Session tracks which client has last values in one pooled session. It must not be copied once it is in use.
 type Session struct {
 	*backend.Backend
+	// shared is the state of the session's event loop.
 	shared *Shared
+	// pooled is the pool's record of this session.
 	pooled Pooled
-	user   string
+	// user is the role that the session has logged in as.
+	user string
 
-	checked bool                                   // see Client.Check
-	values  *sessionValues                         // nil: it has none that a client may ask for
-	reading struct{ from, until backend.Position } // the messages of the last ReadValues
+	// checked is true once Client.Check has found it safe to call nextval in this session.
+	checked bool
+	// values stands for the last values that a client has in this session. It is nil if the session has none that a
+	// client may ask for.
+	values *sessionValues
+	// reading is the range of messages that the last ReadValues has sent, without until itself. NoteError recognizes
+	// their errors by it.
+	reading struct{ from, until backend.Position }
 }
 
-// Session returns that of a new connection to a shard.
+// Session returns the Session for be, a new connection to a shard that has logged in as user.
 func (sh *Shared) Session(be *backend.Backend, user string, pooled Pooled) Session {
 	return Session{Backend: be, shared: sh, pooled: pooled, user: user}
 }
 
-// Checked reports whether Client.Check has passed for the session.
+// Checked reports whether Client.Check has found it safe to call nextval in this session.
 func (s *Session) Checked() bool { return s.checked }
 
-// sessionValues stands for what a client has drawn in one session since that was last cleared.
+// sessionValues stands for the last values that one client has allocated in one session since that session was last
+// cleared. The values themselves stay on the server until they are read.
 type sessionValues struct {
-	owner     *Client // nil: the client has discarded them
-	session   *Session
-	at        uint64 // see lastValues
+	// owner is the client whose values these are. It is nil once the client has discarded them or has given up waiting
+	// for them.
+	owner *Client
+	// session is the session that has the values.
+	session *Session
+	// at is the owner's clock when it began to allocate in the session. All these values count as of that time.
+	at uint64
+	// sequences lists the OIDs of the sequences for which the session may have a value.
 	sequences []uint32
-	all       bool // any other sequence may have a value too
+	// all is true if the session may also have values for sequences that are not listed.
+	all bool
 
-	cleared question // that has removed the client's earlier values from the session; zero: there were none
-	read    question // zero until the session is asked
+	// cleared is the DISCARD SEQUENCES that was sent to remove the client's earlier values from the session. It is zero
+	// if there were none.
+	cleared question
+	// read is the query that reads the values from the session. It is zero until ReadValues sends it.
+	read question
 }
 
-// question is a statement of the sidecar's own, which a session skips if an earlier one fails.
+// question is a statement of the sidecar's own that has been sent to a session. The server skips it if an earlier
+// statement fails.
 type question struct {
+	// answer receives the statement's rows. It is nil if no statement was sent.
 	answer *backend.Answer
-	until  backend.Position
+	// until is the position that follows the statement's last message in the session.
+	until backend.Position
 }
 
+// ask sends st to s with the given parameters, and does not wait for the answer.
 func ask(s *Session, st *wire.Statement, values ...[]byte) question {
 	return question{answer: s.Ask(st, values...), until: s.Next()}
 }
 
+// done reports whether the statement was sent and has succeeded.
 func (q question) done() bool { return q.answer != nil && q.answer.Done }
 
+// failed reports whether the statement was sent to s, and has failed or was skipped.
 func (q question) failed(s *Session) bool {
 	return q.answer != nil && !q.answer.Done && s.Answering() >= q.until
 }
 
+// include adds the sequences of d to those for which the session may have a value.
 func (v *sessionValues) include(d *bind.Draws) {
 	v.all = v.all || d.Any
 	for _, some := range [][]uint32{d.Sharded, d.Others} {
@@ -95,10 +125,10 @@ func (v *sessionValues) include(d *bind.Draws) {
 	}
 }
 
-// wanted reports whether a client may yet ask for the values. v may be nil.
+// wanted reports whether a client that is still connected may ask for the values. v may be nil.
 func (v *sessionValues) wanted() bool { return v != nil && v.owner != nil && !v.owner.task.Gone }
 
-// over reports whether the values have arrived, or never will.
+// over reports whether the values have arrived from the session, or never will.
 func (v *sessionValues) over() bool {
 	if v.read.answer == nil {
 		return v.session.values != v || v.session.Lost() != nil
@@ -106,7 +136,8 @@ func (v *sessionValues) over() bool {
 	return v.read.done() || v.read.failed(v.session)
 }
 
-// deliver gives the client the values, as far as they have arrived.
+// deliver merges the values that were read from the session into to. If they have not arrived, or the session's earlier
+// values were not cleared, it marks them as unknown in to.
 func (v *sessionValues) deliver(to *lastValues) {
 	if v.read.done() && (v.cleared.answer == nil || v.cleared.done()) {
 		to.take(v.at, v.read.answer.Rows)
@@ -115,7 +146,8 @@ func (v *sessionValues) deliver(to *lastValues) {
 	}
 }
 
-// ReadValues precedes whatever clears the session's values. It reports whether it has sent anything.
+// ReadValues sends a query that reads the session's last values for the client that owns them, and does not wait for
+// the answer. It reports whether it has sent anything. Call it before anything that clears those values.
 func (s *Session) ReadValues() bool {
 	v := s.values
 	s.values = nil
@@ -133,7 +165,8 @@ func (s *Session) ReadValues() bool {
 	return true
 }
 
-// NoteError takes the SQLSTATE of each error of the session.
+// NoteError must be given the SQLSTATE of each error of the session. If the error shows that the user cannot call
+// ringside.last_values, the user's sessions are not asked for last values during unreadableFor.
 func (s *Session) NoteError(state string) {
 	const undefinedFunction = "42883"
 	if s.Answering() >= s.reading.from && s.Answering() < s.reading.until &&
@@ -142,8 +175,8 @@ func (s *Session) NoteError(state string) {
 	}
 }
 
-// Collect reads the values of a session that has left the pool and has no client, and calls done afterwards. It
-// reports false, and does not call done, if there is nothing to read.
+// Collect starts to read the last values of a session that has been taken out of the pool and has no client, and calls
+// done afterwards. It reports false, and does not call done, if there is nothing to read or the session is not idle.
 func (s *Session) Collect(done func()) bool {
 	runner := s.shared.runner
 	if !s.values.wanted() || s.Lost() != nil || !s.Quiet() || s.Status() != wire.StatusIdle || runner.Abandoned() {
@@ -165,16 +198,22 @@ func (s *Session) Collect(done func()) bool {
 	return true
 }
 
-// collector has a session for the time of Collect. It implements backend.Client.
+// collector acts as the client of a session while Collect reads its last values. It implements backend.Client.
 type collector struct {
+	// session is the session whose values are being read.
 	session *Session
-	task    task.Task
-	out     wire.Output // stays empty
-	timer   *evloop.Timer
-	done    func()
+	// task is the task that backend.Client requires. It runs no code, and only passes the session's wake-ups to Wake.
+	task task.Task
+	// out is the output buffer that backend.Client requires. It stays empty.
+	out wire.Output
+	// timer closes the session if it has not answered within collectWait.
+	timer *evloop.Timer
+	// done is the callback of Collect, which is called when the session has answered or has ended.
+	done func()
 }
 
-// Wake follows each answer of the session, and its end.
+// Wake is called after each answer of the session, and when the session ends. Once no answer is outstanding, it gives
+// the session up and calls done.
 func (c *collector) Wake() {
 	if s := c.session; !s.Busy() {
 		c.timer.Stop()
@@ -185,14 +224,25 @@ func (c *collector) Wake() {
 	}
 }
 
-func (c *collector) Task() *task.Task       { return &c.task }
-func (c *collector) Output() *wire.Output   { return &c.out }
-func (c *collector) Backlogged() bool       { return false }
-func (c *collector) Translates(string) bool { return false }
-func (c *collector) StatementVersion() int  { return 0 }
-func (c *collector) RevertStatements(int)   {}
+// Task implements backend.Client. It returns the task through which the session wakes the collector.
+func (c *collector) Task() *task.Task { return &c.task }
 
-// inSession returns the client's values in its session on the home shard, or nil.
+// Output implements backend.Client. It returns a buffer that stays empty.
+func (c *collector) Output() *wire.Output { return &c.out }
+
+// Backlogged implements backend.Client. It is always false, so the session is always read.
+func (c *collector) Backlogged() bool { return false }
+
+// Translates implements backend.Client. It is always false, since a collector needs no OIDs translated.
+func (c *collector) Translates(string) bool { return false }
+
+// StatementVersion implements backend.Client. It is always 0, since a collector has no prepared statements.
+func (c *collector) StatementVersion() int { return 0 }
+
+// RevertStatements implements backend.Client. It does nothing, since a collector has no prepared statements.
+func (c *collector) RevertStatements(int) {}
+
+// inSession returns the record of this client's last values in s, or nil if s has none of this client's.
 func (q *Client) inSession(s *Session) *sessionValues {
 	if v := s.values; v != nil && v.owner == q {
 		return v
@@ -200,8 +250,9 @@ func (q *Client) inSession(s *Session) *sessionValues {
 	return nil
 }
 
-// keepLatest precedes a statement that may draw or read a value in s. It clears the session's values if the client has
-// later ones elsewhere.
+// keepLatest reads and then clears the client's last values in s, if the client has later ones elsewhere or the last
+// clearing has failed. That keeps the package's invariant. Call it before a statement that may allocate or read a last
+// value in s.
 func (q *Client) keepLatest(s *Session) {
 	if v := q.inSession(s); v != nil && (v.at != q.values.clock || v.cleared.failed(s)) {
 		s.ReadValues()
@@ -209,7 +260,8 @@ func (q *Client) keepLatest(s *Session) {
 	}
 }
 
-// open returns what stands for the client's next draws in s.
+// open returns the record of the client's last values in s, to which the caller adds the sequences that it is about to
+// use there. If there is none, open starts one, and marks s as needing a reset.
 func (q *Client) open(s *Session) *sessionValues {
 	if q.inSession(s) == nil {
 		q.takeArrived()
@@ -220,6 +272,8 @@ func (q *Client) open(s *Session) *sessionValues {
 	return s.values
 }
 
+// takeArrived moves into q.values the pending last values that have arrived from their sessions, and marks as unknown
+// those that never will.
 func (q *Client) takeArrived() {
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
 		over := v.over()
@@ -230,7 +284,8 @@ func (q *Client) takeArrived() {
 	})
 }
 
-// Gather returns when the client has all its values that its session on the home shard lacks.
+// Gather waits until the sidecar holds all of the client's last values that its session home lacks. Values that have
+// not arrived within the query timeout become unknown. Call it before a statement that calls currval or lastval.
 func (q *Client) Gather(home *Session) error {
 	now := q.shared.runner.Now
 	q.values.endWrites()
@@ -261,12 +316,13 @@ func (q *Client) Gather(home *Session) error {
 	}
 }
 
-// elsewhere reports whether the client has values that s lacks.
+// elsewhere reports whether the client has last values outside s, in the sidecar or in another session.
 func (q *Client) elsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 
-// discard forgets the client's values, but for those in except, which is about to discard them itself and may be nil.
+// discard forgets the client's last values. It keeps tracking except, whose session is about to run the client's own
+// DISCARD. except may be nil.
 func (q *Client) discard(except *sessionValues) {
 	q.values = lastValues{clock: q.values.clock}
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {

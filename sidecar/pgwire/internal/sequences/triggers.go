@@ -12,21 +12,26 @@ import (
 
 // This file keeps currval and lastval from being stale after a trigger that is newer than the sidecar's schema:
 //
-//  1. A migration adds a trigger that draws from a sequence.
-//  2. The sidecar draws the id of an INSERT, and takes it for the statement's only draw. The trigger draws too.
+//  1. A migration adds a trigger that allocates from a sequence.
+//  2. The sidecar allocates the id of an INSERT, and assumes that nothing else allocates. But the trigger does.
 //  3. The client asks for lastval.
 //
 // In step 3 the home shard compares the triggers of the written tables with those that the sidecar knew in step 2.
 
-// writtenTable is a table as a statement that has written it was routed.
+// writtenTable is a table that a statement has written, with the triggers that the sidecar knew when it routed the
+// statement.
 type writtenTable struct {
-	oid      uint32
-	triggers []uint32 // by their functions
-	at       uint64   // the clock of lastValues after the statement
+	// oid is the table's OID on the home shard.
+	oid uint32
+	// triggers lists the OIDs of the functions of the table's known triggers.
+	triggers []uint32
+	// at is the client's clock after the statement.
+	at uint64
 }
 
-// beginWrites takes the tables of a statement, for which the sidecar may yet draw ids. It forgets the tables that
-// have been dropped: the home shard would find no trigger on them.
+// beginWrites records the tables that the current statement writes, with their triggers according to schema. They get
+// their time only in endWrites, since the sidecar may still allocate ids for the statement. beginWrites also forgets
+// the tables that have been dropped: the home shard would find no trigger on them.
 func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
 	if len(tables) > 0 {
 		v.written = slices.DeleteFunc(v.written, func(t writtenTable) bool { return !schema.HasRelation(t.oid) })
@@ -38,11 +43,12 @@ func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
 	}
 }
 
-// endWrites precedes the next statement, and its draws.
+// endWrites moves the tables of the last statement from writing to written, with the current clock. Call it before the
+// next statement, and before any allocation for that statement.
 func (v *lastValues) endWrites() {
 	for _, table := range v.writing {
 		if v.clock == 0 {
-			break // the client has no value that could be stale
+			break // The client has no value that could be stale.
 		}
 		v.written = slices.DeleteFunc(v.written, func(old writtenTable) bool {
 			return old.oid == table.oid && slices.Equal(old.triggers, table.triggers)
@@ -53,13 +59,14 @@ func (v *lastValues) endWrites() {
 	v.writing = v.writing[:0]
 }
 
-// writtenBefore counts the first tables of written, whose triggers have run before a value was drawn.
+// writtenBefore returns how many tables at the start of written were written before value was allocated. Their triggers
+// cannot have replaced that value.
 func (v *lastValues) writtenBefore(value lastValue) int {
 	n, _ := slices.BinarySearchFunc(v.written, value.at, func(t writtenTable, at uint64) int { return cmp.Compare(t.at, at) })
 	return n
 }
 
-// triggerArguments returns the arguments tables and known of ringside.unless_new_trigger.
+// triggerArguments returns, as SQL text, the arguments of ringside.unless_new_trigger that are named tables and known.
 func triggerArguments(written []writtenTable) string {
 	var tables, known []string
 	for _, table := range written {
@@ -69,7 +76,8 @@ func triggerArguments(written []writtenTable) string {
 	return fmt.Sprintf("'{%s}', '{%s}'", strings.Join(tables, ","), strings.Join(known, ","))
 }
 
-// unlessNewTrigger returns an expression that is number, or null if a trigger may have drawn a later one.
+// unlessNewTrigger wraps number, the SQL text of the value for lastval, in an expression that gives null if a table
+// written since has a trigger that the sidecar did not know. Such a trigger may have allocated a later value.
 func (v *lastValues) unlessNewTrigger(number string) string {
 	later := v.written[v.writtenBefore(v.last):]
 	if len(later) == 0 {
