@@ -16,85 +16,122 @@ import (
 )
 
 const (
-	// maxSharedChannels bounds a client's channels in a relay, since each transaction listens to all of them anew.
+	// maxSharedChannels is the most channels that a client may have and still use a relay on the home shard, since each
+	// of its transactions listens to all of them anew.
 	maxSharedChannels = 100
-	// markWait bounds each wait of a change, and maxAhead the bytes that one session may receive ahead of the other.
+	// markWait is the timeout of each wait during a change of source.
 	markWait = 30 * time.Second
+	// maxAhead is the most bytes of notifications that the new source may receive before the old one reaches the mark.
+	// Beyond that the client is disconnected.
 	maxAhead = 8 << 20
 )
 
-// Client is the connection of a listener.
+// Client is the connection of a client that listens.
 type Client interface {
-	// Notify passes on a NotificationResponse of one of the client's sessions, or with nil of a relay.
+	// Notify sends the NotificationResponse m to the client. from is the client's own session that has received it, or
+	// nil if it came through a relay or was held back during a change of source.
 	Notify(from *backend.Backend, m wire.Message)
+	// Disconnect closes the client's connection, and gives it reason as the error.
 	Disconnect(reason *pgconn.PgError)
-	// Encoding returns its client_encoding as of its last transaction.
+	// Encoding returns the client's client_encoding as of its last transaction.
 	Encoding() string
 }
 
-// Session is one that a client has on the home shard.
+// Session is a session that a client holds on the home shard.
 type Session interface {
+	// Conn returns the session's connection to the server.
 	Conn() *backend.Backend
-	// SetQuiet keeps its notices and changes of parameters from the client.
+	// SetQuiet sets whether the session's notices and changes of parameters are withheld from the client.
 	SetQuiet(quiet bool)
-	// ReadLastValues asks for the client's currval and lastval, and reports whether it has sent anything.
+	// ReadLastValues asks the session for the client's values of currval and lastval, so that the client keeps them
+	// without the session. It reports whether it has sent anything.
 	ReadLastValues() bool
-	// GiveAway takes it from its client. From then on receive gets what backend.Listener.Receive does.
+	// GiveAway takes the session from its client, to become a relay. From then on receive gets the session's notices,
+	// notifications and ParameterStatus messages.
 	GiveAway(receive func(wire.Message))
 }
 
-// Login is what never changes of a client.
+// Login holds the facts about a client that are fixed when it logs in.
 type Login struct {
-	ID       uint32 // the process id that it was told
-	User     string
-	OneShard bool // it has named a shard with its database
+	// ID is the process id that the client was told at its login.
+	ID uint32
+	// User is the role that the client has logged in as.
+	User string
+	// OneShard is true if the client has named a shard with its database. It then gets no relays on the other shards.
+	OneShard bool
 }
 
-// Listener is a client's LISTEN. It must not be copied once it is in use.
+// Listener is the LISTEN state of one client. It must not be copied once it is in use.
 type Listener struct {
 	Login
+	// relays holds the relays of the client's event loop.
 	relays *Relays
+	// client is the connection to which notifications are sent.
 	client Client
-	task   *task.Task
+	// task is the client's task, which waits during a change of source.
+	task *task.Task
 
-	channels []string // sorted; as of its last transaction
-	encoding string   // of their names
-	only     bool     // it has no other state in its session
+	// channels lists the channels that the client listens to as of its last transaction, sorted.
+	channels []string
+	// encoding is the client_encoding in which the names in channels are written.
+	encoding string
+	// only is true if the client has channels, and LISTEN is the only state in its session.
+	only bool
 
-	relay   *relay   // that listens to joined for it; nil: none
-	joined  []string // channels, as of its last HandOver
-	relayed bool     // it hears the relay, and not its session
-	change  *sourceChange
+	// relay is the relay on the home shard to which the client is subscribed, or nil. The subscription continues while
+	// the client uses its own session.
+	relay *relay
+	// joined lists the channels for which the client is subscribed to relay. They are its channels as of its last
+	// HandOver.
+	joined []string
+	// relayed is true if the client gets the home shard's notifications from relay, and false if it gets them from its
+	// own session.
+	relayed bool
+	// change is the change between the relay and the client's own session that is in progress, or nil.
+	change *sourceChange
 }
 
-// sourceChange is a change between a relay and a client's session that is under way.
+// sourceChange is the state of a change of a client's source, from a relay to its own session or back.
 type sourceChange struct {
-	mark               string
-	oldEnded, newBegun bool           // they have received the mark
-	ahead              []wire.Message // of the new one, until the old one has ended
-	aheadBytes         int
+	// mark is the payload of the notification at which the new source takes over.
+	mark string
+	// oldEnded is true once the old source has received the mark.
+	oldEnded bool
+	// newBegun is true once the new source has received the mark.
+	newBegun bool
+	// ahead holds the notifications that the new source has received after the mark. The client gets them when the old
+	// source has reached the mark too.
+	ahead []wire.Message
+	// aheadBytes is the total size of the messages in ahead.
+	aheadBytes int
 }
 
-// Learn takes what a session of the home shard has said of itself.
+// Learn records the channels to which s, the client's session on the home shard, has said that it listens. otherState
+// is true if s also has session state other than LISTEN. If the channels have changed, Learn waits until the relays of
+// the other shards listen to them.
 func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool) {
 	slices.Sort(channels)
-	l.channels, l.encoding, l.only = channels, encodingOf(s), len(channels) > 0 && !otherState
+	l.channels = channels
+	l.encoding = encodingOf(s)
+	l.only = len(channels) > 0 && !otherState
 	l.relays.listen(l, channels)
 }
 
-// Forget ends the client's LISTEN, except in the sessions that it holds.
+// Forget drops all of the client's channels, and unsubscribes it from the relays. It sends no UNLISTEN to the sessions
+// that the client holds.
 func (l *Listener) Forget() {
 	l.leave()
 	*l = l.relays.Listener(l.Login, l.client, l.task)
 	l.relays.listen(l, nil)
 }
 
-// Remove follows the end of the client's connection.
+// Remove unregisters the listener. Call it when the client's connection has ended.
 func (l *Listener) Remove() {
-	delete(l.relays.listeners, l) // the next poll follows
+	delete(l.relays.listeners, l) // The next call of Follow updates the relays of the other shards.
 	l.leave()
 }
 
+// leave unsubscribes the client from its relay on the home shard, if it has one.
 func (l *Listener) leave() {
 	if r := l.relay; r != nil {
 		r.unsubscribe(l, l.joined)
@@ -105,20 +142,22 @@ func (l *Listener) leave() {
 	}
 }
 
-// Listens reports whether the client has channels.
+// Listens reports whether the client has channels, or is still subscribed to a relay on the home shard.
 func (l *Listener) Listens() bool { return len(l.channels) > 0 || l.relay != nil }
 
-// Needs reports whether a session on a shard must go through TakeOver before a transaction uses it.
+// Needs reports whether the client gets the named shard's notifications from a relay in place of its own session. A
+// session on that shard must then go through TakeOver before a transaction uses it.
 func (l *Listener) Needs(shard string) bool { return l.relayed && shard == l.relay.shard }
 
-// TakeOver makes a session from the pool listen to the client's channels, in place of the relay. If it reports false,
-// the client is disconnected.
+// TakeOver makes s, a session from the pool, listen to the client's channels in place of the relay. If it reports
+// false, the client has been disconnected.
 func (l *Listener) TakeOver(s Session) bool {
 	return l.keepsEncoding() &&
 		l.changeSource(s, commandForEach("listen", l.channels), "unlisten "+syntax.Quote(l.relay.marks))
 }
 
-// keepsEncoding disconnects a client that has set client_encoding in a transaction without the home shard.
+// keepsEncoding reports whether the client's encoding is still that of its channels, and disconnects the client
+// otherwise. The two differ if the client has set client_encoding in a transaction that did not use the home shard.
 func (l *Listener) keepsEncoding() bool {
 	same := l.client.Encoding() == l.encoding
 	if !same {
@@ -127,26 +166,32 @@ func (l *Listener) keepsEncoding() bool {
 	return same
 }
 
-// MayHandOver reports whether HandOver has anything to do.
+// MayHandOver reports whether HandOver has anything to do: the client gets notifications from its own session, and
+// either is subscribed to a relay or has no state but LISTEN.
 func (l *Listener) MayHandOver() bool { return !l.relayed && (l.relay != nil || l.only) }
 
-// MustRelearn reports whether Learn has to precede HandOver, because the session has changed its encoding.
+// MustRelearn reports whether Learn must be called again before HandOver, because the session s has changed its
+// encoding.
 func (l *Listener) MustRelearn(s *backend.Backend) bool {
 	return l.only && s.Lost() == nil && encodingOf(s) != l.encoding
 }
 
-// Outcome is what HandOver has made of a session.
+// Outcome says what HandOver has done with the client's session.
 type Outcome uint8
 
 // The outcomes of HandOver.
 const (
-	Unchanged Outcome = iota // the session listens for its client, if that has channels
-	Freed                    // it listens no longer
-	Adopted                  // it has become a relay, and the client has lost it
+	// Unchanged means that the client keeps the session, which listens to its channels if it has any.
+	Unchanged Outcome = iota
+	// Freed means that a relay has taken over, and the session has stopped listening.
+	Freed
+	// Adopted means that the session has become a relay, and the client has lost it.
+	Adopted
 )
 
-// HandOver follows a transaction on the home shard. If the client has its session only to listen, and mayShare says
-// that it can do without one, HandOver passes the channels to a relay. The caller has shielded the task.
+// HandOver passes the client's channels from its session s to a relay, if the client needs s only to listen. mayShare
+// is true if the client may do without a session of its own. Call HandOver after a transaction on the home shard, with
+// the task shielded from interruption.
 func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	key := relayKey{s.Conn().Shard(), l.User, l.encoding}
 	if !mayShare || !l.canShare(s, key) {
@@ -157,7 +202,9 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 		l.leave()
 	}
 	r := l.relays.all[key]
-	if r == nil { // a wait for another session could last for ever, if listeners that wait had them all
+	if r == nil {
+		// The client's own session becomes the relay. A wait for another session could last for ever, if the listeners
+		// that wait held them all.
 		l.relay = l.relays.adopt(key, s, l.channels)
 		l.joined = l.channels
 		l.relayed = true
@@ -179,7 +226,8 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	return Unchanged
 }
 
-// canShare reports whether a relay can stand in for the session, and would save one. It may settle the session.
+// canShare reports whether the relay for key can replace the client's session s, and whether that would save a session.
+// It may wait for s to answer what it has been sent.
 func (l *Listener) canShare(s Session, key relayKey) bool {
 	fits := l.only && len(l.channels) <= maxSharedChannels && l.client.Encoding() == l.encoding
 	if !fits || l.task.Gone || !l.relays.hasOtherListener(l, key) {
@@ -189,16 +237,18 @@ func (l *Listener) canShare(s Session, key relayKey) bool {
 	if conn.Settle() != nil || conn.Lost() != nil || conn.Status() != wire.StatusIdle {
 		return false
 	}
-	if l.relays.all[key] == nil && s.ReadLastValues() { // no client can ask a relay for lastval
+	if l.relays.all[key] == nil && s.ReadLastValues() { // s will become the relay, which no client can ask for lastval.
 		return conn.Settle() == nil
 	}
 	return true
 }
 
+// encodingOf returns the client_encoding that the session s has last reported.
 func encodingOf(s *backend.Backend) string { return s.Server.Parameters["client_encoding"] }
 
-// changeSource has s run statements before and after the mark, and returns when both sessions have received that. After
-// a failure the client may have missed notifications, so it is disconnected.
+// changeSource switches the client's source from its relay to its session s, or back. s runs the SQL in before, sends
+// the mark, and runs the SQL in after. changeSource returns when both sessions have received the mark. After a failure
+// the client may have missed notifications, so it is disconnected, and changed is false.
 func (l *Listener) changeSource(s Session, before, after string) (changed bool) {
 	r := l.relay
 	defer l.task.Restore(l.task.Shield())
@@ -220,7 +270,8 @@ func (l *Listener) changeSource(s Session, before, after string) (changed bool) 
 	return !l.task.Gone
 }
 
-// Receive takes a notification of a session that the client holds, or with s nil one of its relay on the home shard.
+// Receive handles the notification m, and passes it to the client unless the other source is responsible for it. s is
+// the client's own session that has received m, or nil if the client's relay on the home shard has.
 func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	if l.relay == nil || (s != nil && s.Shard() != l.relay.shard) {
 		l.deliver(s, m)
@@ -250,6 +301,8 @@ func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	}
 }
 
+// passMark records that the old source, if inOld is true, or else the new source has received the mark. Once both have,
+// it sends the client the notifications that were held back, completes the change, and wakes the client's task.
 func (l *Listener) passMark(inOld bool) {
 	change := l.change
 	change.oldEnded = change.oldEnded || inOld
@@ -265,12 +318,15 @@ func (l *Listener) passMark(inOld bool) {
 	l.relays.later(l.task.Wake)
 }
 
+// deliver sends the notification m to the client, with the sender's process id adjusted by withSender. s is the session
+// that has received m, or nil for a relay.
 func (l *Listener) deliver(s *backend.Backend, m wire.Message) {
 	l.client.Notify(s, l.withSender(s, m))
 }
 
-// withSender gives the client's own notification the process id that the client was told at its login. The relay has
-// already seen to those that it passes on.
+// withSender returns m with the sender's process id that the client is to see. The client's own notification gets the
+// id that the client was told at its login. s is the session that has received m. If s is nil, the relay has already
+// adjusted m.
 func (l *Listener) withSender(s *backend.Backend, m wire.Message) wire.Message {
 	switch pid, _, _ := decodeNotification(m); {
 	case s == nil:
@@ -283,11 +339,13 @@ func (l *Listener) withSender(s *backend.Backend, m wire.Message) wire.Message {
 	return m
 }
 
+// decodeNotification returns the sender's process id, the channel and the payload of a NotificationResponse.
 func decodeNotification(m wire.Message) (pid uint32, channel, payload []byte) {
 	body := m.Body()
 	return body.Uint32(), body.Text(), body.Text()
 }
 
+// withPID returns a copy of the notification m in which the sender's process id is pid.
 func withPID(m wire.Message, pid uint32) wire.Message {
 	changed := bytes.Clone(m)
 	binary.BigEndian.PutUint32(changed[wire.HeaderSize:], pid)

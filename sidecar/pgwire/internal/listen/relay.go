@@ -15,44 +15,56 @@ import (
 	"ringside/sidecar/pgwire/internal/task"
 )
 
-// A relay is a session that listens for many clients. On the home shard it stands in for their own sessions between
+// A relay is a session that listens for many clients. On the home shard it replaces their own sessions between
 // their transactions (listener.go). A trigger notifies on the shard of its row, so while the schema has code that may
 // notify, each other shard has relays too.
 //
 // A server that restarts disconnects its listeners, by which they know that they may have missed notifications. A relay
 // that was interrupted does the same: on the home shard at once, and on another one when it listens again.
 
-// relayPoll is how often the relays follow the topology and the schema, and replace lost sessions.
+// relayPoll is how often the relays are adjusted to the topology and the schema, and lost sessions are replaced.
 const relayPoll = time.Second
 
+// errMissedNotifications is the error with which a client is disconnected if it may have missed a notification.
 var errMissedNotifications = sqlerr.Refuse(sqlerr.ConnectionFailure, "Connect again.",
 	"terminating connection because notifications of a shard may have been missed")
 
-// Pool has the sessions of the event loop.
+// Pool is the event loop's pool of sessions, from which the relays of the other shards take theirs.
 type Pool interface {
-	// Acquire calls done later, unless withdraw comes first. receive gets what backend.Listener.Receive does.
+	// Acquire requests a session of user on shard. It calls done later with the session or an error, unless withdraw is
+	// called first. receive then gets the session's notices, notifications and ParameterStatus messages.
 	Acquire(shard, user string, receive func(wire.Message), done func(*backend.Backend, error)) (withdraw func())
-	// HasProcess reports whether one of the sessions has a process id on a shard.
+	// HasProcess reports whether one of the event loop's sessions on shard has the server process id pid.
 	HasProcess(shard string, pid uint32) bool
 }
 
-// Deps is what relays need.
+// Deps are the parts of the SQL port that the relays use.
 type Deps struct {
+	// Runner runs the tasks and timers of the event loop.
 	Runner *task.Runner
-	Pool   Pool
-	// Notifying returns the shards other than the home shard on which code may notify, if that is known at present.
+	// Pool supplies the sessions of relays on the shards other than the home shard.
+	Pool Pool
+	// Notifying returns the shards other than the home shard on which triggers or functions may notify. known is false
+	// while the sidecar has no current schema to tell that by.
 	Notifying func() (shards []string, known bool)
-	ResetSQL  string // takes a session's settings back; it ends with a semicolon
+	// ResetSQL is the SQL that resets a session's settings before a relay uses it. It ends with a semicolon.
+	ResetSQL string
+	// QueryWait is the longest that a client waits for the relays of the other shards to listen to its new channels.
 	QueryWait time.Duration
 }
 
-// Relays are those of one event loop.
+// Relays holds the listeners and the relays of one event loop.
 type Relays struct {
-	deps      Deps
-	listeners map[*Listener][]string // their channels, in their encodings
-	all       map[relayKey]*relay
-	waiting   []func() // for the relays of the other shards to be settled
-	polling   bool
+	deps Deps
+	// listeners maps each client that has channels to those channels, whose names are in the client's encoding.
+	listeners map[*Listener][]string
+	// all holds every relay, by its shard, user and encoding.
+	all map[relayKey]*relay
+	// waiting holds the callbacks of Follow, which are called once each relay of the other shards listens or has
+	// failed.
+	waiting []func()
+	// polling is true while a timer for the next periodic call of Follow is set.
+	polling bool
 }
 
 // New returns Relays without listeners.
@@ -60,36 +72,59 @@ func New(deps Deps) *Relays {
 	return &Relays{deps: deps, listeners: map[*Listener][]string{}, all: map[relayKey]*relay{}}
 }
 
-// Listener returns that of a client which has no channel yet.
+// Listener returns the Listener for a client that has no channels yet. t is the client's task.
 func (rs *Relays) Listener(login Login, client Client, t *task.Task) Listener {
 	return Listener{Login: login, relays: rs, client: client, task: t}
 }
 
+// later runs fn on the event loop after the current callback has returned.
 func (rs *Relays) later(fn func()) { rs.deps.Runner.Submit(fn) }
 
-// relayKey tells which clients can share a session.
-type relayKey struct{ shard, user, encoding string }
+// relayKey identifies a relay. Clients can share one only if they agree in all three fields.
+type relayKey struct {
+	// shard is the shard on which the relay listens.
+	shard string
+	// user is the role of the relay's session and of its clients.
+	user string
+	// encoding is the client_encoding of the relay's session and of its clients.
+	encoding string
+}
 
-// relay is one session that listens. It implements backend.Client, and is driven by its wake-ups.
+// relay is one session that listens for many clients. It implements backend.Client, and acts whenever its session calls
+// Wake.
 type relay struct {
 	*Relays
 	relayKey
+	// task is the task that backend.Client requires. It runs no code, and only passes the session's wake-ups to Wake.
 	task task.Task
-	out  wire.Output // stays empty
+	// out is the output buffer that backend.Client requires. It stays empty.
+	out wire.Output
 
-	clients  map[string][]*Listener // by channel
-	session  *backend.Backend
-	withdraw func()   // ends the wait for a session; nil: it does not wait
-	sent     []string // the channels that the session listens to, once it has answered
-	missed   bool     // it has been without a session
+	// clients maps each channel to the listeners that are subscribed to it.
+	clients map[string][]*Listener
+	// session is the session that listens. It is nil until one is acquired, and after it has been lost or closed.
+	session *backend.Backend
+	// withdraw cancels the relay's request for a session from the pool. It is nil if no request is pending.
+	withdraw func()
+	// sent lists, sorted, the channels that the session listens to once it has run all that it was sent.
+	sent []string
+	// missed is true if the relay has lost its session or has failed to get one. Its clients are disconnected when it
+	// listens again, since they may have missed notifications.
+	missed bool
 
-	// These are set only on the home shard, where clients join and leave by themselves.
-	marks    string               // the name of the channel for marks
-	marked   map[string]*Listener // by the payload of the mark that they wait for
+	// marks is the name of the relay's private channel for marks. It is empty unless the relay is on the home shard,
+	// the only one where clients change their source.
+	marks string
+	// marked maps the payload of each expected mark to the listener that waits for it. It is nil unless the relay is on
+	// the home shard.
+	marked map[string]*Listener
+	// lastMark is the number of the most recent mark. A mark's payload is its number.
 	lastMark int
-	awaiting []*Listener // its next answer
+	// awaiting lists the listeners whose tasks are to be woken at the session's next answer.
+	awaiting []*Listener
 }
 
+// newRelay creates and registers a relay for key, with neither a session nor clients.
 func (rs *Relays) newRelay(key relayKey) *relay {
 	r := &relay{Relays: rs, relayKey: key, clients: map[string][]*Listener{}}
 	r.task = task.New(rs.deps.Runner, r)
@@ -97,9 +132,11 @@ func (rs *Relays) newRelay(key relayKey) *relay {
 	return r
 }
 
+// onHome reports whether the relay is on the home shard.
 func (r *relay) onHome() bool { return r.marks != "" }
 
-// hasOtherListener reports whether a relay would serve more than l. For one client it would save no session.
+// hasOtherListener reports whether a client other than l could use the relay for key. A relay for a single client would
+// save no session.
 func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	for other := range rs.listeners {
 		if other != l && other.User == key.user && other.encoding == key.encoding && other.only {
@@ -109,10 +146,13 @@ func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	return false
 }
 
-// adopt makes a relay of a client's idle session on the home shard, which listens to channels.
+// adopt turns given, a client's idle session on the home shard, into the relay for key. channels are those that the
+// session already listens to.
 func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	r := rs.newRelay(key)
-	r.marks, r.marked, r.sent = "ringside_"+rand.Text(), map[string]*Listener{}, channels
+	r.marks = "ringside_" + rand.Text()
+	r.marked = map[string]*Listener{}
+	r.sent = channels
 	given.GiveAway(r.receive)
 	s := given.Conn()
 	s.TakeBack()
@@ -121,7 +161,8 @@ func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	return r
 }
 
-// listen records a client's channels. It returns when they are heard on every shard that answers.
+// listen records the channels of l. If they have changed, it waits until the relays of the other shards listen to them
+// or have failed, for at most Deps.QueryWait.
 func (rs *Relays) listen(l *Listener, channels []string) {
 	if slices.Equal(rs.listeners[l], channels) {
 		return
@@ -143,8 +184,9 @@ func (rs *Relays) listen(l *Listener, channels []string) {
 	}
 }
 
-// Follow brings the relays in line with the clients, the topology and the schema. It calls done, unless that is nil,
-// when each relay listens or has failed.
+// Follow starts, updates and ends the relays of the other shards, to match the clients' channels, the topology and the
+// schema. It calls done, unless that is nil, when each of those relays listens or has failed. While there are
+// listeners, it runs again every relayPoll.
 func (rs *Relays) Follow(done func()) {
 	if shards, known := rs.deps.Notifying(); known || len(rs.listeners) == 0 {
 		for _, r := range rs.all {
@@ -178,6 +220,8 @@ func (rs *Relays) Follow(done func()) {
 	}
 }
 
+// subscribeAll subscribes every listener that may use all shards to its relay on shard, and creates the relays that are
+// missing.
 func (rs *Relays) subscribeAll(shard string) {
 	for l, channels := range rs.listeners {
 		key := relayKey{shard, l.User, l.client.Encoding()}
@@ -192,13 +236,15 @@ func (rs *Relays) subscribeAll(shard string) {
 	}
 }
 
+// subscribe adds l to the clients of each of the channels. The session listens to a new channel only after update.
 func (r *relay) subscribe(l *Listener, channels []string) {
 	for _, channel := range channels {
 		r.clients[channel] = append(r.clients[channel], l)
 	}
 }
 
-// unsubscribe copies the lists, since a client may leave while receive goes through one.
+// unsubscribe removes l from the clients of each of the channels. It copies the lists, since a client may leave while
+// receive iterates over one.
 func (r *relay) unsubscribe(l *Listener, channels []string) {
 	for _, channel := range channels {
 		rest := slices.DeleteFunc(slices.Clone(r.clients[channel]), func(other *Listener) bool { return other == l })
@@ -209,6 +255,8 @@ func (r *relay) unsubscribe(l *Listener, channels []string) {
 	}
 }
 
+// wakeWaiting calls and clears the callbacks in rs.waiting, unless a relay of another shard still waits for its first
+// session or for an answer.
 func (rs *Relays) wakeWaiting() {
 	for _, r := range rs.all {
 		awaitsFirstSession := r.withdraw != nil && !r.missed
@@ -224,6 +272,8 @@ func (rs *Relays) wakeWaiting() {
 	}
 }
 
+// acquired is the callback of Pool.Acquire. It makes s listen to the clients' channels, or records after err that
+// notifications may be missed.
 func (r *relay) acquired(s *backend.Backend, err error) {
 	r.withdraw = nil
 	if err != nil {
@@ -236,7 +286,8 @@ func (r *relay) acquired(s *backend.Backend, err error) {
 	r.update()
 }
 
-// use takes a session, whose last client and whose role may have timeouts that would end it.
+// use makes s the relay's session, resets its settings and gives it the relay's encoding. It also turns off the
+// timeouts that its last client or its role may have set, which would end it.
 func (r *relay) use(s *backend.Backend) {
 	r.session = s
 	s.Lend(r)
@@ -245,7 +296,8 @@ func (r *relay) use(s *backend.Backend) {
 		"set client_encoding to "+syntax.Quote(r.encoding), backend.Discard)
 }
 
-// update has the session listen to the clients' channels. It ends a relay that has no client.
+// update sends the LISTEN and UNLISTEN commands that make the session listen to exactly the clients' channels. It ends
+// a relay that has no client.
 func (r *relay) update() {
 	if len(r.clients) == 0 {
 		r.end()
@@ -261,7 +313,7 @@ func (r *relay) update() {
 	}
 }
 
-// without returns the channels that are not among others, which are sorted.
+// without returns the channels that are not among others, which must be sorted.
 func without(channels, others []string) []string {
 	return slices.DeleteFunc(slices.Clone(channels), func(channel string) bool {
 		_, found := slices.BinarySearch(others, channel)
@@ -269,6 +321,7 @@ func without(channels, others []string) []string {
 	})
 }
 
+// commandForEach returns SQL that runs command, which is "listen" or "unlisten", for each of the channels.
 func commandForEach(command string, channels []string) string {
 	var sql strings.Builder
 	for _, channel := range channels {
@@ -277,7 +330,8 @@ func commandForEach(command string, channels []string) string {
 	return sql.String()
 }
 
-// await reports whether the session has run what it was sent so far. It blocks the task of l.
+// await suspends the task of l until the relay's session has run all that it was sent so far, for at most markWait. It
+// reports whether the session has done so without failing, and the client is still connected.
 func (r *relay) await(l *Listener) bool {
 	s := r.session
 	sent := s.Next()
@@ -290,7 +344,7 @@ func (r *relay) await(l *Listener) bool {
 	return s.Answering() >= sent && r.session == s && !s.Failed() && !l.task.Gone
 }
 
-// expectMark returns the payload of a new mark, which the relay will pass to l.
+// expectMark returns the payload of a new mark, which the relay will pass to l when it arrives.
 func (r *relay) expectMark(l *Listener) string {
 	r.lastMark++
 	mark := strconv.Itoa(r.lastMark)
@@ -298,7 +352,8 @@ func (r *relay) expectMark(l *Listener) string {
 	return mark
 }
 
-// Wake follows each answer of the session, and its end.
+// Wake is called after each answer of the session, and when the session ends. It wakes the listeners that wait for an
+// answer, gives up a session that has failed, and disconnects the clients that may have missed notifications.
 func (r *relay) Wake() {
 	for _, l := range r.awaiting {
 		r.later(l.task.Wake)
@@ -312,7 +367,7 @@ func (r *relay) Wake() {
 		for _, l := range r.members() {
 			if l.relayed || l.change != nil {
 				r.later(func() { l.client.Disconnect(errMissedNotifications) })
-			} else { // it hears its own session
+			} else { // The client gets its notifications from its own session, so it has missed none.
 				l.relay = nil
 				l.joined = nil
 			}
@@ -331,11 +386,12 @@ func (r *relay) Wake() {
 	r.wakeWaiting()
 }
 
-// members has a client once for each of its channels.
+// members returns the subscribed listeners. Each appears once for each of its channels.
 func (r *relay) members() []*Listener {
 	return slices.Concat(slices.Collect(maps.Values(r.clients))...)
 }
 
+// end closes the relay, and removes it from the event loop's relays.
 func (r *relay) end() {
 	r.close()
 	if r.all[r.relayKey] == r {
@@ -343,6 +399,8 @@ func (r *relay) end() {
 	}
 }
 
+// close withdraws the relay's request for a session, and closes the session that it has. The relay stays registered, so
+// Follow can get it another session.
 func (r *relay) close() {
 	if r.withdraw != nil {
 		r.withdraw()
@@ -354,6 +412,8 @@ func (r *relay) close() {
 	}
 }
 
+// receive passes a notification of the relay's session to the clients of its channel, or a mark to the listener that
+// expects it. It ignores all other messages.
 func (r *relay) receive(m wire.Message) {
 	if m.Kind() != wire.Notification {
 		return
@@ -375,8 +435,8 @@ func (r *relay) receive(m wire.Message) {
 	}
 }
 
-// withoutPooledSender replaces the process id of a pooled session by 0. A client may have had that id from
-// pg_backend_pid(), and would ignore another client's notification as its own.
+// withoutPooledSender returns m with the sender's process id replaced by 0, if the sender is a pooled session. A client
+// may have had that id from pg_backend_pid(), and would ignore another client's notification as its own.
 func (r *relay) withoutPooledSender(m wire.Message) wire.Message {
 	pid, _, _ := decodeNotification(m)
 	if r.deps.Pool.HasProcess(r.shard, pid) {
@@ -385,9 +445,20 @@ func (r *relay) withoutPooledSender(m wire.Message) wire.Message {
 	return m
 }
 
-func (r *relay) Task() *task.Task       { return &r.task }
-func (r *relay) Output() *wire.Output   { return &r.out }
-func (r *relay) Backlogged() bool       { return false }
+// Task implements backend.Client. It returns the task through which the session wakes the relay.
+func (r *relay) Task() *task.Task { return &r.task }
+
+// Output implements backend.Client. It returns a buffer that stays empty, since a relay discards all answers.
+func (r *relay) Output() *wire.Output { return &r.out }
+
+// Backlogged implements backend.Client. It is always false, so the session is always read.
+func (r *relay) Backlogged() bool { return false }
+
+// Translates implements backend.Client. It is always false, since a relay needs no OIDs translated.
 func (r *relay) Translates(string) bool { return false }
-func (r *relay) StatementVersion() int  { return 0 }
-func (r *relay) RevertStatements(int)   {}
+
+// StatementVersion implements backend.Client. It is always 0, since a relay has no prepared statements.
+func (r *relay) StatementVersion() int { return 0 }
+
+// RevertStatements implements backend.Client. It does nothing, since a relay has no prepared statements.
+func (r *relay) RevertStatements(int) {}
