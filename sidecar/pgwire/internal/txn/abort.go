@@ -7,9 +7,10 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// freeLocks does in all sessions of a failed transaction what an error does on one server: it undoes the work since the
-// client's last savepoint, and so frees those locks. The error has done that in one session at most, and there only as
-// far as a savepoint of the sidecar's. freeLocks reports whether all sessions can still serve ROLLBACK TO.
+// freeLocks rolls every session of a failed transaction back to the client's last savepoint, or to the start if there
+// is none. That frees the locks taken since then, as an error does on one server. The error itself has done so in one
+// session at most, and there perhaps only as far as a savepoint of the sidecar's. freeLocks reports whether all
+// sessions can still serve ROLLBACK TO.
 func (tx *Transaction) freeLocks() bool {
 	undone := len(tx.others) == 0 && tx.current.Status() == wire.StatusFailed && !tx.current.saved
 	if undone || tx.prelude.overflowed || len(tx.m.topology().Shards) == 1 {
@@ -19,24 +20,28 @@ func (tx *Transaction) freeLocks() bool {
 	last := tx.prelude.lastSavepoint()
 	sessions := tx.sessions()
 	for _, s := range sessions {
-		_ = s.Settle() // the client has the first error
+		// The client gets only the first error.
+		_ = s.Settle()
 		if s.replayed <= last {
-			continue // it has done nothing since
+			// This session has done nothing since the savepoint.
+			continue
 		}
 		s.later = nil
 		if last < 0 {
-			s.replayed = len(tx.prelude.steps) // no ROLLBACK TO can succeed
+			// Without a savepoint no ROLLBACK TO can succeed, so the session needs no further steps.
+			s.replayed = len(tx.prelude.steps)
 			backend.Query(s.Backend, "rollback and chain", backend.Discard)
 			continue
 		}
-		tx.prelude.replay(s) // it may have a later savepoint of the same name, which the client has released
+		// The session may still have a later savepoint of the same name, which the client has released.
+		tx.prelude.replay(s)
 		undo := "rollback to " + syntax.Quote(tx.prelude.steps[last].plan.Name)
 		backend.Query(s.Backend, undo, backend.Discard)
 	}
 	return settleAll(sessions) == nil
 }
 
-// lastSavepoint returns the index of the client's innermost open savepoint, or -1.
+// lastSavepoint returns the index of the step that set the client's innermost open savepoint, or -1 if none is open.
 func (p *prelude) lastSavepoint() int {
 	open := []int{-1}
 	for i, step := range p.steps {

@@ -14,16 +14,20 @@ import (
 
 // This file takes sessions from the pool for a client, and gives them back.
 
-// configureTries is how many pooled sessions may turn out unusable before a client is given the error.
+// configureTries is how many pooled sessions may turn out unusable before the client is given the error.
 const configureTries = 3
 
-// request says how acquireWith prepares a session.
+// request has the options with which acquireWith prepares a session.
 type request struct {
-	pipelined bool // it may return before the session has answered the reset
-	shared    bool // other clients may get the session's answers, so it must have just the wanted settings
+	// pipelined lets acquireWith return before the session has answered the statements that reset it.
+	pipelined bool
+	// shared is true if the session's answers may be cached for other clients. The session must then have exactly the
+	// wanted settings, and none that a function has left in it.
+	shared bool
 }
 
-// acquireWith waits for a session, and gives it settings and nothing of another client.
+// acquireWith waits for a session on shard, gives it the wanted settings, and removes what another client has left in
+// it. It tries another session if a pooled one turns out unusable.
 func (c *Client) acquireWith(shard string, wanted *settings, how request) (*Session, error) {
 	for tries := 1; ; tries++ {
 		s, err := c.acquireAny(shard, wanted)
@@ -49,7 +53,8 @@ func (c *Client) acquireWith(shard string, wanted *settings, how request) (*Sess
 	}
 }
 
-// acquireAny waits for the session that the client has kept, or one of the pool, if possible one that needs no reset.
+// acquireAny returns the session that the client already holds on shard, or else waits for one from the pool. It
+// prefers one that has the wanted settings and needs no reset, but does not configure the session.
 func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 	if s := onShard(c.held, shard); s != nil {
 		s.ResumeRead()
@@ -69,8 +74,9 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 	return s, nil
 }
 
-// takeFirst is take for a client without sessions. The pools may have it take those of the other shards in advance,
-// and may come to want that during its wait.
+// takeFirst waits for a pooled session on shard, for a client that holds none yet. To avoid deadlocks in the pools,
+// they may ask the client to take a session on every shard in advance, and may begin to ask so during the wait.
+// takeFirst then sets those sessions aside for later requests.
 func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
 	t := c.m.topology()
 	if !c.loans.TakesInAdvance(shard, len(t.Shards)) {
@@ -84,7 +90,8 @@ func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
 			c.m.Pools.Release(s)
 		}
 	}
-	// A scattered statement has this order too. If the home shard comes twice, take finds the same session again.
+	// A statement on all shards takes its sessions in this order too. If the home shard comes twice, take finds the
+	// same session again.
 	for _, name := range slices.Concat([]string{t.Home()}, exec.ShardsWith(t, nil)) {
 		if c.m.deps.Shards.Down(name) != nil {
 			continue
@@ -102,7 +109,8 @@ func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
 	return c.take(shard, wanted)
 }
 
-// take waits for a session of the pool.
+// take returns an idle session of shard's pool, or else waits for one. It prefers a session that has the wanted
+// settings and needs no reset. The caller passes the session to hold or sets it aside.
 func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 	recent := onShard(c.recent, shard)
 	s, ok := c.takeIdle(shard, recent, func(s *Session) bool {
@@ -114,13 +122,16 @@ func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 	return c.queue(shard)
 }
 
-// tryAcquire returns a session if the client need not wait for it.
+// tryAcquire returns an idle session of shard's pool without waiting, or false if the client would have to wait. It
+// prefers a session for which fits is true, and among equals prefer. Both may be nil. The caller passes the session to
+// hold.
 func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	c.announce()
 	return c.takeIdle(shard, prefer, fits)
 }
 
-// takeIdle is Borrower.TryAcquire, but closes sessions that idle_session_timeout might end under the next statement.
+// takeIdle takes an idle session as sqlpool.Borrower.TryAcquire does. It closes and skips each session that has idled
+// so long that idle_session_timeout might end it under the next statement.
 func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	for {
 		s, ok := c.loans.TryAcquire(shard, prefer, fits)
@@ -131,14 +142,16 @@ func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) boo
 	}
 }
 
-// announce tells the pools what the client's next request is for.
+// announce tells the pools what the client's next request for a session is for: a further session, work on one shard
+// only, a transaction block, or an autocommit statement. The pools reserve sessions accordingly.
 func (c *Client) announce() {
 	c.m.renewShadowed()
 	t := c.m.topology()
 	switch {
 	case len(c.held) > 0:
 		c.loans.Extend(c.held[0].Shard() == t.Home())
-	case len(t.Shards) == 1 || c.Shard != "" || c.SessionMode: // in session mode no reserve would come back
+	case len(t.Shards) == 1 || c.Shard != "" || c.SessionMode:
+		// A client in session mode would never give a reserved session back.
 		c.loans.Begin(c.m.Pools, c.User, sqlpool.OneShard)
 	case c.InBlock():
 		c.loans.Begin(c.m.Pools, c.User, sqlpool.Block)
@@ -147,10 +160,15 @@ func (c *Client) announce() {
 	}
 }
 
+// hold makes the client the holder of a session that it has taken from the pool, and adds it to c.held. It notes
+// whether the session has leftovers that the client must not see.
 func (c *Client) hold(s *Session) {
-	// A client's own traces mislead it too, once it has worked in another session: lastval would be an older one.
+	// The client's own leftovers are wrong too once it has worked in another session: lastval would give an older
+	// value.
 	s.foreign = s.foreign || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
-	s.client, s.owner, s.Used = c, c.ID, c.m.now()
+	s.client = c
+	s.owner = c.ID
+	s.Used = c.m.now()
 	s.Lend((*borrower)(c))
 	s.ChargeTo(&c.Memory)
 	c.held = append(c.held, s)
@@ -158,7 +176,8 @@ func (c *Client) hold(s *Session) {
 	c.m.LockWaits.watch(c)
 }
 
-// queue waits for the pool, at most for query_wait.
+// queue waits in the queue of shard's pool for a session, at most for query_wait, and counts the time as waited. It
+// fails if the client is interrupted, or is chosen as the victim of a deadlock in the pools.
 func (c *Client) queue(shard string) (s *Session, err error) {
 	done := false
 	c.WaitingSince = c.m.now()
@@ -190,7 +209,8 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 	return s, err
 }
 
-// refuseVictim gives 40P01 only for a cycle that is certain.
+// refuseVictim returns the error for the victim of a deadlock in the pools. Its SQLSTATE is 40P01 only if the cycle is
+// certain.
 func refuseVictim(deadlock *sqlpool.DeadlockError) error {
 	state := sqlerr.NoSession
 	if deadlock.Certain {
@@ -212,13 +232,15 @@ func (c *Client) Release(s *Session) {
 		return
 	}
 	c.recent = append(slices.DeleteFunc(c.recent, func(old *Session) bool { return old.Shard() == s.Shard() }), s)
-	s.Used, s.idleLimit = c.m.now(), c.watchdog.pooledLimit()
+	s.Used = c.m.now()
+	s.idleLimit = c.watchdog.pooledLimit()
 	s.ResumeRead()
 	c.loans.Release(s)
 }
 
-// Ask has a session describe a statement without running it, and then run a question of the sidecar's own. It returns
-// the two answers to Describe as rows of one value, and then the question's rows. The client must hold no session.
+// Ask has a session on shard describe the statement described without running it, and then run question, a query of the
+// sidecar's own, with argument. It returns the two answers to Describe as rows of one value, followed by the rows of
+// question. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
 	s, err := c.acquireWith(shard, c.settings, request{shared: true})
 	if err != nil {

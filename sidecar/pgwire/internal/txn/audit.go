@@ -10,10 +10,14 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file decides which statements package ddl audits, and acts on what it finds.
+// This file decides which statements package ddl audits, and acts on what it finds. An audit asks the shard afterwards
+// what a statement's functions, triggers or DO block have done, such as DDL or reads of sharded tables.
 
-// judgeCode follows Choose. It may add to the route's effects, and returns the placement with the check that the
-// verdict relies on. The audit is nil if the statement needs none.
+// judgeCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly in s,
+// and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
+//
+// It may add to the route's effects. It returns p with the ownership check that the decision relies on, and the audit
+// that must surround the statement, or nil if none is needed.
 func (r *Router) judgeCode(
 	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
 ) (exec.Placement, *ddl.Audit, error) {
@@ -31,11 +35,12 @@ func (r *Router) judgeCode(
 		return p, nil, nil
 	}
 	route.Code.Dynamic = route.Code.Dynamic || fetches
-	if route.Code.Dynamic && !route.Sharded && p.Method == plan.NoMethod { // the DDL may be in an argument
+	// The DDL that the code runs may be in one of the statement's arguments.
+	if route.Code.Dynamic && !route.Sharded && p.Method == plan.NoMethod {
 		route.Code.Defines = route.Code.Defines || bind.MayDefine(string(st.SQL))
 	}
-	// The values of a write are data to its triggers. Their words must not count, since the audit would take the write's
-	// own check of a foreign key for a lock.
+	// The values of a write are data to its triggers, and not SQL. Locking clauses in them must not count, since the
+	// audit would then take the write's own check of a foreign key for a lock.
 	mayRunArguments := route.Code.CallsDynamic || (route.Code.Dynamic && len(route.Written) == 0)
 	if mayRunArguments && !st.Plan.IsBlock() {
 		route.Code.MayLock |= bind.LocksInStrings(st.SQL) | bind.LocksIn(arguments)
@@ -63,7 +68,8 @@ func (r *Router) judgeCode(
 	return p, ddl.NewAudit(st, &route.Code, p.Method, verdict, schema), nil
 }
 
-// endAudit follows a statement, or an Execute of it.
+// endAudit ends the audit of st in s, if it has one. If the statement's code has run DDL, endAudit runs that DDL on the
+// other shards too. Call it after sending a statement, or an Execute of it.
 func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	found, err := tx.audits.End(s.Backend, st)
 	if err == nil && found.Defined() {
@@ -75,7 +81,8 @@ func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	return err
 }
 
-// repeatDefinitions gives the other shards the DDL that a statement has run in s.
+// repeatDefinitions runs on the other shards the DDL that an audit has found a statement's code to have run in s. It
+// also marks the transaction as one that has run DDL.
 func (tx *Transaction) repeatDefinitions(s *Session, found ddl.Finding) error {
 	t := tx.m.topology()
 	tx.effects |= bind.Alters
@@ -94,15 +101,16 @@ func (tx *Transaction) repeatDefinitions(s *Session, found ddl.Finding) error {
 	return tx.spread(d, s, t)
 }
 
-// auditFailure returns the error that the client is to get for a failed batch: a refusal, if code may have failed for
-// the lack of other shards' rows.
+// auditFailure returns the error that the client is to get for a batch that has failed with err. That is a refusal if
+// audited code may have failed because its shard lacks the rows of other shards, and otherwise err.
 func (c *Client) auditFailure(err error) error {
 	tx := c.tx
 	if tx == nil || tx.current == nil || c.task.Gone || !tx.audits.Suspects(err) {
 		return err
 	}
 	defer c.task.Restore(c.task.Shield())
-	tx.current.saved = true // so that freeLocks takes the session out of its failed state
+	// This makes freeLocks take the session out of its failed state.
+	tx.current.saved = true
 	if !tx.freeLocks() {
 		return err
 	}

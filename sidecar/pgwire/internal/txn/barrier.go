@@ -24,64 +24,86 @@ import (
 // the whole commit. A prepared branch keeps its lock when its sidecar dies.
 //
 // Both sides first try all shards at once. If that fails they wait in the order of the shards' names, and hold no later
-// shard meanwhile, so they cannot deadlock. Package commit has the side of the commits.
+// shard meanwhile, so they cannot deadlock. Package commit implements the side of the commits.
 
 const (
-	// The pause of a reader between two turns doubles from the first of these to the second.
+	// firstBarrierPause is a reader's pause after its first failed attempt to close the barrier. The pause doubles with
+	// each further attempt.
 	firstBarrierPause = 5 * time.Millisecond
-	lastBarrierPause  = 100 * time.Millisecond
+	// lastBarrierPause is the longest pause between two attempts to close the barrier.
+	lastBarrierPause = 100 * time.Millisecond
 
+	// releaseBarrierSQL frees the barrier's locks that a session may still hold after an error.
 	releaseBarrierSQL = "select ringside.release_barrier()"
 )
 
 var (
-	keepBarrierStatement  = wire.Own("release savepoint ringside_barrier")
+	// keepBarrierStatement releases the savepoint that a reader sets before it closes the barrier.
+	keepBarrierStatement = wire.Own("release savepoint ringside_barrier")
+	// closeBarrierStatement keeps further commits out of a shard, and waits for those under way. It returns false if
+	// that takes too long. $1 limits each wait, and $2 the idle time of the session, both in milliseconds.
 	closeBarrierStatement = wire.Own("select ringside.close_barrier($1, $2)")
-	openBarrierStatement  = wire.Own("select ringside.open_barrier()")
+	// openBarrierStatement lets the commits on a shard go on.
+	openBarrierStatement = wire.Own("select ringside.open_barrier()")
 )
 
-// barrierLimits bound the waits at the barrier. A commit outwaits a reader's turn and its hold together.
+// barrierLimits bound the waits at the barrier. A commit is willing to wait longer than a reader's turn and hold
+// together.
 type barrierLimits struct {
-	patience time.Duration // of a commit or a reader, in all
-	turn     time.Duration // for which a reader keeps commits out while it waits for others
-	hold     time.Duration // from then until its last snapshot
-	idle     time.Duration // after which a server ends the session of a reader whose sidecar has stalled
+	// patience is how long a commit or a reader waits at the barrier in all before it fails.
+	patience time.Duration
+	// turn is how long one attempt of a reader may keep commits out of some shards while it waits for other shards.
+	turn time.Duration
+	// hold is how long a reader may keep the barrier closed on all its shards until it has its last snapshot.
+	hold time.Duration
+	// idle is the idle time after which a server ends a session that has closed the barrier, in case the reader's
+	// sidecar has stalled.
+	idle time.Duration
 }
 
+// barrierLimits derives the time limits at the barrier from LockWait.
 func (c *Config) barrierLimits() barrierLimits {
-	patience := max(c.LockWait, time.Second)
+	timeout := max(c.LockWait, time.Second)
 	return barrierLimits{
-		patience: patience, turn: min(patience/3, time.Second), hold: min(patience/3, 5*time.Second),
-		idle: min(patience, 10*time.Second),
+		patience: timeout, turn: min(timeout/3, time.Second), hold: min(timeout/3, 5*time.Second),
+		idle: min(timeout, 10*time.Second),
 	}
 }
 
-// millisecondsOf returns a parameter for lock_timeout, to which 0 would mean no limit.
+// millisecondsOf encodes d as a binary int4 of milliseconds. The value is at least 1, since lock_timeout takes 0 for no
+// limit.
 func millisecondsOf(d time.Duration) []byte { return wire.Int4(uint32(max(d.Milliseconds(), 1))) }
 
+// saidTrue reports whether a query has been answered, with true as its first value. a may be nil.
 func saidTrue(a *backend.Answer) bool { return a != nil && a.Done && wire.IsTrue(a.Rows[0][0]) }
 
+// byShard returns a copy of sessions, sorted by the names of their shards.
 func byShard(sessions []*Session) []*Session {
 	return slices.SortedFunc(slices.Values(sessions), func(a, b *Session) int { return cmp.Compare(a.Shard(), b.Shard()) })
 }
 
-// readBarrier is the barrier as one reader closes it. Its sessions are in transaction blocks.
+// readBarrier closes and opens the barrier on several shards for one reader.
 type readBarrier struct {
-	c        *Client
-	limits   barrierLimits
-	sessions []*Session // in the order of their shards
-	// saved has the sessions inside the barrier's savepoint, with the answer to the open that ends it, if sent.
+	// c is the client that reads.
+	c      *Client
+	limits barrierLimits
+	// sessions close the barrier, one on each shard. They are in transaction blocks, and sorted by shard name.
+	sessions []*Session
+	// saved has a key for each session that has been sent the barrier's savepoint. The value is the answer to the
+	// RELEASE of that savepoint, which follows the opening of the barrier, or nil if open has not sent it yet.
 	saved map[*Session]*backend.Answer
 }
 
+// newReadBarrier returns an open barrier that c can close through sessions.
 func newReadBarrier(c *Client, sessions []*Session) *readBarrier {
 	return &readBarrier{
 		c: c, limits: c.m.cfg.barrierLimits(), sessions: byShard(sessions), saved: map[*Session]*backend.Answer{},
 	}
 }
 
-// close returns when no commit is under way on any of the shards. After an error it holds nothing, and returns the
-// session that has failed or has stayed busy.
+// close closes the barrier on all shards, and returns when no commit on several shards is under way there. It makes
+// attempts until the time limit. After an error the barrier is open everywhere, and failed is the session that has
+// failed, or whose shard has stayed busy.
 func (b *readBarrier) close() (failed *Session, err error) {
 	end := b.c.m.now().Add(b.limits.patience)
 	for pause := time.Duration(0); ; {
@@ -104,7 +126,8 @@ func (b *readBarrier) close() (failed *Session, err error) {
 	}
 }
 
-// takeTurn returns the first session on whose shard the barrier is not closed, or nil.
+// takeTurn makes one attempt to close the barrier on all shards: first on all at once, and then shard by shard. It
+// returns nil on success, and otherwise the first session on whose shard the barrier is not closed.
 func (b *readBarrier) takeTurn() (*Session, error) {
 	tries := each.Map(b.sessions, func(s *Session) *backend.Answer { return b.sendClose(s, commit.BarrierTry) })
 	errs := backend.SettleEach(b.sessions)
@@ -120,7 +143,8 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 	}
 	end := b.c.m.now().Add(b.limits.turn)
 	for _, s := range b.sessions[first:] {
-		closed := b.sendClose(s, end.Sub(b.c.m.now())/2) // it waits for two locks
+		// The limit is half the remaining time, since close_barrier waits for two locks.
+		closed := b.sendClose(s, end.Sub(b.c.m.now())/2)
 		if err := cmp.Or(s.Settle(), b.c.task.Interrupted()); err != nil || !saidTrue(closed) {
 			return s, err
 		}
@@ -128,13 +152,15 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 	return nil, nil
 }
 
+// sendClose sends s a savepoint and the request to close the barrier, without waiting. limit bounds each wait of the
+// server for a lock. The answer is true if the barrier is closed.
 func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer {
 	b.saved[s] = nil
 	s.Post(commit.BarrierSavepoint, wire.NoArguments)
 	return s.Ask(closeBarrierStatement, millisecondsOf(limit), millisecondsOf(b.limits.idle))
 }
 
-// open lets the commits on one shard go on. It does not wait.
+// open sends s the request to open the barrier, so that the commits on its shard go on. It does not wait.
 func (b *readBarrier) open(s *Session) {
 	s.Post(openBarrierStatement, wire.NoArguments)
 	b.saved[s] = s.Ask(keepBarrierStatement)
@@ -149,7 +175,8 @@ func (b *readBarrier) openAll() {
 	for _, s := range b.sessions {
 		opened, saved := b.saved[s]
 		if opened != nil && !opened.Done {
-			_ = s.Settle() // the caller has the first error
+			// The caller already has the first error.
+			_ = s.Settle()
 		}
 		if saved && (opened == nil || !opened.Done) {
 			_ = s.Settle()
@@ -161,7 +188,7 @@ func (b *readBarrier) openAll() {
 	closeFailed(holding)
 }
 
-// closeFailed settles sessions, and closes those that fail.
+// closeFailed waits for the outstanding answers of sessions, and closes each session that reports an error.
 func closeFailed(sessions []*Session) {
 	for i, err := range backend.SettleEach(sessions) {
 		if err != nil {
@@ -170,8 +197,10 @@ func closeFailed(sessions []*Session) {
 	}
 }
 
-func errHeldTooLong(shard string, limit time.Duration, cure string) error {
-	return sqlerr.Refuse(sqlerr.Serialization, cure,
+// errHeldTooLong returns the serialization failure of a reader that has kept the barrier closed for limit without
+// getting its snapshot on shard. fix becomes the error's hint.
+func errHeldTooLong(shard string, limit time.Duration, fix string) error {
+	return sqlerr.Refuse(sqlerr.Serialization, fix,
 		"could not serialize access: commits on several shards have waited for %v, and shard %s has not taken its snapshot",
 		limit, shard)
 }

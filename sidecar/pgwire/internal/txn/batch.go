@@ -10,42 +10,67 @@ import (
 	"ringside/shard"
 )
 
-// Batch is the state of the messages that one ReadyForQuery answers: a Query, or extended messages up to Sync. A client
-// has one while it has something to do, and its memory is reused.
+// Batch is the state of the messages that one ReadyForQuery answers: a Query, or extended messages up to Sync. It is
+// the unit of a retry. A client has a Batch only while it has something to do, and other clients reuse the memory.
 type Batch struct {
-	Out       wire.Output
-	Synced    bool // its last message has been read
-	Last      bool // that is a Sync, and follows the present message
-	Block     bool // it is a Query with several statements, which form one transaction
-	Rewritten bool // a server has been sent another text than the client's, so a position in an error would mislead
-	Pure      bool // its last statement, which is about to be sent, does nothing but read tables
-	Missed    bool // its present statement has missed the cache of results, which the answer may fill
-	// Waited adds up the waits for sessions and replicas. Whoever measures a statement resets it.
+	// Out buffers the answers for the client, so that a retry can take back those that have not been sent.
+	Out wire.Output
+	// Synced is true once the batch's last message has been read: its Sync, or the Query.
+	Synced bool
+	// Last is true if the message after the one being handled is the Sync that ends the batch.
+	Last bool
+	// Block is true if the batch is a Query with several statements, which form one implicit transaction.
+	Block bool
+	// Rewritten is true if a server has been sent other SQL than the client wrote. The position in an error would then
+	// mislead, and is left out.
+	Rewritten bool
+	// Pure is true if the statement that is about to be sent is known to do nothing but read tables.
+	Pure bool
+	// Missed is true if the present statement has missed the cache of results, so that its answer may be stored there.
+	Missed bool
+	// Waited is the total time spent waiting for sessions and replicas. The code that times a statement resets it, and
+	// leaves it out of the statement's duration.
 	Waited time.Duration
-	// Locals are the settings of the statement that is about to be sent, if it is certain to give just those.
+	// Locals are the transaction-local settings that the statement about to be sent will make. It is nil unless the
+	// statement is certain to make exactly those.
 	Locals []plan.Setting
 
-	c       *Client
-	mark    mark
-	retry   sqlerr.Retry
-	checked time.Time // when the first ownership check was sent that has not been repeated; zero: none
-	router  Router
-	watch   *UniqueWatch // of the statement that is running, or that is left to the commit; nil: it needs none
-	drawn   []filling    // by the last WithIDs
-	// resetFailed says that a session has failed a reset that was not waited for, so the next attempt waits.
+	// c is the client that uses the batch, or nil after Recycle.
+	c *Client
+	// mark is the point to which a retry takes the batch back.
+	mark mark
+	// retry has the backoff between the attempts after conflicts, and the shard to which a conflict has redirected the
+	// batch.
+	retry sqlerr.Retry
+	// checked is when the batch sent its oldest ownership check that no later recheck has confirmed, or zero if there
+	// is none. A check that has grown old is made again before the client is answered.
+	checked time.Time
+	// router routes the batch's statements.
+	router Router
+	// watch checks across shards the unique values that the running statement writes. It stays set if that check is
+	// left to the commit, and is nil if the statement needs none.
+	watch *UniqueWatch
+	// drawn lists the columns for which the last call of Router.WithIDs has allocated ids, each with its lowest id.
+	drawn []filling
+	// resetFailed is true if a session has failed a reset that the batch did not wait for. The next attempt then waits
+	// for each reset.
 	resetFailed bool
-	outage      outage
+	// outage is what the batch has learnt of unreachable shards, so that a retry can avoid them.
+	outage outage
 }
 
-// mark is the point from which a batch can be repeated, on another shard if need be. It is valid while the client has
-// seen nothing since, and nothing has happened that a rollback would not undo.
+// mark is the point from which a batch can be retried, on another shard if need be. A retry also requires that the
+// client has seen no output since that point.
 type mark struct {
-	valid    bool
-	prelude  int // steps of the transaction
+	// valid is true while a rollback would undo everything that the batch has done since the mark.
+	valid bool
+	// prelude is the number of replayed statements that the transaction had recorded at the mark.
+	prelude int
+	// explicit is true if the client was inside its own transaction block at the mark.
 	explicit bool
 }
 
-// Begin starts the next batch.
+// Begin clears the state of the last batch, and any request to cancel it. Call it before a batch's first message.
 func (b *Batch) Begin() {
 	b.Synced = false
 	b.Block = false
@@ -60,12 +85,15 @@ func (b *Batch) Begin() {
 	b.c.sequences.BeginBatch()
 }
 
-// Recycle prepares b for any client. large says that it has worked on a large message, whose memory it must not keep.
+// Recycle detaches b from its client, so that any client can use it next. large is true if b has handled a large
+// message, in which case the router's memory is dropped too.
 func (b *Batch) Recycle(large bool) {
 	if large {
 		b.router = Router{}
 	}
-	b.c, b.router.c, b.router.scratch = nil, nil, wire.Spare(b.router.scratch)
+	b.c = nil
+	b.router.c = nil
+	b.router.scratch = wire.Spare(b.router.scratch)
 	b.outage = outage{}
 	b.Out.Reset(nil, nil)
 }
@@ -73,8 +101,9 @@ func (b *Batch) Recycle(large bool) {
 // Router returns the router of the batch's statements.
 func (b *Batch) Router() *Router { return &b.router }
 
-// Mark marks the present point, if the transaction is still free to go to any shard. hasPortals says that the client
-// has used portals in it.
+// Mark makes the present point the one from which the batch is retried. No retry is possible if the transaction has
+// failed, or is already bound to its sessions. hasPortals is true if the client has used portals in the transaction,
+// which rules out a retry outside a transaction block.
 func (b *Batch) Mark(hasPortals bool) {
 	b.mark = mark{valid: true}
 	b.Out.Mark()
@@ -85,26 +114,31 @@ func (b *Batch) Mark(hasPortals bool) {
 	}
 }
 
-// Concluded follows Transaction.Conclude.
+// Concluded ends a batch that has succeeded: it drops the check of unique values, and admits the output that was held
+// back for it. Call it after Transaction.Conclude.
 func (b *Batch) Concluded() {
 	b.watch = nil
 	b.Out.Admit()
 }
 
-// Unmark says that the batch has done something which cannot be repeated.
+// Unmark rules out a retry of the batch from its present mark. Call it when the batch does something that a rollback
+// would not undo, or that must not happen twice.
 func (b *Batch) Unmark() { b.mark.valid = false }
 
-// Repeatable reports whether the batch can be taken back to its mark.
+// Repeatable reports whether the batch can still be retried from its mark: a rollback would undo all that it has done
+// since, and the client has seen none of its output.
 func (b *Batch) Repeatable() bool { return b.mark.valid && !b.Out.Seen() }
 
-// Rewind takes the transaction and the output back to the mark, if err allows that, and returns how long to wait before
-// the messages are repeated. Otherwise it returns the error for the client.
+// Rewind prepares a retry after err, if err is a conflict or an avoidable outage and the batch can be retried. It takes
+// the transaction and the output back to the mark, and returns how long to wait before the messages are handled again.
+// If there is to be no retry, it returns the error for the client.
 func (b *Batch) Rewind(err error) (time.Duration, error) {
 	c := b.c
 	b.watch = nil
 	b.Locals = nil
 	if s := c.Session(); s != nil && !c.task.Gone {
-		// An error of the sidecar may be ahead of one of the server, which then would have kept it from coming so far.
+		// The server's error for an earlier message may still be outstanding. That error takes precedence, since one
+		// server would not have got as far as err.
 		if earlier := s.Settle(); earlier != nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
 			err = earlier
 		}
@@ -113,7 +147,8 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 		}
 		for _, s := range c.tx.sessions() {
 			if s.resetFailed() && c.task.Interrupted() == nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
-				b.resetFailed, err = true, sqlerr.Conflict(s.Shard(), "a session could not be reset: %v", err)
+				b.resetFailed = true
+				err = sqlerr.Conflict(s.Shard(), "a session could not be reset: %v", err)
 			}
 			if s.resetFailed() {
 				s.Close()
@@ -150,7 +185,8 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 	return pause, nil
 }
 
-// Fail tells the client of err, and aborts the transaction as a server does.
+// Fail sends err to the client, and aborts the transaction as a server does. A transaction block stays open in the
+// failed state, unless its COMMIT has failed. Any other transaction is rolled back and ended.
 func (b *Batch) Fail(err error) {
 	tx := b.c.tx
 	report := sqlerr.ForClient(b.c.auditFailure(err))
@@ -171,8 +207,11 @@ func (b *Batch) Fail(err error) {
 	case tx.explicit && !tx.committing:
 		tx.Abort()
 	default:
-		tx.settings.undone = !tx.committing || report.Routine != "" // an error of the sidecar may follow the commit
+		// Only a server's error, which has a routine, proves that a commit has failed. One of the sidecar's may come
+		// after the commit.
+		tx.settings.undone = !tx.committing || report.Routine != ""
 		tx.rollback()
-		_ = tx.end() // the client has its error
+		// The client already has an error.
+		_ = tx.end()
 	}
 }

@@ -5,10 +5,12 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
+// beginBorrowedStatement begins the transaction of a borrowed session, whatever the client's default modes are.
 var beginBorrowedStatement = wire.Own("begin isolation level read committed read write")
 
-// borrow returns a session that is no part of the client's transaction, even on a shard where that has one. The
-// session has been sent BEGIN. The caller passes it to returnBorrowed before the transaction takes another.
+// borrow returns an extra session on shard that is no part of the client's transaction, even if that already has one
+// there. The session has the client's settings, and has been sent BEGIN. The caller passes it to returnBorrowed before
+// the transaction takes another session.
 func (c *Client) borrow(shard string) (*Session, error) {
 	s, ok := c.tryAcquire(shard, nil, func(*Session) bool { return true })
 	if !ok {
@@ -29,11 +31,12 @@ func (c *Client) borrow(shard string) (*Session, error) {
 	return s, nil
 }
 
-// returnBorrowed rolls back what the sessions have done, and releases them.
+// returnBorrowed rolls back the sessions that borrow has returned, and gives them back to the pool.
 func (c *Client) returnBorrowed(sessions []*Session) {
 	defer c.task.Restore(c.task.Shield())
 	for _, s := range sessions {
-		_ = s.Settle() // the caller has the first error
+		// The caller already has the first error.
+		_ = s.Settle()
 		backend.Query(s.Backend, "rollback", backend.Discard)
 	}
 	closeFailed(sessions)

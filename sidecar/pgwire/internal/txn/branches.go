@@ -11,9 +11,11 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// This file gives a transaction its sessions, and keeps them alike.
+// This file gives a transaction its sessions, and keeps their savepoints and settings alike.
 
-// Attach makes the transaction's next statement run on a shard.
+// Attach makes the transaction's session on shard the current one, in which the next statement runs, and returns it. It
+// takes a session if there is none. A pinned transaction keeps its former session too. Any other is rolled back there
+// and begun again on shard, unless it has a snapshot to keep.
 func (tx *Transaction) Attach(shard string) (*Session, error) {
 	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
 		return nil, err
@@ -44,7 +46,8 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 	return tx.current, err
 }
 
-// restart takes its session from a transaction that is not pinned.
+// restart rolls back a transaction that is not pinned and releases its sessions, so that it can begin again on any
+// shard. It first waits for the outstanding answers, and confirms their ownership checks.
 func (tx *Transaction) restart() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -57,7 +60,9 @@ func (tx *Transaction) restart() error {
 	return nil
 }
 
-// newSession returns a session that has been sent the whole prelude, on a shard where the transaction has none.
+// newSession returns a session on a shard where the transaction has none: the one that holds its snapshot there, or
+// else one from the pool. The session has been sent all replayed statements. The caller makes it the current session or
+// adds it to tx.others.
 func (tx *Transaction) newSession(shard string) (*Session, error) {
 	if s := tx.snapshot.use(shard); s != nil {
 		s.claims.Reset(tx.m.topology())
@@ -72,7 +77,8 @@ func (tx *Transaction) newSession(shard string) (*Session, error) {
 	return s, nil
 }
 
-// AttachAnywhere returns the transaction's session, or one on the shard that statements go to by default.
+// AttachAnywhere returns a session for a statement that can run on any shard, and makes it the current one. It prefers
+// a session that the transaction already has, and otherwise takes one on the default shard.
 func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -84,7 +90,8 @@ func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	return tx.attachFor(plan.Anywhere)
 }
 
-// attachFor is Attach for a statement that names no table.
+// attachFor attaches the transaction for a statement that names no table. target says whether the statement needs the
+// home shard or can run anywhere. A shard or key that the client has chosen is respected.
 func (tx *Transaction) attachFor(target plan.Target) (*Session, error) {
 	t := tx.m.topology()
 	p, err := exec.Place(t, &plan.Route{Target: target}, exec.Override{}, tx.standingOverride())
@@ -97,9 +104,12 @@ func (tx *Transaction) attachFor(target plan.Target) (*Session, error) {
 	return tx.Attach(p.Shard)
 }
 
-// Other returns the transaction's session on a shard, unless it has none or that is the current one.
+// Other returns the transaction's session on shard. It returns nil if there is none, or if that session is the current
+// one.
 func (tx *Transaction) Other(shard string) *Session { return onShard(tx.others, shard) }
 
+// standingOverride returns the client's choice of a shard or shard key for all statements of the transaction. That is
+// the hint on its BEGIN, or else the shard that it has named at login. It is zero if the client has made no choice.
 func (tx *Transaction) standingOverride() exec.Override {
 	if tx.override.Shard != "" || tx.override.Key != nil {
 		return tx.override
@@ -107,19 +117,22 @@ func (tx *Transaction) standingOverride() exec.Override {
 	return exec.Override{Shard: tx.c.Shard}
 }
 
-// acquire takes a session for the transaction. It does not wait for a reset if the batch can be repeated after one that
-// fails.
+// acquire takes a session on shard for the transaction, with the client's settings. It does not wait for the session's
+// reset if the batch could be retried after a failed reset.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
 	pipelined := c.batch.mayFail() && !c.batch.resetFailed
 	return c.acquireForTransaction(shard, request{pipelined: pipelined, shared: tx.mayFillCache()})
 }
 
-// mayFail reports whether the batch would be repeated if a statement of the sidecar's failed. COPY and DDL send a
-// session more behind a Sync, which the server would not skip.
+// mayFail reports whether the batch could be retried if one of the sidecar's own statements failed, so that such a
+// statement can be sent without waiting for its result. That is not so for COPY and DDL, which send further messages
+// after a Sync: the server would not skip those.
 func (b *Batch) mayFail() bool { return b.Repeatable() && !b.c.tx.effects.Has(bind.CopyIn|bind.Alters) }
 
-// acquireForTransaction is acquireWith for a session that has the client's settings and channels.
+// acquireForTransaction waits for a session on shard that has the client's settings and listens on its channels. It
+// first waits while a migration holds new transactions back. It refuses if the client has settings on another shard
+// that cannot be copied.
 func (c *Client) acquireForTransaction(shard string, how request) (*Session, error) {
 	if err := c.awaitQuiescence(); err != nil {
 		return nil, err
@@ -135,7 +148,8 @@ func (c *Client) acquireForTransaction(shard string, how request) (*Session, err
 	return s, err
 }
 
-// join begins the transaction in a session.
+// join begins the transaction in s. It clears the session's state of its last transaction, and sends BEGIN and the
+// other replayed statements without waiting.
 func (tx *Transaction) join(s *Session) {
 	s.branch = branch{claims: s.claims}
 	s.claims.Reset(tx.m.topology())
@@ -145,9 +159,11 @@ func (tx *Transaction) join(s *Session) {
 	tx.prelude.replay(s)
 }
 
-// switchTo makes the session on a shard the current one of a pinned transaction.
+// switchTo makes the session on shard the current one of a pinned transaction, and takes one if there is none. The
+// former current session stays in the transaction.
 func (tx *Transaction) switchTo(shard string) (*Session, error) {
-	tx.wrap() // or Sync would commit
+	// Without a transaction block, the Sync that settles the current session would commit.
+	tx.wrap()
 	if err := tx.leaveCurrent(); err != nil {
 		return nil, err
 	}
@@ -159,7 +175,8 @@ func (tx *Transaction) switchTo(shard string) (*Session, error) {
 	return s, nil
 }
 
-// leaveCurrent waits for all that the current session owes, before another one answers the client.
+// leaveCurrent prepares for another session to answer the client. It waits for the current session's outstanding
+// answers, confirms its ownership checks, and records the settings that its statements have changed.
 func (tx *Transaction) leaveCurrent() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -169,7 +186,8 @@ func (tx *Transaction) leaveCurrent() error {
 	return tx.carrySettings()
 }
 
-// include returns the transaction's session on a shard, and sends it the steps that it lacks.
+// include returns the transaction's session on shard, and takes one if there is none. It sends the session the replayed
+// statements that it lacks. The transaction must have a current session, which stays the current one.
 func (tx *Transaction) include(shard string) (*Session, error) {
 	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
 		return nil, err
@@ -182,7 +200,8 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 		return nil, errPreludeOverflow
 	}
 	if s := tx.Other(shard); s != nil {
-		if tx.wrapped && s.isIdle() && !s.Busy() { // it joined for a statement that cannot be wrapped
+		// The session may have joined for a statement that cannot run in a transaction block, and so lack BEGIN.
+		if tx.wrapped && s.isIdle() && !s.Busy() {
 			s.Post(beginStatement, wire.NoArguments)
 		}
 		tx.prelude.replay(s)
@@ -197,7 +216,8 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 	return s, nil
 }
 
-// catchUpOthers has every session run the prelude now, as it must to give up the locks of after a savepoint.
+// catchUpOthers has the sessions other than the current one run the replayed statements that they lack, and waits for
+// them. ROLLBACK TO needs that at once, so that all shards free the locks taken after the savepoint.
 func (tx *Transaction) catchUpOthers() error {
 	if len(tx.others) > 0 && tx.prelude.overflowed {
 		return errPreludeOverflow
@@ -208,8 +228,9 @@ func (tx *Transaction) catchUpOthers() error {
 	return settleAll(tx.others)
 }
 
-// forgetSavepoint follows a RELEASE. It takes the savepoint out of the prelude if nothing else was recorded since, so
-// that a transaction may set and release any number of them.
+// forgetSavepoint removes a savepoint that the client has just released from the replayed statements, if nothing else
+// was recorded since it was set. A transaction can thus set and release any number of savepoints without reaching the
+// size limit.
 func (tx *Transaction) forgetSavepoint(name string) error {
 	first := tx.prelude.releasedFrom(name)
 	if first < 0 || tx.prelude.overflowed || tx.c.batch.Repeatable() {

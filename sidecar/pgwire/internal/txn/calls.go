@@ -5,16 +5,20 @@ import (
 	"ringside/internal/sql/plan"
 )
 
-// This file spares a transaction the work after calls of functions that the schema does not find harmless, but knows
-// enough of. The schema may be late, so the shard confirms each such saving.
+// This file saves the queries about a session's state after calls of functions that are not harmless, but that the
+// schema knows to leave nothing in the session. The schema may be outdated, so the shard confirms each such saving.
 
-// calls sums up what the schema says of the code in a transaction. The zero value is that of one without any.
+// calls sums up what the schema says of the functions that a transaction has called. The zero value stands for a
+// transaction that has neither written nor called any.
 type calls struct {
-	likelyWrite   bool // a statement is a write, or calls a function that is expected to write
-	mayLeaveState bool // it is not proved that the functions leave nothing in the session
+	// likelyWrite is true if a statement is a write, or calls a function that is expected to write.
+	likelyWrite bool
+	// mayLeaveState is true if a called function is not proved to leave the session's settings and state alone.
+	mayLeaveState bool
 }
 
-// note takes a statement. unsure says that its names may mean something else than in the schema.
+// note adds a statement with the given route to the summary. unsure is true if the statement's names may mean something
+// else than in the schema, so that the schema proves nothing.
 func (c *calls) note(route *plan.Route, unsure bool) {
 	if route.Effects.Has(bind.Writes) && (unsure || !route.LikelyReads) {
 		c.likelyWrite = true
@@ -24,26 +28,30 @@ func (c *calls) note(route *plan.Route, unsure bool) {
 	}
 }
 
-// onlyCalls gives commit.Facts.OnlyCalls. The check of that commit came with those of plain writes.
+// onlyCalls reports whether the transaction has one session, and could have written only through functions that are not
+// expected to write. It supplies commit.Facts.OnlyCalls. The shard must also support fast-path writes, since the check
+// that such a commit uses is installed with theirs.
 func (tx *Transaction) onlyCalls() bool {
 	return !tx.calls.likelyWrite && len(tx.others) == 0 && tx.current.Server.HasPlainWrites
 }
 
-// trustsCalls reports whether the survey of s may leave out what is asked only for the transaction's functions. In a
-// kept session, a name in their sources may be that of a temporary relation.
+// trustsCalls reports whether the schema says that the transaction's functions leave nothing in s, so that the sidecar
+// need not query the session's settings and state on their account. confirmCalls must then confirm it. It is false for
+// a session that the client keeps, where a name in a function's source may be that of a temporary relation.
 func (tx *Transaction) trustsCalls(s *Session) bool {
 	return tx.effects.Has(bind.Opaque) && !tx.calls.mayLeaveState && len(tx.others) == 0 && !s.kept &&
 		!tx.effects.Has(bind.Alters|bind.SessionState)
 }
 
-// confirmCalls follows such a survey, and reports whether the shard has the functions that the statements were judged
-// by. The transaction then counts as a write, so its session is still reset for the next client.
+// confirmCalls reports whether the shard of s has the same functions as the schema that trustsCalls relied on. Call it
+// once s has given its function stamp. If so, the transaction loses the effect bind.Opaque. It still counts as a write,
+// so its session is reset for the next client.
 //
-// The stamp alone does not tell:
+// The stamp alone does not tell, so the schema must also be the one by which the transaction was routed:
 //
 //  1. A's statement is routed. The function is replaced, and A calls it.
-//  2. B's survey has the new stamp. The sidecar loads the schema, and records that stamp.
-//  3. A's survey has the recorded stamp.
+//  2. B's session gives the new stamp. The sidecar loads the schema, and records that stamp.
+//  3. A's session gives the recorded stamp.
 func (tx *Transaction) confirmCalls(s *Session) bool {
 	_, changed := tx.m.code.functions(tx, s)
 	if changed || tx.schema != tx.m.Schemas.Current(tx.m.topology()) {

@@ -18,75 +18,121 @@ import (
 	"ringside/sidecar/pgwire/internal/task"
 )
 
-// Frontend is a client's connection.
+// Frontend is a client's connection, as this package needs it. Package pgwire implements it.
 type Frontend interface {
 	task.Waker
 	exec.Client
-	// Disconnect ends the connection, with reason as its last message.
+	// Disconnect ends the connection, with reason as its last message unless that is nil.
 	Disconnect(reason *pgconn.PgError)
-	// Notify passes on a NotificationResponse of a session, which is nil for a relay's.
+	// Notify passes the NotificationResponse m on to the client. s is the client's session that has received it, or nil
+	// if it comes from a relay that listens for several clients.
 	Notify(s *Session, m wire.Message)
-	// TransactionEnded says that the portals are gone.
+	// TransactionEnded tells the connection that the transaction has ended or was rolled back for a retry, so that its
+	// portals are gone.
 	TransactionEnded()
-	// CommitsInTwoPhases says that the transaction has attempted such a commit.
+	// CommitsInTwoPhases tells the connection, for its statistics, that the transaction has attempted a two-phase
+	// commit.
 	CommitsInTwoPhases()
-	// EndsBatch reports whether at most one more statement is executed before Sync.
+	// EndsBatch reports whether the messages that have arrived prove that at most one more Execute comes before Sync.
+	// It does not wait.
 	EndsBatch() bool
 
-	// These are as in backend.Client.
+	// Backlogged reports whether the client is not reading what it is sent, so that its output has piled up.
 	Backlogged() bool
+	// StatementVersion returns a number that identifies the present state of the client's prepared statements.
 	StatementVersion() int
+	// RevertStatements takes the client's prepared statements back to an earlier result of StatementVersion.
 	RevertStatements(version int)
 }
 
-// Login is what a client has said when it logged in.
+// Login describes a client as of its login.
 type Login struct {
-	ID          uint32 // unique among the clients
-	User        string
-	Shard       string // named with the database; empty: statements are routed
+	// ID is the process id that the client is told. It is unique among the clients.
+	ID uint32
+	// User is the role that the client has logged in as.
+	User string
+	// Shard is the shard that the client has named together with the database, and on which all its statements run. If
+	// it is empty, the statements are routed.
+	Shard string
+	// SessionMode is true if the client keeps its sessions until it disconnects, and not only for a transaction.
 	SessionMode bool
-	Settings    map[string]string
+	// Settings has the run-time parameters of the start-up message, by name. It is nil in a Client, which keeps them in
+	// another form.
+	Settings map[string]string
 }
 
-// Client is what one client keeps between transactions.
+// Client is the state of one SQL client that lasts from transaction to transaction: its settings, the sessions that it
+// holds, and what it has left in them.
 type Client struct {
 	Login
-	// WaitingSince is zero unless the client waits for a session.
+	// WaitingSince is when the client began to wait for a pooled session, or zero if it is not waiting.
 	WaitingSince time.Time
-	// ParametersChanged says that Parameters may differ from what the client was told.
+	// ParametersChanged is true if the result of Parameters may differ from what ParameterStatus has told the client.
 	ParametersChanged bool
-	Memory            memory.Account
+	// Memory accounts for the memory of the client's large statements against the sidecar's budget.
+	Memory memory.Account
 
-	m     *Manager
+	// m is the manager of the client's event loop.
+	m *Manager
+	// front is the client's connection.
 	front Frontend
-	task  task.Task
+	// task lets the code that serves the client wait without blocking the event loop.
+	task task.Task
 
-	startup   *settings // of its start-up message
-	settings  *settings // in force; nil until Greet
-	asReset   *settings // that its last RESET ALL has left
-	dialect   dialect
-	cursors   map[string]string // the shard of each cursor, by name
+	// startup has the settings of the client's start-up message, to which RESET and DISCARD ALL go back.
+	startup *settings
+	// settings are the client's session-level settings, which each of its sessions is given. It is nil until Greet has
+	// succeeded.
+	settings *settings
+	// asReset has the settings that the client's last RESET ALL has left, or nil. While those are in force, another
+	// RESET ALL would change nothing.
+	asReset *settings
+	// dialect has the settings that the scanner and the router need, such as the search path. It includes the changes
+	// of the open transaction.
+	dialect dialect
+	// cursors maps the name of each cursor that DECLARE has opened to its shard.
+	cursors map[string]string
+	// sequences keeps the client's currval and lastval right as it moves between sessions.
 	sequences sequences.Client
+	// listening has the channels on which the client listens, and delivers their notifications.
 	listening listen.Listener
-	watchdog  watchdog
-	stall     stall
-	yielder   *yielder // of the statement that is running; nil: it does not yield
-	draining  bool     // its migration waits for the end of all other transactions
-	// hasPreparedInSQL says that it has run PREPARE, and preparedOnAll that such a statement names a sharded table.
-	hasPreparedInSQL, preparedOnAll bool
-	// sessionCode is what its statements of PREPARE and its temporary objects may set, which no schema has.
+	// watchdog enforces the client's idle and transaction timeouts across all its sessions.
+	watchdog watchdog
+	// stall records since when the client's sessions have given no answer, for the search for deadlocks.
+	stall stall
+	// yielder is set while the client runs DDL or LOCK on several shards, which is undone and retried if it meets a
+	// cycle of lock waits. Otherwise it is nil.
+	yielder *yielder
+	// draining is true while the client's migration waits for all other transactions to end.
+	draining bool
+	// hasPreparedInSQL is true if the client's session may have statements that the SQL command PREPARE has made.
+	hasPreparedInSQL bool
+	// preparedOnAll is true if a statement made by the SQL command PREPARE names a sharded table. Each EXECUTE is then
+	// taken to need all rows.
+	preparedOnAll bool
+	// sessionCode has the settings that the client's PREPARE statements and temporary objects may change when they run.
+	// The schema does not know that code.
 	sessionCode bind.SettingChanges
-	dump        dumpHeader
-	lastShard   string // that has had the rows of its last statement on a sharded table; empty: none
+	// dump recognizes from the client's SET statements that it is restoring a dump.
+	dump dumpHeader
+	// lastShard is the shard that had the rows of the client's last statement on a sharded table, or empty if there was
+	// none. It is the first choice for work that any shard can do.
+	lastShard string
 
-	batch  *Batch       // nil while the client is idle
-	tx     *Transaction // nil between transactions
-	held   []*Session   // at most one for each shard
-	recent []*Session   // that it has released last on each shard, and prefers
-	loans  sqlpool.Borrower[*Session]
+	// batch is the batch that the client is working on, or nil while it is idle.
+	batch *Batch
+	// tx is the client's open transaction, or nil between transactions.
+	tx *Transaction
+	// held has the sessions that the client holds. There is at most one on each shard, apart from those of borrow.
+	held []*Session
+	// recent has, for each shard, the session that the client has released last. The client prefers it next time, since
+	// it may need no reset.
+	recent []*Session
+	// loans takes sessions from the pools for the client, and has those that are reserved or set aside for it.
+	loans sqlpool.Borrower[*Session]
 }
 
-// NewClient returns a client that is idle. The caller calls Remove once it has left.
+// NewClient registers and returns an idle client. The caller calls Remove once the client has left.
 func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	c := &Client{Login: l, m: m, front: front, task: task.New(m.deps.Runner, front), startup: newSettings(l.Settings)}
 	c.Login.Settings = nil
@@ -99,7 +145,7 @@ func (m *Manager) NewClient(l Login, front Frontend) *Client {
 	return c
 }
 
-// Remove forgets the client.
+// Remove unregisters a client that has left, stops its timers and its listening, and closes its memory account.
 func (c *Client) Remove() {
 	delete(c.m.clients, c)
 	c.listening.Remove()
@@ -107,11 +153,11 @@ func (c *Client) Remove() {
 	c.Memory.Close()
 }
 
-// Task returns the client's task.
+// Task returns the task by which the code that serves the client waits, and is woken or interrupted.
 func (c *Client) Task() *task.Task { return &c.task }
 
-// Employ gives the client a coroutine and the memory of a batch, for as long as it has something to do. With nil it
-// takes them away.
+// Employ gives the client a coroutine to run on and a batch to work with, for as long as it has something to do. Call
+// it with nil for both when the client becomes idle.
 func (c *Client) Employ(co *task.Coroutine, b *Batch) {
 	c.task.RunOn(co)
 	if c.batch = b; b != nil {
@@ -123,22 +169,24 @@ func (c *Client) Employ(co *task.Coroutine, b *Batch) {
 // Current returns the client's transaction, or nil between transactions.
 func (c *Client) Current() *Transaction { return c.tx }
 
-// Transaction returns the client's transaction, which begins with the first call.
+// Transaction returns the client's transaction, and starts one if there is none. Starting one sends nothing to a shard.
 func (c *Client) Transaction() *Transaction {
 	if c.tx == nil {
 		if c.tx = c.m.spares.Take(); c.tx == nil {
 			c.tx = &Transaction{}
 		}
-		c.tx.m, c.tx.c, c.tx.began = c.m, c, c.m.now()
+		c.tx.m = c.m
+		c.tx.c = c
+		c.tx.began = c.m.now()
 		c.watchdog.begin()
 	}
 	return c.tx
 }
 
-// InBlock reports whether the client has begun a transaction block.
+// InBlock reports whether the client is inside a transaction block that it has opened with BEGIN.
 func (c *Client) InBlock() bool { return c.tx != nil && c.tx.explicit }
 
-// Status is what ReadyForQuery says.
+// Status returns the transaction status for ReadyForQuery: idle, in a transaction block, or in a failed block.
 func (c *Client) Status() byte {
 	switch {
 	case !c.InBlock():
@@ -157,13 +205,14 @@ func (c *Client) Session() *Session {
 	return c.tx.current
 }
 
-// Held returns the sessions that the client has. The slice is valid until the task waits.
+// Held returns the sessions that the client holds. The slice is valid until the client's task next waits.
 func (c *Client) Held() []*Session { return c.held }
 
-// CursorShard returns the shard of a cursor that DECLARE has opened, or "".
+// CursorShard returns the shard of the named cursor that DECLARE has opened, or "" if no such cursor is known.
 func (c *Client) CursorShard(name []byte) string { return c.cursors[string(name)] }
 
-// noteCursor remembers a cursor's shard. Names of closed cursors stay until there are many, or the session is released.
+// noteCursor records the shard of a cursor that the client declares. Closed cursors stay recorded until the client
+// holds no session, or until there are MaxStatements names, when all are forgotten.
 func (c *Client) noteCursor(name, shard string) {
 	if c.cursors == nil || len(c.cursors) >= c.m.cfg.MaxStatements {
 		c.cursors = map[string]string{}
@@ -171,7 +220,8 @@ func (c *Client) noteCursor(name, shard string) {
 	c.cursors[name] = shard
 }
 
-// forgetSessionState follows the loss of what the client had in its sessions.
+// forgetSessionState forgets the client's cursors, its PREPARE statements, and the settings that its temporary code may
+// change. Call it when the client has released its sessions or discarded their state.
 func (c *Client) forgetSessionState() {
 	c.cursors = nil
 	c.hasPreparedInSQL = false
@@ -179,6 +229,8 @@ func (c *Client) forgetSessionState() {
 	c.sessionCode = bind.SettingChanges{}
 }
 
+// reloadSchema waits while the sidecar reads the schema from the system catalogs again. If the client's transaction has
+// a session, and so may hold locks, the wait ends after schemaWait.
 func (c *Client) reloadSchema() (err error) {
 	reload := c.m.Schemas.Reload
 	if c.Session() != nil {
@@ -188,8 +240,8 @@ func (c *Client) reloadSchema() (err error) {
 	return err
 }
 
-// loadSchema is reloadSchema for a caller that has found no schema. While the home shard is down, a load fails if an
-// earlier one has just brought another shard's copy.
+// loadSchema waits for a schema, for a caller that has found none. It ignores a failed load if there is a schema
+// afterwards: while the home shard is down, a load fails if an earlier one has just brought another shard's copy.
 func (c *Client) loadSchema() error {
 	if err := c.reloadSchema(); err != nil && c.m.Schemas.Current(c.m.topology()) == nil {
 		return err
@@ -197,11 +249,12 @@ func (c *Client) loadSchema() error {
 	return nil
 }
 
-// Leave ends the transaction of a client that is gone, and releases its sessions.
+// Leave rolls back the transaction of a client that has disconnected, and cleans and releases its sessions.
 func (c *Client) Leave() {
 	if c.tx != nil {
 		c.tx.rollback()
-		_ = c.tx.end() // no client is left to tell
+		// No client is left to get the error.
+		_ = c.tx.end()
 	}
 	c.listening.Forget()
 	for _, s := range slices.Clone(c.held) {
@@ -213,13 +266,15 @@ func (c *Client) Leave() {
 // Recover disconnects a client whose task has panicked. The state of its sessions is unknown, so it closes them: the
 // shards roll back, and a resolver completes what is prepared.
 func (c *Client) Recover(cause error) {
-	c.task.Restore(c.tx != nil && c.tx.committing) // so that Disconnect cancels no COMMIT
+	// The task stays shielded during a commit, so that Disconnect does not cancel the COMMIT.
+	c.task.Restore(c.tx != nil && c.tx.committing)
 	c.DisconnectAfterPanic()
 	for _, s := range slices.Clone(c.held) {
 		s.End(cause)
 		c.Release(s)
 	}
-	if c.tx != nil { // it may have committed DDL
+	// The transaction may have committed DDL.
+	if c.tx != nil {
 		c.tx.endDraws()
 		c.m.deps.Altered()
 		c.tx = nil
@@ -227,7 +282,8 @@ func (c *Client) Recover(cause error) {
 	}
 }
 
-// DisconnectAfterPanic tells the client what it can know of its transaction, and disconnects it.
+// DisconnectAfterPanic disconnects the client with an error that says whether its transaction is rolled back or may be
+// committed.
 func (c *Client) DisconnectAfterPanic() {
 	const text = "terminating connection because of an internal error in ringside: see the sidecar's log"
 	if c.InBlock() && !c.tx.committing {
@@ -238,14 +294,22 @@ func (c *Client) DisconnectAfterPanic() {
 	}
 }
 
-// borrower is a Client as its backends know it.
+// borrower adapts a Client to backend.Client, the interface through which a session reaches the client that holds it.
 type borrower Client
 
-func (b *borrower) Task() *task.Task             { return &b.task }
-func (b *borrower) Backlogged() bool             { return b.front.Backlogged() }
-func (b *borrower) StatementVersion() int        { return b.front.StatementVersion() }
+// Task returns the client's task, which waits for the session's answers.
+func (b *borrower) Task() *task.Task { return &b.task }
+
+// Backlogged reports whether the client is not reading what it is sent.
+func (b *borrower) Backlogged() bool { return b.front.Backlogged() }
+
+// StatementVersion returns a number that identifies the present state of the client's prepared statements.
+func (b *borrower) StatementVersion() int { return b.front.StatementVersion() }
+
+// RevertStatements takes the client's prepared statements back to an earlier result of StatementVersion.
 func (b *borrower) RevertStatements(version int) { b.front.RevertStatements(version) }
 
+// Output returns the buffer of the answers for the client, or nil while the client is idle.
 func (b *borrower) Output() *wire.Output {
 	if b.batch == nil {
 		return nil
@@ -253,7 +317,8 @@ func (b *borrower) Output() *wire.Output {
 	return &b.batch.Out
 }
 
-// Translates is false for a client that is connected to one shard, since it has that shard's catalogs.
+// Translates reports whether the type OIDs of shard must be translated to the home shard's, which the client knows. It
+// is false for a client that is connected to one shard, since that client reads that shard's system catalogs.
 func (b *borrower) Translates(shard string) bool {
 	return b.Shard == "" && shard != b.m.topology().Home()
 }

@@ -12,12 +12,16 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-// This file follows the settings that functions, triggers and views change. The schema tells their names, for which
-// the session is then asked. If code computes a name, the client keeps the session until RESET ALL or DISCARD ALL.
+// This file tracks the settings that functions, triggers and views change. The schema tells their names, and the
+// sidecar reads their values from the session after the transaction. If code computes a setting's name, the sidecar
+// cannot read it, so the client keeps the session until RESET ALL or DISCARD ALL.
 
-// noteCodeSettings adds to the route what the statement's code may set. s is about to run it.
+// noteCodeSettings adds to the route the settings that the code reached by st may change, and pins the transaction if
+// there are any. It also records the names that the schema lacks, for reviewCode. s is about to run st.
 func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
-	c, tx, route := r.c, r.c.tx, &r.route
+	c := r.c
+	tx := c.tx
+	route := &r.route
 	sets := route.Sets
 	effects := st.Plan.Effects
 	switch definesTemporary := effects.Has(bind.SessionState) && effects.Has(bind.Alters); {
@@ -47,23 +51,31 @@ func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	tx.pinned = true
 }
 
+// functionStampStatement returns a shard's function stamp, a value that changes when its functions do.
 var functionStampStatement = wire.Own("select ringside.function_stamp()")
 
-// codeVersions tells whether the schema has the code that a transaction has run.
+// codeVersions tells whether the sidecar's schema is recent enough to know the code that a transaction has run.
 type codeVersions struct {
-	stamps map[string]string // of the functions, by shard; the schema was loaded after each was read
-	absent map[string]bool   // names that a load has not brought, as those of temporary tables
-	failed time.Time         // the last load that did
+	// stamps maps a shard's name to its last known function stamp. The schema was loaded after each stamp was read, so
+	// it knows those functions.
+	stamps map[string]string
+	// absent is the set of names that the schema still lacked after a reload, such as those of temporary tables. They
+	// cause no further reload.
+	absent map[string]bool
+	// failed is when a reload of the schema last failed, or zero if none has.
+	failed time.Time
 }
 
 const (
+	// maxAbsent is the number of absent names above which codeVersions forgets all that it knows.
 	maxAbsent = 1024
-	// reloadPause keeps each transaction from waiting for catalogs that cannot be read.
+	// reloadPause is how long no reload of the schema is tried after one has failed. Otherwise each transaction would
+	// wait for system catalogs that cannot be read.
 	reloadPause = time.Second
 )
 
-// functions returns the stamp that s has given, if any, and whether the transaction may have called a function that
-// the schema lacks.
+// functions returns the function stamp that s has given at the end of tx, or "" if it has given none. changed is true
+// if tx may have called a function that the schema lacks, or knows in an older version.
 func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, changed bool) {
 	if tx.survey.answers(s, tx.survey.functions) {
 		stamp = string(tx.survey.functions.Rows[0][0])
@@ -71,7 +83,8 @@ func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, cha
 	return stamp, tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
 }
 
-// refresh loads the schema if it may lack code that the transaction has run in s. It reports false if that fails.
+// refresh reloads the schema if it may lack code that tx has run in s. It reports false if a reload is needed, but
+// fails or cannot be tried.
 func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	stamp, newFunctions := v.functions(tx, s)
 	if !newFunctions && !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
@@ -94,10 +107,12 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	return true
 }
 
-// reviewCode follows the commit. It judges the transaction's statements again if the schema has turned out too old:
+// reviewCode finds the settings that the transaction's code may have changed in s unknown to the schema that routed it,
+// and has them read from the session. Call it after the commit. It reloads an outdated schema, and examines the
+// statements again by the new one. Without that:
 //
 //  1. A migration that passes no sidecar creates or replaces set_tenant.
-//  2. A client calls it. The schema knows of no setting there, so the survey does not ask for app.tenant.
+//  2. A client calls it. The schema knows of no setting there, so the sidecar does not read app.tenant.
 //  3. The session goes to another client, and the tenant is lost.
 func (tx *Transaction) reviewCode(s *Session) {
 	versions := &tx.m.code
@@ -111,7 +126,8 @@ func (tx *Transaction) reviewCode(s *Session) {
 		return
 	}
 	overflowed := tx.routed.Overflowed() && schema != tx.schema
-	// The names of PREPARE are of an earlier transaction, and a FunctionCall has none.
+	// tx.routed may lack what was run: EXECUTE runs a statement of an earlier transaction, and a FunctionCall has no
+	// text.
 	unlisted := overflowed || tx.effects.Has(bind.Executes) || tx.last == functionCall.Plan
 	var sets bind.SettingChanges
 	if unlisted {
@@ -119,14 +135,16 @@ func (tx *Transaction) reviewCode(s *Session) {
 	}
 	if tx.effects.Has(bind.Alters) {
 		sets = sets.With(schema.SettingChangesOnDDL())
-	} else if tx.effects.Has(bind.Opaque) { // a function may have run DDL, which is no reason to keep each caller's session
+	} else if tx.effects.Has(bind.Opaque) {
+		// A function may have run DDL. Only the named settings count, since that is too little reason to make each
+		// caller keep its session.
 		sets = sets.With(bind.SettingChanges{Names: schema.SettingChangesOnDDL().Names})
 	}
 	if schema != tx.schema || hadMissing {
 		for _, st := range tx.routed.Statements() {
 			was, _ := st.SettingChanges(tx.schema)
 			is, missing := st.SettingChanges(schema)
-			// noteCodeSettings has dealt with what was known.
+			// noteCodeSettings has already handled what the old schema knew.
 			is.RunsGivenSQL = is.RunsGivenSQL && !was.RunsGivenSQL
 			is.Computed = is.Computed && !was.Computed
 			sets = sets.With(is)
@@ -149,16 +167,19 @@ func (tx *Transaction) reviewCode(s *Session) {
 	}
 }
 
-// keepUnnamed follows the commit, and decides which sessions have settings that the sidecar cannot read.
+// keepUnnamed records whether s has settings whose names the sidecar does not know, in which case the client must keep
+// s. Call it after the commit.
 func (tx *Transaction) keepUnnamed(s *Session) {
 	has := s.setsUnnamed || (s.hasUnnamed && !tx.settings.resetsAll)
 	if has != s.hasUnnamed {
 		s.hasUnnamed = has
-		tx.effects |= bind.SessionState // so that inspect decides anew
+		// This makes inspect decide anew whether the client keeps the session.
+		tx.effects |= bind.SessionState
 	}
 }
 
-// refuseWithoutUnnamed returns 0A000 if the client has such settings on another shard than this.
+// refuseWithoutUnnamed returns 0A000 if the client may have a setting with a computed name in a session on another
+// shard than the given one. The sidecar could not copy that setting to a session on shard.
 func (c *Client) refuseWithoutUnnamed(shard string) error {
 	i := slices.IndexFunc(c.held, func(s *Session) bool { return s.hasUnnamed && s.Shard() != shard })
 	if i < 0 {

@@ -14,14 +14,16 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file describes a transaction to package commit, and takes the result.
+// This file describes a transaction to package commit, and applies the result of the commit.
 
-// maxCommitAge is commit.Config.MaxAge. It may pass twice: on the sidecar, and on the shard.
+// maxCommitAge is how old an ownership check may be at a COMMIT that no second check precedes. It is half of
+// recheckAfter, since this time may pass twice: once on the sidecar, and once on the shard.
 const maxCommitAge = recheckAfter / 2
 
-// EarlyCommit is what Deps.PoisonEarly returns.
+// EarlyCommit commits a transaction for whose cached rows Deps.PoisonEarly has already placed write intents.
 type EarlyCommit = commit.EarlyCommit
 
+// newCommitter returns the committer for the transactions of one event loop.
 func newCommitter(cfg Config, deps Deps) *commit.Committer {
 	barrier := cfg.barrierLimits()
 	return commit.New(commit.Config{
@@ -33,8 +35,9 @@ func newCommitter(cfg Config, deps Deps) *commit.Committer {
 	})
 }
 
-// commit ends the transaction in its sessions, and with chain begins the next in the current one. A nil result may be
-// acknowledged: no reader of any sidecar can be given a row that the transaction has replaced (promise P3).
+// commit commits the transaction in all its sessions. With chain it begins the next transaction in the current session.
+// After a nil result the client may be told: no reader of any sidecar can be given a row that the transaction has
+// replaced (promise P3).
 func (tx *Transaction) commit(chain bool) error {
 	if err := tx.shardNewTables(); err != nil {
 		return err
@@ -58,8 +61,9 @@ func (tx *Transaction) commit(chain bool) error {
 	return tx.takeResult(tx.m.committer.Run(described))
 }
 
-// settleBeforeOthers waits for the current session if there are others, which must not hold their views while its
-// statement runs. With chain it returns commit.Facts.BeginNext.
+// settleBeforeOthers waits for the current session's last statement before a commit on several shards, and does nothing
+// on one shard. The other sessions must not lock their shards' views of the topology while that statement runs. With
+// chain, beginNext is the BEGIN that starts a transaction with the same modes.
 func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err error) {
 	if len(tx.others) == 0 {
 		return "", nil
@@ -80,6 +84,7 @@ func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err err
 	return string(rows[0][0]), nil
 }
 
+// describe returns the transaction as package commit needs it. The current session is its first branch.
 func (tx *Transaction) describe() commit.Transaction {
 	t := tx.m.topology()
 	branches := []*commit.Branch{tx.current.describe(t)}
@@ -96,6 +101,8 @@ func (tx *Transaction) describe() commit.Transaction {
 	}}
 }
 
+// describe returns the session's part of its transaction as package commit needs it. t tells which shard is the home
+// shard.
 func (s *Session) describe(t *topology.Topology) *commit.Branch {
 	return &commit.Branch{Backend: s.Backend, State: &s.State, Session: commitSession{s}, BranchFacts: commit.BranchFacts{
 		Effects: s.effects, Home: s.Shard() == t.Home(), Ran: s.ran, Undone: s.undone,
@@ -103,7 +110,8 @@ func (s *Session) describe(t *topology.Topology) *commit.Branch {
 	}}
 }
 
-// takeResult returns the error as the client is to get it.
+// takeResult applies the result of a commit to the transaction and its batch: whether a retry is still possible, and
+// what the acknowledgement must wait for. It returns err in the form that the client is to get.
 func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	if result.Final {
 		tx.c.batch.Unmark()
@@ -130,8 +138,9 @@ func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	return err
 }
 
-// undoSettings follows an aborted two-phase commit. A session keeps what SET has done once it has prepared, whatever
-// becomes of the transaction.
+// undoSettings restores the client's settings in the sessions on the shards named in prepared, after an aborted
+// two-phase commit. Once a session has run PREPARE TRANSACTION, it keeps what SET has done, whatever becomes of the
+// transaction.
 func (tx *Transaction) undoSettings(prepared []string) {
 	defer tx.c.task.Restore(tx.c.task.Shield())
 	for _, s := range tx.sessions() {
@@ -144,8 +153,9 @@ func (tx *Transaction) undoSettings(prepared []string) {
 	}
 }
 
-// invalidateUnwrapped handles keys that a statement has reported although it looked like a read, as one of a view that
-// calls a function. The change is committed, and has not been acknowledged.
+// invalidateUnwrapped invalidates the cached copies of rows that a statement has changed outside a transaction block.
+// That happens if it looked like a read, as a query of a view that calls a function does. Such a change is already
+// committed, but has not been acknowledged.
 func (tx *Transaction) invalidateUnwrapped() error {
 	if !tx.wroteUnwrapped() {
 		return nil
@@ -153,14 +163,18 @@ func (tx *Transaction) invalidateUnwrapped() error {
 	return tx.takeResult(tx.m.committer.Invalidate(&tx.c.task, tx.describe().Branches))
 }
 
+// wroteUnwrapped reports whether a session has reported changed rows although the transaction has no transaction block.
+// The server has then committed the change by itself.
 func (tx *Transaction) wroteUnwrapped() bool {
 	return !tx.open() && (tx.current.HasReported() || slices.ContainsFunc(tx.others, (*Session).HasReported))
 }
 
+// keptSinceStatement fails if rows may have left the shard within the last $1 milliseconds.
 var keptSinceStatement = wire.Own(origin.KeptSinceSQL)
 
-// explainRefusal tells the two reasons apart for which the guard refuses a row of another shard. If no rows have left
-// the shard since the transaction began, repeating it would not help.
+// explainRefusal turns a conflict into 0A000 if the guard in s has refused a row of another shard, although no rows
+// have left the shard since the transaction began. The transaction has then written the row in the wrong place, and a
+// retry would not help. To find that out, it rolls the transaction back. It returns any other err as it is.
 func (tx *Transaction) explainRefusal(s *Session, err error) error {
 	refusal, ok := errors.AsType[*sqlerr.ConflictError](err)
 	if !ok || refusal.ByCheck || refusal.Cause.Code != sqlerr.NotOwner ||
@@ -176,43 +190,68 @@ func (tx *Transaction) explainRefusal(s *Session, err error) error {
 		"the transaction has changed a row on %s that belongs on another shard: %s", s.Shard(), refusal.Cause.Message)
 }
 
-// AskWrote follows the parts of a statement that writes, so that its commit has the answer without a round trip.
+// AskWrote asks the shard whether the transaction has written there, without waiting. Call it behind the session's part
+// of a write on several shards, so that the commit has the answer without a round trip of its own.
 func (s *Session) AskWrote() {
 	s.client.batch.watch.sendTake(s)
 	s.AskWroteIn(s.Backend)
 }
 
-// likelyWriter reports whether the session was sent a write, and has not said that this has found no row.
+// likelyWriter reports whether the session was sent a write, and has not reported that the write changed no row.
 func (s *Session) likelyWriter() bool { return s.effects.Has(bind.Writes) && s.MayHaveWritten() }
 
-// commitChecks implements commit.Checks.
+// commitChecks implements commit.Checks: the conditions of a transaction that can be tested only during its commit.
 type commitChecks struct{ tx *Transaction }
 
+// OwnershipIsOld reports whether the batch's ownership check is so old that it must be made again.
 func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
-func (c commitChecks) DrawnIDs() error      { return c.tx.ids.check(c.tx) }
 
+// DrawnIDs returns an error if an id that the sidecar has allocated for the transaction is a duplicate. It evaluates
+// the answers to commitSession.AskDrawnIDs.
+func (c commitChecks) DrawnIDs() error { return c.tx.ids.check(c.tx) }
+
+// AfterStop decides whether a commit may go on after a check on shard has stopped it. It returns a conflict if a
+// migration's fence has outdated the transaction's routing. Otherwise it checks the unique values that were left to the
+// commit.
 func (c commitChecks) AfterStop(shard string) error {
-	if c.tx.routed.Outdated() { // a fence spares a session that has been sent its COMMIT
+	// A migration's fence does not abort a session that has been sent its COMMIT, so the test is made here.
+	if c.tx.routed.Outdated() {
 		return ddl.FencedOn(shard)
 	}
 	return c.tx.c.batch.watch.checkLeftRows()
 }
 
+// BeforeCommit prepares for a commit of DDL on shard. It places a write intent on all cached results, and reads the
+// definitions of the shard's cached tables, to find the changed ones afterwards. It does nothing for a transaction
+// without DDL.
 func (c commitChecks) BeforeCommit(shard string) error {
 	env := c.tx.ddlEnv()
 	c.tx.ddl.PoisonCatalog(env, shard)
 	return c.tx.ddl.WatchMigration(env, shard)
 }
 
-// commitSession implements commit.Session.
+// commitSession implements commit.Session: the statements that this package adds to the round trips of a commit.
 type commitSession struct{ s *Session }
 
-func (c commitSession) CatchUp()         { c.s.client.tx.prelude.replay(c.s) }
-func (c commitSession) SendRecheck()     { c.s.sendRecheck() }
-func (c commitSession) Recheck() error   { return c.s.client.tx.recheck(c.s) }
-func (c commitSession) AskWrote()        { c.s.AskWrote() }
+// CatchUp sends the transaction's savepoints and settings that the session has not run yet.
+func (c commitSession) CatchUp() { c.s.client.tx.prelude.replay(c.s) }
+
+// SendRecheck sends the checks that the shard still owns the keys on which the transaction relies. It does not wait.
+func (c commitSession) SendRecheck() { c.s.sendRecheck() }
+
+// Recheck waits for the session's outstanding answers, and checks ownership again if the last check is old.
+func (c commitSession) Recheck() error { return c.s.client.tx.recheck(c.s) }
+
+// AskWrote asks the shard whether the transaction has written there. It does not wait.
+func (c commitSession) AskWrote() { c.s.AskWrote() }
+
+// SendAfterCommit sends, behind COMMIT, the queries about the settings and state that the transaction has left in the
+// session.
 func (c commitSession) SendAfterCommit() { c.s.client.tx.sendSurvey(c.s) }
 
+// AskDrawnIDs asks the shard whether a client may have written, as an explicit value, an id that the sidecar has
+// allocated for the transaction. With stops, a yes is an error that stops the commit. Otherwise commitChecks evaluates
+// the answer.
 func (c commitSession) AskDrawnIDs(stops bool) {
 	if drawn := &c.s.client.tx.ids; stops {
 		drawn.joinChecks(c.s)

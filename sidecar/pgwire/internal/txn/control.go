@@ -15,17 +15,21 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// This file runs the statements that shape a transaction or a session. The caller has waited for all that the session
-// owes, and these wait for their own answers, since the sidecar's state depends on the outcome.
+// This file runs the control statements: BEGIN, COMMIT, ROLLBACK, savepoints, SET and DISCARD ALL. The caller has
+// waited for the session's outstanding answers. These statements wait for their own answers too, since the sidecar's
+// state depends on the outcome.
 
-// controller runs one such statement.
+// controller runs one control statement, such as BEGIN or SET, in the transaction that it embeds.
 type controller struct {
 	*Transaction
-	st  *exec.Statement
+	// st is the client's statement that is being run.
+	st *exec.Statement
+	// out receives the answers that the sidecar gives the client itself. It is nil for DEALLOCATE.
 	out *wire.Output
 }
 
-// Control runs a statement that is no query, and neither DEALLOCATE nor EXPLAIN (ROUTE).
+// Control runs a statement that is not a query, and answers it: transaction control, SET, DISCARD ALL or DDL. For a
+// statement that ringside does not support, it returns the refusal. It does not serve DEALLOCATE or EXPLAIN (ROUTE).
 func (c *Client) Control(st *exec.Statement) error {
 	x := controller{Transaction: c.Transaction(), st: st, out: &c.batch.Out}
 	switch st.Plan.Kind {
@@ -34,7 +38,8 @@ func (c *Client) Control(st *exec.Statement) error {
 	case plan.RollbackTo:
 		return x.rollbackTo()
 	case plan.Refused:
-		x.committing = st.Plan.Tag == plan.PrepareTag // so that the error ends the transaction, as on a server
+		// The refusal of PREPARE TRANSACTION must end the transaction, as an error does on a server.
+		x.committing = st.Plan.Tag == plan.PrepareTag
 		if x.committing && x.failed {
 			return x.finish()
 		}
@@ -57,7 +62,8 @@ func (c *Client) Control(st *exec.Statement) error {
 	return st.Plan.Refusal
 }
 
-// pass runs the statement in the transaction's session, and gives the client its answer.
+// pass runs the statement in the transaction's session, which it takes if there is none. It relays the answer to the
+// client, and waits for it.
 func (x controller) pass() error {
 	s, err := x.AttachAnywhere()
 	if err != nil {
@@ -67,8 +73,9 @@ func (x controller) pass() error {
 	return s.Settle()
 }
 
-// step runs a statement of the prelude. If mayWait is set and the transaction has no session yet, it is held back and
-// answered at once.
+// step runs the statement, and adds it to the replayed statements for the transaction's other sessions. If mayWait is
+// true and the transaction has no session yet, the sidecar answers the statement itself, and the first session runs it
+// later.
 func (x controller) step(mayWait bool) error {
 	if mayWait && x.current == nil && x.prelude.size+len(x.st.SQL) < maxPrelude/2 {
 		x.out.WriteComplete(x.st.Plan.Tag)
@@ -79,30 +86,36 @@ func (x controller) step(mayWait bool) error {
 	return nil
 }
 
-// repeatStep is step for a statement that the client has had its answer to.
+// repeatStep adds the statement to the replayed statements, and runs it again in the current session without answering
+// the client, which already has its answer. The parameter is ignored: it gives the method the signature of step.
 func (x controller) repeatStep(bool) error {
 	x.record(x.st, wire.NoArguments)
 	return x.current.Exec(string(x.st.SQL))
 }
 
+// begin serves BEGIN. It records the modes and the routing hint, and takes no session for the statement.
 func (x controller) begin() error {
 	x.modes = x.modes.With(x.st.Plan.Modes)
 	if x.explicit {
-		return x.step(false) // the server warns, but takes the isolation level
+		// The server warns about a second BEGIN, but applies its isolation level.
+		return x.step(false)
 	}
 	if err := x.step(true); err != nil {
 		return err
 	}
-	x.explicit, x.override = true, exec.OverrideOf(x.st.Scanned.Hint)
+	x.explicit = true
+	x.override = exec.OverrideOf(x.st.Scanned.Hint)
 	x.oneShard = x.st.Scanned.Hint.OneShard
 	x.override.Key = bytes.Clone(x.override.Key)
 	return nil
 }
 
+// savepoint serves SAVEPOINT and RELEASE SAVEPOINT.
 func (x controller) savepoint() error {
 	switch {
 	case x.explicit && x.st.Is(plan.Savepoint):
-		if err := x.carrySettings(); err != nil { // a rollback to it must keep them
+		// A rollback to the savepoint must keep the earlier settings on every shard, so they are recorded before it.
+		if err := x.carrySettings(); err != nil {
 			return err
 		}
 		return x.step(true)
@@ -117,6 +130,8 @@ func (x controller) savepoint() error {
 	return sqlerr.NeedsBlock("SAVEPOINT")
 }
 
+// rollbackTo serves ROLLBACK TO SAVEPOINT in all sessions. It ends the failed state, and discards what the sidecar has
+// learnt of settings and DDL that may now be undone.
 func (x controller) rollbackTo() error {
 	switch {
 	case !x.explicit:
@@ -136,7 +151,8 @@ func (x controller) rollbackTo() error {
 	}
 	x.failed = false
 	x.settings.pathStale = x.settings.pathChanged
-	x.impure = x.impure || x.effects.Has(bind.LocalSettings) // the prelude has settings that are undone
+	// The replayed statements may still list local settings that the rollback has undone.
+	x.impure = x.impure || x.effects.Has(bind.LocalSettings)
 	x.ddl.Forget()
 	x.settings.literals.undo()
 	x.settings.resetsAll = false
@@ -144,10 +160,14 @@ func (x controller) rollbackTo() error {
 	return nil
 }
 
-// set holds a SET back only in a transaction that has shards to choose from, and only if neither the client nor the
-// router must know its effect at once. One with known values comes here only if HoldBack could not take it.
+// set serves SET and RESET. It defers the statement until there is a session only in a transaction block that has
+// several shards to choose from, and only if neither the client nor the router must know its effect at once. A SET
+// LOCAL with known values comes here only if Client.HoldBack could not take it.
 func (x controller) set() error {
-	c, st, batch, first := x.c, x.st, x.c.batch, x.effects == 0
+	c := x.c
+	st := x.st
+	batch := c.batch
+	first := x.effects == 0
 	locals := batch.takeLocals()
 	x.impure = x.impure || locals == nil
 	if _, err := batch.router.Locate(st, &NoParams); err != nil {
@@ -159,7 +179,8 @@ func (x controller) set() error {
 	x.modes = x.modes.With(st.Plan.Modes)
 	lasts := st.Plan.Effects.Has(bind.ChangesSettings)
 	if batch.Block || lasts && !batch.Synced && !batch.Last {
-		x.wrap() // an error later in the batch takes it back
+		// An error later in the batch must undo the SET.
+		x.wrap()
 	}
 	names := batch.router.route.Settings
 	c.dump.note(names)
@@ -183,7 +204,7 @@ func (x controller) set() error {
 	}
 	step := x.step
 	if !x.open() && !lasts {
-		// The server warns that it has no effect. In a batch it has one nonetheless, until Sync.
+		// The server warns that SET LOCAL has no effect outside a block. In a batch it has one nonetheless, until Sync.
 		if err := x.pass(); err != nil || batch.Synced {
 			return err
 		}
@@ -205,8 +226,9 @@ func (x controller) set() error {
 	return x.current.Exec(restore)
 }
 
-// setAndSurvey runs a SET that ends its transaction, and in the same round trip learns what it has done. alone says
-// that this is only the value of the setting that it names.
+// setAndSurvey runs a SET that is outside a transaction block, and in the same round trip reads the session's new
+// settings. alone is true if the transaction changes only the one setting that the SET names, so that only that value
+// is read.
 func (x controller) setAndSurvey(alone bool) error {
 	s, err := x.AttachAnywhere()
 	if err != nil {
@@ -226,7 +248,7 @@ func (x controller) setAndSurvey(alone bool) error {
 	return nil
 }
 
-// finish serves COMMIT and ROLLBACK.
+// finish serves COMMIT and ROLLBACK, with or without AND CHAIN. A COMMIT of a failed transaction rolls it back.
 func (x controller) finish() error {
 	commits := x.st.Is(plan.Commit) && !x.failed
 	chains := x.st.Plan.Effects.Has(bind.Chain)
@@ -242,7 +264,8 @@ func (x controller) finish() error {
 	if commits && x.abandoned != nil {
 		return x.abandoned
 	}
-	harmless := x.effects == 0 || x.onlyReads() // any other SET that was held back may fail, or last
+	// Any other deferred SET may fail, or outlast the transaction, so a server must run it before a commit.
+	harmless := x.effects == 0 || x.onlyReads()
 	if x.current == nil && (chains || commits && !harmless) {
 		if _, err := x.AttachAnywhere(); err != nil {
 			return err
@@ -257,7 +280,8 @@ func (x controller) finish() error {
 	case commits:
 		err = x.commit(chains)
 	case chains:
-		err = x.current.Exec("rollback and chain") // chain rolls the other sessions back
+		// The call of chain below rolls the other sessions back.
+		err = x.current.Exec("rollback and chain")
 	default:
 		x.rollback()
 	}
@@ -279,12 +303,14 @@ func (x controller) finish() error {
 	return err
 }
 
+// beginAgainStatement returns the text of a BEGIN with the modes of the session's present transaction.
 var beginAgainStatement = wire.Own(`select 'begin isolation level ' || pg_catalog.current_setting('transaction_isolation')
 || case pg_catalog.current_setting('transaction_read_only') when 'on' then ' read only' else ' read write' end
 || case pg_catalog.current_setting('transaction_deferrable') when 'on' then ' deferrable' else ' not deferrable' end`)
 
-// chain exchanges the transaction that AND CHAIN has begun in the session for an equal one that is held back, and so
-// may go to any shard.
+// chain completes AND CHAIN. It rolls back the new transaction that the server has begun in the current session, and
+// starts one with the same modes and hint that has no session yet, and so may go to any shard. The controller's
+// transaction is invalid afterwards.
 func (x controller) chain() error {
 	rows, err := x.current.Fetch(beginAgainStatement)
 	if err != nil {
@@ -314,7 +340,8 @@ func (x controller) chain() error {
 	return nil
 }
 
-// discardAll never reaches a server, where it would free the session's slot of the budget.
+// discardAll serves DISCARD ALL: it resets the client's settings, channels and sessions. The statement itself never
+// reaches a server, where it would free the advisory lock that is the session's connection slot.
 func (x controller) discardAll() error {
 	c := x.c
 	if x.open() || c.batch.Block {
@@ -334,13 +361,14 @@ func (x controller) discardAll() error {
 	c.forgetSessionState()
 	c.adoptStartupSettings()
 	c.dump = dumpHeader{}
-	c.recent = nil // so any session is cleaned before the client gets it again
+	// Without recent sessions, each one that has leftovers is reset before the client gets it again.
+	c.recent = nil
 	x.out.WriteComplete(x.st.Plan.Tag)
 	return nil
 }
 
-// Deallocate runs DEALLOCATE in the session that has the statements of the client's PREPARE. It reports false, and does
-// nothing, if there is none that the statement could mean.
+// Deallocate runs DEALLOCATE in the session that has the statements made by the client's SQL command PREPARE. passed is
+// false, and nothing is done, if st cannot mean such a statement.
 func (c *Client) Deallocate(st *exec.Statement) (passed bool, err error) {
 	if !c.hasPreparedInSQL || st.Is(plan.Deallocate) && strings.HasPrefix(st.Plan.Name, backend.PreparedPrefix) {
 		return false, nil

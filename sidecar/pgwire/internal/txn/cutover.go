@@ -9,7 +9,8 @@ import (
 
 // This file makes statements wait for a move's cut-over. Package movepause has the rules.
 
-// PauseForMove puts a mover's or a migration's order in force, and reports on the open transactions.
+// PauseForMove applies the order of a move or a migration to pause transactions on this event loop. The report says
+// whether open transactions remain for which the sender must wait, and whether a paused one holds a session.
 func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	m.moves.Apply(o, m.now())
 	if o.Epoch > m.topology().Epoch {
@@ -27,12 +28,15 @@ func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	return all
 }
 
-// locateAfterPause is Locate for a statement that is about to run.
+// locateAfterPause routes and places a statement that is about to run, as Locate does. While a move's cut-over pauses
+// the rows that the statement needs, it waits, and then locates the statement again.
 func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	m := r.c.m
 	tx := r.c.tx
 	for {
-		epoch := m.topology().Epoch // before Locate, or a placement by the old map could pass for one by the new
+		// The epoch is read before Locate. Otherwise a placement by the old shard map could pass for one by the new
+		// map.
+		epoch := m.topology().Epoch
 		p, err := r.Locate(st, params)
 		if err != nil || !r.heedsPauses(st) {
 			return p, err
@@ -50,24 +54,28 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 	}
 }
 
-// heedsPauses is false for a read in autocommit: a frozen shard answers it, and the sidecar repeats it after a refusal.
+// heedsPauses reports whether the last located statement must wait while a cut-over pauses its rows. An autocommit read
+// need not: a frozen shard still answers it, and the sidecar retries it after a refusal.
 func (r *Router) heedsPauses(st *exec.Statement) bool {
 	onlyReads := !r.c.tx.open() && !r.route.Effects.Has(pinning)
 	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Repeatable())
 }
 
-// addRows adds the sharded rows that a statement may use.
+// addRows adds to rows the vnodes that the last located statement may use under placement p, or all vnodes if they are
+// not known.
 func (r *Router) addRows(rows *movepause.Rows, p exec.Placement) {
 	switch {
 	case p.Method != plan.NoMethod, r.route.ParentLock.Table != "":
 		rows.AddAll()
 	case p.Check == exec.CheckKeys && r.route.Effects.Has(bind.Writes) && r.c.m.topology().HomeOwnsAll():
-		rows.AddAll() // ConfirmAlone may follow
+		// ConfirmAlone may follow the write, and relies on the home shard to have all rows.
+		rows.AddAll()
 	case p.Check == exec.CheckKeys:
 		for _, key := range p.Keys {
 			rows.Add(key.Vnode)
 		}
-	case p.Check != exec.CheckHome && p.Shard != "": // the home shard has all rows, or the client names the shard
+	case p.Check != exec.CheckHome && p.Shard != "":
+		// The home shard has all rows, or the client has named the shard.
 		rows.AddAll()
 	}
 }

@@ -20,10 +20,10 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file routes DDL, and gives package ddl its sessions.
+// This file routes DDL, and adapts a transaction to the interfaces of package ddl.
 
-// define runs DDL on the home shard, whose answer the client gets, and then on the others. In a transaction all of
-// them stay open, so that a failure on one changes none.
+// define runs a DDL statement on the home shard, whose answer the client gets, and then on the other shards if they
+// need it. In a transaction block no shard commits yet, so that a failure on one shard changes none.
 func (tx *Transaction) define(st *exec.Statement) error {
 	router := &tx.c.batch.router
 	home, p, err := router.Choose(st, &NoParams)
@@ -108,12 +108,15 @@ func (tx *Transaction) define(st *exec.Statement) error {
 	case refersAcross && violatesKey:
 		return d.RefuseForeignKey(pg)
 	case err == nil && alters && alteration.Detaches && !tx.open():
-		tx.wrap() // so that the review at its commit gives the former partition a guard
+		// The block gets a commit, whose review gives the former partition a guard.
+		tx.wrap()
 	}
 	return d.ExplainOwnGrant(err)
 }
 
-// runYielding takes all sessions before any lock, since the clients that wait for the lock may use up a pool.
+// runYielding calls run, which executes the DDL d on all shards of t, and undoes and retries it if it meets a cycle of
+// lock waits. It takes a session on every shard before any lock, since the clients that wait for the lock may use up a
+// pool.
 func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run func() error) error {
 	known, err := d.TableLocks()
 	if err != nil {
@@ -131,7 +134,8 @@ func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run 
 	return tx.c.runYielding(tx.sessions(), locks, run)
 }
 
-// spread runs a statement on the other shards, after the home shard.
+// spread runs the DDL d on the other shards of t, after home has run it. If that leaves the copies of a reference table
+// different, it sends them the home shard's rows.
 func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topology) error {
 	if err := tx.carrySettings(); err != nil {
 		return err
@@ -143,7 +147,8 @@ func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topo
 	return exec.Resend(tx.env(), home, d.Statement, t, differing)
 }
 
-// reviewDDL precedes the commit of DDL, and comes before the transaction holds any view.
+// reviewDDL has package ddl validate and complete the transaction's DDL before the commit. An error prevents the
+// commit. Call it before any session locks its shard's view of the topology.
 func (tx *Transaction) reviewDDL() error {
 	env := tx.ddlEnv()
 	shards := each.Map(tx.sessions(), (*Session).Shard)
@@ -158,7 +163,8 @@ func (tx *Transaction) reviewDDL() error {
 	return nil
 }
 
-// endDDL follows the end of every transaction. The error wraps shard.ErrOutcomeUnknown.
+// endDDL waits until any DDL that the transaction may have committed is in force in the schemas of all sidecars and in
+// the cache. Call it after the end of every transaction. The error wraps shard.ErrOutcomeUnknown.
 func (tx *Transaction) endDDL() error {
 	altered := tx.ddl.Ran() || tx.effects.Has(bind.Alters)
 	if !altered && !tx.ddl.Possible() {
@@ -168,18 +174,23 @@ func (tx *Transaction) endDDL() error {
 	tx.ddl.RecordNewTables(tx.ddlEnv())
 	tx.ack.Include(&report)
 	if altered {
-		tx.m.deps.Altered() // it may have revoked a right
+		// The DDL may have revoked a privilege.
+		tx.m.deps.Altered()
 	}
 	return err
 }
 
-// ownSchema returns the schema as the transaction has made it.
+// ownSchema returns the schema as the transaction sees it, with its uncommitted DDL. It may query the home shard.
 func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.Schema(tx.ddlEnv()) }
 
+// judgeUnknown changes the route of a statement with names that the committed schema lacks to one that needs all rows,
+// since the transaction's own DDL may have made those names refer to a sharded table. The statement is then refused
+// unless the home shard has all rows. The route stays as it is if the names are only of new home tables.
 func (tx *Transaction) judgeUnknown(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
 	return tx.ddl.JudgeUnknown(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
 }
 
+// newDDLDeps returns the components that package ddl needs, taken from deps.
 func newDDLDeps(deps Deps) *ddl.Deps {
 	shared := &ddl.Deps{
 		Topology: deps.Topology, Schemas: deps.Schemas, Rows: deps.Rows, Keyspaces: deps.Keyspaces,
@@ -195,6 +206,7 @@ func newDDLDeps(deps Deps) *ddl.Deps {
 	return shared
 }
 
+// ddlEnv returns the context for a call into package ddl: the shared components, and the transaction's present state.
 func (tx *Transaction) ddlEnv() ddl.Env {
 	return ddl.Env{
 		Deps: tx.m.ddl, Client: definingClient{tx}, Task: &tx.c.task,
@@ -202,12 +214,17 @@ func (tx *Transaction) ddlEnv() ddl.Env {
 	}
 }
 
-// definingClient implements ddl.Client.
+// definingClient implements ddl.Client, through which package ddl reaches the sessions and the client of a transaction.
 type definingClient struct{ tx *Transaction }
 
-func (d definingClient) ReloadSchema() error            { return d.tx.c.reloadSchema() }
+// ReloadSchema waits while the sidecar reads the committed schema from the system catalogs again.
+func (d definingClient) ReloadSchema() error { return d.tx.c.reloadSchema() }
+
+// RequireApart returns an error unless code c may take values from each shard's own copy of its sequences, which
+// requires that an operator has given those copies disjoint values.
 func (d definingClient) RequireApart(c bind.Code) error { return d.tx.requireApart([]bind.Code{c}) }
 
+// Join returns the transaction's session on shard, and takes one if there is none.
 func (d definingClient) Join(shard string) (*backend.Backend, error) {
 	s, err := d.tx.include(shard)
 	if err != nil {
@@ -216,6 +233,8 @@ func (d definingClient) Join(shard string) (*backend.Backend, error) {
 	return s.Backend, nil
 }
 
+// JoinQuietly returns the transaction's session on shard, for a statement that has already run on the home shard and
+// has the given effects. The client gets none of the session's notices until the returned function is called.
 func (d definingClient) JoinQuietly(shard string, effects bind.Effects) (*backend.Backend, func(), error) {
 	s, err := d.tx.include(shard)
 	if err != nil {
@@ -226,11 +245,13 @@ func (d definingClient) JoinQuietly(shard string, effects bind.Effects) (*backen
 	return s.Backend, func() { s.quiet = false }, nil
 }
 
+// Notice sends report to the client as a NOTICE of its present statement.
 func (d definingClient) Notice(report *pgconn.PgError) {
 	d.tx.c.batch.Out.Write(wire.AppendReport(nil, "NOTICE", report))
 }
 
-// Warn sends a report whose SQLSTATE is that of success as a notice.
+// Warn sends report to the client as a WARNING, or as a NOTICE if its SQLSTATE is 00000. It does nothing while the
+// client is idle.
 func (d definingClient) Warn(report *pgconn.PgError) {
 	severity := "WARNING"
 	if report.Code == "00000" {

@@ -12,22 +12,32 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
+// wasGivenStatement asks a shard whether a client may have written an explicit value into a column, at or above the
+// lowest id that the sidecar has allocated for it. wasGivenArguments supplies the parameters.
 var wasGivenStatement = wire.Own(origin.WasGivenSQL)
 
-// drawnIDs are the ids that a transaction has written without a probe. In a round trip that the commit takes anyway,
-// each shard tells whether a client may have given one of them since its draw. unique.IDs has the protocol.
+// drawnIDs tracks the ids that the sidecar has allocated for a transaction, and that were written without a search for
+// duplicates on other shards. In a round trip that the commit takes anyway, each shard tells whether a client may have
+// written one of them as an explicit value since its allocation. unique.IDs describes the protocol.
 type drawnIDs struct {
+	// unprobed has, for each column, the lowest allocated id that was written without a search for duplicates.
 	unprobed []unique.Drawn
-	// inSession says that the client's own session has drawn ids, without the bounds that the sidecar's draws read.
+	// inSession is true if the client's own session has taken ids from a sequence. Such ids come without the bounds
+	// that the sidecar reads when it allocates ids itself.
 	inSession bool
-	asked     []askedMark
+	// asked has the queries that ask has sent, and whose answers check has yet to evaluate.
+	asked []askedMark
 }
 
+// askedMark is one query to a shard about whether a client may have written an allocated id as an explicit value.
 type askedMark struct {
+	// session is the session that was sent the query.
 	session *Session
-	given   *backend.Answer
+	// given is the shard's answer: true if a client may have written such an id.
+	given *backend.Answer
 }
 
+// note records ids that were written without a search for duplicates. It keeps the lowest id of each column.
 func (d *drawnIDs) note(drawn unique.Drawn) {
 	i := slices.IndexFunc(d.unprobed, func(u unique.Drawn) bool { return u.Column == drawn.Column })
 	if i < 0 {
@@ -37,18 +47,22 @@ func (d *drawnIDs) note(drawn unique.Drawn) {
 	}
 }
 
+// wasGivenArguments returns the parameters of wasGivenStatement for one column. With stops, the shard raises an error
+// where it would answer yes.
 func wasGivenArguments(drawn unique.Drawn, stops bool) [][]byte {
 	return [][]byte{[]byte(drawn.Table), []byte(drawn.Name), wire.Int8(drawn.Lowest), wire.Bool(stops)}
 }
 
-// joinChecks follows the savepoint of a commit's checks. If it stops the commit, ask must follow.
+// joinChecks sends s one check for each column, which fails if a client may have written an allocated id as an explicit
+// value. Call it behind the savepoint of a commit's checks. If a check stops the commit, ask must follow.
 func (d *drawnIDs) joinChecks(s *Session) {
 	for _, drawn := range d.unprobed {
 		s.Post(wasGivenStatement, wire.BinaryArguments(wasGivenArguments(drawn, true)...))
 	}
 }
 
-// ask follows the transaction's last write in a session.
+// ask asks s, for each column, whether a client may have written an allocated id as an explicit value. It does not
+// wait, and skips a session that was sent no write. Call it after the transaction's last write in s.
 func (d *drawnIDs) ask(s *Session) {
 	if !s.effects.Has(bind.Writes) {
 		return
@@ -58,11 +72,12 @@ func (d *drawnIDs) ask(s *Session) {
 	}
 }
 
-// check probes the rows of the shards that have answered yes. The sessions must have settled without an error.
+// check evaluates the answers to ask. If a shard has answered yes, it searches for duplicates of the ids written there,
+// and returns a unique violation if it finds one. The sessions must have given all answers without an error.
 func (d *drawnIDs) check(tx *Transaction) error {
 	var shards []string
 	for _, a := range d.asked {
-		// A question that a stopped commit has skipped was asked again.
+		// A query without an answer was skipped by a stopped commit, and has been sent again.
 		if a.given.Done && wire.IsTrue(a.given.Rows[0][0]) && !slices.Contains(shards, a.session.Shard()) {
 			shards = append(shards, a.session.Shard())
 		}
@@ -87,7 +102,7 @@ func (d *drawnIDs) check(tx *Transaction) error {
 	return err
 }
 
-// checkNow is ask and check in a round trip of their own.
+// checkNow checks the allocated ids for duplicates at once, in a round trip of its own, and not as part of the commit.
 func (d *drawnIDs) checkNow(tx *Transaction) error {
 	if len(d.unprobed) == 0 {
 		return nil

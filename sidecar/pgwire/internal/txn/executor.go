@@ -13,16 +13,20 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// executor is a Transaction as the operators of package exec know it.
+// executor implements exec.Sessions, through which the operators of package exec run a statement on several shards of a
+// transaction.
 type executor struct{ tx *Transaction }
 
-// Execution returns the run of a statement on several shards. The statement has the given name in home, the session of
-// Router.Choose, which has been sent its Bind. arguments are those of that Bind, or nil for a Query.
+// Execution returns the object that runs st on several shards under placement p. home is the session that Router.Choose
+// has returned, and has been sent the statement's Bind. name is the prepared statement's name in home. arguments are
+// those of the Bind, or nil for a Query.
 func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
 	parsing := tx.c.Parsing()
-	if own := tx.ddl.Own(); own != nil { // a plan has types and columns, which a rollback of the DDL would take away
+	// A plan depends on types and columns, which a rollback of the transaction's DDL would take away. So its key
+	// includes the transaction's own schema.
+	if own := tx.ddl.Own(); own != nil {
 		parsing = fmt.Sprint(parsing, " schema ", own.Serial())
 	}
 	return exec.New(tx.env(), exec.Call{
@@ -32,7 +36,8 @@ func (tx *Transaction) Execution(
 	})
 }
 
-// hasOtherStatements reports whether a statement may follow the present one, or one before it may have written.
+// hasOtherStatements reports whether another statement may follow the present one in the transaction, or an earlier one
+// may have written.
 func (tx *Transaction) hasOtherStatements() bool {
 	b := tx.c.batch
 	if tx.explicit || b.Block {
@@ -43,7 +48,8 @@ func (tx *Transaction) hasOtherStatements() bool {
 	return !isLast || wrote(tx.current) || slices.ContainsFunc(tx.others, wrote)
 }
 
-// ExplainScatter returns the plan of the statement inside an EXPLAIN that is placed with the method Scatter.
+// ExplainScatter returns the plan across shards for the statement inside the EXPLAIN st. That statement must be placed
+// with the method plan.Scatter.
 func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, error) {
 	home, err := tx.Attach(tx.m.topology().Home())
 	if err != nil {
@@ -53,6 +59,8 @@ func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, err
 	return exec.Explain(tx.env(), call, string(st.Scanned.Explained()), tx.m.uniques().Scope(tx.m.topology()))
 }
 
+// env returns the context for a call into package exec: the transaction's sessions, and the client's task, output and
+// memory account.
 func (tx *Transaction) env() exec.Env {
 	c := tx.c
 	return exec.Env{
@@ -61,18 +69,25 @@ func (tx *Transaction) env() exec.Env {
 	}
 }
 
+// Usable returns the error of a transaction that can run no statement because it has failed, and otherwise nil.
 func (e executor) Usable() error { return e.tx.Usable() }
 
+// Begin opens a transaction block unless there is one, so that a Sync commits nothing.
 func (e executor) Begin() { e.tx.wrap() }
 
+// Resume prepares for an Execute of a statement on several shards. It waits for the current session's outstanding
+// answers, and forgets what the sessions have said about having written.
 func (e executor) Resume() error {
 	for _, s := range e.tx.others {
-		s.ForgetWrote() // a suspended part may go on there
+		// A suspended part of the statement may go on in this session, and write.
+		s.ForgetWrote()
 	}
 	e.tx.current.ForgetWrote()
 	return e.tx.leaveCurrent()
 }
 
+// MustResume reports whether Resume must be called before requests go to other shards. If it is false, they may go at
+// once, provided that no row reaches the client before home has answered.
 func (e executor) MustResume(home exec.Session) bool {
 	tx := e.tx
 	if tx.visibility.lockPending {
@@ -81,16 +96,22 @@ func (e executor) MustResume(home exec.Session) bool {
 	return home != tx.current || !tx.c.batch.checked.IsZero() || tx.settings.unrecorded || tx.current.Failed()
 }
 
+// RenewSchema reads the system catalogs again, and reports whether the schema then differs from old. It does nothing
+// and reports false if old is the transaction's own schema, with uncommitted DDL.
 func (e executor) RenewSchema(old *bind.Schema) bool {
 	return old != e.tx.ddl.Own() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
+// Layout returns the present topology and the schema for it, which includes the transaction's own DDL where plans need
+// that. It waits for a schema if there is none. It returns a conflict if rows that the transaction has changed have
+// moved.
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 	for tx := e.tx; ; {
 		t := tx.m.topology()
 		if schema := tx.m.Schemas.Current(t); schema != nil {
 			err := tx.confirmChanges()
-			if err == nil && tx.ddl.Possible() && tx.open() && !t.HomeOwnsAll() { // plans spell out the tables' columns
+			// Plans spell out the tables' columns, which the transaction's DDL may have changed.
+			if err == nil && tx.ddl.Possible() && tx.open() && !t.HomeOwnsAll() {
 				schema, err = tx.ownSchema()
 			}
 			return t, schema, err
@@ -101,14 +122,22 @@ func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 	}
 }
 
+// Topology returns the sidecar's present topology.
 func (e executor) Topology() *topology.Topology { return e.tx.m.topology() }
 
+// SnapshotTopology returns the topology under which the transaction has taken the snapshot that all its statements
+// share, or nil if it has none.
 func (e executor) SnapshotTopology() *topology.Topology { return e.tx.snapshot.under }
 
+// Join returns the transaction's session on shard, and takes one if there is none. The current session stays the same.
 func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include(shard) }
 
+// Switch makes the session on shard the current one and returns it, for a statement whose answer that session gives the
+// client directly.
 func (e executor) Switch(shard string) (exec.Session, error) { return e.tx.Attach(shard) }
 
+// Enlist returns the transaction's sessions on shards, in that order, for a statement that has the given effects there.
+// It takes the sessions that are missing. Where needed, it has them wait for prepared commits first (visibility.go).
 func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session, error) {
 	sessions := make([]exec.Session, len(shards))
 	for i, shard := range shards {
@@ -116,7 +145,8 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 		if err != nil {
 			return nil, err
 		}
-		if s != e.tx.visibility.chosen { // whose wait is part of the statement's preamble
+		// Router.SendPreamble has already sent this wait to the session that Router.Choose returned.
+		if s != e.tx.visibility.chosen {
 			e.tx.awaitPrepared(s, true)
 		}
 		s.Affect(effects)
@@ -125,13 +155,19 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 	return sessions, e.tx.c.task.Interrupted()
 }
 
+// Yielding calls run, which locks tables in the sessions on. If run meets a cycle of lock waits, Yielding undoes and
+// retries it.
 func (e executor) Yielding(on []exec.Session, run func() error) error {
 	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	return e.tx.c.runYielding(sessions, nil, run)
 }
 
+// GotLocks records that the present statement has locked rows. Sessions that it enlists afterwards first wait for
+// prepared commits, and so see all changes of the transactions that held those locks before.
 func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }
 
+// Wait lets the transaction's sessions answer until ready returns true. It returns early if any of them fails, or if
+// the client is interrupted.
 func (e executor) Wait(ready func() bool) error {
 	sessions := e.tx.sessions()
 	waiter := &e.tx.c.task
@@ -148,6 +184,8 @@ func (e executor) Wait(ready func() bool) error {
 	}
 }
 
+// WaitFor waits until ready returns true. It returns early if s fails or the client is interrupted, and ignores the
+// errors of other sessions.
 func (e executor) WaitFor(s exec.Session, ready func() bool) error {
 	for waiter := &e.tx.c.task; !ready(); waiter.Suspend() {
 		if err := cmp.Or(s.TakeError(), waiter.Interrupted()); err != nil {
@@ -157,6 +195,7 @@ func (e executor) WaitFor(s exec.Session, ready func() bool) error {
 	return nil
 }
 
+// Settle waits for all outstanding answers of the given sessions, in one round trip, and returns the first error.
 func (e executor) Settle(sessions ...exec.Session) (first error) {
 	for _, s := range sessions {
 		s.Submit()
@@ -167,20 +206,28 @@ func (e executor) Settle(sessions ...exec.Session) (first error) {
 	return first
 }
 
+// SettleAll waits for all outstanding answers of all the transaction's sessions, and returns the first error.
 func (e executor) SettleAll() error { return settleAll(e.tx.sessions()) }
 
+// Fetch runs a statement of the sidecar's own in s, and returns its rows. Parameters and results are binary.
 func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	return s.(*Session).Fetch(st, values...)
 }
 
+// InBlock reports whether the client has opened a transaction block, or has sent several statements in one Query.
 func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.Block }
 
+// Repeatable reports whether the whole batch would be retried after a conflict.
 func (e executor) Repeatable() bool { return e.tx.c.batch.Repeatable() }
 
+// Backoff prepares the retry of one statement after conflict: it calls undo, and sleeps for the next pause of r. It
+// returns conflict if the retries have gone on for too long, or if undo fails.
 func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) error {
 	m := e.tx.m
 	limit := m.cfg.QueryWait
-	if e.SnapshotTopology() != nil { // the shards' answers cannot change, so only the sidecar may have to catch up
+	// Under a fixed snapshot the shards' answers cannot change. A retry helps only if the sidecar's topology is behind,
+	// so the limit is shorter.
+	if e.SnapshotTopology() != nil {
 		limit = min(limit, m.cfg.barrierLimits().patience)
 	}
 	pause, again := r.Next(conflict, m.now(), limit)
@@ -192,6 +239,8 @@ func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) er
 	return e.tx.c.task.Sleep(pause)
 }
 
+// Analyze scans and plans sql, which an operator of package exec has generated, into st. st is valid until the next
+// call.
 func (e executor) Analyze(sql []byte, st *exec.Statement) error {
 	_, err := e.tx.c.batch.router.Analyze(sql, st)
 	return err

@@ -8,9 +8,11 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-// This file applies the fences of package ddl to transactions.
+// This file applies the fences of package ddl to transactions. A migration sets such a fence on all sidecars before it
+// commits, to stop the statements that were routed by the schema that it is about to change.
 
-// Receive returns when the loops of a sidecar's managers have acted on a message. It runs on none of them.
+// Receive applies a migration's broadcast, a ddl.FenceMessage in JSON, to all managers of a sidecar. It returns when
+// their event loops have acted on it, or after schemaWait. It must not be called on an event loop.
 func Receive(managers []*Manager, encoded []byte) {
 	var m ddl.FenceMessage
 	if json.Unmarshal(encoded, &m) != nil {
@@ -26,7 +28,8 @@ func Receive(managers []*Manager, encoded []byte) {
 	for _, manager := range managers {
 		if manager.deps.Runner.Submit(func() {
 			manager.applyFence(m)
-			manager.relays.Follow(func() { done <- struct{}{} }) // the migration may have added code that notifies
+			// The relays are updated, since the migration may have added code that notifies.
+			manager.relays.Follow(func() { done <- struct{}{} })
 		}) {
 			pending++
 		}
@@ -34,12 +37,16 @@ func Receive(managers []*Manager, encoded []byte) {
 	for late := time.After(schemaWait); pending > 0; pending-- {
 		select {
 		case <-done:
-		case <-late: // a loop does not run yet, or no longer
+		case <-late:
+			// A loop has not started yet, or has stopped.
 			return
 		}
 	}
 }
 
+// applyFence sets or lifts a migration's fence on this event loop, and aborts the open transactions that have run a
+// statement which a new fence concerns. If the roles' defaults have changed, it also outdates the sessions and the
+// remembered outcomes.
 func (m *Manager) applyFence(message ddl.FenceMessage) {
 	if message.Defaults {
 		m.Pools.OutdateDefaults()
@@ -54,14 +61,16 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 			continue
 		}
 		for _, s := range tx.sessions() {
-			if !s.CommitIsSent() { // see ddl.Change.SetFence
+			// ddl.Change.SetFence explains why a session that has been sent its COMMIT is spared.
+			if !s.CommitIsSent() {
 				s.Abort(ddl.FencedOn(s.Shard()))
 			}
 		}
 	}
 }
 
-// passFences records a statement that is being routed, and returns a conflict if a fence stops it.
+// passFences records st among the transaction's routed statements, against which later fences of migrations are tested.
+// It returns a conflict if a fence that is in force stops st.
 func (tx *Transaction) passFences(st *plan.Statement) error {
 	if !tx.m.Fences.Route(&tx.routed, st) {
 		return ddl.FencedOn(tx.m.topology().Home())
@@ -69,8 +78,8 @@ func (tx *Transaction) passFences(st *plan.Statement) error {
 	return nil
 }
 
-// awaitFences lets a statement whose batch cannot be repeated wait for the end of a fence. The migration has all its
-// locks by then, so it does not wait for this transaction.
+// awaitFences waits, at most for query_wait, until no migration's fence stops st. It waits only if the batch cannot be
+// retried. The migration has all its locks by then, so it does not in turn wait for this transaction.
 func (c *Client) awaitFences(st *plan.Statement) error {
 	for began := c.m.now(); c.m.Fences.Stops(st) && !c.batch.Repeatable(); {
 		if c.m.now().Sub(began) > c.m.cfg.QueryWait {

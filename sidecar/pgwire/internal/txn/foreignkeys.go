@@ -14,8 +14,11 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// explainForeignKey returns what the client is to get for a shard's 23503. A fence spares a statement that was sent
-// with its COMMIT, which may then have run on the wrong shard:
+// explainForeignKey returns the error that the client is to get for pg, a foreign key violation (23503) on shard. That
+// is a conflict if a migration has outdated the statement's route, a refusal if another shard may have the missing row,
+// and otherwise pg.
+//
+// A migration's fence spares a statement that was sent with its COMMIT, which may then have run on the wrong shard:
 //
 //  1. An insert into a home table waits for the lock of a migration.
 //  2. The migration gives the table a foreign key, shards it, and commits.
@@ -27,11 +30,11 @@ func (tx *Transaction) explainForeignKey(shard string, pg *pgconn.PgError) error
 	return explainMissingParent(tx.m.topology(), cmp.Or(tx.ddl.Own(), tx.schema), pg)
 }
 
-// explainMissingParent returns a refusal in place of a shard's 23503, if another shard may have the row that it lacks.
-// An older cluster keeps the error that its applications know.
+// explainMissingParent returns 0A000 in place of the foreign key violation pg if another shard may have the referenced
+// row, and otherwise pg. A cluster below format 3 always gets pg, the error that its applications know.
 func explainMissingParent(t *topology.Topology, schema *bind.Schema, pg *pgconn.PgError) *pgconn.PgError {
-	// Only the message tells that a row is still referred to, which is true for the whole cluster. In another language
-	// that is refused too.
+	// A violation because a row is still referenced is true for the whole cluster. Only the English message tells that
+	// case apart, so under another language it is refused too.
 	referred := strings.HasPrefix(pg.Message, "update or delete")
 	if referred || schema == nil || t.HomeOwnsAll() || t.Format() < topology.Format3 {
 		return pg
@@ -47,10 +50,10 @@ func explainMissingParent(t *topology.Topology, schema *bind.Schema, pg *pgconn.
 	if !schema.MayReferAcross(table, pg.ConstraintName) {
 		return pg
 	}
-	cure := fmt.Sprintf("Give the row the shard key of the row that it refers to, or drop the foreign key. If its rows "+
+	fix := fmt.Sprintf("Give the row the shard key of the row that it refers to, or drop the foreign key. If its rows "+
 		"always have the same shard key, run COMMENT ON CONSTRAINT %s ON %s IS 'ringside: local' to get 23503.",
 		syntax.Quote(pg.ConstraintName), syntax.Quote(pg.SchemaName, pg.TableName))
-	refusal := sqlerr.Refuse(sqlerr.NotSupported, cure,
+	refusal := sqlerr.Refuse(sqlerr.NotSupported, fix,
 		"foreign key %s of %s does not join the shard keys, so it cannot look for a row on other shards",
 		pg.ConstraintName, pg.TableName)
 	refusal.Detail = pg.Detail

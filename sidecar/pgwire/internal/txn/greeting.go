@@ -6,7 +6,8 @@ import (
 	"ringside/internal/sql/exec"
 )
 
-// Greet ends the client's start-up, so that it has settings.
+// Greet completes the client's login. It learns what a server makes of the start-up settings, and makes them the
+// client's settings. It returns the server's error if they are invalid.
 func (c *Client) Greet() error {
 	err := c.learnStartupSettings()
 	if c.batch.avoidHome(err) {
@@ -22,17 +23,21 @@ func (c *Client) Greet() error {
 // Greeted reports whether Greet has succeeded.
 func (c *Client) Greeted() bool { return c.settings != nil }
 
-// ApplicationName returns the name that the client has given itself.
+// ApplicationName returns the client's application_name, or "" if it has set none.
 func (c *Client) ApplicationName() string {
 	return cmp.Or(c.settings, c.startup).values[applicationName]
 }
 
-// Dialect returns what planners must know of the client's settings.
+// Dialect returns the client's present settings that affect how a statement is read and planned, such as its search
+// path.
 func (c *Client) Dialect() *exec.Dialect { return &c.dialect.Dialect }
 
-// Parsing is equal for clients under whose settings a server parses alike.
+// Parsing returns a cache key for the client's settings. It is equal for clients whose statements a server parses
+// alike.
 func (c *Client) Parsing() string { return c.settings.parsing }
 
+// adoptStartupSettings puts the client's start-up settings in force, and forgets its currval and lastval. It serves the
+// login and DISCARD ALL.
 func (c *Client) adoptStartupSettings() {
 	c.settings = c.startup
 	c.dialect = c.startup.dialect
@@ -40,16 +45,20 @@ func (c *Client) adoptStartupSettings() {
 	c.sequences.Discard() // DISCARD ALL forgets currval and lastval too
 }
 
-// Parameters returns what a server would have told the client by ParameterStatus. The result may be shared.
+// Parameters returns the values, by name, that a server would have reported to the client by ParameterStatus. It also
+// clears ParametersChanged, unless the transaction has a session. The caller must not change the map, which may be
+// shared.
 func (c *Client) Parameters() map[string]string {
 	s := c.Session()
-	if c.ParametersChanged = s != nil; s != nil { // the end of the transaction may change them back
+	// ParametersChanged stays true during a transaction, whose end may change the values back.
+	if c.ParametersChanged = s != nil; s != nil {
 		return s.parameters()
 	}
 	return c.settings.reported
 }
 
-// loginShard is the shard whose defaults the client is told.
+// loginShard returns the shard whose defaults the client is told: the one that it has named at login, or else the
+// default shard.
 func (c *Client) loginShard() string {
 	if c.Shard != "" {
 		return c.Shard
@@ -57,6 +66,8 @@ func (c *Client) loginShard() string {
 	return c.defaultShard()
 }
 
+// awaitLoginCheck waits until the pools know whether shard still accepts the client's role, and whether the role's
+// defaults have changed. It returns early if the client disconnects.
 func (c *Client) awaitLoginCheck(shard string) {
 	done := false
 	c.m.Pools.AwaitCheck(shard, c.User, func() {
@@ -68,15 +79,16 @@ func (c *Client) awaitLoginCheck(shard string) {
 	}
 }
 
-// FollowDefaults reads a client's dialect and parameters again after its role's defaults have changed. Its next
-// session has the new ones, and the router must resolve names by the same search path. After a failure the next batch
-// tries again.
+// FollowDefaults reads the client's dialect and parameters again if its role's defaults have changed, and otherwise
+// does nothing. The client's next session has the new defaults, and the router must resolve names by the same search
+// path. Call it between batches. After a failure the next call tries again.
 func (c *Client) FollowDefaults() {
 	shard := cmp.Or(c.Shard, c.m.topology().Home())
 	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(shard, c.User, c.settings.dialect.asOf) {
 		return
 	}
-	c.task.Cancelled = false // that was for the last batch
+	// Any request to cancel was meant for the last batch.
+	c.task.Cancelled = false
 	s, err := c.acquireWith(shard, c.settings, request{})
 	if err != nil {
 		return
@@ -95,8 +107,9 @@ func (c *Client) FollowDefaults() {
 	c.ParametersChanged = true
 }
 
-// learnStartupSettings completes c.startup by trying it in a session, unless another client has just done so. An
-// outcome that is due serves while no session is idle, so that a login needs none while all are busy.
+// learnStartupSettings completes c.startup with the dialect, defaults and parameters that a server gives for it. It
+// tries the settings in a session, unless a recent login has left the outcome. While no session is idle, it also
+// accepts an outcome that is due for renewal, so that a login need not wait for a busy pool.
 func (c *Client) learnStartupSettings() error {
 	m := c.m
 	key := outcomeKey{user: c.User, shard: c.Shard, before: c.startup.sql}
@@ -123,9 +136,11 @@ func (c *Client) learnStartupSettings() error {
 		return err
 	}
 	defer c.Release(s)
-	defer func() { c.watchdog.setDefaults(c.startup.defaults) }() // before Release, which goes by them
+	// This runs before Release, which needs the role's default timeouts.
+	defer func() { c.watchdog.setDefaults(c.startup.defaults) }()
 
-	if known, due := m.outcomeOf(key, shard); !due { // another client has learnt it during the wait
+	// Another client may have learnt the outcome during the wait for the session.
+	if known, due := m.outcomeOf(key, shard); !due {
 		c.startup = known.after
 		return nil
 	}

@@ -7,17 +7,22 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-// This file has a statement that looks for a row by a unique key begin on one shard. exec/guess.go runs it.
+// This file lets a statement that looks for a row by a unique key try one shard first, before it goes to all shards.
+// exec/guess.go runs such a statement.
 
-// MayGuess is exec.MayGuess for a statement of this transaction. Above READ COMMITTED it has all shards anyway, and
-// SERIALIZABLE needs its predicate locks on each.
+// MayGuess reports whether a statement with this route and placement may try one shard before it goes to all. It is
+// false above READ COMMITTED, where the transaction has a session on each shard anyway, and where SERIALIZABLE needs
+// its predicate locks on each.
 func (tx *Transaction) MayGuess(route *plan.Route, p exec.Placement) bool {
 	return exec.MayGuess(route, p) && !tx.aboveReadCommitted() && !tx.namesAreUnsure()
 }
 
-// withGuess returns the placement of the last located statement on the shard to ask first, or else p as it is.
+// withGuess returns p changed to try first the shard that most likely has the row which the last located statement
+// looks for. It returns p as it is if no guess is allowed or available.
 func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Placement) exec.Placement {
-	c, tx, t := r.c, r.c.tx, r.c.m.topology()
+	c := r.c
+	tx := c.tx
+	t := c.m.topology()
 	if !tx.MayGuess(&r.route, p) {
 		return p
 	}
@@ -37,7 +42,8 @@ func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Place
 	return p
 }
 
-// NoteInserted follows WithIDs and Choose, so that a lookup of a new row goes to its shard.
+// NoteInserted remembers the shard of the rows that an INSERT with allocated ids writes under placement p, so that a
+// later lookup by id tries that shard first. Call it after WithIDs and Choose.
 func (r *Router) NoteInserted(p exec.Placement) {
 	if p.Method != plan.NoMethod || len(r.route.Written) != 1 {
 		return
@@ -48,18 +54,22 @@ func (r *Router) NoteInserted(p exec.Placement) {
 	}
 }
 
+// FoundOn records that shard had all rows of the client's statement, which makes it the client's next guess.
 func (e executor) FoundOn(shard string) { e.tx.c.lastShard = shard }
 
-// TurnHome gives the guessed shard's session back if it can. A transaction that takes its sessions in the order of
-// exec.ShardsWith cannot deadlock in the pools.
+// TurnHome returns a session on the home shard, for a statement that must go to all shards after a wrong guess. alone
+// is true if the statement is the whole transaction. TurnHome then releases the guessed shard's session first if it
+// can, since transactions that take their sessions in the order of exec.ShardsWith cannot deadlock in the pools.
 func (e executor) TurnHome(alone bool) (exec.Session, error) {
-	tx, home := e.tx, e.tx.m.topology().Home()
+	tx := e.tx
+	home := tx.m.topology().Home()
 	if alone && tx.c.batch.watch == nil && tx.current.Shard() != home {
 		if err := tx.restart(); err != nil {
 			return nil, err
 		}
 		s, err := tx.Attach(home)
-		if err == nil && tx.routed.Outdated() { // the fence has found no session to abort
+		// A migration's fence that came during the wait has found no session to abort.
+		if err == nil && tx.routed.Outdated() {
 			err = ddl.FencedOn(home)
 		}
 		return s, err

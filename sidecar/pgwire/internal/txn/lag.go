@@ -8,10 +8,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// This file routes statements by a schema that lacks deferred DDL (schemas.Source.Defer).
+// This file routes statements while the sidecar's schema lags: some acknowledged DDL does not make the sidecars reload
+// the schema at once (schemas.Source.Defer).
 
-// heedLag follows the routing of a statement by schema. It reports false if the route may be wrong, so that the schema
-// must be loaded first. reloaded says that it was, so that it lacks only DDL which is concurrent with the statement.
+// heedLag corrects the route of st for acknowledged DDL that schema still lacks. It reports false if the route may be
+// wrong nonetheless, so that the schema must be reloaded first. reloaded is true if the caller has already done that,
+// so that the schema lacks only DDL which is concurrent with the statement.
 func (r *Router) heedLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath
@@ -22,7 +24,8 @@ func (r *Router) heedLag(t *topology.Topology, schema *bind.Schema, st *plan.Sta
 	if names := st.Names(); !lag.Concerns(&names) {
 		return true
 	}
-	if st.Kind == plan.DDL && st.Effects.Has(bind.Writes) { // TRUNCATE is routed by its tables' placement alone
+	// TRUNCATE is routed by its tables' placement alone.
+	if st.Kind == plan.DDL && st.Effects.Has(bind.Writes) {
 		return true
 	}
 	if st.Kind == plan.DDL && st.Definition != nil {
@@ -36,13 +39,15 @@ func (r *Router) heedLag(t *topology.Topology, schema *bind.Schema, st *plan.Sta
 	return true
 }
 
-// isNewTable reports whether a name that the schema lacks is of a relation that deferred DDL has created. No reading of
-// the catalogs is needed for it: it is on the home shard, and its use changes no setting.
+// isNewTable reports whether name, which the schema lacks, is that of a relation which deferred DDL or the transaction
+// itself has created. Such a relation needs no reload of the schema: it is on the home shard, and its use changes no
+// setting.
 func (r *Router) isNewTable(name string) bool {
 	return r.lag.HasCreated(name) || r.c.tx.ddl.HasCreated(name)
 }
 
-// lacksOnlyNewTables reports whether isNewTable explains why the last located statement has unknown names.
+// lacksOnlyNewTables reports whether the last located statement runs as it is on the home shard, and has unknown names
+// that are all of newly created tables. It can then run without a reload of the schema.
 func (r *Router) lacksOnlyNewTables() bool {
 	unexplained := func(name string) bool { return !r.isNewTable(name) }
 	return r.route.PlainlyHome() && len(r.route.Missing) > 0 && !slices.ContainsFunc(r.route.Missing, unexplained)

@@ -12,21 +12,30 @@ import (
 )
 
 // This file spares the home shard the work that any shard with rows can do: reading reference tables, and parsing. That
-// goes to the nearby shard, which is the transaction's, or else the client's last. So it spreads as the keys do.
+// work goes to the nearby shard, which is that of the transaction's current session, or else Client.lastShard. The work
+// is thus spread over the shards as the shard keys are.
 //
 // A write of a reference table is acknowledged only after every copy has committed it. Until then a copy may lag, and a
-// transaction that has got a lock waits for it, as for the rows of a sharded table (visibility.go).
+// transaction that has got a lock waits for the copy, as it does for the rows of a sharded table (visibility.go).
 
-// nearbyChoice is what a batch has done with the client's last shard.
+// nearbyChoice records a batch's use of the client's last shard in place of the home shard, so that a retry can avoid
+// that shard if it fails.
 type nearbyChoice struct {
-	shard       string // where it has asked for a session that the home shard could have given; empty: nowhere
-	unreachable bool   // it has got none
-	avoided     bool   // it is being repeated without that shard
+	// shard is the shard on which the batch has asked for a session that the home shard could have given, or empty if
+	// it has not.
+	shard string
+	// unreachable is true if the batch got no session on that shard.
+	unreachable bool
+	// avoided is true if the batch is being retried without that shard.
+	avoided bool
 }
 
-// nearbyShard returns a shard that may take the home shard's place, or "".
+// nearbyShard returns the shard that may parse statements and read reference tables in place of the home shard: that of
+// the current session, or else the client's last shard. It returns "" if the home shard must do that work.
 func (tx *Transaction) nearbyShard() string {
-	c, t, name := tx.c, tx.m.topology(), tx.c.lastShard
+	c := tx.c
+	t := tx.m.topology()
+	name := c.lastShard
 	if tx.current != nil {
 		name = tx.current.Shard()
 	}
@@ -45,7 +54,8 @@ func (tx *Transaction) nearbyShard() string {
 	return name
 }
 
-// attachNearby is Attach for the shard that nearbyShard has just returned.
+// attachNearby attaches the transaction to the shard that nearbyShard has just returned. If that takes a new session,
+// it records the choice, so that a retry can avoid the shard.
 func (tx *Transaction) attachNearby() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -56,7 +66,8 @@ func (tx *Transaction) attachNearby() (*Session, error) {
 	return s, err
 }
 
-// avoidNearby reports whether err shows that the client's last shard has failed a batch which did not need it.
+// avoidNearby reports whether err is an outage of the client's last shard, which the batch had used only to spare the
+// home shard. If so, the batch's next attempt avoids that shard.
 func (b *Batch) avoidNearby(err error) bool {
 	choice := &b.outage.nearby
 	if choice.shard == "" || choice.avoided || errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -69,13 +80,15 @@ func (b *Batch) avoidNearby(err error) bool {
 	switch {
 	case choice.unreachable:
 		choice.avoided = lost || errors.Is(err, shard.ErrOverloaded)
-	case lost && down.Shard == choice.shard: // if only the session has ended, an operator may have stopped its statement
+	case lost && down.Shard == choice.shard:
+		// The end of one session is no outage, since an operator may have stopped its statement.
 		choice.avoided = errors.Is(err, sqlpool.ErrSilent) || b.c.m.deps.Shards.Down(choice.shard) != nil
 	}
 	return choice.avoided
 }
 
-// parsesNearby reports whether the nearby shard can parse and describe a statement.
+// parsesNearby reports whether the shard that Transaction.nearbyShard returns can parse and describe st in place of the
+// home shard.
 func (r *Router) parsesNearby(st *exec.Statement) bool {
 	c := r.c
 	if c.tx.standingOverride().Key != nil || c.tx.nearbyShard() == "" {
@@ -85,12 +98,13 @@ func (r *Router) parsesNearby(st *exec.Statement) bool {
 	return schema != nil && st.Plan.ParsesAnywhere(schema, &c.dialect.Session)
 }
 
-// attachCopy attaches the transaction to the nearby shard, if the last located statement may read the copies of
-// reference tables there. Otherwise it returns no session.
+// attachCopy attaches the transaction to the nearby shard and returns the session, if the last located statement may
+// read the copies of reference tables there. It returns nil and no error if the statement must read the originals.
 func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	t := r.c.m.topology()
-	// A cached result must be of the original: it would outlast the lag of a copy, or the repair of one.
+	// A result that will be cached must come from the original table. Otherwise it would outlast the lag of a copy, or
+	// the repair of one.
 	if !st.Is(plan.Query) || !r.route.ReadsCopies() || r.c.batch.Out.Captures() {
 		return nil, nil
 	}
@@ -102,18 +116,21 @@ func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tx.visibility.inBatch || !r.c.batch.checked.IsZero() { // an earlier statement of a pipeline may take long
+	// An earlier statement of a pipeline may take long.
+	if tx.visibility.inBatch || !r.c.batch.checked.IsZero() {
 		if err := s.Await(); err != nil {
 			return nil, err
 		}
 	}
-	if !r.trustsCopies(t, name) { // after those waits
+	// The copies may have become unfit during those waits.
+	if !r.trustsCopies(t, name) {
 		return nil, nil
 	}
 	return s, nil
 }
 
-// ExplainCopy follows Locate. It returns the placement that attachCopy would give the statement now.
+// ExplainCopy returns p with the nearby shard if the last located statement would read the copies of reference tables
+// there, and otherwise p as it is. It serves EXPLAIN (ROUTE), and takes no session.
 func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 	if p.Check != exec.CheckHome || !r.route.ReadsCopies() {
 		return p
@@ -125,10 +142,12 @@ func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 	return p
 }
 
-// trustsCopies reports whether a shard's copies can be read now, by a statement that was routed under t.
+// trustsCopies reports whether a statement that was routed under t can read the copies of reference tables on the shard
+// name. t must be current, that shard and the home shard must have confirmed it lately, and no repair or half-done
+// commit may be open.
 //
 // The copies of a detached table are deleted once every confirmation of the home shard's earlier views has expired. So
-// a read needs that confirmation, whichever shard it goes to.
+// a read needs the home shard's confirmation, whichever shard it goes to.
 func (r *Router) trustsCopies(t *topology.Topology, name string) bool {
 	m := r.c.m
 	confirms := func(name string) bool {

@@ -10,19 +10,23 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// A transaction that begins with LOCK must take its snapshot behind those locks. Its own sessions would take one by
-// waiting for the barrier, so a second session on each shard closes it.
+// A transaction that begins with LOCK must take its snapshot after it has those locks. Its own sessions would take a
+// snapshot by waiting for the barrier, so a second session on each shard closes the barrier for them.
 
 var (
-	// lacksSnapshotStatement says whether the session with the mark $1 is yet to take its snapshot.
+	// lacksSnapshotStatement returns whether the session whose advisory lock has the owner number $1 has yet to take
+	// its snapshot.
 	lacksSnapshotStatement = wire.Own(fmt.Sprintf(`select exists (
 	select from pg_catalog.pg_locks l join pg_catalog.pg_stat_activity a on a.pid = l.pid and a.datid = l.database
 	where l.locktype = 'advisory' and l.classid = %d and l.objid = $1::pg_catalog.int4 and a.backend_xmin is null)`,
 		pgpool.LockOwner))
+	// emptyQueryStatement is a query that does nothing but make its transaction take a snapshot.
 	emptyQueryStatement = wire.Own("select")
 )
 
-// takeBehindLocks is take for a transaction that has run nothing but LOCK.
+// takeBehindLocks takes one consistent snapshot of shards for tx, which has run nothing but LOCK so far. It borrows a
+// second session on each shard to close the barrier. It records a shard as missing if no session can be had there, or
+// if the session there already has a snapshot.
 func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, shards []string) error {
 	c := tx.c
 	var own, closers []*Session
@@ -71,7 +75,8 @@ func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, 
 		return err
 	}
 	for _, closer := range closers {
-		barrier.open(closer) // it fails if the server has ended the session, and with it the barrier
+		// This fails if the server has ended the session, and so has opened the barrier too early.
+		barrier.open(closer)
 	}
 	if err := settleAll(closers); err != nil {
 		return err

@@ -10,8 +10,9 @@ import (
 	"ringside/sidecar/pgwire/internal/listen"
 )
 
-// This file gives package listen its clients and sessions.
+// This file adapts clients, sessions and the pools to the interfaces of package listen.
 
+// newRelays returns the relays of m's event loop: the sessions that LISTEN for many clients at once.
 func newRelays(m *Manager) *listen.Relays {
 	return listen.New(listen.Deps{
 		Runner: m.deps.Runner, Pool: relayPool{m}, Notifying: m.notifyingShards,
@@ -19,6 +20,8 @@ func newRelays(m *Manager) *listen.Relays {
 	})
 }
 
+// notifyingShards returns the shards other than the home shard on which code may send notifications. known is false
+// while the sidecar has no schema.
 func (m *Manager) notifyingShards() (shards []string, known bool) {
 	t := m.topology()
 	schema := m.Schemas.Current(t)
@@ -33,15 +36,16 @@ func (m *Manager) notifyingShards() (shards []string, known bool) {
 	return shards, true
 }
 
-// takeOverChannels has a session from the pool listen in place of the client's relay. If it reports false, the client
-// is disconnected.
+// takeOverChannels has s, a session from the pool, listen on the client's channels in place of the shared relay. The
+// client keeps s from then on. A false result means that this has failed, and that the client has been disconnected.
 func (c *Client) takeOverChannels(s *Session) bool {
 	s.kept = true
 	return c.listening.TakeOver(listeningSession{s})
 }
 
-// handOverChannels follows a transaction, and reports whether the session has become a relay. Otherwise s.kept says
-// whether the client still needs it.
+// handOverChannels passes the client's channels from s to a shared relay, if the client keeps s only to listen. Call it
+// after a transaction. adopted is true if s itself has become the relay, and so has left the client. Otherwise s.kept
+// says whether the client still needs s.
 func (c *Client) handOverChannels(s *Session) (adopted bool) {
 	if !c.listening.MayHandOver() || s.Shard() != c.m.topology().Home() {
 		return false
@@ -57,12 +61,17 @@ func (c *Client) handOverChannels(s *Session) (adopted bool) {
 	return outcome == listen.Adopted
 }
 
-// listeningClient implements listen.Client.
+// listeningClient implements listen.Client, through which package listen reaches a client's connection.
 type listeningClient struct{ c *Client }
 
+// Disconnect ends the client's connection, with reason as its last message.
 func (l listeningClient) Disconnect(reason *pgconn.PgError) { l.c.front.Disconnect(reason) }
-func (l listeningClient) Encoding() string                  { return l.c.settings.reported[clientEncoding] }
 
+// Encoding returns the client's client_encoding as of its last transaction.
+func (l listeningClient) Encoding() string { return l.c.settings.reported[clientEncoding] }
+
+// Notify passes the NotificationResponse m on to the client. from is the client's session that has received it, or nil
+// for a relay.
 func (l listeningClient) Notify(from *backend.Backend, m wire.Message) {
 	var s *Session
 	if i := slices.IndexFunc(l.c.held, func(held *Session) bool { return held.Backend == from }); i >= 0 {
@@ -71,24 +80,34 @@ func (l listeningClient) Notify(from *backend.Backend, m wire.Message) {
 	l.c.front.Notify(s, m)
 }
 
-// listeningSession implements listen.Session.
+// listeningSession implements listen.Session, through which package listen uses a client's session on the home shard.
 type listeningSession struct{ s *Session }
 
+// Conn returns the session's connection to its server.
 func (l listeningSession) Conn() *backend.Backend { return l.s.Backend }
-func (l listeningSession) SetQuiet(quiet bool)    { l.s.quiet = quiet }
-func (l listeningSession) ReadLastValues() bool   { return l.s.sequences.ReadValues() }
 
+// SetQuiet sets whether the session's notices and changes of parameters are kept from the client.
+func (l listeningSession) SetQuiet(quiet bool) { l.s.quiet = quiet }
+
+// ReadLastValues asks the session for the client's currval and lastval, and reports whether it has sent anything.
+func (l listeningSession) ReadLastValues() bool { return l.s.sequences.ReadValues() }
+
+// GiveAway takes the session from its client, to make it a relay. From then on receive gets the session's notifications
+// and other unsolicited messages.
 func (l listeningSession) GiveAway(receive func(wire.Message)) {
-	s, c := l.s, l.s.client
+	s := l.s
+	c := s.client
 	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
 	s.client = nil
 	s.kept = false
 	s.relay = receive
 }
 
-// relayPool implements listen.Pool.
+// relayPool implements listen.Pool, from which package listen takes the sessions for its relays.
 type relayPool struct{ m *Manager }
 
+// Acquire requests a pooled session of user on shard for a relay, and later calls done with the session or an error.
+// receive then gets the session's unsolicited messages. The returned function withdraws the request.
 func (p relayPool) Acquire(shard, user string, receive func(wire.Message), done func(*backend.Backend, error)) func() {
 	return p.m.Pools.Acquire(shard, user, func(s *Session, err error) {
 		if err != nil {
@@ -100,6 +119,7 @@ func (p relayPool) Acquire(shard, user string, receive func(wire.Message), done 
 	})
 }
 
+// HasProcess reports whether one of this event loop's sessions is the server process pid on shard.
 func (p relayPool) HasProcess(shard string, pid uint32) bool {
 	for s := range p.m.sessions {
 		if s.Server.PID == pid && s.Shard() == shard {

@@ -13,19 +13,22 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// A server gives literals their values when it parses, by the clock and by some settings. A client's named statement is
-// parsed again in each session, and shared there. This file sees to it that the literals stay the client's own:
+// A server gives literals their values when it parses a statement, by the clock and by some settings. A client's named
+// statement is parsed again in each session, where other clients share it. This file makes sure that the literals keep
+// the values that the client meant. Without that:
 //
 //  1. A prepares a statement with '2024-01-01 00:00', and then sets another time zone.
 //  2. A runs it in a session that parses it under the new zone.
 //  3. B has prepared the same under the old zone, and shares it. Both get a time that neither has meant.
 
+// literalSettings are the settings that affect how a server reads the literals of a statement.
 var literalSettings = []string{
 	"array_nulls", "backslash_quote", clientEncoding, "datestyle", "intervalstyle", "lc_monetary", conformingStrings,
 	"timezone", "timezone_abbreviations", "transform_null_equals", "xmloption",
 }
 
-// literalSettingsSQL gives a transaction the values of literalSettings, and the role's defaults where they lack one.
+// literalSettingsSQL returns a statement that sets each of literalSettings for one transaction: to its entry in values,
+// or to the role's default if it has none. The text also serves as a key for those values.
 func literalSettingsSQL(values map[string]string) string {
 	var calls []string
 	for _, name := range literalSettings {
@@ -38,21 +41,25 @@ func literalSettingsSQL(values map[string]string) string {
 	return "select " + strings.Join(calls, ", ")
 }
 
-// literalRules follows literalSettings within a transaction.
+// literalRules tracks a transaction's changes of the settings that affect how literals are read (literalSettings).
 type literalRules struct {
-	sql   string // as last read from the session; empty: they are the client's
+	// sql is the result of literalSettingsSQL for the values that were last read from the session. It is empty if the
+	// transaction has not read them, so that the client's settings apply.
+	sql string
+	// stale is true if one of the settings may have changed since then, so that they must be read from the session.
 	stale bool
 }
 
-// note takes a setting that may have changed.
+// note records that the named setting may have changed. It ignores a setting that does not affect literals.
 func (l *literalRules) note(name string) {
 	l.stale = l.stale || slices.Contains(literalSettings, strings.ToLower(name))
 }
 
-// undo follows a rollback to a savepoint.
+// undo marks the values read from the session as stale, since a rollback to a savepoint may have undone them.
 func (l *literalRules) undo() { l.stale = l.stale || l.sql != "" }
 
-// literalRules returns the literalSettingsSQL of a transaction's current session. It asks only after a change.
+// literalRules returns the settings by which s reads literals, in the form of literalSettingsSQL. s must be the
+// transaction's current session. It queries the server only if the transaction may have changed them.
 func (s *Session) literalRules() (string, error) {
 	c := s.client
 	l := &c.tx.settings.literals
@@ -70,6 +77,7 @@ func (s *Session) literalRules() (string, error) {
 	return c.settings.literals, nil
 }
 
+// hasStrings reports whether st has a string literal.
 func hasStrings(st *exec.Statement) bool {
 	return slices.ContainsFunc(st.Scanned.Literals, func(l syntax.Literal) bool { return l.Kind >= syntax.StringLiteral })
 }
@@ -80,7 +88,9 @@ func dependsOnRules(st *exec.Statement) bool {
 		bytes.Contains(bytes.ToLower(st.Scanned.Shape), []byte("null"))
 }
 
-// Identify gives a named statement that s is about to parse the key by which sessions share it.
+// Identify sets the cache keys of st, a client's named statement that s is about to parse. Clients share a prepared
+// statement, or its cached results, only if the keys are equal. It also records the settings by which the literals are
+// read, for which it may query s.
 func (s *Session) Identify(st *exec.Statement) (err error) {
 	if dependsOnRules(st) {
 		st.ParsedUnder, err = s.literalRules()
@@ -89,12 +99,14 @@ func (s *Session) Identify(st *exec.Statement) (err error) {
 	return err
 }
 
-// KnowsLiteralRules reports whether the client's transaction has left literalSettings alone.
+// KnowsLiteralRules reports whether the sidecar knows without a session how the client's literals are read. That is so
+// unless the open transaction may have changed one of literalSettings.
 func (c *Client) KnowsLiteralRules() bool {
 	return c.tx == nil || c.tx.settings.literals == literalRules{}
 }
 
-// Identify is Session.Identify for a statement that no session parses yet. It requires KnowsLiteralRules.
+// Identify sets the cache keys of st as Session.Identify does, for a named statement whose Parse is answered without a
+// session. It requires KnowsLiteralRules.
 func (c *Client) Identify(st *exec.Statement) {
 	if dependsOnRules(st) {
 		st.ParsedUnder = c.settings.literals
@@ -102,6 +114,9 @@ func (c *Client) Identify(st *exec.Statement) {
 	c.giveKeys(st)
 }
 
+// giveKeys sets st.Key, under which sessions share the prepared statement, and for a SELECT st.ResultKey, under which
+// its results are cached. A statement with a literal that reads the clock, such as 'now', gets a random Key and is
+// never shared.
 func (c *Client) giveKeys(st *exec.Statement) {
 	sharedBy := c.Parsing() + st.ParsedUnder
 	if cacheable.ReadsClock(&st.Scanned, nil) {
@@ -114,8 +129,8 @@ func (c *Client) giveKeys(st *exec.Statement) {
 	c.m.noteParse(st)
 }
 
-// withoutComments returns a text that is equal for statements which differ only in their comments. For one that has
-// none it is the statement's own, under which released builds keep its results too.
+// withoutComments returns a text that is equal for statements which differ only in their comments. For a statement
+// without comments that is its own text, under which earlier releases cache its results too.
 func withoutComments(st *exec.Statement) []byte {
 	if !bytes.Contains(st.SQL, []byte("/*")) && !bytes.Contains(st.SQL, []byte("--")) {
 		return st.SQL
@@ -123,8 +138,9 @@ func withoutComments(st *exec.Statement) []byte {
 	return st.AppendLiterals(slices.Clip(st.Scanned.Shape))
 }
 
-// AsPrepared returns a client's statement as s must have it. That is another one if the client's settings would now
-// read it differently than at its Parse. It has its own key, since after DDL a server reads it by the present settings.
+// AsPrepared returns the form of the client's prepared statement st that s must run. That is st itself, unless the
+// client's present settings would read its literals differently than at its Parse. Then it is a copy with a key of its
+// own, since after DDL a server parses it again under the present settings.
 func (s *Session) AsPrepared(st *exec.Statement) (*exec.Statement, error) {
 	s.m.noteRun(st)
 	if st.ParsedUnder == "" {
@@ -135,6 +151,7 @@ func (s *Session) AsPrepared(st *exec.Statement) (*exec.Statement, error) {
 		return st, err
 	}
 	variant := *st
-	variant.RunsUnder, variant.Key = now, wire.KeyOf(st.Key[:], nil, now)
+	variant.RunsUnder = now
+	variant.Key = wire.KeyOf(st.Key[:], nil, now)
 	return &variant, nil
 }

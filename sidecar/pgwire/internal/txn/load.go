@@ -5,21 +5,26 @@ import (
 	"ringside/internal/sql/plan"
 )
 
-// maxCountedKeys bounds the work of counting one statement, and its weight.
+// maxCountedKeys is how many shard keys of one statement are counted at most. It bounds both the work of counting and
+// the statement's weight.
 const maxCountedKeys = 64
 
-// Load counts the requests to the shards.
+// Load counts the requests to the shards, so that hot shard keys can be found and the shards balanced.
 type Load interface {
+	// RecordShardKey counts one request for a shard key, which belongs to vnode.
 	RecordShardKey(key []byte, vnode uint16)
+	// RecordHome counts one request for the tables that exist only on the home shard.
 	RecordHome()
 }
 
-// countLoad counts a statement once for each of its shard keys, or for the home tables. One that reads every shard does
-// not count, since no move of keys would spare a shard that statement.
+// countLoad counts a statement with placement p in Deps.Load: once for each of its shard keys, or once for the home
+// tables. A statement that reads every shard does not count, since no move of keys would spare a shard that statement.
 func (m *Manager) countLoad(p exec.Placement) {
 	switch load := m.deps.Load; {
-	case load == nil, p.Method == plan.Insert: // each of its parts is counted
-	case p.Check == exec.CheckHome && p.Shard == m.topology().Home(): // and not on a copy of a reference table
+	case load == nil, p.Method == plan.Insert:
+		// An INSERT on several shards is counted by its parts.
+	case p.Check == exec.CheckHome && p.Shard == m.topology().Home():
+		// A read of a reference table's copy on another shard does not count.
 		load.RecordHome()
 	default:
 		for i := 0; i < len(p.Keys); i += (len(p.Keys) + maxCountedKeys - 1) / maxCountedKeys {

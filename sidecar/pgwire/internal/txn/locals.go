@@ -12,25 +12,30 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// This file follows the settings that a transaction block gives itself by SET LOCAL or set_config. If their values are
-// known, its reads can use the cache, and the statements can wait in the prelude until one of them misses.
+// This file tracks the settings that a transaction block gives itself by SET LOCAL or set_config. If their values are
+// known, the block's reads can use the cache of results. The statements that make the settings then wait among the
+// replayed statements until a read misses the cache and needs a session.
 
-// unfollowed are the settings that the sidecar must learn from a session, or that do more than shape answers.
+// unfollowed are settings whose local values the sidecar does not track: it must learn them from a session, or they do
+// more than shape answers.
 var unfollowed = []string{clientEncoding, conformingStrings, sessionAuthorization, "seed"}
 
+// isUnfollowed reports whether a server must run the statement that makes s: one of unfollowed, a timeout, a
+// transaction mode, or a setting of ringside's own.
 func isUnfollowed(s plan.Setting) bool {
 	return slices.Contains(unfollowed, s.Name) || slices.Contains(timeoutNames[:], s.Name) ||
 		strings.Contains(s.Name, "transaction_") || strings.HasPrefix(s.Name, "ringside.")
 }
 
-// LocalsOf returns the settings that an execution of st gives the client's transaction block, or nil if they are not
-// certain.
+// LocalsOf returns the local settings that an execution of st with params makes in the client's transaction block. It
+// returns nil if st makes none, or if the sidecar cannot be certain of them.
 func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Setting {
 	if st.Plan.Locals == nil || !c.InBlock() || c.tx.aboveReadCommitted() {
 		return nil
 	}
 	if st.ParsedUnder != "" && st.ParsedUnder != c.settings.literals {
-		return nil // a server has read its literals by other rules than the sidecar would
+		// A server has read the statement's literals under other settings than the sidecar would.
+		return nil
 	}
 	locals := st.Plan.Locals.Read(&st.Scanned, params, c.allUTF8())
 	if slices.ContainsFunc(locals, isUnfollowed) {
@@ -39,13 +44,13 @@ func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Settin
 	return locals
 }
 
-// allUTF8 reports whether both the client and the database have that encoding.
+// allUTF8 reports whether both the client's and the database's encoding are UTF-8.
 func (c *Client) allUTF8() bool {
 	return c.dialect.UTF8 && c.settings.reported["server_encoding"] == "UTF8"
 }
 
-// Locals returns the known settings of the client's transaction, in their order. They are all that it has, unless there
-// is a ResultObstacle.
+// Locals returns the known local settings of the client's transaction, in the order in which they were made. The list
+// is complete whenever the transaction may use cached results.
 func (c *Client) Locals() (locals []plan.Setting) {
 	if c.tx != nil && c.tx.effects.Has(bind.LocalSettings) {
 		for _, step := range c.tx.prelude.steps {
@@ -55,15 +60,18 @@ func (c *Client) Locals() (locals []plan.Setting) {
 	return locals
 }
 
-// MayHoldBack reports whether the statement that gives these settings can wait until the transaction has a session.
+// MayHoldBack reports whether st, which makes the local settings locals, can be deferred until the transaction takes a
+// session. arguments are those of its Bind.
 func (c *Client) MayHoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) bool {
 	reported := func(s plan.Setting) bool { return c.startup.reports(s.Name) }
 	fits := c.tx.prelude.size+len(st.SQL)+len(arguments) < maxPrelude/2
-	namesOwnSchema := bytes.Contains(st.SQL, []byte("ringside")) // see settingsChange
+	// The statement may put the schema ringside into the search path, which the router must know at once.
+	namesOwnSchema := bytes.Contains(st.SQL, []byte("ringside"))
 	return len(c.held) == 0 && fits && !namesOwnSchema && !slices.ContainsFunc(locals, reported)
 }
 
-// HoldBack puts such a statement into the prelude. The caller knows that a server accepts it, and answers it.
+// HoldBack defers st, which makes the local settings locals: it adds st to the replayed statements without running it.
+// It requires MayHoldBack. The caller knows that a server would accept st, and answers the client.
 func (c *Client) HoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx := c.tx
 	tx.effects |= bind.LocalSettings
@@ -73,18 +81,21 @@ func (c *Client) HoldBack(st *exec.Statement, arguments []byte, locals []plan.Se
 	tx.recordLocals(st, arguments, locals)
 }
 
-// holdsPathBack reports whether a known setting in the prelude may change the search path.
+// holdsPathBack reports whether one of the transaction's known local settings, which may still be deferred, can change
+// the search path.
 func (tx *Transaction) holdsPathBack() bool {
 	return slices.ContainsFunc(tx.c.Locals(), func(s plan.Setting) bool { return changesSearchPath(s.Name) })
 }
 
-// recordLocals is record for a statement that changes settings. locals is nil if its values are not known.
+// recordLocals adds st, which changes settings, to the replayed statements. locals are the settings that it makes, or
+// nil if their values are not known.
 func (tx *Transaction) recordLocals(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx.record(st, arguments)
 	tx.noteLocals(locals)
 }
 
-// noteLocals follows the record of a step that changes settings.
+// noteLocals attaches locals to the replayed statement that has just been recorded. If locals is nil, or the statement
+// did not fit, the transaction's settings are unknown, and it stops using cached results.
 func (tx *Transaction) noteLocals(locals []plan.Setting) {
 	if locals == nil || tx.prelude.overflowed {
 		tx.impure = true
@@ -93,7 +104,7 @@ func (tx *Transaction) noteLocals(locals []plan.Setting) {
 	tx.prelude.steps[len(tx.prelude.steps)-1].locals = locals
 }
 
-// takeLocals returns b.Locals, which are of one statement only.
+// takeLocals returns b.Locals and clears the field, since it describes only one statement.
 func (b *Batch) takeLocals() (locals []plan.Setting) {
 	locals = b.Locals
 	b.Locals = nil
@@ -104,11 +115,15 @@ func (b *Batch) takeLocals() (locals []plan.Setting) {
 func (tx *Transaction) onlyReads() bool { return tx.effects&^bind.LocalSettings == 0 && !tx.impure }
 
 var (
-	setLocalStatement  = wire.Own("select pg_catalog.set_config($1, $2, true)")
+	// setLocalStatement sets the setting $1 to $2 for the transaction, and returns the value as the server shows it.
+	setLocalStatement = wire.Own("select pg_catalog.set_config($1, $2, true)")
+	// superuserStatement returns whether the current role is a superuser.
 	superuserStatement = wire.Own("select pg_catalog.current_setting('is_superuser')")
 )
 
-// askUnder runs a question in a transaction that has these settings. See Client.AskHome.
+// askUnder returns the single value of the query question, which it runs under the settings locals in a transaction
+// that it then rolls back. shown has what set_config has returned for each of locals. It is nil if locals change
+// is_superuser, which a server would report to the client.
 func (s *Session) askUnder(locals []plan.Setting, question *wire.Statement) (value []byte, shown []string, err error) {
 	s.Post(beginStatement, wire.NoArguments)
 	calls := make([]*backend.Answer, len(locals))
@@ -124,7 +139,8 @@ func (s *Session) askUnder(locals []plan.Setting, question *wire.Statement) (val
 	s.Post(rollbackStatement, wire.NoArguments)
 	if err := s.Settle(); err != nil {
 		defer s.client.task.Restore(s.client.task.Shield())
-		_ = s.Exec("rollback") // Release closes a session that is not idle
+		// If the rollback fails, the session is not idle, and Release closes it.
+		_ = s.Exec("rollback")
 		return nil, nil, err
 	}
 	if string(superuser.Rows[0][0]) != s.Parameter("is_superuser") {

@@ -13,37 +13,50 @@ import (
 	"ringside/sidecar/pgwire/internal/deadlock"
 )
 
-// This file is an event loop's side of package deadlock.
+// This file is an event loop's part in the search for deadlocks across shards (package deadlock). It notices stalled
+// clients, describes them to the detector, and cancels the victim's statement.
 
 const (
 	// stallPoll is how often a loop looks for stalled clients, while any client holds several sessions.
 	stallPoll = 100 * time.Millisecond
-	// searchEvery is the time between two searches for a client that stays stalled.
+	// searchEvery is the time between two searches for deadlocks while a client stays stalled.
 	searchEvery = 500 * time.Millisecond
 )
 
-// stall is the time for which none of a client's sessions has answered.
+// stall tracks how long a client has waited without an answer from any of its sessions.
 type stall struct {
+	// progress is the count of the sessions' answers when the stall began. Another count ends the stall.
 	progress uint64
-	since    time.Time
-	// From the first of these to the second, all searches have found the client in a cycle that they could not prove.
-	suspected, lastSuspected time.Time
+	// since is when a poll first saw that count, or zero before the first poll.
+	since time.Time
+	// suspected is when the searches began to find the client, without a break, in a cycle that they could not prove.
+	suspected time.Time
+	// lastSuspected is when a search last found the client in a cycle that it could not prove.
+	lastSuspected time.Time
 }
 
-// interruption is the error that stands for the cancellation of the messages before a position.
+// interruption records why the sidecar has cancelled a session's statement, so that the client gets that reason in
+// place of the server's "query canceled".
 type interruption struct {
-	err   *pgconn.PgError
+	// err is the error that replaces the server's.
+	err *pgconn.PgError
+	// until is the position of the first message sent after the cancellation. err applies only to earlier messages.
 	until backend.Position
 }
 
-// LockWaits watches the clients of one event loop that hold several sessions.
+// LockWaits watches the clients of one event loop that hold several sessions, and starts a search for deadlocks across
+// shards when one of them stalls.
 type LockWaits struct {
-	m        *Manager
-	polling  bool
+	// m is the manager whose clients are watched.
+	m *Manager
+	// polling is true while a call of poll is scheduled.
+	polling bool
+	// searched is when this event loop last requested a search for deadlocks.
 	searched time.Time
 }
 
-// watch follows each session that a client takes.
+// watch resets c's stall, and starts the polling if c holds several sessions. Call it whenever a client takes a
+// session.
 func (w *LockWaits) watch(c *Client) {
 	c.stall = stall{}
 	if len(c.held) > 1 && !w.polling {
@@ -52,6 +65,8 @@ func (w *LockWaits) watch(c *Client) {
 	}
 }
 
+// poll updates the stall of each client that holds several sessions, and requests a search for deadlocks if one has
+// stalled for long enough. It schedules itself again while there are such clients.
 func (w *LockWaits) poll() {
 	now := w.m.now()
 	due := false
@@ -65,7 +80,8 @@ func (w *LockWaits) poll() {
 		if !busy || progress != c.stall.progress || c.stall.since.IsZero() {
 			c.stall = stall{progress: progress, since: now}
 		} else if now.Sub(c.stall.since) < deadlock.Timeout {
-			due = due || c.yielder != nil // all users of a table may be waiting behind it
+			// DDL or LOCK gets its search early, since all users of the table may be waiting behind it.
+			due = due || c.yielder != nil
 		} else {
 			due = due || now.Sub(w.searched) >= searchEvery
 		}
@@ -92,8 +108,8 @@ func (w *LockWaits) holders(yield func(*Client) bool) {
 	}
 }
 
-// progress counts the answers of the client's sessions, and reports whether one of them owes another. It leaves out
-// the idle ones, which a commit's heartbeat keeps answering.
+// progress returns a count that changes whenever one of the client's busy sessions answers, and whether any session has
+// an outstanding answer. It leaves out the idle sessions, which keep answering a commit's heartbeat.
 func (c *Client) progress() (answers uint64, busy bool) {
 	for _, s := range c.held {
 		if s.Busy() {
@@ -104,11 +120,12 @@ func (c *Client) progress() (answers uint64, busy bool) {
 	return answers, busy
 }
 
+// lockName returns the identity of the session in the lock waits that the deadlock detector reads from the shards.
 func (s *Session) lockName() deadlock.Session {
 	return deadlock.Session{Shard: s.Shard(), ID: s.Server.Owner}
 }
 
-// Clients describes the clients that hold sessions.
+// Clients describes, for the deadlock detector, each client of this event loop that holds a session.
 func (w *LockWaits) Clients() (all []deadlock.Client) {
 	for c := range w.holders {
 		described := deadlock.Client{ID: c.ID, Yields: c.yielder != nil, Queued: !c.WaitingSince.IsZero()}
@@ -122,8 +139,9 @@ func (w *LockWaits) Clients() (all []deadlock.Client) {
 	return all
 }
 
-// Break ends the wait by which a client is part of a cycle. It does nothing if the client has gone on since it was
-// described, or if the cycle may yet end by itself.
+// Break cancels the statement by which the client waits in cycle, a deadlock whose victim it is. described is the
+// client as LockWaits.Clients gave it to the detector. Nothing is cancelled if the client has made progress since, or
+// if the cycle may yet end by itself.
 func (c *Client) Break(described deadlock.Client, cycle *deadlock.Cycle) {
 	if progress, _ := c.progress(); progress != described.Progress {
 		return
@@ -139,6 +157,8 @@ func (c *Client) Break(described deadlock.Client, cycle *deadlock.Cycle) {
 	}
 }
 
+// errorFor returns the error with which the client's wait in cycle is to be cancelled, or nil if the client is to keep
+// waiting.
 func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	switch {
 	case cycle.IsOwn():
@@ -157,7 +177,8 @@ func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	return nil
 }
 
-// suspect notes a cycle without proof, and returns for how long there has been one.
+// suspect records that a search has found the client in a cycle that it could not prove. It returns for how long the
+// searches have found one without a break.
 func (s *stall) suspect(now time.Time) time.Duration {
 	if now.Sub(s.lastSuspected) > deadlock.LongestRound+searchEvery {
 		s.suspected = now
@@ -166,6 +187,7 @@ func (s *stall) suspect(now time.Time) time.Duration {
 	return now.Sub(s.suspected)
 }
 
+// errSharedServer returns 0A000 for a transaction that waits for itself in w, through two shards on the same server.
 func errSharedServer(w deadlock.Wait) *pgconn.PgError {
 	return sqlerr.Refuse(sqlerr.NotSupported,
 		"Send statements on roles outside of DO blocks and functions. Before DROP OWNED or REASSIGN OWNED, commit a "+
@@ -174,6 +196,7 @@ func errSharedServer(w deadlock.Wait) *pgconn.PgError {
 		w.Waiter.Shard, w.Blocker.Shard)
 }
 
+// errDeadlock returns 40P01 for a proven cycle, with the shards of its waits in the detail.
 func errDeadlock(cycle *deadlock.Cycle) *pgconn.PgError {
 	shards := each.Map(cycle.Waits, func(w deadlock.Wait) string { return w.Waiter.Shard })
 	err := sqlerr.Refuse(sqlerr.Deadlock, "Repeat the transaction, and take locks in one order.", "deadlock detected")

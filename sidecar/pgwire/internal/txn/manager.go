@@ -30,83 +30,152 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// schemaWait is how long a transaction with sessions waits for the schema.
+// schemaWait is how long a transaction that holds sessions waits for the schema to load. It also bounds the wait of
+// Receive for the event loops.
 const schemaWait = 7 * time.Second
 
 // Config has the limits of pgwire.Config that concern transactions.
 type Config struct {
+	// Config has the limits of the pools, such as QueryWait.
 	sqlpool.Config
-	MaxMessage, MaxStatements, MaxMemory int
-	ViewTTL, WriteTimeout, LockWait      time.Duration
-	ConsistentReads                      bool
+	// MaxMessage is the size limit of one message of a client, in bytes.
+	MaxMessage int
+	// MaxStatements is how many prepared statements one client may have. It also bounds the remembered cursors.
+	MaxStatements int
+	// MaxMemory is the memory for all large statements together, in bytes. 0 means no limit.
+	MaxMemory int
+	// ViewTTL is how long the sidecar relies on a shard's confirmation of the topology.
+	ViewTTL time.Duration
+	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 selects a default.
+	WriteTimeout time.Duration
+	// LockWait is how long a statement waits for a commit in doubt, or in a deadlock that cannot be proved.
+	LockWait time.Duration
+	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only READ ONLY
+	// transactions above READ COMMITTED have that promise.
+	ConsistentReads bool
 }
 
-// Deps are the components that transactions use. pgwire.Deps describes them.
+// Deps are the components that transactions use. pgwire.Deps says which of them are optional.
 type Deps struct {
-	Runner        *task.Runner
-	Schemas       *schemas.Source
-	Memory        *memory.Budget
-	Topology      *topology.Holder
-	Shards        Shards
-	Rows          commit.Rows
-	IDs           *ids.Source
-	Keyspaces     *keyspace.Set
-	Fingerprints  func(ctx context.Context, shard string) (map[string]string, error)
-	ReadCatalogs  func(ctx context.Context, shard, sql string) ([]byte, error)
-	FollowTables  func(ctx context.Context, vacated map[string]uint32) error
-	Broadcast     func(ctx context.Context, message []byte) // to Receive, on this sidecar too
-	Peers         Peers
-	PoisonEarly   func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
-	EndCatalog    func(ctx context.Context, r *origin.Report) error
-	Password      func(user string) (password string, ofClients bool)
-	Suspect       func()
-	AskAll        movepause.Ask
+	// Runner has the event loop, its clock, and the goroutines for work that must not block the loop.
+	Runner *task.Runner
+	// Schemas loads and holds the schema by which statements are routed. All event loops share it.
+	Schemas *schemas.Source
+	// Memory is the budget for large statements, which all clients share.
+	Memory *memory.Budget
+	// Topology holds the sidecar's present topology.
+	Topology *topology.Holder
+	// Shards opens sessions on the shards, and knows their health.
+	Shards Shards
+	// Rows runs commits, and invalidates the cached copies of the rows that they change.
+	Rows commit.Rows
+	// IDs allocates ids from sequences outside the clients' sessions.
+	IDs *ids.Source
+	// Keyspaces says which tables have cached rows.
+	Keyspaces *keyspace.Set
+	// Fingerprints returns, by table name, a text that changes with the definition of each cached table on a shard. A
+	// changed text shows that DDL has outdated the table's cached rows.
+	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
+	// ReadCatalogs runs a query with one value in a session of the sidecar's own on a shard, and returns that value.
+	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
+	// FollowTables updates ringside's catalog for tables that a migration has dropped or renamed. vacated maps their
+	// former names to their OIDs on the home shard.
+	FollowTables func(ctx context.Context, vacated map[string]uint32) error
+	// Broadcast gives a message to Receive on all sidecars, this one included, and waits for those that answer.
+	Broadcast func(ctx context.Context, message []byte)
+	// Peers finds and signals the clients of all sidecars.
+	Peers Peers
+	// PoisonEarly places write intents on the cached rows in guess, which a transaction is expected to change. That
+	// saves the commit a round trip. commit then replaces Rows.CommitSQL. lift removes the intents, and is called after
+	// commit or in its place. PoisonEarly may be nil.
+	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
+	// EndCatalog invalidates all cached results after DDL. It is nil if no results are cached.
+	EndCatalog func(ctx context.Context, r *origin.Report) error
+	// Password returns the password with which a user's sessions log in to the shards. ofClients is true if the user's
+	// clients give the sidecar that same password.
+	Password func(user string) (password string, ofClients bool)
+	// Suspect asks the sidecar to read ringside's catalog again, because its topology seems to be outdated.
+	Suspect func()
+	// AskAll sends a question to the SQL ports of all sidecars, and returns their answers. A migration pauses new
+	// transactions with it.
+	AskAll movepause.Ask
+	// FindDeadlocks requests a search for deadlocks across shards. It does not wait for the search.
 	FindDeadlocks func()
-	// Altered follows a transaction that may have committed DDL, before its client is told.
+	// Altered is called after a transaction that may have committed DDL, before its client is told. The SQL port then
+	// drops its cached descriptions of statements.
 	Altered func()
-	Counts  *sqlstats.Counts
-	Load    Load
-	Panics  *panics.Reporter
-	Log     *slog.Logger
+	// Counts has this event loop's counters for the statistics.
+	Counts *sqlstats.Counts
+	// Load counts the requests for each shard key. It may be nil.
+	Load Load
+	// Panics reports the panics that are recovered.
+	Panics *panics.Reporter
+	Log    *slog.Logger
 }
 
-// Shards is what transactions need of *origin.Fleet.
+// Shards is what transactions need of *origin.Fleet, the sidecar's connections to the shards.
 type Shards interface {
 	sqlpool.Shards
 	backend.TypeReader
+	// Confirmation returns the record of which topology the named shard has last confirmed, and when it was asked.
 	Confirmation(name string) *shard.Confirmation
-	// InDoubt reports whether a commit on several shards has been left half done there.
+	// InDoubt reports whether a commit on several shards has been left half done on the named shard.
 	InDoubt(name string) bool
 }
 
-// Manager is what the transactions of all clients of one event loop share.
+// Manager holds what the transactions of all clients of one event loop share.
 type Manager struct {
-	Pools     *sqlpool.Pools[*Session]
-	Replicas  *replicas.Reader
-	Schemas   *schemas.Source // any goroutine
-	Fences    *ddl.Fences
+	// Pools has the pooled sessions on the shards.
+	Pools *sqlpool.Pools[*Session]
+	// Replicas runs reads that have missed the cache of results on the shards' standbys.
+	Replicas *replicas.Reader
+	// Schemas supplies the schema by which statements are routed. Any goroutine may use it.
+	Schemas *schemas.Source
+	// Fences has the fences of the migrations that are committing, which stop statements on the objects that they
+	// change.
+	Fences *ddl.Fences
+	// LockWaits watches for clients that may be in a deadlock across shards.
 	LockWaits *LockWaits
 
 	cfg  Config
 	deps Deps
 
-	planner   *planner
-	moves     movepause.Gate
-	types     *backend.Types
-	shared    exec.Shared
-	outcomes  outcomes
-	ddl       *ddl.Deps
+	// planner turns SQL texts into plans, and caches them.
+	planner *planner
+	// moves has the pauses that make transactions wait for a move's cut-over or for a migration.
+	moves movepause.Gate
+	// types translates type OIDs between the home shard and the other shards.
+	types *backend.Types
+	// shared is the state that package exec shares among all statements on several shards.
+	shared exec.Shared
+	// outcomes remembers what servers have answered to logins, SET and SHOW, so that the same needs no session again.
+	outcomes outcomes
+	// ddl has the components that package ddl needs.
+	ddl *ddl.Deps
+	// committer commits transactions, and invalidates the cached rows that they change.
 	committer *commit.Committer
-	plain     plain.Writes
-	resting   *rest.Shards
-	code      codeVersions
-	apart     sequences.Apart
-	relays    *listen.Relays
+	// plain knows what each fast-path write needs, and how the check of its table has fared.
+	plain plain.Writes
+	// resting knows which shards are at rest, with no move open. There one fence replaces a transaction's ownership
+	// checks.
+	resting *rest.Shards
+	// code tells whether the schema knows the present functions of each shard.
+	code codeVersions
+	// apart remembers which sequences have disjoint values on the shards, so that code may use each shard's own copy.
+	apart sequences.Apart
+	// relays has the sessions that LISTEN for many clients at once.
+	relays *listen.Relays
+	// sequences is the state that all clients share to allocate ids and to track currval and lastval.
 	sequences *sequences.Shared
-	clients   map[*Client]struct{}
-	sessions  map[*Session]struct{}
-	spares    task.Spares[Transaction]
-	renewedAt time.Time // the Schemas.ShadowedAt for which the pools were last renewed
+	// clients is the set of this event loop's clients.
+	clients map[*Client]struct{}
+	// sessions is the set of open sessions on the shards, whether they are in a pool or in use.
+	sessions map[*Session]struct{}
+	// spares keeps ended transactions, whose memory new ones reuse.
+	spares task.Spares[Transaction]
+	// renewedAt is the value of Schemas.ShadowedAt for which the pooled sessions were last replaced. A later value
+	// means that a new object may hide one that the sessions' plans use.
+	renewedAt time.Time
 }
 
 // NewManager returns a Manager without clients and sessions.
@@ -149,7 +218,8 @@ func (m *Manager) Sessions(yield func(*Session) bool) {
 	}
 }
 
-// TopologyChanged has each open transaction looked at, since its rows may have left its shard.
+// TopologyChanged wakes each client whose open transaction holds a session, so that it checks whether its rows have
+// left their shard. Call it when the sidecar has a new topology.
 func (m *Manager) TopologyChanged() {
 	for s := range m.sessions {
 		if c := s.client; c != nil && c.tx != nil {
@@ -158,6 +228,7 @@ func (m *Manager) TopologyChanged() {
 	}
 }
 
+// attach wraps a newly opened connection of user to shard in a Session, and registers it. The pools call it.
 func (m *Manager) attach(shard, user string, server *pgpool.ClientSession) *Session {
 	s := &Session{m: m, User: user, Connected: m.now()}
 	s.Backend = backend.New(m.deps.Runner, m.types, shard, server, (*listener)(s))
@@ -166,17 +237,22 @@ func (m *Manager) attach(shard, user string, server *pgpool.ClientSession) *Sess
 	return s
 }
 
-// later runs fn on the loop. Any goroutine.
+// later schedules fn on the event loop. Any goroutine may call it.
 func (m *Manager) later(fn func()) { m.deps.Runner.Submit(fn) }
 
+// now returns the event loop's clock, which stands still during one turn of the loop.
 func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
 
+// topology returns the sidecar's present topology.
 func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current() }
 
+// reloadSchemaInTime reloads the schema, and fails if that takes longer than schemaWait. It ignores its context, and
+// must be called off the event loop.
 func (m *Manager) reloadSchemaInTime(context.Context) error { return m.loadInTime(m.Schemas.Reload) }
 
-// loadInTime is for a transaction that may hold locks, which a silent shard must not prolong. The load goes on after
-// the time limit, so that one which is only slow serves the next attempt. It is called off the loop.
+// loadInTime runs load on a goroutine, and waits for it at most for schemaWait. It is for a transaction that may hold
+// locks, which a silent shard must not prolong. The load goes on after the time limit, so that one which is only slow
+// serves the next attempt. loadInTime must be called off the event loop.
 func (m *Manager) loadInTime(load func(context.Context) error) error {
 	done := make(chan error, 1)
 	m.deps.Runner.Go(func(ctx context.Context) { done <- load(ctx) })

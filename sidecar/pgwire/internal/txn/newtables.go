@@ -8,7 +8,9 @@ import (
 
 // This file lets a migration use the tables that it shards (ddl/newtables.go).
 
-// shardNewTables also gives those tables the trigger that keeps their values unique on all shards.
+// shardNewTables shards the tables that the transaction's DDL has created and that qualify for it. It also gives them
+// the trigger that keeps their values unique across shards. Call it before the commit, and before a statement that may
+// use such a table.
 func (tx *Transaction) shardNewTables() error {
 	if !tx.ddl.Possible() || tx.current == nil {
 		return nil
@@ -23,15 +25,16 @@ func (tx *Transaction) shardNewTables() error {
 	return err
 }
 
-// routeNewTables follows the routing of a statement by the committed schema. Once the transaction has sharded a table,
-// it routes the statement again, by the transaction's own schema. It returns the schema of the route.
+// routeNewTables routes st again by the transaction's own schema, if the transaction has created and sharded a table.
+// Call it after st was routed by the schema committed. It returns the schema that the route then rests on.
 func (r *Router) routeNewTables(committed *bind.Schema, st *exec.Statement, params *bind.Params) (*bind.Schema, error) {
 	tx := r.c.tx
 	mayUseTable := r.route.Target != plan.Anywhere || r.route.Unknown
 	if !tx.ddl.Possible() || !mayUseTable || !tx.open() || tx.Usable() != nil {
 		return committed, nil
 	}
-	if !st.Is(plan.DDL) { // further DDL may yet decide the shard key
+	// DDL does not trigger the sharding, since it may yet decide the shard key.
+	if !st.Is(plan.DDL) {
 		if err := tx.shardNewTables(); err != nil {
 			return nil, err
 		}

@@ -8,39 +8,56 @@ import (
 )
 
 const (
-	// outcomeLife is how long an outcome counts as known, unless the sidecar learns of a change sooner.
+	// outcomeLife is how long an outcome is used before a server is asked again, unless the sidecar learns of a change
+	// sooner.
 	outcomeLife = 10 * time.Second
-	// maxOutcomes bounds outcomes.
+	// maxOutcomes is how many outcomes one event loop remembers at most.
 	maxOutcomes = 1024
 )
 
-// outcomes remember what a server has made of the start-up settings of recent clients, and of their statements that
-// set or show settings, so that the next client needs no session for the same.
+// outcomes remembers what servers have made of the start-up settings of recent clients, and of their statements that
+// set or show settings. The next client then needs no session for the same.
 type outcomes map[outcomeKey]*outcome
 
 // outcomeKey has all that an outcome depends on, besides the server's configuration and the role's defaults.
 type outcomeKey struct {
-	user, shard string
-	before      string // settings.sql of the session
-	statement   string // see settingStep.key; empty for a start-up
+	// user is the role that the client has logged in as.
+	user string
+	// shard is the shard that was asked. For a login it is the shard that the client has named, and empty if it has
+	// named none.
+	shard string
+	// before identifies the settings that the session had before the statement, or those of a login. It is their
+	// settings.sql.
+	before string
+	// statement identifies the SET, RESET or SHOW by its settingStep.key. It is empty for a login.
+	statement string
 }
 
-// outcome is what a session has said. It is immutable once it is remembered.
+// outcome is what a server has answered to a login's settings, or to one SET, RESET or SHOW. It is immutable once it is
+// remembered.
 type outcome struct {
-	after *settings // nil after SHOW
-	shown []string  // the values of the statement's result
+	// after has the settings that the session had afterwards. It is nil for SHOW, which changes none.
+	after *settings
+	// shown has the values of the statement's result row, if it has one.
+	shown []string
 
-	asked     time.Time
-	connected time.Time     // the start of the session, which has the role's defaults of then
-	stamp     schemas.Stamp // that the shard was known to have before it was asked
+	// asked is when the server was asked. The outcome is due for renewal outcomeLife later.
+	asked time.Time
+	// connected is when the session that answered was opened. The outcome reflects the role's defaults of that time.
+	connected time.Time
+	// stamp is the version of the shard's system catalogs that the sidecar knew before it asked. Another stamp makes
+	// the outcome due for renewal.
+	stamp schemas.Stamp
 }
 
-// newOutcome returns an empty outcome for a question that the session is about to be sent.
+// newOutcome returns an outcome without an answer, stamped with the present time, for a statement that s is about to be
+// sent.
 func (s *Session) newOutcome() *outcome {
 	return &outcome{asked: s.m.now(), connected: s.Connected, stamp: s.m.Schemas.Stamp(s.Shard())}
 }
 
-// put makes room by forgetting the outcomes of statements first, since values such as a user's id may never repeat.
+// put remembers learnt under key. If the map is full, it forgets the outcomes of statements before those of logins,
+// since a value such as a user's id may never be set again.
 func (o outcomes) put(key outcomeKey, learnt *outcome) {
 	if len(o) >= maxOutcomes {
 		maps.DeleteFunc(o, func(key outcomeKey, _ *outcome) bool { return key.statement != "" })
@@ -51,8 +68,9 @@ func (o outcomes) put(key outcomeKey, learnt *outcome) {
 	o[key] = learnt
 }
 
-// outcomeOf returns nil if there is no outcome, or the shard has refused its user or changed the user's defaults since.
-// due says that the shard should be asked: it may have read its configuration again, for example.
+// outcomeOf returns the remembered outcome for key. known is nil if there is none, or if shard has since refused the
+// user or changed the user's defaults. due is true if the shard should be asked again, as it may have reloaded its
+// configuration, for example. due is always true if known is nil.
 func (m *Manager) outcomeOf(key outcomeKey, shard string) (known *outcome, due bool) {
 	known = m.outcomes[key]
 	if known == nil || m.Pools.Refused(shard, key.user) || m.Pools.Outdated(shard, key.user, known.connected) {
@@ -61,6 +79,8 @@ func (m *Manager) outcomeOf(key outcomeKey, shard string) (known *outcome, due b
 	return known, known.isDue(m.now(), m.Schemas.Stamp(shard))
 }
 
+// isDue reports whether a server should be asked again: the outcome is older than outcomeLife, or the shard's present
+// stamp differs from the outcome's.
 func (o *outcome) isDue(now time.Time, stamp schemas.Stamp) bool {
 	return now.Sub(o.asked) >= outcomeLife || o.stamp != stamp
 }

@@ -14,27 +14,38 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// recheckAfter is how long a check covers the statement behind it. It is well below the time for which a move
-// leaves the rows on their former owner.
+// recheckAfter is how long an ownership check covers the statement behind it. It is well below the time for which a
+// move leaves the rows on their former owner.
 const recheckAfter = time.Second
 
 var (
-	servesKeyStatement   = wire.Own(origin.ServesKeySQL)
-	servesKeysStatement  = wire.Own(origin.ServesKeysSQL)
-	servesAllStatement   = wire.Own(origin.ServesAllSQL)
+	// servesKeyStatement fails unless the shard owns the shard key $2, whose vnode is $1.
+	servesKeyStatement = wire.Own(origin.ServesKeySQL)
+	// servesKeysStatement fails unless the shard owns all shard keys in the array $2, whose vnodes are in the array $1.
+	servesKeysStatement = wire.Own(origin.ServesKeysSQL)
+	// servesAllStatement fails unless the shard owns every shard key.
+	servesAllStatement = wire.Own(origin.ServesAllSQL)
+	// servedSinceStatement fails if rows may have moved away and back within the last $1 milliseconds.
 	servedSinceStatement = wire.Own(origin.ServedSinceSQL)
+	// servesEpochStatement fails if the shard knows a later epoch than $1.
 	servesEpochStatement = wire.Own(origin.ServesEpochSQL)
-	guardNowStatement    = wire.Own(origin.GuardNowSQL)
+	// guardNowStatement fires the transaction's deferred guard triggers at once. It precedes DDL, which a server
+	// refuses while trigger events are pending.
+	guardNowStatement = wire.Own(origin.GuardNowSQL)
+	// guardPassesStatement returns whether the deferred guard triggers would pass, and leaves the transaction as it is.
 	guardPassesStatement = wire.Own(origin.GuardPassesSQL)
 )
 
-// Check puts a statement's ownership check ahead of it. If the check fails, the server skips the statement, which would
-// find an old row or none. The guard cannot do that: it sees only rows that are changed.
+// Check sends, ahead of a statement with placement p, the check that the shard owns the statement's keys. If the check
+// fails, the server skips the statement, which would find an old row or none. The guard trigger cannot do that, since
+// it sees only rows that are changed.
 func (s *Session) Check(p exec.Placement) { s.check(p) }
 
-// check is Check, and reports whether the fence of package rest stands for the check.
+// check sends the ownership check for placement p, records the keys as claims of the transaction, and counts the load.
+// fenced is true if the shard is at rest and its fence (package rest) has replaced the check.
 func (s *Session) check(p exec.Placement) (fenced bool) {
-	m, t := s.m, s.m.topology()
+	m := s.m
+	t := m.topology()
 	m.countLoad(p)
 	switch p.Check {
 	case exec.CheckNothing:
@@ -65,13 +76,15 @@ func (s *Session) check(p exec.Placement) (fenced bool) {
 	return fenced
 }
 
+// noteCheck records the present time as that of the batch's oldest unconfirmed ownership check, unless there is an
+// earlier one.
 func (b *Batch) noteCheck() {
 	if b.checked.IsZero() {
 		b.checked = b.c.m.now()
 	}
 }
 
-// Claim notes that the transaction relies on the shard to own a key.
+// Claim records that the transaction relies on the session's shard to own key, so that later rechecks cover it.
 func (s *Session) Claim(key bind.Key) {
 	s.rest.Decline()
 	if !s.claims.Many {
@@ -79,12 +92,14 @@ func (s *Session) Claim(key bind.Key) {
 	}
 }
 
-// ClaimUnknown notes that the transaction relies on the shard to own keys that nothing tells.
+// ClaimUnknown records that the transaction relies on the session's shard to own keys that the sidecar cannot name. Any
+// move of rows away from the shard then fails the transaction.
 func (s *Session) ClaimUnknown() {
 	s.rest.Decline()
 	s.claims.Many = true
 }
 
+// checkKeys sends a statement that fails unless the shard owns all of keys. It does not wait.
 func (s *Session) checkKeys(keys []bind.Key) {
 	if len(keys) == 1 {
 		vnode := [4]byte{2: byte(keys[0].Vnode >> 8), 3: byte(keys[0].Vnode)}
@@ -96,17 +111,19 @@ func (s *Session) checkKeys(keys []bind.Key) {
 	s.Run(servesKeysStatement, keysArguments(keys), backend.Verify)
 }
 
-// keysArguments returns those of servesKeysStatement.
+// keysArguments encodes keys as the two array parameters of servesKeysStatement.
 func keysArguments(keys []bind.Key) []byte {
 	vnodes := make([][]byte, len(keys))
 	texts := make([][]byte, len(keys))
 	for i, key := range keys {
-		vnodes[i], texts[i] = wire.Int4(uint32(key.Vnode)), key.Text
+		vnodes[i] = wire.Int4(uint32(key.Vnode))
+		texts[i] = key.Text
 	}
 	return wire.BinaryArguments(wire.Array(wire.OIDInt4, vnodes), wire.Array(wire.OIDBytea, texts))
 }
 
-// sendRecheck checks all claims of the transaction again.
+// sendRecheck sends the checks that the shard still owns all keys that the transaction has claimed there. It does not
+// wait, and sends nothing if the session holds the fence of a shard at rest.
 func (s *Session) sendRecheck() {
 	claims := &s.claims
 	if claims.Many && claims.Lost(s.m.topology(), s.Shard()) {
@@ -123,7 +140,8 @@ func (s *Session) sendRecheck() {
 	}
 }
 
-// recheck settles a session, and checks again if its statements have taken long:
+// recheck waits for the outstanding answers of s, and checks ownership again if the batch's check is older than
+// recheckAfter. Without that:
 //
 //  1. The check passes. The statement waits for a lock.
 //  2. The key moves, and the mover deletes its rows here.
@@ -140,27 +158,30 @@ func (tx *Transaction) recheck(s *Session) error {
 	return s.checkSince(servedSinceStatement, checked)
 }
 
+// checkIsOld reports whether the batch has an unconfirmed ownership check that was sent more than recheckAfter ago.
 func (tx *Transaction) checkIsOld() bool {
 	checked := tx.c.batch.checked
 	return !checked.IsZero() && tx.m.now().Sub(checked) > recheckAfter
 }
 
-// checkSince checks the transaction's claims again, and then has st check the milliseconds that have passed since then.
+// checkSince checks the transaction's claims again, runs st, and waits for both. st gets the milliseconds that have
+// passed since then, and is to fail if rows have moved within that time.
 func (s *Session) checkSince(st *wire.Statement, then time.Time) error {
-	age := s.m.now().Sub(then) + recheckAfter // with a margin for the way there
+	// The margin covers the time until the shard runs the statement.
+	age := s.m.now().Sub(then) + recheckAfter
 	s.sendRecheck()
 	s.Run(st, wire.BinaryArguments(wire.Int8(age.Milliseconds())), backend.Verify)
 	return s.Settle()
 }
 
-// confirmChanges returns a conflict if rows that the transaction has changed or locked have left their shard. It
-// follows the placing of each statement, since the guard waits for COMMIT:
+// confirmChanges returns a conflict if rows that the transaction has changed or locked have left their shard. Call it
+// after placing each statement, since the guard trigger fires only at COMMIT. Without that:
 //
 //  1. The transaction updates a row on s1.
 //  2. The row moves to s2, which gets its committed version.
 //  3. The transaction reads the row on s2, and misses its own change.
 //
-// The claims do not name every changed row, so a shard that may have given rows away is asked.
+// The claims do not name every changed row, so confirmChanges asks each shard that may have given rows away.
 func (tx *Transaction) confirmChanges() error {
 	t := tx.m.topology()
 	if tx.confirmed == t || tx.current == nil {
@@ -188,17 +209,20 @@ func (tx *Transaction) confirmChanges() error {
 	return nil
 }
 
-// lostClaims reports whether the transaction has changed or locked rows in be, and t takes claims from its shard.
+// lostClaims reports whether the transaction has changed or locked rows in s, and topology t gives some of the keys
+// that it has claimed there to another shard.
 func (s *Session) lostClaims(t *topology.Topology) bool {
 	return s.effects.Has(bind.Writes|bind.Locks) && s.claims.Lost(t, s.Shard())
 }
 
+// rowsMoved returns the conflict of a transaction whose rows have left the shard of s.
 func rowsMoved(s *Session) error {
 	return sqlerr.Conflict(s.Shard(), "rows of the transaction have moved")
 }
 
-// AbandonIfMoved rolls back an idle transaction whose rows have left their shard. It could not commit, and its row
-// locks would keep the mover from deleting those rows. It also notices that a session of the transaction has ended.
+// AbandonIfMoved rolls back an idle transaction whose rows have left their shard, or that has lost a session. The
+// client gets the error at its next statement. Such a transaction could not commit, and its row locks would keep the
+// mover from deleting the moved rows.
 func (tx *Transaction) AbandonIfMoved() {
 	if tx.current == nil {
 		return
@@ -214,7 +238,8 @@ func (tx *Transaction) AbandonIfMoved() {
 		}
 	}
 	if tx.failed {
-		return // its sessions may run no statement before ROLLBACK TO
+		// The sessions of a failed transaction can run no statement before ROLLBACK TO.
+		return
 	}
 	if err := tx.confirmChanges(); err != nil {
 		tx.abandon(err)

@@ -13,12 +13,15 @@ import (
 // This file keeps clients from changing ringside's own objects, without which no sidecar can serve.
 
 var (
+	// ownsSchemaStatement returns a row if one of the roles in $1 owns the schema ringside.
 	ownsSchemaStatement = wire.Own(pgcatalog.OwnsSchemaSQL)
 
+	// ownLargeObjectsStatement lists the OIDs of ringside's own large objects.
 	ownLargeObjectsStatement = wire.Own(pgcatalog.OwnLargeObjectsSQL)
 )
 
-// refuseOwnObjects returns 42501 for a statement that would change one.
+// refuseOwnObjects returns 42501 if a statement would change one of ringside's own database objects. own is what the
+// statement's plan says of such objects. For DROP OWNED it queries the home shard.
 func (tx *Transaction) refuseOwnObjects(own *plan.OwnObjects, schema *bind.Schema) error {
 	changed := own.Changed
 	if name := own.ChangedByPath(schema, tx.c.dialect.SearchPath); name != "" && !tx.mayHaveOwnRelations() {
@@ -41,13 +44,15 @@ func (tx *Transaction) refuseOwnObjects(own *plan.OwnObjects, schema *bind.Schem
 		"permission denied to change %s through the SQL port: it belongs to ringside", changed)
 }
 
-// mayHaveOwnRelations reports whether a name may stand for a relation that only the client's sessions see.
+// mayHaveOwnRelations reports whether the client may have relations that only its sessions see: temporary ones, or
+// those of uncommitted DDL. A name may then mean another relation than in the schema.
 func (tx *Transaction) mayHaveOwnRelations() bool {
 	return tx.ddl.Ran() || tx.effects.Has(bind.SessionState) ||
 		slices.ContainsFunc(tx.c.held, func(s *Session) bool { return len(s.temporary) > 0 })
 }
 
-// OwnLargeObjects returns the OIDs of ringside's large objects, in decimal.
+// OwnLargeObjects returns the set of the OIDs of ringside's own large objects, in decimal. It queries the home shard
+// within the transaction.
 func (tx *Transaction) OwnLargeObjects() (oids map[string]bool, err error) {
 	rows, err := tx.fetchAtHome(ownLargeObjectsStatement)
 	if err != nil {
@@ -60,7 +65,8 @@ func (tx *Transaction) OwnLargeObjects() (oids map[string]bool, err error) {
 	return oids, nil
 }
 
-// fetchAtHome sends no Sync, which would end an implicit transaction.
+// fetchAtHome runs question with the parameters values in the transaction's session on the home shard, and returns its
+// rows. It sends no Sync, which would end an implicit transaction.
 func (tx *Transaction) fetchAtHome(question *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	s, err := tx.attachFor(plan.Home)
 	if err != nil {
@@ -71,13 +77,21 @@ func (tx *Transaction) fetchAtHome(question *wire.Statement, values ...[]byte) (
 	return answer.Rows, err
 }
 
-// dumpHeader follows the two settings by which every dump of pg_dump begins, and which applications do not set.
-type dumpHeader struct{ functionBodies, xmlOption bool }
+// dumpHeader recognizes a client that restores a dump. Every dump of pg_dump begins by making two settings that
+// applications do not make.
+type dumpHeader struct {
+	// functionBodies is true once the client has set check_function_bodies.
+	functionBodies bool
+	// xmlOption is true once the client has set xmloption.
+	xmlOption bool
+}
 
+// note records which of the two settings of a dump are among the names that a SET has changed.
 func (h *dumpHeader) note(settings []string) {
 	h.functionBodies = h.functionBodies || slices.Contains(settings, "check_function_bodies")
 	h.xmlOption = h.xmlOption || slices.Contains(settings, "xmloption")
 }
 
-// Restores reports whether the client is loading a dump.
+// Restores reports whether the client seems to be restoring a dump, because it has made the settings with which
+// pg_dump's output begins.
 func (c *Client) Restores() bool { return c.dump.functionBodies && c.dump.xmlOption }

@@ -7,24 +7,31 @@ import (
 	"ringside/sidecar/pgwire/internal/plain"
 )
 
-// This file gives package plain its facts.
+// This file tells package plain which statements may be fast-path writes. Such a write changes one table and reaches no
+// code of a user, so it can skip ringside's triggers and commit behind a cheaper check. Names with "plain" in this file
+// refer to that fast path.
 
-// readEffects are those of a statement that leaves a transaction plain, although it is no plain write.
+// readEffects are the effects that a statement other than a write may have without taking its transaction off the fast
+// path.
 const readEffects = bind.Locks | bind.Traces | bind.LocalSettings | bind.ChangesSettings
 
-// staysPlain reports whether the last located statement may be a plain write, or only reads tables.
+// staysPlain reports whether the last located statement runs on one shard, and either may be a fast-path write or only
+// reads tables. The triggers that an earlier fast-path write has turned off can then stay off.
 func (r *Router) staysPlain(st *exec.Statement, p exec.Placement) bool {
 	onlyReads := r.route.Effects&^bind.Locks == 0
 	return r.isKnown(st) && p.Method == plan.NoMethod && (onlyReads || r.route.Plain != nil)
 }
 
-// isKnown reports whether the last located statement is a query that does no more than its text says.
+// isKnown reports whether the last located statement is a query that does no more than its text says: it calls no
+// function of a user, directly or through another object.
 func (r *Router) isKnown(st *exec.Statement) bool {
 	route := &r.route
 	return st.Is(plan.Query) && route.Effects == st.Plan.Effects && !route.HidesCalls && !route.CallsUsers
 }
 
-// notePlain follows the judging of a statement's code. It returns nil unless the statement is a plain write.
+// notePlain records in the transaction whether st, which s is about to run, is a read, a fast-path write, or a
+// statement that ends the fast path. It returns the description of a fast-path write, and otherwise nil. Call it once
+// the route has the effects of the statement's code.
 func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	tx := r.c.tx
 	route := &r.route
@@ -52,8 +59,9 @@ func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	return w
 }
 
-// mayWritePlainly has the conditions that do not depend on the shard's catalogs. An UPDATE that takes rows to another
-// shard also inserts and deletes, but it then has several writers, and so commits the long way.
+// mayWritePlainly reports whether st meets those conditions for a fast-path write in s that do not depend on the
+// shard's system catalogs. An UPDATE that moves rows to another shard also inserts and deletes. It may pass, since it
+// then writes on several shards, and so does not commit on the fast path.
 func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	tx := r.c.tx
 	route := &r.route
@@ -66,8 +74,9 @@ func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	return s.Server.HasPlainWrites && !namesShard && !namesKey
 }
 
-// checkOrSkip sends the ownership check of a statement. For a plain write it turns off the triggers whose work is done.
-// w may be nil.
+// checkOrSkip sends s the ownership check for placement p. If w is not nil, the statement is that fast-path write, and
+// checkOrSkip also turns off the triggers whose work the sidecar has done. If the transaction has left the fast path,
+// it turns the triggers on again.
 func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	tx := r.c.tx
 	fenced := s.check(p)
@@ -97,15 +106,17 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	}
 }
 
-// isOneWrite reports whether the present statement, a plain write, is all of the transaction.
+// isOneWrite reports whether the present statement, a fast-path write, is the transaction's only write and ends it,
+// outside any transaction block of the client.
 func (tx *Transaction) isOneWrite() bool {
 	b := tx.c.batch
 	isLast := !tx.explicit && !b.Block && (b.Synced || tx.c.front.EndsBatch())
 	return isLast && tx.plain.HasOneWrite()
 }
 
-// endPlainWrite precedes each statement of the client but those of staysPlain and COMMIT, and the choice of its
-// session.
+// endPlainWrite has all sessions turn on again, before their next statement, the triggers that a fast-path write has
+// turned off. Call it before choosing the session for any statement of the client, except for COMMIT and those that
+// Router.staysPlain accepts.
 func (tx *Transaction) endPlainWrite() {
 	if tx.current != nil {
 		tx.current.plain.End()
@@ -115,8 +126,9 @@ func (tx *Transaction) endPlainWrite() {
 	}
 }
 
-// leavesSessionsClean reports whether the transaction has used no sequence, setting or lock that outlasts it, and no
-// code of a user. The schema tells that of reads whose names it has resolved, and the shard has confirmed it of writes.
+// leavesSessionsClean reports whether the next client can use the transaction's sessions without a reset. That is so if
+// it has used no sequence, no setting or lock that outlasts it, and no code of a user. The schema tells that of reads
+// whose names it has resolved, and the shard has confirmed it of fast-path writes.
 func (tx *Transaction) leavesSessionsClean() bool {
 	if tx.effects == bind.LocalSettings {
 		return !tx.impure || !tx.settings.pathChanged
@@ -124,18 +136,24 @@ func (tx *Transaction) leavesSessionsClean() bool {
 	return tx.committedPlainly && !tx.draws && tx.effects&^(bind.Writes|bind.Locks|bind.LocalSettings) == 0
 }
 
+// SendPlainChecks sends the checks by which the shard confirms that the transaction's tables qualify for the fast path.
+// A failed check stops the fast commit.
 func (c commitSession) SendPlainChecks() {
 	c.s.client.tx.plain.SendChecks(c.s.Backend, &c.s.plain, c.s.onHome())
 }
 
+// MayStop reports whether the commit has checks to send that could stop it: those of fast-path tables, or those of
+// allocated ids.
 func (c commitSession) MayStop() bool {
 	tx := c.s.client.tx
 	return len(tx.ids.unprobed) > 0 || tx.plain.NeedsChecks(&c.s.plain, c.s.onHome())
 }
 
+// SendTriggersOn sends the statement that turns on again the triggers that a fast-path write has turned off.
 func (c commitSession) SendTriggersOn() {
 	c.s.plain.End()
 	c.s.plain.SendDue(c.s.Backend)
 }
 
+// NoteStopped records which check has stopped a fast-path commit, which then goes on by the ordinary path.
 func (c commitSession) NoteStopped() { c.s.client.tx.plain.Stopped(c.s.Fault().At, c.s.m.now()) }

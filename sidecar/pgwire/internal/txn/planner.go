@@ -14,20 +14,27 @@ import (
 // planCacheSize is the memory for the plans of all clients, in bytes.
 const planCacheSize = 16 << 20
 
-// These take no reservation of memory: a text of this size, whose parsing the semaphores bound, and the scan of so many
-// literals.
+// Statements below these two limits reserve no memory from the budget.
 const (
-	smallText   = 16 << 10
+	// smallText is the length in bytes from which a text reserves memory for its syntax tree. For shorter texts, the
+	// planner's semaphores bound that memory.
+	smallText = 16 << 10
+	// fewLiterals is how many literals a scan may find without reserving memory for them.
 	fewLiterals = exec.LongText / 2
 )
 
-// planner is what all clients share to turn texts into plans.
+// planner turns SQL texts into plans for all clients of one event loop.
 type planner struct {
+	// cache has the plans of recent statements, by their shape, which is the text without its literals.
 	cache *plan.Cache
-	// Semaphores, which bound the memory of parsing. A long text's tree takes many times as much as the text.
-	short, long chan struct{}
+	// short is the semaphore that bounds how many texts below exec.LongText are parsed at once, and so their memory.
+	short chan struct{}
+	// long is the semaphore that lets only one text of exec.LongText or more be parsed at a time. Its syntax tree takes
+	// many times the memory of the text.
+	long chan struct{}
 }
 
+// newPlanner returns a planner with an empty cache.
 func newPlanner() *planner {
 	return &planner{
 		cache: plan.NewCache(planCacheSize), short: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
@@ -35,7 +42,8 @@ func newPlanner() *planner {
 	}
 }
 
-// analyze runs on a goroutine. It returns nil if ctx ends first, when no task runs any more.
+// analyze waits for a semaphore, and then parses and plans a scanned statement. It runs off the event loop. It returns
+// nil if ctx ends first, which happens only when the loop's tasks have stopped.
 func (p *planner) analyze(ctx context.Context, scanned *syntax.Scanned) *plan.Statement {
 	turns := p.short
 	if len(scanned.Text) >= exec.LongText {
@@ -51,7 +59,8 @@ func (p *planner) analyze(ctx context.Context, scanned *syntax.Scanned) *plan.St
 	}
 }
 
-// Analyze fills st with the first statement of sql, and returns the rest. st aliases sql and the router's scanner.
+// Analyze scans and plans the first statement of sql into st, and returns the text after it. st.Plan is nil if the
+// statement is empty. st points into sql and into the router's scanner, so it is valid only until the next call.
 func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error) {
 	failpoint.At(failpoint.SQLPlanning)
 	*st = exec.Statement{Scanned: st.Scanned}
@@ -90,7 +99,8 @@ func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error
 	return rest, nil
 }
 
-// scanOffLoop scans a text again if it has so many literals that memory has to be reserved for them.
+// scanOffLoop scans the first statement of a long text on a goroutine, and returns the text after it. If the statement
+// has more than fewLiterals literals, it reserves memory for them and scans again.
 func (r *Router) scanOffLoop(sql []byte, into *syntax.Scanned) (rest []byte, err error) {
 	scan := func(context.Context) { rest, err = r.scanner.Next(sql, into) }
 	if r.c.task.Offload(scan); err != syntax.ErrManyLiterals {

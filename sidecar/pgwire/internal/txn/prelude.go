@@ -10,31 +10,43 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// maxPrelude bounds the memory of a transaction's prelude, in bytes.
+// maxPrelude bounds the memory of a transaction's replayed statements, in bytes.
 const maxPrelude = 1 << 20
 
+// errPreludeOverflow refuses a further shard to a transaction whose replayed statements did not all fit into memory.
 var errPreludeOverflow = sqlerr.Refuse(sqlerr.NotSupported, "Release savepoints sooner, or split the transaction.",
 	"the transaction has too many savepoints and settings to repeat them on another shard")
 
-// prelude has the statements that shape a transaction, and that each of its sessions must run. A session runs them when
-// it is next used: it does nothing meanwhile, so a savepoint that is set late covers the same work.
+// prelude lists the statements that shape a transaction, such as BEGIN, SET and SAVEPOINT, which each of its sessions
+// must run. A session runs them only when it is next used. It does nothing meanwhile, so a savepoint that is set late
+// covers the same work.
 type prelude struct {
-	steps      []step
-	size       int
-	overflowed bool // it lacks steps
+	// steps has the recorded statements, in the order in which sessions run them.
+	steps []step
+	// size is the estimated memory of the statements in bytes, including those that did not fit.
+	size int
+	// overflowed is true if a statement was left out for lack of room. No other session can then be brought up to date.
+	overflowed bool
 }
 
-// step is a statement that reads or writes no table: BEGIN, SET, a savepoint, set_config.
+// step is one statement that each session of a transaction must run. It reads and writes no table: it is BEGIN, SET, a
+// savepoint command, or a call of set_config.
 type step struct {
+	// statement has the SQL text and the types of its parameters.
 	statement *wire.Statement
+	// arguments has the statement's parameter values, encoded as in a Bind message.
 	arguments []byte
-	plan      *plan.Statement // nil: it is the sidecar's own
-	locals    []plan.Setting  // that it is known to give the transaction
+	// plan is the plan of a client's statement, or nil for a statement of the sidecar's own.
+	plan *plan.Statement
+	// locals are the local settings that the statement is known to make, or nil.
+	locals []plan.Setting
 }
 
+// size estimates the memory of the step, in bytes.
 func (s step) size() int { return 256 + len(s.statement.SQL) + len(s.arguments) }
 
-// add keeps a copy of a statement, and reports whether there was room.
+// add appends a copy of st and its Bind arguments. It reports false, and marks the list as overflowed, if there is no
+// room.
 func (p *prelude) add(st *exec.Statement, arguments []byte) bool {
 	if p.size += (step{statement: &st.Statement, arguments: arguments}).size(); p.size > maxPrelude {
 		p.overflowed = true
@@ -45,7 +57,7 @@ func (p *prelude) add(st *exec.Statement, arguments []byte) bool {
 	return true
 }
 
-// truncate drops the steps from the first one on.
+// truncate drops the steps from index first on.
 func (p *prelude) truncate(first int) {
 	for _, s := range p.steps[first:] {
 		p.size -= s.size()
@@ -53,9 +65,10 @@ func (p *prelude) truncate(first int) {
 	p.steps = slices.Delete(p.steps, first, len(p.steps))
 }
 
-// replay sends a session the steps that it has not run.
+// replay sends s the steps that it has not run yet, after any statement that was deferred for it. It does not wait.
 func (p *prelude) replay(s *Session) {
-	if s.Status() == wire.StatusFailed { // a statement that has failed in this portal keeps it until ROLLBACK TO has run
+	// A statement that has failed in the sidecar's own portal would keep that portal until ROLLBACK TO has run.
+	if s.Status() == wire.StatusFailed {
 		s.CloseOwnPortal()
 	}
 	s.postDeferred()
@@ -70,7 +83,8 @@ func (p *prelude) replay(s *Session) {
 	s.replayed = len(p.steps)
 }
 
-// releasedFrom returns the index from which the prelude has only one savepoint, rollbacks to it and its release; or -1.
+// releasedFrom returns the index of the step that set the savepoint name, if only rollbacks to it lie between that step
+// and the last one. Otherwise it returns -1. The last step must be the RELEASE of name.
 func (p *prelude) releasedFrom(name string) int {
 	for i := len(p.steps) - 2; i >= 0; i-- {
 		switch st := p.steps[i].plan; {
@@ -85,7 +99,8 @@ func (p *prelude) releasedFrom(name string) int {
 	return -1
 }
 
-// endsWithResetAll reports whether RESET ALL is the client's last step.
+// endsWithResetAll reports whether the client's last recorded statement is RESET ALL. It ignores the sidecar's own
+// steps.
 func (p *prelude) endsWithResetAll() bool {
 	for _, s := range slices.Backward(p.steps) {
 		if s.plan != nil {
@@ -95,7 +110,7 @@ func (p *prelude) endsWithResetAll() bool {
 	return false
 }
 
-// ownStep returns a statement of the sidecar's own for the prelude.
+// ownStep wraps sql, a statement of the sidecar's own, so that it can be recorded as a step. It has no plan.
 func ownStep(sql string) *exec.Statement {
 	return &exec.Statement{Statement: wire.Statement{SQL: []byte(sql)}}
 }

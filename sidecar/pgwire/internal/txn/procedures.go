@@ -10,16 +10,20 @@ import (
 )
 
 // A procedure or a DO block can commit only outside a transaction block, and the sidecar opens one around every write.
-// On one shard it leaves that out for code that commits. Those commits are then like direct writes, except that the
-// client's reply waits for their invalidation. The sidecar cannot ask them for DDL, so it assumes some.
+// On a cluster with one shard, the sidecar leaves that block out for code that commits. Those commits are then like
+// writes that bypass ringside, except that the client's reply waits for their invalidation. The sidecar cannot ask
+// whether they have run DDL, so it assumes that they have.
 
 var (
+	// commitsStatement returns whether the statement $1 may reach code that commits, and whether it may also notify.
 	commitsStatement = wire.Own(pgcatalog.CommitsSQL)
-	mayLeadToCommit  = regexp.MustCompile(`(?i)commit|rollback|\bcall\b`)
+	// mayLeadToCommit matches the words without which a DO block cannot commit.
+	mayLeadToCommit = regexp.MustCompile(`(?i)commit|rollback|\bcall\b`)
 )
 
-// allowCommits precedes a statement that is all of its batch. If its code commits, it gives the route the effects of
-// that.
+// allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code commits. It
+// asks s about the code, and adds the effects of such commits to the route. It does nothing on a cluster with several
+// shards, or inside a transaction.
 func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	tx := r.c.tx
 	alone := tx.Inert() && !r.c.batch.Block && len(tx.m.topology().Shards) == 1
@@ -39,7 +43,8 @@ func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	return nil
 }
 
-// mayCommit spares most statements the round trip of asking the server.
+// mayCommit reports whether the CALL or DO st could commit, as far as its text and the schema tell. A false result
+// saves the round trip of asking the server.
 func (r *Router) mayCommit(st *exec.Statement) bool {
 	if st.Plan.IsBlock() {
 		return mayLeadToCommit.Match(st.SQL)
@@ -47,8 +52,9 @@ func (r *Router) mayCommit(st *exec.Statement) bool {
 	return len(r.route.Missing) > 0 || r.c.tx.schema.MayCommit()
 }
 
-// BeforeStatement follows all that the sidecar sends ahead of a client's Query or Bind. For code that commits it ends
-// their implicit transaction, since from version 18 on a server takes a pipeline for a transaction block.
+// BeforeStatement ends the implicit transaction of the sidecar's own statements if the client's statement is code that
+// commits, and otherwise does nothing. From version 18 on, a server would take the pipeline for a transaction block.
+// Call it after all that the sidecar sends ahead of a client's Query or Bind.
 func (s *Session) BeforeStatement() error {
 	tx := s.client.tx
 	if !tx.ownCommits {

@@ -17,37 +17,47 @@ import (
 // A server process serves many clients in turn, and a statement may have one on each shard. So a client's process id is
 // the sidecar's own, and the sidecar serves the statements that ask for it or signal it.
 
-// HighestPID is Linux's limit for server processes. The ids of clients are above it.
+// HighestPID is the highest process id that Linux can give a server process. The ids of clients are above it.
 const HighestPID = 1 << 22
 
-// Peer identifies a client of any sidecar.
+// Peer identifies a SQL client of any sidecar.
 type Peer struct {
-	ID        uint32 `json:"id"`
-	User      string `json:"user"`
-	Connected int64  `json:"connected"` // in Unix nanoseconds; it tells the client from a later one with its id
+	// ID is the process id that the client was told.
+	ID uint32 `json:"id"`
+	// User is the role that the client has logged in as.
+	User string `json:"user"`
+	// Connected is when the client connected, in Unix nanoseconds. It tells the client from a later one with the same
+	// id.
+	Connected int64 `json:"connected"`
 }
 
-// Peers reaches the clients of all sidecars. Its methods wait, and are called off the loop.
+// Peers reaches the SQL clients of all sidecars. Its methods block, and must be called off the event loop.
 type Peers interface {
-	// Find returns nil if no client has the id.
+	// Find returns the client that has the process id, or nil if no sidecar has one.
 	Find(ctx context.Context, id uint32) (*Peer, error)
-	// Signal cancels a client's statement, or disconnects it. It reports false if the client has left.
+	// Signal cancels the statement of client p, or with terminate disconnects p. It reports false if the client has
+	// left.
 	Signal(ctx context.Context, p Peer, terminate bool) (bool, error)
 }
 
 var (
-	maySignalStatement     = wire.Own(pgcatalog.MaySignalSQL)
+	// maySignalStatement returns whether the current role may signal a process of the role $1, through the function
+	// with the signature $2.
+	maySignalStatement = wire.Own(pgcatalog.MaySignalSQL)
+	// isOwnDatabaseStatement returns whether $1 is the name of the session's database.
 	isOwnDatabaseStatement = wire.Own(
 		"select pg_catalog.current_database() operator(pg_catalog.=) $1::pg_catalog.text")
 
+	// signatures maps the name of each function that signals a process to its signature, for the check of privileges.
 	signatures = map[string]string{
 		"pg_cancel_backend":    "pg_catalog.pg_cancel_backend(integer)",
 		"pg_terminate_backend": "pg_catalog.pg_terminate_backend(integer, bigint)",
 	}
 )
 
-// WithProcessIDs serves a statement that asks for the client's process id or signals a client, and returns one that
-// gives the result. b is its Bind, or nil for a Query. Any other statement is returned as it is.
+// WithProcessIDs serves pg_backend_pid, pg_cancel_backend and pg_terminate_backend for the sidecar's own process ids.
+// It delivers any signal itself, and returns a rewritten statement that gives the client the result. b is the Bind of
+// st, or nil for a Query. Any other statement is returned as it is.
 func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	c := r.c
 	params := &NoParams
@@ -74,7 +84,8 @@ func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Stat
 		}
 	}
 	several := len(c.m.topology().Shards) > 1
-	if named || (c.SessionMode || c.tx.explicit) && !several { // the process of its session is the right one
+	// The client stays in one session, so that session's process id is the right answer.
+	if named || (c.SessionMode || c.tx.explicit) && !several {
 		return st, nil
 	}
 	if database := text.SignalledDatabase(); database != nil && several {
@@ -90,12 +101,15 @@ func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Stat
 		filled.SQL = fmt.Appendf(filled.SQL, "%s(select %d as pg_backend_pid)", st.Scanned.Text[from:call.Start], c.ID)
 		from = call.End
 	}
-	filled.SQL, filled.Types, c.batch.Rewritten = append(filled.SQL, st.Scanned.Text[from:]...), st.ParameterTypes(), true
+	filled.SQL = append(filled.SQL, st.Scanned.Text[from:]...)
+	filled.Types = st.ParameterTypes()
+	c.batch.Rewritten = true
 	return filled, nil
 }
 
-// onHomeUnlessOwn names the home shard for a statement that signals the processes of another database, since clients
-// reach other databases only there.
+// onHomeUnlessOwn returns a copy of st that is bound to the home shard, unless database is the cluster's own, when it
+// returns st. st signals the processes of that database, and clients reach other databases only on the home shard's
+// server.
 func (r *Router) onHomeUnlessOwn(st *exec.Statement, database []byte) (*exec.Statement, error) {
 	home := r.c.m.topology().Home()
 	own, err := r.holds(st, home, isOwnDatabaseStatement, database)
@@ -103,11 +117,14 @@ func (r *Router) onHomeUnlessOwn(st *exec.Statement, database []byte) (*exec.Sta
 		return st, err
 	}
 	named := &exec.Statement{Plan: st.Plan, Scanned: st.Scanned.Clone()}
-	named.SQL, named.Types, named.Scanned.Hint.Shard = bytes.Clone(st.SQL), st.ParameterTypes(), []byte(home)
+	named.SQL = bytes.Clone(st.SQL)
+	named.Types = st.ParameterTypes()
+	named.Scanned.Hint.Shard = []byte(home)
 	return named, nil
 }
 
-// holds asks a question in the transaction, ahead of st. An empty shard stands for any.
+// holds runs question, a query with one boolean value, in the transaction ahead of st, and returns that value. It runs
+// on shard, or on any shard if that is empty.
 func (r *Router) holds(st *exec.Statement, shard string, question *wire.Statement, values ...[]byte) (bool, error) {
 	tx := r.c.tx
 	if err := tx.shareSnapshot(st.Plan, exec.Placement{Shard: shard}); err != nil {
@@ -128,9 +145,12 @@ func (r *Router) holds(st *exec.Statement, shard string, question *wire.Statemen
 	return wire.IsTrue(answer.Rows[0][0]), nil
 }
 
-// signal acts at Bind, which drivers send together with Execute.
+// signal cancels or disconnects the client that call names, if the server grants the privilege. It returns st rewritten
+// to give the call's result. The signal is thus sent at Bind, which drivers send together with Execute.
 func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Statement, error) {
-	c, peers, user := r.c, r.c.m.deps.Peers, r.c.User
+	c := r.c
+	peers := c.m.deps.Peers
+	user := c.User
 	var target *Peer
 	var err error
 	c.task.Offload(func(ctx context.Context) { target, err = peers.Find(ctx, uint32(call.PID)) })
@@ -160,7 +180,7 @@ func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Stateme
 		warning := sqlerr.Refuse("01000", "", "PID %d is not a PostgreSQL backend process", call.PID)
 		c.batch.Out.Write(wire.AppendReport(nil, "WARNING", warning))
 	}
-	// The argument stays for its parameter.
+	// The call's argument stays in the text, since it may be a parameter that the Bind supplies.
 	text := st.Scanned.Text
 	planned := exec.Statement{}
 	sql := fmt.Appendf(nil, "%s(select %t and (%s)::pg_catalog.int4 is not null as %s)%s", text[:call.Start], signalled,
@@ -168,6 +188,8 @@ func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Stateme
 	if _, err := r.Analyze(sql, &planned); err != nil {
 		return nil, err
 	}
-	planned.Scanned, planned.Types, c.batch.Rewritten = planned.Scanned.Clone(), st.ParameterTypes(), true
+	planned.Scanned = planned.Scanned.Clone()
+	planned.Types = st.ParameterTypes()
+	c.batch.Rewritten = true
 	return &planned, nil
 }

@@ -8,13 +8,16 @@ import (
 	"ringside/internal/sql/exec"
 )
 
-// This file answers the statements that set or show a session's settings from their remembered outcomes. The client
-// just has other settings afterwards, which its next session is given like any others.
+// This file answers the statements that set or show a session's settings from their remembered outcomes, without a
+// session. Only the client's recorded settings change, and its next session is given them as usual.
 
-// maxOutcomeKey bounds the bytes of the settings and the statement whose outcome is remembered.
+// maxOutcomeKey is the largest size, in bytes, of the settings and the statement together for which an outcome is
+// remembered.
 const maxOutcomeKey = 4 << 10
 
-// MayRecall reports whether the client's settings are all that its next statement would find in a session.
+// MayRecall reports whether Recall may answer the client's next SET or SHOW. That requires that the client holds no
+// session, and that its transaction has done nothing yet, so that its recorded settings are all that a session would
+// have.
 func (c *Client) MayRecall() bool {
 	if len(c.held) > 0 {
 		return false
@@ -27,11 +30,12 @@ func (c *Client) MayRecall() bool {
 	return tx.effects == 0 && !tx.wrapped && tx.Usable() == nil && !choosesShard
 }
 
-// Recall makes statements take effect, and returns the values of the result of each. It asks a session for the outcomes
-// that are not known. It returns nil, and changes nothing, if a server has to run the statements.
+// Recall applies SET, RESET and SHOW statements to the client's recorded settings from their remembered outcomes. It
+// asks a pooled session only for outcomes that are not known. shown has the values of each statement's result row. It
+// is nil, and nothing is changed, if the statements must run in the transaction's own session.
 //
-// It requires MayRecall. Each statement must have a plan.Statement.Session, and a text that means the same under any
-// settings. Unless they are SHOW, they must end their batch.
+// Recall requires MayRecall. Each statement must have a plan.Statement.Session, and a text that means the same under
+// any settings. Unless the statements are SHOW, they must end their batch.
 func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (shown [][]string, err error) {
 	now := c.settings
 	alone := len(statements) == 1 && !c.InBlock()
@@ -51,7 +55,8 @@ func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (sho
 		return shown, nil
 	}
 	if c.InBlock() {
-		if !maps.Equal(now.reported, c.settings.reported) { // after an error, a server reports the old value at once
+		// A server must change a reported parameter, since after an error it reports the old value at once.
+		if !maps.Equal(now.reported, c.settings.reported) {
 			return nil, nil
 		}
 		c.tx.settings.beforeRecall = cmp.Or(c.tx.settings.beforeRecall, c.settings)
@@ -60,25 +65,30 @@ func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (sho
 	return shown, nil
 }
 
+// adoptRecalled makes s the client's settings, without telling any session.
 func (c *Client) adoptRecalled(s *settings) {
 	c.settings = s
 	c.dialect = s.dialect
 	c.ParametersChanged = true
 }
 
-// admits reports whether a step of a transaction block may count as if it had preceded the block, until that rolls
-// back. Then its session gets the new settings before BEGIN.
+// admits reports whether Recall may apply step inside this transaction block, as if the step had preceded BEGIN. before
+// has the settings ahead of the step. The block's session then gets the new settings before BEGIN, and undoRecalled
+// takes them back after a rollback.
 func (tx *Transaction) admits(step settingStep, before *settings) bool {
 	if step.shows {
 		return true
 	}
-	onlyBegun := len(tx.prelude.steps) == 1    // so no rollback to a savepoint can undo the step
-	if !onlyBegun || tx.aboveReadCommitted() { // there set_config would take the snapshot
+	// If BEGIN is the only step, no rollback to a savepoint can undo this one.
+	onlyBegun := len(tx.prelude.steps) == 1
+	// Above READ COMMITTED, set_config would take the snapshot.
+	if !onlyBegun || tx.aboveReadCommitted() {
 		return false
 	}
 	for _, name := range step.names(before) {
 		_, exists := before.values[name]
-		outlastsRollback := isCustom(name) && !exists // with an empty value
+		// A new custom setting still exists after a rollback, with an empty value.
+		outlastsRollback := isCustom(name) && !exists
 		readAtBegin := changesModes(name) || name == timeoutNames[idleInTransaction]
 		if outlastsRollback || readAtBegin {
 			return false
@@ -87,14 +97,17 @@ func (tx *Transaction) admits(step settingStep, before *settings) bool {
 	return true
 }
 
-// undoRecalled takes back what Recall has set in a block that has ended without a commit.
+// undoRecalled restores the settings that the client had before Recall changed them in a block, if the block has ended
+// without a commit.
 func (tx *Transaction) undoRecalled() {
 	if before := tx.settings.beforeRecall; before != nil {
 		tx.c.adoptRecalled(before)
 	}
 }
 
-// outcomeOfStep returns what a step comes to under some settings, or nil if the client must hear that from a server.
+// outcomeOfStep returns the outcome of step under the settings before. It uses a remembered outcome, or else tries the
+// step in a pooled session and remembers the result. It returns nil if the client must get the answer from its own
+// session, as for an error.
 func (c *Client) outcomeOfStep(step settingStep, before *settings) (*outcome, error) {
 	shard := c.loginShard()
 	key := outcomeKey{user: c.User, shard: shard, before: before.sql, statement: step.key()}
