@@ -45,4 +45,28 @@
 //   - A migration shards a table only on all shards at once, and only if no row of it is on a wrong shard.
 //   - No statement that was routed by the old schema runs under DDL that changes its route.
 //   - P3: DDL is acknowledged only when no sidecar serves a row or a result from before it (cache.go, results.go).
+//
+// # Audits
+//
+// Code is audited where any use of certain tables would be wrong. Those are sharded tables under a function on the home
+// shard, and home tables under a hinted call on another shard. The shard compares its counts of scans and changed rows
+// from before and after the statement. Locks would not show the use, since a block that catches an error releases them.
+// If the code has DDL, two stamps of the system catalogs are compared too: one for what every shard needs, and one for
+// home tables.
+//
+// # The review
+//
+// Before DDL commits, its own sessions describe each shard, and the sidecar's sessions describe the shards as
+// committed. Only the findings that the migration adds count, so a migration can repair an old fault. Rows are searched
+// only in a table that has newly become part of a sharded one, or whose shard key was replaced or rewritten.
+//
+// # Cached rows and results
+//
+// The fingerprints of the keyspaces' tables are compared around a client's DDL, and the client is answered only after
+// the flush. That includes DETACH PARTITION CONCURRENTLY, even if it fails halfway, renaming a schema or an enum's
+// value, and DDL in DO. DDL in a function is noticed by the server's statistics, so track_counts must be on, as it is
+// by default.
+//
+// Before DDL commits, the shard says whether any result can depend on it. Only then is the token of the system catalogs
+// invalidated.
 package ddl

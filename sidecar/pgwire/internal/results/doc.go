@@ -49,4 +49,27 @@
 //   - A result is stored only if each session that has computed it confirms the snapshot's definitions. So after direct
 //     DDL a result is at most late, and was never computed under another client's settings (confirmation.go).
 //   - Any failure of the cache sends the statement to its shards.
+//
+// # Confirming a miss
+//
+// A snapshot can be seconds behind DDL that bypasses ringside, and a new policy may read a setting that the key leaves
+// out. So each session that runs a missed statement also gives a checksum of the relations, views, functions, operators
+// and casts that the statement may use. That question shares the statement's round trip, except after a statement on
+// several shards. A difference from the snapshot has the system catalogs read early. The text in a key has no comments.
+//
+// # Waiting for another reader
+//
+// A reader waits for another reader's run of a slow statement for at most half of its statement_timeout or
+// lock_timeout. It does not wait if its transaction has a session, whose locks could block that run.
+//
+// # Descriptions and profiles
+//
+// A statement's description is an entry like a result, and depends on the token of the system catalogs alone. A session
+// that runs the statement later describes it again, and the sidecar compares the two.
+//
+// A profile is what a role and its settings come to: the search path, the memberships and the formats of values. The
+// sidecar asks a session for it. It asks again when a poll tells of other system catalogs, roles or server settings,
+// and every 4 s while polls tell nothing. It gives that session the transaction's local settings too, and so learns
+// whether a server accepts them, and what set_config returns. The client's own statement then waits with its BEGIN
+// until a read misses.
 package results

@@ -111,4 +111,13 @@
 //	post        to send a statement of the sidecar's own without waiting; only its error matters
 //	settle      to wait for all of a session's outstanding answers, and leave its server ready for a query
 //	shield      to keep a task from being interrupted by a request to cancel, or by the client's leaving
+//
+// # Cached answers to SET and SHOW
+//
+// Each event loop keeps what a session has made of start-up settings, and of statements that set or show a session's
+// settings. The key is the role, the shard, the earlier settings and the statement. An unknown statement is tried in a
+// session. After an error or a notice, the client's own statement runs instead. Only settings that need no privilege
+// and name no object are kept. So no such answer has to check the token of the system catalogs, as SET LOCAL ROLE must.
+// An answer lasts for 10 s, or until the role's defaults change, or a poll tells of other system catalogs or
+// configuration files.
 package txn
