@@ -9,9 +9,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// figure is what placement must reach with so many servers of equal weight (P2; docs/design/benchmarks.md has the table), to
-// the last digit given. Movement is in units of the least that any balanced scheme could move; collateral is what moves
-// between two servers that stay.
+// figure is what placement must reach with so many servers of equal weight, to the last digit given (P2). Movement is
+// in units of the least that any balanced scheme could move. Collateral is what moves between two servers that stay.
 type figure struct {
 	servers        int
 	worstLoad      float64 // max/mean, never above

@@ -1,12 +1,14 @@
-// Command movecost measures what a move of half of the vnodes between two shards costs whoever reads and writes meanwhile, and says whether that is no more than
-// its bounds. docs/design/benchmarks.md has the results. `make bench` runs it.
+// Command movecost measures what a move between two shards costs the clients that read and write meanwhile.
+// docs/design/benchmarks.md has the main results, and `make bench` runs all measures. The report marks each figure that
+// is outside its bound, and --check makes that an error.
 //
-// In each round the same load is put on the same cluster twice: from the beginning of a move to its end, and for as long again with nothing else going on. A figure is the median of the rounds'
-// ratios, printed with the lowest and the highest one. Latency is counted as in `ringside loadtest`: from when a request was due, all seconds of the move together.
-// Every value that is read is checked. The shards write their logs to the disk as in production.
+// The measure "move" moves half of 100,000 rows under 4,000 requests a second, of which 5% are writes. Each round runs
+// that load twice: during the move, and for as long again without one. A figure is the median of the rounds' ratios. As
+// in `ringside loadtest`, latency counts from the time at which a request was due, and every value that is read is
+// checked. The shards have fsync on. The p99 may double during the move, and no request may fail.
 //
-// The measure "rate" gives the move a --rate, beside a lighter load, and compares the rows that it copies a second with
-// that.
+// The measure "rate" gives the move a --rate, under a lighter load. The rows that it copies in a second must be within
+// 10% of that rate.
 //
-// Everything runs on 127.0.0.1 and is stopped, each process by its id, when the program ends.
+// Everything runs on 127.0.0.1. When the program ends, it stops each process that it has started.
 package main

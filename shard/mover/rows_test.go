@@ -201,7 +201,8 @@ create function note_it() returns trigger language plpgsql as $$ begin insert in
 	r.check()
 }
 
-// BenchmarkMove copies rows of about 100 bytes from one shard to another, with comparison, on one machine.
+// BenchmarkMove moves 200,000 rows of about 100 bytes between two idle shards on one machine, and compares the copies.
+// It reports the rows copied in a second, and how long the cut-over blocks writes.
 func BenchmarkMove(b *testing.B) {
 	const rows = 200_000
 	r := newFixture(b, 0)

@@ -6,7 +6,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// BenchmarkGuard is an update of 1,000 rows by a writer that is no sidecar, with each form of the guard.
+// BenchmarkGuard times an update of 1,000 rows that bypasses ringside. The table has no guard ("none"), the guard of
+// `shard attach` ("stored"), or that of `table shard` ("computed").
 func BenchmarkGuard(b *testing.B) {
 	for _, c := range []struct{ name, setUp string }{
 		{"none", `select`},

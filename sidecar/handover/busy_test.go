@@ -97,7 +97,8 @@ func TestABusyQueueMoves(t *testing.T) {
 	}
 }
 
-// BenchmarkHoldOfABusyQueue reports how long commands wait when a queue of so many jobs moves.
+// BenchmarkHoldOfABusyQueue reports how long commands wait when a whole database moves with a list, a sorted set or a
+// stream of 10,000 to 1,000,000 jobs. The queue keeps changing, so the hand-over copies it once more while they wait.
 func BenchmarkHoldOfABusyQueue(b *testing.B) {
 	for kind := range queues {
 		for _, length := range []int{10_000, 100_000, 1_000_000} {

@@ -34,8 +34,9 @@ var (
 const setTenant = `create function set_tenant(t text) returns text language sql
 	as $$ select set_config('app.tenant', t, false) $$`
 
-// BenchmarkDDLCost compares the processor time that statements through the port cost the databases with that of the
-// same statements on a server without ringside. It includes what two sidecars ask meanwhile and afterwards.
+// BenchmarkDDLCost compares the databases' CPU time for DDL through the SQL port with that of a server without
+// ringside. It includes what two sidecars read from the system catalogs meanwhile and afterwards. On two shards, both
+// run each statement, read the keyspace's fingerprint twice, and check their tables before a two-phase commit.
 func BenchmarkDDLCost(b *testing.B) {
 	const rounds, repetitions, aftermath = 3, 100, 2500 * time.Millisecond
 	asOfInit := costLayout{shards: 1, tables: 120, more: 1, cached: true, cachesNew: true}

@@ -182,8 +182,13 @@ func (c idleCost) String() string {
 	return out.String()
 }
 
-// BenchmarkIdlePods measures what a further idle pod adds to each server, and extrapolates that to a large fleet. The
-// sidecars' timers pace all that it counts, so both builds run at once.
+// BenchmarkIdlePods measures what a further idle pod adds to each server, and extrapolates that to 1,000 pods. The
+// cluster has two shards, two cache servers, three pollers and ten further pods, each with idle clients on both ports.
+// A further pod may add 0.01 sessions and 0.1 statements a second to a shard, and 6 commands a second to a cache
+// server.
+//
+// The last release runs at the same time, on servers of its own. The sidecars' timers pace all that is counted, so the
+// two clusters do not disturb each other.
 func BenchmarkIdlePods(b *testing.B) {
 	const mostSessions, mostStatements, mostCommands = 0.01, 0.1, 6 // a rare look at the catalog needs a session
 	builds := []*build{buildRelease[newest[0].commit](b), buildPresent(b)}

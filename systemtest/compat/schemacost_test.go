@@ -224,7 +224,9 @@ func BenchmarkUpkeepUnderWrites(b *testing.B) {
 	}
 }
 
-// BenchmarkDDLOnOneShard compares the time of 200 statements through the port with that on the shard itself.
+// BenchmarkDDLOnOneShard compares the time of 200 DDL statements through the SQL port with that on the shard itself,
+// among 200 tables. It fails above a ratio of 2. Each statement gets a transaction, in which the shard checks whether
+// it concerns cached results. With keyspaces, ringside also reads their fingerprints before and after the statement.
 func BenchmarkDDLOnOneShard(b *testing.B) {
 	migrate := func(b *testing.B, conn *pgx.Conn) time.Duration {
 		start := time.Now()

@@ -117,7 +117,9 @@ func TestTextsAndEpochsLeaveASidecarSmall(t *testing.T) {
 	}
 }
 
-// Promise P6.
+// TestAnOldSidecarStaysWithinItsRequest guards P6. It takes a sidecar with 200 cached tables through 1,000 epochs and
+// 100,000 different statements. The live heap must level off, and the peak resident size must stay within the memory
+// that the Kubernetes example requests.
 func TestAnOldSidecarStaysWithinItsRequest(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

@@ -28,7 +28,7 @@ type assumptions struct {
 	// and on shared sessions, so less of what they need is in the processor's caches.
 	remainder float64
 	// upkeep is the milliseconds that ringside's polls and its WAL reader cost the database each second, at any
-	// traffic. docs/design/benchmarks.md has the measurements.
+	// traffic. The package comment says where the two values come from.
 	upkeep float64
 }
 

@@ -51,6 +51,22 @@
 // points, it is cut to its middle 30. A note gives the two sums if they lie further apart than that. The verdict
 // considers the two sums as well as the range, so cutting the range never makes the verdict more certain.
 //
+// # What the model was checked against
+//
+// The check used two unchanged applications with synthetic data, to which the model was not fitted. Their forecasts
+// were saved before their savings were measured. Four clients sent requests with Zipf's popularity and 3 to 5% writes,
+// both directly and through ringside. The saving is that of the whole primary's CPU time, with fsync off:
+//
+//	application                     forecast     measured
+//	DAViCal 1.1                     13 to 43%    57%
+//	DAViCal 1.1, with a standby     13 to 43%    58%
+//	HyperKitty 1.3                  -17 to 13%   2%
+//	HyperKitty 1.3, with a standby  28 to 58%    54%
+//
+// DAViCal saved more than its forecast. It connects for each request, and its gain is that of pooling. Each measurement
+// is one run on a busy machine, so the CPU times are uncertain by about a quarter. The repository has no program that
+// repeats them. The 8 to 19 ms for the polls and the WAL reader come from the trials with such applications too.
+//
 // # What the model cannot see
 //
 // An answer of more than 1,000 rows is taken to be too large for the cache. The model does not see values with words
