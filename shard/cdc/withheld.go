@@ -17,8 +17,9 @@ func (s *site) tryFunctions(ctx context.Context) error {
 		return err
 	}
 	return &settingError{
-		what:     "the server withholds a function that the WAL reader needs: " + err.Error(),
-		advice:   "`ringside doctor` says how to get it; or set invalidation: off, if all writes go through sidecars",
+		what: "the server withholds a function that the WAL reader needs: " + err.Error(),
+		advice: "grant EXECUTE on that function to the role of the shard's dsn, or ask the server's provider to " +
+			"enable it; or set invalidation: off, if all writes go through sidecars",
 		degrades: true,
 	}
 }

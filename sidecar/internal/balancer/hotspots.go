@@ -79,5 +79,7 @@ func describe(spot admin.HotSpot) (what, cure string) {
 		return fmt.Sprintf(tooHot, "shard key "+shard.QuoteKey(spot.ShardKey)),
 			"give it a shard of its own with `ringside override set`, or " + weigh
 	}
-	return fmt.Sprintf(tooHot, fmt.Sprint("vnode ", spot.Vnode)), "find its key under /hotkeys, or " + weigh
+	return fmt.Sprintf(tooHot, fmt.Sprint("vnode ", spot.Vnode)),
+		"find its shard key with `ringside top` and give that a shard of its own with `ringside override set`, " +
+			"or " + weigh
 }

@@ -82,7 +82,8 @@ func warningsOf(m memory) (all []admin.Problem) {
 	if m.Failures > 0 {
 		all = append(all, admin.Problem{
 			Kind: admin.BalancerFailing, What: "the balancer cannot move rows", Detail: m.Setback,
-			Cure: fmt.Sprintf("fix that; it tries again in %v, or soon after `ringside balancer off` and `on`", span(m.Pause)),
+			Cure: fmt.Sprintf("fix that (see docs/operate/runbook.md#a-move-is-stuck); it tries again in %v, or soon "+
+				"after `ringside balancer off` and `on`", span(m.Pause)),
 		})
 	}
 	return all

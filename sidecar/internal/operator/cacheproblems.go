@@ -110,7 +110,8 @@ func healthProblem(
 			"let "+c.Addr+" lead to the primary, or promote the server with REPLICAOF NO ONE")
 	case s.Well && t.InUse(c) && now.RunID != c.RunID:
 		return problem(admin.CacheRefused, "answers as a process that is not taken in yet",
-			"its plain keys give errors meanwhile", "if that lasts, the sidecar's log says why")
+			"its plain keys give errors meanwhile", "if that lasts, let "+c.Addr+" lead to the right server, and "+
+				"bring back ringside's catalog if it is down; the sidecar's log has the cause")
 	case now.Refuses == "OOM" || isFull(now.Usage):
 		detail := "it refuses writes (OOM)"
 		if nearlyFull(now.Usage) { // else the figures are from before
@@ -226,7 +227,10 @@ func ringProblems(t *topology.Topology, p admin.Progress, age time.Duration) []a
 		})
 	}
 	for _, h := range p.Handovers {
-		problem := admin.Problem{Subject: h.From, Detail: h.Fault, Cure: "fix that, or run " + p.WayOut(h)}
+		problem := admin.Problem{
+			Subject: h.From, Detail: h.Fault,
+			Cure: "fix that (see docs/operate/runbook.md#a-change-of-the-cache-servers-is-stuck), or run " + p.WayOut(h),
+		}
 		switch {
 		case h.Stopped:
 			problem.Kind, problem.What = admin.HandoverStopped, "the hand-over from "+h.From+" is stopped"

@@ -57,7 +57,10 @@ func strandedProblem(shard, sidecar string, s pgpool.Stranded) admin.Problem {
 		Cure:   "resume or stop that sidecar; if its machine has vanished, the other sidecars end them within 40 s",
 	}
 	if !s.MayEnd {
-		p.Cure = "end them with pg_terminate_backend, and grant the roles of postgres.users to the role of the shard's dsn"
+		p.Cure = fmt.Sprintf("grant the roles of postgres.users to the role of the shard's dsn, so that sidecars may "+
+			"end them; to end them at once, run `select pg_terminate_backend(pid) from pg_stat_activity where "+
+			"datname = current_database() and client_addr = '%s'` there as a superuser, which also ends the "+
+			"sessions of other programs and sidecars at that address", cmp.Or(s.IP, "ADDRESS"))
 	}
 	return p
 }

@@ -24,7 +24,9 @@ func (r *Reporter) failoverFindings(t *topology.Topology, now time.Time) (f find
 		f.add(admin.Problem{
 			Kind: admin.ShardSequences, Subject: t.Home(), What: "shard " + t.Home() + " gives no ids",
 			Detail: fmt.Sprintf("%v: %v", origin.ErrSequencesBehind, err),
-			Cure:   "let ringside's role read all rows on every shard, and use their sequences; sidecars keep retrying",
+			Cure: "bring back any shard that is down, and let ringside's role read all rows and use the sequences on " +
+				"every shard (see docs/operate/runbook.md#ids-after-a-failover-crash-or-restore); " +
+				"sidecars keep retrying",
 		})
 	}
 	return f

@@ -37,7 +37,7 @@ func fitnessFindings(faults []fitness.Fault) (f findings) {
 	for _, fault := range faults {
 		p := admin.Problem{
 			Kind: admin.ShardUnfit, Subject: fault.Shard, What: fmt.Sprintf("shard %s: %s", fault.Shard, fault.Message),
-			Cure: fault.Cure,
+			Cure: fixOf(fault.Finding),
 		}
 		if fault.Kind == check.RolesDiffer {
 			f.addRoleProblem(p, fault.Level)
@@ -61,4 +61,17 @@ func fitnessFindings(faults []fitness.Fault) (f findings) {
 		}
 	}
 	return f
+}
+
+// fixOf returns the fix of a finding for a table that is in use. Some fixes of package check name no command, because
+// they also explain why a command or a migration is refused. Pure.
+func fixOf(found check.Finding) string {
+	detach := "run " + check.DetachCommand(found.Table) + " (which deletes the copies of a reference table)"
+	switch {
+	case found.Kind == check.NotATable:
+		return "make it an ordinary, logged table again, or " + detach
+	case found.Kind == check.OtherGuard && found.Object == "":
+		return detach + ", then shard it by the column that placed its rows, or make it a reference table"
+	}
+	return found.Cure
 }

@@ -26,7 +26,8 @@ func flapWarnings(t *topology.Topology, statuses map[string]reconcile.Status) []
 		detail := fmt.Sprintf("it has lately failed %d times, and returns if it stays healthy for another %v",
 			statuses[c.Name].Outages, max(left.Round(time.Second), time.Second))
 		all = append(all, cacheProblem(cacheFlaps, c.Name, "answers, but stays out of the ring", detail,
-			"find out why it fails; the others serve its share meanwhile"))
+			"look for restarts in its log, slow commands in its SLOWLOG, and packet loss, or take it out for good with "+
+				"`ringside cache remove "+c.Name+"`; the others serve its share meanwhile"))
 	}
 	return all
 }

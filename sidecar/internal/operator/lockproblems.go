@@ -78,7 +78,8 @@ func (o *Overseer) inspectLocks() (f findings) {
 
 func (q lockQueue) problem(shard, locked string) admin.Problem {
 	holder := "a prepared transaction"
-	cure := "pg_prepared_xacts on that shard lists it"
+	cure := "find it in pg_prepared_xacts on that shard; if its name begins with `ringside:`, follow " +
+		"docs/operate/runbook.md#a-prepared-transaction-is-stuck; otherwise let its owner commit it or roll it back"
 	if q.Holder != 0 {
 		holder = fmt.Sprint("process ", q.Holder)
 		cure = fmt.Sprintf("let its transaction end, or run `select pg_terminate_backend(%d)` on that shard", q.Holder)

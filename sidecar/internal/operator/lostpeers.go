@@ -64,7 +64,7 @@ func (v clusterView) endedWarnings() []admin.Problem {
 		return admin.Problem{
 			Kind: admin.SidecarSilent, Subject: name, What: "sidecar " + name + " seems to have ended without leaving",
 			Detail: "it neither answers nor uses the cache servers, and gossip will soon drop it",
-			Cure:   "unless it was killed on purpose, its log or its pod's events say why",
+			Cure:   "start it again, unless it was stopped on purpose; its log or its pod's events say why it ended",
 		}
 	})
 }

@@ -219,7 +219,7 @@ func noLoginProblem(name string, err error) admin.Problem {
 	}
 	switch {
 	case errors.Is(err, shard.ErrOverloaded):
-		p.Cure = "raise the shard's budget"
+		p.Cure = "raise the shard's budget with `ringside shard set " + name + " --max-connections N`"
 	case pgcatalog.SQLState(err) != "":
 		p.Cure = "correct postgres.users, or their roles on the shard; `ringside doctor` tries each, and prints the cure"
 	}

@@ -36,10 +36,11 @@ func nearRefusalWarning(server, reason string) admin.Problem {
 }
 
 func nearStalledWarning(record topology.Near, obstacle error) admin.Problem {
-	cure := "it goes on by itself once every shard answers"
+	cure := "bring back the shard that does not answer"
 	if record.Kind() == nearcache.Plain {
-		cure = "it goes on by itself once every cache server answers, and the sidecars reach each other"
+		cure = "bring back the cache server or the sidecar that does not answer"
 	}
+	cure += ", or allow what a server refuses; the change then continues by itself"
 	return admin.Problem{
 		Kind: admin.NearStalled, Subject: record.Keys.String(),
 		What:   fmt.Sprintf("a change of the near cache for %v is stalled", record.Keys),

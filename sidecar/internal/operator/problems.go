@@ -59,7 +59,9 @@ func (r *Reporter) ownFindings(t *topology.Topology, p admin.Progress) findings 
 	if reason := r.Tables.Uncopied(); reason != "" {
 		f.add(admin.Problem{
 			Kind: admin.TableUncopied, What: "a shard cannot get its copies of reference tables, and so no rows",
-			Detail: reason, Cure: "`ringside table list` shows when the copies are there",
+			Detail: reason,
+			Cure: "correct the table on the shard that the error names; sidecars keep retrying, and " +
+				"`ringside table list` shows when the copies are there",
 		})
 	}
 	for _, found := range r.Events.Problems() {

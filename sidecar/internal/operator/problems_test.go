@@ -10,6 +10,7 @@ import (
 	"ringside/cache"
 	"ringside/internal/check"
 	"ringside/internal/finding"
+	"ringside/internal/pgpool"
 	"ringside/shard/catalog"
 	"ringside/shard/cdc"
 	"ringside/shard/mover"
@@ -55,7 +56,13 @@ func TestEachFaultOfAPoolIsReportedOnce(t *testing.T) {
 			shortage: finding.Finding{Cause: "they take turns", Fix: "raise the budget"},
 			want:     "shard s1 has too few connections: they take turns; raise the budget"},
 		"shedding": {pool: origin.PoolStats{LastShed: now, Diagnosis: origin.LongTransaction},
-			want: "shard s1 sheds requests: clients get OVERLOADED, because a transaction stays open"},
+			want: "shard s1 sheds requests: clients get OVERLOADED, because a transaction stays open; let it end, or " +
+				"roll it back with `select pg_terminate_backend(PID)` on that shard; `ringside nodes`"},
+		"shedding behind a known process": {
+			pool: origin.PoolStats{LastShed: now, Diagnosis: origin.LongTransaction,
+				Activity: pgpool.Activity{Blocker: pgpool.Process{PID: 42}}},
+			want: "shard s1 sheds requests: clients get OVERLOADED, because a transaction stays open; let it end, or " +
+				"roll it back with `select pg_terminate_backend(42)` on that shard"},
 		"shed long ago": {pool: origin.PoolStats{LastShed: since}},
 	} {
 		c.pool.Name = "s1"
@@ -170,7 +177,8 @@ func TestAHandoverThatFailsIsStuckOnlyAfterAWhile(t *testing.T) {
 	p := admin.Progress{Handovers: []admin.HandoverProgress{
 		{From: "c1", Fault: "NOPERM", Stopped: true}, {From: "c2", Fault: "timeout"}, {From: "c3"},
 	}}
-	const stopped = "the hand-over from c1 is stopped: NOPERM; fix that, or run `ringside cache cancel`"
+	const stopped = "the hand-over from c1 is stopped: NOPERM; fix that " +
+		"(see docs/operate/runbook.md#a-change-of-the-cache-servers-is-stuck), or run `ringside cache cancel`"
 	wantProblems(t, "at once", ringProblems(top, p, time.Second), stopped)
 	wantProblems(t, "later", ringProblems(top, p, time.Minute), stopped, "the hand-over from c2 is stuck: timeout")
 }
@@ -210,11 +218,30 @@ func TestOnlyFaultsThatAffectStatementsAreProblems(t *testing.T) {
 	wantProblems(t, "warnings", got.Warnings, "shard s1: no key: no rows can move meanwhile; add one")
 }
 
+func TestAnUnfitTableHasACommandAsItsFix(t *testing.T) {
+	detach := "run " + check.DetachCommand("public.t")
+	for _, c := range []struct {
+		kind         check.Kind
+		object, want string
+	}{
+		{check.NotATable, "", "make it an ordinary, logged table again, or " + detach},
+		{check.OtherGuard, "", detach},
+		{check.OtherGuard, "ringside_vnode", "its own fix"},
+	} {
+		found := check.Finding{
+			Kind: c.kind, Level: check.Wrong, Table: "public.t", Object: c.object, Message: "unfit", Cure: "its own fix",
+		}
+		got := fitnessFindings([]fitness.Fault{{Shard: "s1", Finding: found}})
+		wantProblems(t, string(c.kind), got.Problems, "shard s1: unfit; "+c.want)
+	}
+}
+
 func TestMoveFindings(t *testing.T) {
 	now := time.Unix(10_000, 0)
 	wantProblems(t, "held up", stallProblems(mover.Stall{Move: 3, Why: "a lock", Since: now.Add(-time.Second)}, now))
 	wantProblems(t, "stuck", stallProblems(mover.Stall{Move: 3, Why: "a lock", Since: now.Add(-time.Minute)}, now),
-		"move 3 is stuck: a lock; fix that, or run `ringside move cancel 3`")
+		"move 3 is stuck: a lock; fix that (see docs/operate/runbook.md#a-move-is-stuck), "+
+			"or run `ringside move cancel 3`")
 
 	done := catalog.Part{Move: 3, State: catalog.PartDone}
 	failed := func(move int64, ago time.Duration) catalog.Part {

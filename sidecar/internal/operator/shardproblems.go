@@ -76,13 +76,22 @@ func closedShardProblem(name string, err error) admin.Problem {
 func explainQueue(p origin.PoolStats) (cause, cure string) {
 	switch p.Diagnosis {
 	case origin.LongTransaction:
-		return "a transaction stays open", "end the process that `ringside nodes` names as the blocker"
+		return "a transaction stays open", endBlockerFix(p.Activity.Blocker.PID)
 	case origin.HotKey:
 		return "writers wait for the same row", "write that row less often; `ringside top` names the hot keys"
 	case origin.BudgetTooSmall:
 		return "its connections are too few", "raise them with `ringside shard set " + p.Name + " --max-connections N`"
 	}
 	return "the shard is saturated", "reduce the load, raise the ttl of its keyspaces, or add a shard"
+}
+
+// endBlockerFix says how to end a long transaction. pid is that of its process, or 0 if that is not known.
+func endBlockerFix(pid int) string {
+	const fix = "let it end, or roll it back with `select pg_terminate_backend(%v)` on that shard"
+	if pid == 0 {
+		return fmt.Sprintf(fix, "PID") + "; `ringside nodes` or pg_stat_activity shows the PID"
+	}
+	return fmt.Sprintf(fix, pid)
 }
 
 const catalogToo = ". The catalog cannot be asked either, so the ring cannot change"
@@ -139,8 +148,8 @@ func invalidationFindings(s cdc.State, silence time.Duration) (f findings) {
 			}
 			p.Kind, p.What = admin.InvalidationLate, "invalidation is degraded on shard "+s.Shard
 			p.Detail = "changes made by others may be noticed late, so rows are cached only briefly: " + found.Cause
-			p.Cure = cmp.Or(p.Cure, "if that lasts, look in pg_replication_slots there for another program that reads "+
-				cmp.Or(s.Slot, "the slot")+", and in pg_stat_activity for a long transaction")
+			p.Cure = cmp.Or(p.Cure, "if that lasts, stop any other program that reads "+cmp.Or(s.Slot, "the slot")+
+				" (see pg_replication_slots there), and let long transactions end (see pg_stat_activity)")
 		case cdc.KeyspaceLeft:
 			left := finding.Parse(found.Cause)
 			p.Kind = admin.InvalidationOff
@@ -172,6 +181,9 @@ func invalidationFindings(s cdc.State, silence time.Duration) (f findings) {
 	return f
 }
 
+// fixMoveCause begins the fix of a move that is stuck or has failed. The runbook has an action for each cause.
+const fixMoveCause = "fix that (see docs/operate/runbook.md#a-move-is-stuck)"
+
 // stallProblems reports a move that has been held up for long.
 func stallProblems(s mover.Stall, now time.Time) []admin.Problem {
 	if now.Sub(s.Since) < movePatience {
@@ -180,12 +192,12 @@ func stallProblems(s mover.Stall, now time.Time) []admin.Problem {
 	if s.Table != "" {
 		return []admin.Problem{{
 			Kind: admin.TableStuck, Subject: s.Table, What: "the change of table " + s.Table + " is stuck",
-			Detail: s.Why, Cure: "fix that; the change then resumes",
+			Detail: s.Why, Cure: fixMoveCause + "; the change then resumes",
 		}}
 	}
 	return []admin.Problem{{
 		Kind: admin.MoveStuck, Subject: fmt.Sprint(s.Move), What: fmt.Sprintf("move %d is stuck", s.Move),
-		Detail: s.Why, Cure: fmt.Sprintf("fix that, or run `ringside move cancel %d`", s.Move),
+		Detail: s.Why, Cure: fmt.Sprintf("%s, or run `ringside move cancel %d`", fixMoveCause, s.Move),
 	}}
 }
 
@@ -202,7 +214,7 @@ func failedMoveFindings(parts []catalog.Part, now time.Time) (f findings) {
 	p := admin.Problem{
 		Kind: admin.MoveFailed, Subject: fmt.Sprint(part.Move), What: fmt.Sprintf("move %d has failed", part.Move),
 		Detail: fmt.Sprintf("rows for shard %s stay on shard %s: %s", part.To, part.From, part.Why),
-		Cure:   "fix that, and repeat the command that began the move, with the same flags",
+		Cure:   fixMoveCause + ", and repeat the command that began the move, with the same flags",
 	}
 	if now.Sub(part.Ended) < lately {
 		f.add(p)

@@ -35,7 +35,8 @@ func sqlLoginWarnings(s sqlstats.Snapshot) (all []admin.Problem) {
 			all = append(all, admin.Problem{
 				Kind: admin.SQLLoginRefused, Subject: p.Shard + "/" + p.User, Detail: p.Refusal,
 				What: fmt.Sprintf("shard %s has lately refused the SQL user %s", p.Shard, p.User),
-				Cure: "run `ringside doctor`, which tries each of postgres.users on each shard",
+				Cure: "correct the user's password in postgres.users, or its role or pg_hba.conf on that shard; " +
+					"`ringside doctor` tries each user",
 			})
 		}
 	}

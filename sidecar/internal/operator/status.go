@@ -128,7 +128,8 @@ func (o *Overseer) readinessProblems() []admin.Problem {
 	name := o.reporter.Config.Name
 	return []admin.Problem{{
 		Kind: admin.SidecarNotReady, Subject: name, What: "sidecar " + name + " is not ready", Detail: err.Error(),
-		Cure: "if that lasts, its log says what it waits for",
+		Cure: "if that lasts, start the server that it waits for, or correct that server's address or login in the " +
+			"configuration file (see docs/operate/runbook.md#a-sidecar-is-not-ready)",
 	}}
 }
 

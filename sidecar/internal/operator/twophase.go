@@ -27,7 +27,7 @@ func unresolvedProblem(u rows.Unresolved) admin.Problem {
 	if u.Branch == "" {
 		p.What = "a commit that shard " + u.Shard + " has decided is not complete"
 		p.Detail = fmt.Sprintf("cached copies of its rows may be stale: %v", u.Err)
-		p.Cure = "fix that; sidecars keep retrying"
+		p.Cure = "bring back the server that the error names, or allow what it refuses; sidecars keep retrying"
 		return p
 	}
 	p.What = "a prepared transaction on shard " + u.Shard + " cannot be finished"
