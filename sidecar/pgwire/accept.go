@@ -45,7 +45,7 @@ var (
 // accept starts a goroutine that logs in a new connection, or refuses the connection at once if even maxSurplus is
 // exceeded. The listener calls it on the first event loop.
 func (s *Server) accept(a *evloop.Accepted) {
-	v := &visitor{server: s, admitted: s.admit()}
+	v := &loginConn{server: s, admitted: s.admit()}
 	if !v.admitted && s.surplus.Add(1) > maxSurplus {
 		s.surplus.Add(-1)
 		s.refusedClients.Add(1)
@@ -100,9 +100,9 @@ func (s *Server) Descriptors() (own, clients int) {
 	return listener + loop*len(s.engines.each) + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
 }
 
-// visitor is an accepted connection that no engine has taken over: it is logging in, or it is a cancel request, a
+// loginConn is an accepted connection that no engine has taken over: it is logging in, or it is a cancel request, a
 // client of the console or a client of another database. One goroutine serves it.
-type visitor struct {
+type loginConn struct {
 	// server is the server that has accepted the connection.
 	server *Server
 	// conn is the connection in blocking form. It is nil until the login begins.
@@ -114,7 +114,7 @@ type visitor struct {
 // admit makes sure that the connection counts against MaxClients, or returns the refusal. The login calls it, which
 // gives a surplus connection a second chance: its place may have been held by a cancel request, or by a client whose
 // close the event loop had not seen yet.
-func (v *visitor) admit() *login.Error {
+func (v *loginConn) admit() *login.Error {
 	s := v.server
 	if v.admitted {
 		return nil
@@ -129,7 +129,7 @@ func (v *visitor) admit() *login.Error {
 
 // leave stops counting the connection, as a client or as surplus. It is called unless an engine has taken the client
 // over.
-func (v *visitor) leave() {
+func (v *loginConn) leave() {
 	if v.admitted {
 		v.server.release()
 	} else {
@@ -139,7 +139,7 @@ func (v *visitor) leave() {
 
 // serve logs the connection in and serves what it asks for: a cancel request, the console, another database, or the
 // sharded database. It reports true if an engine has taken the client over. Otherwise the connection is closed.
-func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
+func (v *loginConn) serve(a *evloop.Accepted) (adopted bool) {
 	s := v.server
 	r, err := v.logIn(a)
 	switch {
@@ -170,7 +170,7 @@ func (v *visitor) serve(a *evloop.Accepted) (adopted bool) {
 
 // logIn negotiates TLS, reads the start-up message and authenticates the client, all within loginTimeout or
 // surplusTimeout. The connection of the returned request has no deadline.
-func (v *visitor) logIn(a *evloop.Accepted) (*login.Request, error) {
+func (v *loginConn) logIn(a *evloop.Accepted) (*login.Request, error) {
 	conn, err := a.NetConn()
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ func (w *worker) releaseMemory() {
 	c.Memory.Set(memory.Trees, 0)
 	c.Memory.Set(memory.Statements, c.statements.bytes())
 	if c.Memory.Has(memory.Rows) {
-		c.Memory.Set(memory.Rows, c.portals.holds())
+		c.Memory.Set(memory.Rows, c.portals.heldBytes())
 	}
 }
 

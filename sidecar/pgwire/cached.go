@@ -231,7 +231,7 @@ func (r *cachedRead) writeRow(limit uint32) {
 	} else {
 		w.record.loaded(min(len(row), 1))
 	}
-	w.Unmark()
+	w.ForbidRetry()
 	if len(row) == 0 {
 		w.Out.WriteComplete("SELECT 0")
 	} else if w.Out.Write(row); limit == 1 {
@@ -241,8 +241,8 @@ func (r *cachedRead) writeRow(limit uint32) {
 	}
 }
 
-// fromRow begins the reason that EXPLAIN (ROUTE) gives for a statement that a cached row answers.
-const fromRow = "served from the cache, as "
+// cachedRowReason begins the reason that EXPLAIN (ROUTE) gives for a statement that a cached row answers.
+const cachedRowReason = "served from the cache, as "
 
 // explainCached returns the reason column of EXPLAIN (ROUTE), given the router's reason. For a SELECT by key that has
 // opted in, the result names the cached row that would answer, or says why none would.
@@ -254,5 +254,5 @@ func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason s
 	if d == nil {
 		return reason + "; not from the cache: " + why, err
 	}
-	return fromRow + string(w.cached.keyText), nil
+	return cachedRowReason + string(w.cached.keyText), nil
 }

@@ -14,8 +14,8 @@ import (
 const (
 	// uniqueViolation is the SQLSTATE of a duplicate key.
 	uniqueViolation = "23505"
-	// maxAside bounds the bytes of an answer that a caughtInsert holds back: one row, and the notices of triggers.
-	maxAside = 32 << 20
+	// maxHeldAnswer bounds the bytes of an answer that a caughtInsert holds back: one row, and the notices of triggers.
+	maxHeldAnswer = 32 << 20
 )
 
 // caughtInsert runs a syntax.CaughtInsert: a Query that wraps an INSERT in a temporary function, to catch a unique
@@ -62,7 +62,7 @@ func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 // CREATE FUNCTION, SELECT and DROP FUNCTION.
 func (x caughtInsert) run() error {
 	out := &x.w.Out
-	if _, err := x.aside("savepoint ringside_caught"); err != nil {
+	if _, err := x.runHidden("savepoint ringside_caught"); err != nil {
 		return err
 	}
 	out.WriteComplete("CREATE FUNCTION")
@@ -71,7 +71,7 @@ func (x caughtInsert) run() error {
 	}
 	// The statistics count the whole Query as its INSERT.
 	x.w.record.execute(&x.w.current, 0, false)
-	empty, err := x.aside(x.Columns)
+	empty, err := x.runHidden(x.Columns)
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (x caughtInsert) run() error {
 	out.Write(description)
 	row, err := x.insert(len(wire.ColumnsOf(description)))
 	if err == nil {
-		_, err = x.aside("release ringside_caught")
+		_, err = x.runHidden("release ringside_caught")
 	}
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (x caughtInsert) run() error {
 // in the last column.
 func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	values := make([][]byte, columns)
-	inserted, err := x.aside(x.Insert)
+	inserted, err := x.runHidden(x.Insert)
 	if err == nil {
 		// The INSERT returns no row if ON CONFLICT or a trigger has skipped it.
 		if row = inserted.last(wire.DataRow); row == nil {
@@ -107,21 +107,21 @@ func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 		return nil, err
 	}
 	// The batch cleans up after the failed statement as if the client got the error, but the error message is dropped.
-	x.w.Unmark()
+	x.w.ForbidRetry()
 	_, err = x.w.Rewind(err)
 	violation := sqlerr.ForClient(err)
 	if violation.Code != uniqueViolation {
 		return nil, err
 	}
 	x.divert(&heldAnswer{}, func() { x.w.Fail(err) })
-	_, err = x.aside("rollback to ringside_caught")
+	_, err = x.runHidden("rollback to ringside_caught")
 	values[columns-1] = append([]byte{}, violation.Detail...)
 	return wire.AppendRow(nil, values), err
 }
 
-// aside runs the statement sql in the client's transaction, and returns its answer instead of relaying it. The client
-// gets only the notices.
-func (x caughtInsert) aside(sql string) (answer *heldAnswer, err error) {
+// runHidden runs the statement sql in the client's transaction, and returns its answer instead of relaying it. The
+// client gets only the notices.
+func (x caughtInsert) runHidden(sql string) (answer *heldAnswer, err error) {
 	w := x.w
 	if _, err := w.Router().Analyze([]byte(sql), &w.current); err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (x caughtInsert) aside(sql string) (answer *heldAnswer, err error) {
 	})
 	if answer.tooLong {
 		return nil, sqlerr.Refuse(sqlerr.NotSupported, "Send a plain INSERT.",
-			"an INSERT in a temporary function cannot return more than %d MiB", maxAside>>20)
+			"an INSERT in a temporary function cannot return more than %d MiB", maxHeldAnswer>>20)
 	}
 	for m := range answer.all {
 		if m.Kind() == wire.Notice {
@@ -171,7 +171,7 @@ type heldAnswer struct {
 
 // Write appends p to the messages, or sets tooLong if p does not fit. It implements wire.Writer.
 func (a *heldAnswer) Write(p []byte) {
-	if a.tooLong = a.tooLong || len(a.messages)+len(p) > maxAside; !a.tooLong {
+	if a.tooLong = a.tooLong || len(a.messages)+len(p) > maxHeldAnswer; !a.tooLong {
 		a.messages = append(a.messages, p...)
 	}
 }

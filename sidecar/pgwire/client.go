@@ -32,16 +32,16 @@ type client struct {
 	engine *engine
 	// conn is the network connection to the application.
 	conn *evloop.Conn
-	// closed is called once, when the engine has removed the client. It frees the client's place among MaxClients.
-	closed func()
+	// onRemoved is called once, when the engine has removed the client. It frees the client's place among MaxClients.
+	onRemoved func()
 	// secret is the secret key of BackendKeyData. A CancelRequest must have it, together with the client's ID.
 	secret uint32
 	// tls is true if the connection is encrypted.
 	tls bool
 
-	// told has the value of each parameter, by name, as ParameterStatus last reported it to the client. The map may be
-	// shared with other clients, so it must not be changed.
-	told map[string]string
+	// reportedParameters has the value of each parameter, by name, as ParameterStatus last reported it to the client.
+	// The map may be shared with other clients, so it must not be changed.
+	reportedParameters map[string]string
 	// statements are the statements that the client has prepared with Parse.
 	statements statements
 	// portals are the portals that the client has bound in its present transaction.
@@ -56,23 +56,23 @@ type client struct {
 	// timer disconnects the client when it has idled too long. After EOF it measures eofGrace instead, and after a
 	// refused message skipGrace. It is nil until it is first needed.
 	timer *evloop.Timer
-	// ownLimit is the error to disconnect with when the running idle timer fires, if the limit is one of the client's
-	// own settings, such as idle_session_timeout. It is nil if the limit is Config.IdleTransaction.
-	ownLimit *pgconn.PgError
+	// ownLimitError is the error to disconnect with when the running idle timer fires, if the limit is one of the
+	// client's own settings, such as idle_session_timeout. It is nil if the limit is Config.IdleTransaction.
+	ownLimitError *pgconn.PgError
 	// connected is when the engine took the client over, after its login.
 	connected time.Time
 	// requested is when the client's latest batch began.
 	requested time.Time
 
-	// skip is how many bytes of a refused message are still to arrive. They are discarded, and then the connection is
-	// closed.
-	skip int
-	// timing is true while timer is measuring an idle limit.
-	timing bool
+	// bytesToSkip is how many bytes of a refused message are still to arrive. They are discarded, and then the
+	// connection is closed.
+	bytesToSkip int
+	// idleTimerRuns is true while timer is measuring an idle limit.
+	idleTimerRuns bool
 	// eof is true once the client has closed its sending side, so that no more input will come.
 	eof bool
-	// hungUp is true once the event loop has reported, by OnClose, that the connection is closed.
-	hungUp bool
+	// connClosed is true once the event loop has reported, by OnClose, that the connection is closed.
+	connClosed bool
 }
 
 // gone reports whether the client has been disconnected, so that it gets no more answers.
@@ -86,7 +86,7 @@ func (c *client) Wake() {
 	if e.runner.Abandoned() || c.worker == nil && e.clients[c.ID] != c {
 		return
 	}
-	w := c.employ()
+	w := c.ensureWorker()
 	if w.co.Resume(); !w.idle {
 		return
 	}
@@ -96,13 +96,13 @@ func (c *client) Wake() {
 	if !e.workers.Put(w) {
 		w.co.Stop()
 	}
-	if c.hungUp {
+	if c.connClosed {
 		e.remove(c)
 	}
 }
 
-// employ returns the client's worker, and gives it one if it has none.
-func (c *client) employ() *worker {
+// ensureWorker returns the client's worker, and gives it one if it has none.
+func (c *client) ensureWorker() *worker {
 	if c.worker == nil {
 		if c.worker = c.engine.workers.Take(); c.worker == nil {
 			c.worker = newWorker(c.engine)
@@ -123,15 +123,15 @@ func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 		return len(in)
 	}
 	if c.gone() {
-		if c.skip > 0 {
-			c.skip -= len(in)
+		if c.bytesToSkip > 0 {
+			c.bytesToSkip -= len(in)
 			c.closeAfterMessage()
 		}
 		return len(in)
 	}
 	c.engine.counts.Received += uint64(len(in))
 	c.stopTimer()
-	w := c.employ()
+	w := c.ensureWorker()
 	w.in.buf = append(w.in.buf, in...)
 	if c.Wake(); c.worker != nil && !w.in.awaited && len(w.in.unread()) > maxUnread {
 		c.conn.PauseRead()
@@ -164,7 +164,7 @@ func (c *client) OnEOF(*evloop.Conn) {
 // OnClose ends the client's work, so that its sessions are released and the engine removes it. The event loop calls it
 // last, when the connection is closed.
 func (c *client) OnClose(*evloop.Conn, error) {
-	c.hungUp = true
+	c.connClosed = true
 	c.Disconnect(nil)
 	c.Wake()
 }
@@ -197,7 +197,7 @@ func (c *client) refuseMessage(rest int, reason *pgconn.PgError) {
 	if !c.gone() {
 		c.engine.deps.Log.Warn("a SQL client is disconnected for a large message",
 			"user", c.User, "reason", reason.Message)
-		c.skip = rest
+		c.bytesToSkip = rest
 		c.Disconnect(reason)
 	}
 }
@@ -209,8 +209,8 @@ func (c *client) closeAfterMessage() {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
-	if c.skip <= 0 || c.eof || c.hungUp {
-		c.skip = 0
+	if c.bytesToSkip <= 0 || c.eof || c.connClosed {
+		c.bytesToSkip = 0
 		c.conn.CloseAfterFlush(linger)
 		return
 	}
@@ -266,9 +266,9 @@ func (c *client) limitIdleness() {
 	}
 }
 
-// awaitQuery starts the idle timer after ReadyForQuery, and does not wait. From that point a server also measures the
-// client's own idle timeouts, so the timer runs for the shorter of those and Config.IdleTransaction.
-func (c *client) awaitQuery() {
+// limitIdlenessAfterReady starts the idle timer after ReadyForQuery, and does not wait. From that point a server also
+// measures the client's own idle timeouts, so the timer runs for the shorter of those and Config.IdleTransaction.
+func (c *client) limitIdlenessAfterReady() {
 	own, reason := c.IdleLimit()
 	if sidecars := c.engine.cfg.IdleTransaction; own > 0 && (c.Session() == nil || sidecars == 0 || own <= sidecars) {
 		c.startTimer(own, reason)
@@ -277,35 +277,35 @@ func (c *client) awaitQuery() {
 	}
 }
 
-// startTimer has idleTooLong called after limit. ownLimit is the error to disconnect with if limit is a setting of the
-// client, and otherwise nil. startTimer does nothing if limit is 0, the idle timer is already running, or the client is
-// leaving.
+// startTimer has idleTooLong called after limit. ownLimitError is the error to disconnect with if limit is a setting of
+// the client, and otherwise nil. startTimer does nothing if limit is 0, the idle timer is already running, or the
+// client is leaving.
 func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	switch {
-	case limit == 0 || c.timing || c.eof || c.gone():
+	case limit == 0 || c.idleTimerRuns || c.eof || c.gone():
 		return
 	case c.timer == nil:
 		c.timer = c.engine.runner.AfterFunc(limit, c.idleTooLong)
 	default:
 		c.timer.Reset(limit)
 	}
-	c.timing = true
-	c.ownLimit = ownLimit
+	c.idleTimerRuns = true
+	c.ownLimitError = ownLimit
 }
 
 // stopTimer stops the idle timer if it is running.
 func (c *client) stopTimer() {
-	if c.timing {
+	if c.idleTimerRuns {
 		c.timer.Stop()
-		c.timing = false
+		c.idleTimerRuns = false
 	}
 }
 
 // idleTooLong disconnects the client when its idle timer fires, unless the limit is the sidecar's and the client has no
 // session any more.
 func (c *client) idleTooLong() {
-	if c.timing = false; c.ownLimit != nil {
-		c.Disconnect(c.ownLimit)
+	if c.idleTimerRuns = false; c.ownLimitError != nil {
+		c.Disconnect(c.ownLimitError)
 		return
 	}
 	if c.Session() == nil {

@@ -65,7 +65,7 @@ func (v lockView) Break(described deadlock.Client, cycle *deadlock.Cycle) {
 	e := v.engines.of(described.ID)
 	e.runner.Submit(func() {
 		if c := e.clients[described.ID]; c != nil {
-			c.Break(described, cycle)
+			c.BreakDeadlock(described, cycle)
 		}
 	})
 }

@@ -79,12 +79,12 @@ type descriptionEntry struct {
 	renewing bool
 }
 
-// standing reports whether d may be used at the time now (valid), and whether the shard should be asked again (due).
+// freshness reports whether d may be used at the time now (valid), and whether the shard should be asked again (due).
 // epoch is that of the shard's present view.
 //
 // A commit that alters a keyspace's table is acknowledged only when each sidecar has heard of a new view, or its view
 // lease has expired. So a description from before that commit is never used after the acknowledgement.
-func (d *description) standing(epoch uint64, now time.Time) (valid, due bool) {
+func (d *description) freshness(epoch uint64, now time.Time) (valid, due bool) {
 	age := now.Sub(d.asked)
 	valid = d.Description != nil && d.epoch == epoch && age < descriptionLife
 	return valid, !valid || age >= renewAfter
@@ -125,8 +125,8 @@ func (r *cachedRead) description(
 		plan: st.Plan, keyspace: ks, shard: shard, user: c.User, settings: c.Parsing(),
 	}
 	key.declared = copy(key.types[:], st.Types)
-	if n := e.alterations.Load(); n != e.describedAt {
-		e.describedAt = n
+	if n := e.alterations.Load(); n != e.seenAlterations {
+		e.seenAlterations = n
 		clear(e.descriptions)
 	}
 	entry := e.descriptions[key]
@@ -137,7 +137,7 @@ func (r *cachedRead) description(
 		entry = &descriptionEntry{}
 		e.descriptions[key] = entry
 	}
-	switch valid, due := entry.standing(view.Epoch, now); {
+	switch valid, due := entry.freshness(view.Epoch, now); {
 	case valid && (!due || entry.renewing):
 		return entry.description, nil
 	case entry.renewing:

@@ -24,7 +24,7 @@ func TestADescriptionLastsOneSecondAndOneView(t *testing.T) {
 		"another view": {known, 8, 0, false, true},
 		"no answer":    {description{asked: asked, epoch: 7}, 7, 0, false, true},
 	} {
-		if valid, due := c.standing(c.epoch, asked.Add(c.age)); valid != c.valid || due != c.due {
+		if valid, due := c.freshness(c.epoch, asked.Add(c.age)); valid != c.valid || due != c.due {
 			t.Errorf("%s: valid %v and due %v", name, valid, due)
 		}
 	}

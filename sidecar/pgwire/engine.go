@@ -52,9 +52,9 @@ type engine struct {
 	hasher *ring.Hasher
 	// descriptions caches what the shards have said of the SELECTs that cached rows may answer.
 	descriptions map[descriptionKey]*descriptionEntry
-	// describedAt is the value that engines.alterations had when descriptions was last emptied. When the two differ,
-	// DDL may have outdated the descriptions.
-	describedAt uint64
+	// seenAlterations is the value that engines.alterations had when descriptions was last emptied. When the two
+	// differ, DDL may have outdated the descriptions.
+	seenAlterations uint64
 	// results is this event loop's access to cached results. It is nil if none are served.
 	results *results.Cache
 
@@ -67,9 +67,9 @@ type engine struct {
 
 	// closing is true once the engine is draining or has stopped, so that it takes no new client.
 	closing bool
-	// drained is called when the last client has left. It is nil until drain is called, so it also tells the workers to
-	// disconnect their clients.
-	drained func()
+	// onDrained is called when the last client has left. It is nil until drain is called, so it also tells the workers
+	// to disconnect their clients.
+	onDrained func()
 }
 
 // newEngine returns the engine for an event loop that does not run yet. The caller appends it to all.each.
@@ -109,7 +109,7 @@ func newEngine(all *engines, loop *evloop.Loop, cfg Config, deps Deps) *engine {
 			VerifyRate: cfg.VerifyRate, ConsistentReads: cfg.ConsistentReads,
 		}, results.Deps{
 			Services: *deps.Results, Runner: e.runner, Topology: deps.Topology, NewLink: reader.NewResultLink,
-			Budget: all.storing, Catalogs: all.catalogs, RenewSessions: e.txns.RenewSessions,
+			Budget: all.resultBudget, Catalogs: all.catalogs, RenewSessions: e.txns.RenewSessions,
 			Counts: &e.counts, Panics: e.panics, Log: deps.Log,
 		})
 	}
@@ -146,7 +146,7 @@ func (e *engine) adopt(r *login.Request, shard string, closed func()) {
 	_, _ = rand.Read(secret[:])
 	user, _ := e.deps.User(r.User)
 	c := &client{
-		engine: e, secret: binary.BigEndian.Uint32(secret[:]), tls: r.TLS, connected: e.runner.Now(), closed: closed,
+		engine: e, secret: binary.BigEndian.Uint32(secret[:]), tls: r.TLS, connected: e.runner.Now(), onRemoved: closed,
 	}
 	c.Client = e.txns.NewClient(
 		txn.Login{ID: e.newID(), User: r.User, Shard: shard, SessionMode: user.SessionMode, Settings: r.Settings}, c)
@@ -169,9 +169,9 @@ func (e *engine) remove(c *client) {
 	delete(e.clients, c.ID)
 	e.load.Add(-1)
 	c.Remove()
-	c.closed()
-	if e.drained != nil && len(e.clients) == 0 {
-		e.drained()
+	c.onRemoved()
+	if e.onDrained != nil && len(e.clients) == 0 {
+		e.onDrained()
 	}
 }
 
@@ -211,9 +211,9 @@ func (e *engine) onPanic(h evloop.Handler, recovered any) {
 // drain disconnects each client as soon as it is outside a transaction, and calls done after the last one.
 func (e *engine) drain(done func()) {
 	e.closing = true
-	e.drained = sync.OnceFunc(done)
+	e.onDrained = sync.OnceFunc(done)
 	if len(e.clients) == 0 {
-		e.drained()
+		e.onDrained()
 	}
 	for _, c := range e.clients {
 		c.Wake()

@@ -50,8 +50,9 @@ type engines struct {
 	deadlocks *deadlock.Detector
 	// memory is the budget of Config.MaxMemory, from which all clients reserve for large statements.
 	memory *memory.Budget
-	// storing limits how many bytes of results the sidecar stores in the cache in a second, and how long they live.
-	storing *resultcache.Budget
+	// resultBudget limits how many bytes of results the sidecar stores in the cache in a second, and how long they
+	// live.
+	resultBudget *resultcache.Budget
 	// panics logs and counts the panics that the SQL port recovers from.
 	panics *panics.Reporter
 	// alterations counts the transactions that may have committed DDL. Each engine drops its cached descriptions when
@@ -62,9 +63,9 @@ type engines struct {
 // newEngines returns the engines for cfg.Loops event loops. It opens the loops' file descriptors, and starts nothing.
 func newEngines(cfg Config, deps Deps) (*engines, error) {
 	all := &engines{
-		memory:  memory.NewBudget(cmp.Or(cfg.MaxMemory, math.MaxInt), cfg.QueryWait),
-		storing: &resultcache.Budget{Rate: cfg.ResultRate, TTL: cfg.ResultTTL},
-		panics:  panics.NewReporter(deps.Registerer, deps.Log),
+		memory:       memory.NewBudget(cmp.Or(cfg.MaxMemory, math.MaxInt), cfg.QueryWait),
+		resultBudget: &resultcache.Budget{Rate: cfg.ResultRate, TTL: cfg.ResultTTL},
+		panics:       panics.NewReporter(deps.Registerer, deps.Log),
 	}
 	watcher := schema.WatcherOf(deps.Shards, deps.Shards)
 	all.catalogs = results.NewCatalogs(watcher)

@@ -63,7 +63,7 @@ func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 		if err == nil {
 			reason, err = w.explainCached(st, params, reason)
 		}
-		if !strings.HasPrefix(reason, fromRow) {
+		if !strings.HasPrefix(reason, cachedRowReason) {
 			reason += ofResult
 		}
 		if row[2] = []byte(reason); err != nil {

@@ -32,7 +32,7 @@ func (w *worker) parse(m wire.Message) error {
 	if len(name) == 0 {
 		// As on a server, the unnamed statement is gone even if this Parse fails.
 		c.statements.set("", nil)
-	} else if err := c.statements.mayName(name, len(sql), &w.e.cfg); err != nil {
+	} else if err := c.statements.checkNewName(name, len(sql), &w.e.cfg); err != nil {
 		return err
 	}
 	st := last
@@ -65,9 +65,9 @@ func (w *worker) parse(m wire.Message) error {
 	return err
 }
 
-// cureOfStatements begins the hint of an error about too many statements or portals. The name of a setting completes
-// it.
-const cureOfStatements = "Close those that are not needed, or raise postgres."
+// statementsHintPrefix begins the hint of an error about too many statements or portals. The name of a setting
+// completes it.
+const statementsHintPrefix = "Close those that are not needed, or raise postgres."
 
 // newStatement analyzes the text of a Parse, and returns a statement that shares no memory with the client's input.
 // types are the declared parameter types, and named is false for the unnamed statement. It fails if sql has several
@@ -149,7 +149,7 @@ func (w *worker) bind(m wire.Message) error {
 	}
 	tx := w.c.Transaction()
 	if len(b.Portal) > 0 && len(w.c.portals.named) >= w.e.cfg.MaxStatements {
-		return sqlerr.Refuse(sqlerr.LimitExceeded, cureOfStatements+"max_statements.",
+		return sqlerr.Refuse(sqlerr.LimitExceeded, statementsHintPrefix+"max_statements.",
 			"a transaction can have at most %d portals", w.e.cfg.MaxStatements)
 	}
 	if len(b.Portal) > 0 && w.c.portals.get(b.Portal).binding != nil {
@@ -206,9 +206,9 @@ func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
 	return err
 }
 
-// reference decodes a Describe or Close message. of is wire.OfStatement or wire.OfPortal, and name names that statement
-// or portal.
-func reference(m wire.Message) (of byte, name []byte, err error) {
+// decodeTarget decodes a Describe or Close message. of is wire.OfStatement or wire.OfPortal, and name names that
+// statement or portal.
+func decodeTarget(m wire.Message) (of byte, name []byte, err error) {
 	body := m.Body()
 	of = body.Byte()
 	name = body.Text()
@@ -220,7 +220,7 @@ func reference(m wire.Message) (of byte, name []byte, err error) {
 
 // describe serves a Describe message, of a prepared statement or of a portal.
 func (w *worker) describe(m wire.Message) error {
-	of, name, err := reference(m)
+	of, name, err := decodeTarget(m)
 	switch {
 	case err != nil:
 		return err
@@ -228,8 +228,8 @@ func (w *worker) describe(m wire.Message) error {
 		return w.describeStatement(name)
 	}
 	switch p := w.c.portals.get(name); {
-	case p.exhausted != nil:
-		return w.describeExhausted(m, p)
+	case p.servedArguments != nil:
+		return w.describeServed(m, p)
 	case p.statement != nil && !p.statement.Is(plan.Query):
 		return w.describeControl(p.statement, p.binding)
 	}
@@ -237,12 +237,12 @@ func (w *worker) describe(m wire.Message) error {
 	return err
 }
 
-// describeExhausted serves the Describe m of the unnamed portal p, whose rows the sidecar has given without a session.
+// describeServed serves the Describe m of the unnamed portal p, whose rows the sidecar has given without a session.
 // No session has that portal, so a session binds it just to describe it.
-func (w *worker) describeExhausted(m wire.Message, p portal) error {
+func (w *worker) describeServed(m wire.Message, p portal) error {
 	s, there, err := w.prepareToDescribe(p.statement)
 	if err == nil {
-		s.Bind(nil, there, p.exhausted, backend.Discard)
+		s.Bind(nil, there, p.servedArguments, backend.Discard)
 		s.Forward(m)
 	}
 	return err
@@ -309,7 +309,7 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	}
 	// The worker refuses a missing unnamed portal itself, since the session may still have an earlier one.
 	unnamed := &w.c.portals.unnamed
-	if len(name) == 0 && (unnamed.statement == nil || unnamed.exhausted != nil) {
+	if len(name) == 0 && (unnamed.statement == nil || unnamed.servedArguments != nil) {
 		return nil, sqlerr.Refuse(sqlerr.NoPortal, "", `portal "" does not exist`)
 	}
 	if shard := cmp.Or(w.c.portals.get(name).shard, w.c.CursorShard(name)); shard != "" {
@@ -322,7 +322,7 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 	}
 	switch {
 	case err != nil:
-	case m.Kind() == wire.Execute && !w.c.portals.get(name).plain:
+	case m.Kind() == wire.Execute && !w.c.portals.get(name).withoutOIDs:
 		s.ForwardExecute(m, name)
 	default:
 		s.Forward(m)
@@ -347,14 +347,14 @@ func (w *worker) execute(m wire.Message) error {
 		p.executed = true
 		w.c.portals.set(name, p)
 	}
-	if p.served != nil {
+	if p.firstRows != nil {
 		var err error
 		if p, err = w.resumeServed(p); err != nil {
 			return err
 		}
 	}
 	switch st := p.statement; {
-	case p.exhausted != nil:
+	case p.servedArguments != nil:
 		if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
 			return err
 		}
@@ -380,17 +380,17 @@ func (w *worker) execute(m wire.Message) error {
 		return w.afterStatement(s, p)
 	case st.Is(plan.ExplainRoute):
 		return w.control(st, p.binding)
-	case p.done:
+	case p.controlDone:
 		return sqlerr.Refuse(sqlerr.WrongState, "", "portal %q cannot be run", name)
 	default:
-		p.done = st.Plan != nil
+		p.controlDone = st.Plan != nil
 		w.c.portals.set(name, p)
 		if st.Is(plan.Set) {
 			next, err := w.in.peek(0)
 			if err != nil {
 				return err
 			}
-			w.Last = next.Kind() == wire.Sync
+			w.SyncIsNext = next.Kind() == wire.Sync
 		}
 		err := w.control(st, p.binding)
 		if err == nil {
@@ -403,7 +403,7 @@ func (w *worker) execute(m wire.Message) error {
 // close serves a Close message, which frees one of the client's prepared statements or portals. It does not close the
 // connection.
 func (w *worker) close(m wire.Message) error {
-	of, name, err := reference(m)
+	of, name, err := decodeTarget(m)
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 const (
 	// maxUnread is how many bytes of input may wait for a busy worker before the client's socket is paused.
 	maxUnread = 256 << 10
-	// maxRepeatable is how many bytes of handled messages are kept so that a batch can be retried. A longer batch
+	// maxRetryInput is how many bytes of handled messages are kept so that a batch can be retried. A longer batch
 	// cannot be retried, unless it is a single message.
-	maxRepeatable = 1 << 20
+	maxRetryInput = 1 << 20
 	// copiesOfInput is how many copies of a message may be in memory at once: as it has arrived, as a statement or the
 	// arguments of an execution, and on its way to a shard.
 	copiesOfInput = 3
@@ -52,10 +52,10 @@ func (in *input) discardRead() {
 // trim frees the messages that were read, unless the batch b may still be retried. It forbids a retry once they exceed
 // maxRetryInput.
 func (in *input) trim(b *txn.Batch) {
-	if in.read > maxRepeatable {
-		b.Unmark()
+	if in.read > maxRetryInput {
+		b.ForbidRetry()
 	}
-	if !b.Repeatable() {
+	if !b.Retryable() {
 		in.discardRead()
 	}
 }
@@ -126,7 +126,7 @@ func (in *input) makeRoom(offset int) (waited bool) {
 // shrink replaces a large buffer by a copy of its unread bytes, and reports whether it has done so. It is called after
 // a batch.
 func (in *input) shrink() bool {
-	if cap(in.buf) < 2*maxRepeatable || len(in.unread()) > maxRepeatable {
+	if cap(in.buf) < 2*maxRetryInput || len(in.unread()) > maxRetryInput {
 		return false
 	}
 	in.buf = bytes.Clone(in.unread())

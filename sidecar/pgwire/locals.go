@@ -44,13 +44,14 @@ func (l localSetter) applies(st *exec.Statement) bool {
 	case st.Plan.Locals != nil:
 		return c.InBlock()
 	}
-	return c.MayRecall() && isPlainText(st.SQL) && c.portals.unnamed.served == nil
+	return c.MayRecall() && isSimpleASCII(st.SQL) && c.portals.unnamed.firstRows == nil
 }
 
-// give makes st take effect without the client's taking a session, and returns the values of its result, row by row.
+// takeEffect makes st take effect without the client's taking a session, and returns the values of its result, row by
+// row.
 // shown is nil if a server has to run st. params are the decoded parameters of its Bind, and arguments the encoded
 // ones.
-func (l localSetter) give(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
+func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	if st.Plan.Locals != nil {
 		return l.holdBack(st, params, arguments)
 	}
@@ -79,10 +80,10 @@ func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) 
 func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	w := l.w
 	locals := w.c.LocalsOf(st, params)
-	// Foresee is called even if st cannot be deferred. It also fetches the profile of settings that the later reads
-	// need, which a client cannot ask for once it has a session.
+	// PredictSetConfig is called even if st cannot be deferred. It also fetches the profile of settings that the later
+	// reads need, which a client cannot ask for once it has a session.
 	if locals != nil && w.c.MayAsk() {
-		shown, err = w.results.read.Foresee(w.c.Client, locals)
+		shown, err = w.results.read.PredictSetConfig(w.c.Client, locals)
 	}
 	if shown == nil || !w.c.MayHoldBack(st, arguments, locals) {
 		w.Locals = locals
@@ -97,12 +98,12 @@ func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments
 // false if a server has to run st.
 func (l localSetter) query(st *exec.Statement) (served bool, err error) {
 	w := l.w
-	endsBatch := !w.Block && (w.Synced || w.Last)
+	endsBatch := !w.MultiStatement && (w.Synced || w.SyncIsNext)
 	// A setting of the session must end the batch, since a later error in the batch would take it back.
 	if st.Plan.Session != nil && !endsBatch {
 		return false, nil
 	}
-	shown, err := l.give(st, &txn.NoParams, wire.NoArguments)
+	shown, err := l.takeEffect(st, &txn.NoParams, wire.NoArguments)
 	if shown == nil {
 		return false, err
 	}
@@ -164,7 +165,7 @@ func (l localSetter) writeAnswer(st *exec.Statement, shown []string) {
 func (l localSetter) describe(st *exec.Statement) ([]byte, error) {
 	form := settingFormOf(st)
 	types, usual := form.ParameterTypes(st.Types)
-	if !usual || !isPlainText(st.SQL) {
+	if !usual || !isSimpleASCII(st.SQL) {
 		return nil, nil
 	}
 	// A server refuses the Parse of SHOW if it has no such setting.
@@ -179,9 +180,9 @@ func (l localSetter) describe(st *exec.Statement) ([]byte, error) {
 	return append(params, textColumns(form.Columns, nil)...), nil
 }
 
-// isPlainText reports whether sql has no backslash and no character above '~'. A server's scanner accepts the
+// isSimpleASCII reports whether sql has no backslash and no character above '~'. A server's scanner accepts the
 // characters of such a text in any encoding.
-func isPlainText(sql []byte) bool {
+func isSimpleASCII(sql []byte) bool {
 	return !bytes.ContainsFunc(sql, func(r rune) bool { return r == '\\' || r > '~' })
 }
 
@@ -202,7 +203,7 @@ func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, e
 		return false, nil
 	}
 	b.Params.Types = st.Types
-	shown, err := l.give(st, &b.Params, b.Arguments)
+	shown, err := l.takeEffect(st, &b.Params, b.Arguments)
 	if shown == nil {
 		return false, err
 	}
@@ -210,7 +211,7 @@ func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, e
 	w.record.execute(st, int(end.limit), false)
 	// Outside a transaction block no portal is needed, since the Sync would end it.
 	if w.c.InBlock() {
-		w.c.portals.set(nil, portal{statement: st, exhausted: bytes.Clone(b.Arguments), executed: true})
+		w.c.portals.set(nil, portal{statement: st, servedArguments: bytes.Clone(b.Arguments), executed: true})
 	}
 	w.in.read += end.offset
 	w.Out.WriteEmpty(wire.BindComplete)

@@ -21,7 +21,7 @@ import (
 // parseAnywhere answers the Parse of st from a known description if there is one, and otherwise has a session parse it.
 // It returns the statement to keep under name, which may be a copy of st.
 func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement, error) {
-	description, keeps, err := w.recall(name, st)
+	description, keeps, err := w.knownDescription(name, st)
 	if err != nil {
 		return nil, err
 	}
@@ -39,10 +39,10 @@ func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement
 	return st, w.answerParse(name, st, description)
 }
 
-// recall returns the ParameterDescription and RowDescription of st, if they are known without a session, and otherwise
-// nil. keeps is true if the result cache lacks them and is waiting to store them. The caller must then call
+// knownDescription returns the ParameterDescription and RowDescription of st, if they are known without a session, and
+// otherwise nil. keeps is true if the result cache lacks them and is waiting to store them. The caller must then call
 // parseAndKeep.
-func (w *worker) recall(name []byte, st *exec.Statement) (description []byte, keeps bool, err error) {
+func (w *worker) knownDescription(name []byte, st *exec.Statement) (description []byte, keeps bool, err error) {
 	if !st.Is(plan.Query) || !w.c.KnowsLiteralRules() {
 		return nil, false, nil
 	}
@@ -94,7 +94,7 @@ func describesStatement(m wire.Message, name []byte) bool {
 	if m.Kind() != wire.Describe {
 		return false
 	}
-	of, described, err := reference(m)
+	of, described, err := decodeTarget(m)
 	return err == nil && of == wire.OfStatement && bytes.Equal(described, name)
 }
 
@@ -102,9 +102,9 @@ func describesStatement(m wire.Message, name []byte) bool {
 // Parse needs no session.
 func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	var description []byte
-	w.Missed = true
+	w.MissedCache = true
 	err := w.parseInSession(name, st)
-	w.Missed = false
+	w.MissedCache = false
 	if err == nil {
 		description, err = descriptionIn(w.c.Session(), st)
 	}

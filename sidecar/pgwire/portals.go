@@ -31,28 +31,29 @@ type portal struct {
 	// arguments are the encoded arguments of the Bind, kept so that watch can have the query bound and run again. They
 	// are nil unless the portal has a watch and no execution.
 	arguments []byte
-	// alone is true if the query's rows need no unique check on other shards only because the home shard owns all rows.
+	// homeOwnsAll is true if the query's rows need no unique check on other shards only because the home shard owns all
+	// rows.
 	// The shard must confirm that after the statement.
-	alone bool
+	homeOwnsAll bool
 	// shard is the name of the shard whose session has the portal. It is empty if no session has it.
 	shard string
-	// done is true if the statement is a control statement and has run, so that a further Execute fails.
-	done bool
+	// controlDone is true if the statement is a control statement and has run, so that a further Execute fails.
+	controlDone bool
 	// executed is true once the portal has had an Execute.
 	executed bool
-	// plain is true if the portal's rows are known to have no OIDs inside their values, so that they need no
+	// withoutOIDs is true if the portal's rows are known to have no OIDs inside their values, so that they need no
 	// translation.
-	plain bool
-	// exhausted are the encoded arguments of the Bind, if the sidecar has given the portal's rows without one of the
-	// transaction's sessions, as from the cache. No session has such a portal, so one must bind it with these if it is
-	// needed. They are nil for any other portal.
-	exhausted []byte
-	// served identifies the rows that the sidecar has given without a session, if a row limit made them only the first
-	// ones. Otherwise it is nil.
-	served *servedRows
-	// locals is how many local settings the transaction had when it was given firstRows. The remaining rows can be
+	withoutOIDs bool
+	// servedArguments are the encoded arguments of the Bind, if the sidecar has given the portal's rows without one of
+	// the transaction's sessions, as from the cache. No session has such a portal, so one must bind it with these if it
+	// is needed. They are nil for any other portal.
+	servedArguments []byte
+	// firstRows identifies the rows that the sidecar has given without a session, if a row limit made them only the
+	// first ones. Otherwise it is nil.
+	firstRows *servedRows
+	// localsCount is how many local settings the transaction had when it was given firstRows. The remaining rows can be
 	// fetched only if it has made none since.
-	locals int
+	localsCount int
 }
 
 // get returns a copy of the portal name, or the zero portal if there is none. It sets used.
@@ -89,8 +90,8 @@ func (p *portals) dropUnnamed() {
 	p.unnamed = portal{}
 }
 
-// holds returns the bytes of the rows that the portals' executions keep for a later Execute.
-func (p *portals) holds() (bytes int) {
+// heldBytes returns the bytes of the rows that the portals' executions keep for a later Execute.
+func (p *portals) heldBytes() (bytes int) {
 	if x := p.unnamed.execution; x != nil {
 		bytes = x.Holds()
 	}

@@ -49,9 +49,9 @@ type recorder struct {
 	// unrelated is true if the worker has taken up a message that does not belong to the last entry, so that an error
 	// is not charged to that entry. Sync, Flush and Close do not set it.
 	unrelated bool
-	// repeated is when the first attempt at a retried batch began. The next entry takes it as its start, so that its
+	// retryBegan is when the first attempt at a retried batch began. The next entry takes it as its start, so that its
 	// time includes the failed attempts. It is zero if the next entry is no retry.
-	repeated time.Time
+	retryBegan time.Time
 	// lastEnd is when the last statement ended that the recorder has finished with. The next statement's time starts no
 	// earlier.
 	lastEnd time.Time
@@ -139,9 +139,9 @@ func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	e.statement = st
 	e.awaits = awaits
 	e.began = r.arrived
-	if r.unrelated = false; !r.repeated.IsZero() {
-		e.began = r.repeated
-		r.repeated = time.Time{}
+	if r.unrelated = false; !r.retryBegan.IsZero() {
+		e.began = r.retryBegan
+		r.retryBegan = time.Time{}
 	}
 }
 
@@ -287,7 +287,7 @@ func (r *recorder) mark() {
 // rewind drops the entries since the batch's mark, because their statements are retried.
 func (r *recorder) rewind() {
 	if len(r.entries) > r.marked {
-		r.repeated = r.entries[r.marked].began
+		r.retryBegan = r.entries[r.marked].began
 	}
 	r.entries = slices.Delete(r.entries, r.marked, len(r.entries))
 	r.answered = min(r.answered, r.marked)
@@ -349,7 +349,7 @@ func (r *recorder) end() {
 	r.count(r.answered)
 	r.entries = slices.Delete(r.entries, 0, len(r.entries))
 	r.marked = 0
-	r.repeated = time.Time{}
+	r.retryBegan = time.Time{}
 }
 
 // count removes the first n entries, which must be answered. It computes their durations, and gives the observer those

@@ -23,9 +23,9 @@ var (
 	}
 	// errOversized keeps a statement from a replica because its answer has recently been too large.
 	errOversized = &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: replicas.ErrTooLarge}
-	// errUnjudged keeps a statement from a replica because its definitions were not validated for the shard that would
-	// run it.
-	errUnjudged = &replicas.Refusal{
+	// errShardNotCovered keeps a statement from a replica because its definitions were not validated for the shard that
+	// would run it.
+	errShardNotCovered = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
 	}
 	// errIncomparable keeps a statement from a replica because the settings that it reads cannot be compared with the
@@ -52,7 +52,7 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 	if premises == nil {
 		return result, false, err
 	}
-	w.Pure = true
+	w.OnlyReadsTables = true
 	answer, err := r.run(q, premises)
 	if refusal, refused := errors.AsType[*replicas.Refusal](err); refused {
 		w.e.counts.ReplicaReads[refusal.Outcome]++
@@ -93,7 +93,7 @@ func (r replicaRead) run(q results.Request, premises *results.Premises) (replica
 		return replicas.Answer{}, err
 	}
 	if !premises.Covers(query.Shard) {
-		return replicas.Answer{}, errUnjudged
+		return replicas.Answer{}, errShardNotCovered
 	}
 	query.Premises = premises
 	query.Stores = r.read.Missed()

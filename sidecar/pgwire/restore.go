@@ -20,8 +20,8 @@ import (
 // perhaps in another cluster, and the sidecars need them as they are. An error would end the restore, so the filter
 // answers their statements as successful. The sidecars give the restored tables their triggers again.
 type restoreFilter struct {
-	// told is true once the client has had the notice that ringside's objects are left out.
-	told bool
+	// noticeSent is true once the client has had the notice that ringside's objects are left out.
+	noticeSent bool
 	// largeObjects is the set of the OIDs of ringside's large objects, in decimal. It is nil until the dump names any
 	// large object.
 	largeObjects map[string]bool
@@ -30,8 +30,8 @@ type restoreFilter struct {
 	open string
 	// size is how many bytes of the open large object have been discarded so far.
 	size int
-	// endsAsOwn is true if the last discarded byte is a line feed, with which ringside's own large objects end.
-	endsAsOwn bool
+	// endsWithLineFeed is true if the last discarded byte is a line feed, with which ringside's own large objects end.
+	endsWithLineFeed bool
 }
 
 // These expressions match the result of headOf, for the statements that pg_dump writes.
@@ -59,7 +59,7 @@ func headOf(sql []byte) string {
 // restoreFilter returns the client's filter, and makes it at the first call. It returns nil unless the client is
 // loading a dump, in a transaction that has not failed.
 func (c *client) restoreFilter() *restoreFilter {
-	if !c.Restores() {
+	if !c.IsRestoringDump() {
 		return nil
 	}
 	if c.restore == nil {
@@ -79,9 +79,9 @@ func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err 
 	if skipped, err = f.skips(w, st, head); !skipped || err != nil {
 		return false, err
 	}
-	w.Unmark()
-	if !f.told {
-		f.told = true
+	w.ForbidRetry()
+	if !f.noticeSent {
+		f.noticeSent = true
 		w.Out.WriteReport("NOTICE", sqlerr.Refuse("00000", "", "ringside's own objects are left out of the restore"))
 	}
 	if st.Plan.Effects.Has(bind.CopyIn) {
@@ -151,7 +151,7 @@ func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error
 		skipped, err = true, f.closeLargeObject()
 	}
 	if skipped && err == nil {
-		w.Unmark()
+		w.ForbidRetry()
 		w.Out.Write(wire.AppendMessage(nil, &pgproto3.FunctionCallResponse{Result: wire.Int4(uint32(result))}))
 	}
 	return skipped, err
@@ -176,7 +176,7 @@ func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own b
 func (f *restoreFilter) discard(size int, endsWithLineFeed bool) {
 	if size > 0 {
 		f.size += size
-		f.endsAsOwn = endsWithLineFeed
+		f.endsWithLineFeed = endsWithLineFeed
 	}
 }
 
@@ -187,7 +187,7 @@ func (f *restoreFilter) closeLargeObject() error {
 	const vnodeBytes = 2 << 16
 	oid := f.open
 	f.open = ""
-	if f.size > vnodeBytes && f.endsAsOwn {
+	if f.size > vnodeBytes && f.endsWithLineFeed {
 		return nil
 	}
 	return sqlerr.Refuse(sqlerr.NoPrivilege, "Restore into a new database directly, and then start ringside on it.",

@@ -22,15 +22,15 @@ type resultRead struct {
 	read *results.Read
 	// binding is the decoded Bind message of the statement that is looked up.
 	binding wire.Binding
-	// looked is true once this attempt at the batch has made its lookup. It keeps the Bind that follows a Parse from
+	// lookedUp is true once this attempt at the batch has made its lookup. It keeps the Bind that follows a Parse from
 	// being looked up again.
-	looked bool
+	lookedUp bool
 }
 
 // applies reports whether st should be looked up: it is a SELECT that does not just deal with settings, the cluster
 // caches results, and this attempt at the batch has made no lookup yet.
 func (r *resultRead) applies(st *exec.Statement) bool {
-	return !r.looked && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
+	return !r.lookedUp && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
 }
 
 // ready reports whether this sidecar serves cached results and the cluster caches any. If so, it makes sure that r.read
@@ -90,10 +90,10 @@ func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 		w.Out.WriteEmpty(wire.ParseComplete)
 	}
 	if w.Out.WriteEmpty(wire.BindComplete); w.c.InBlock() {
-		p := portal{statement: st, exhausted: bytes.Clone(r.binding.Arguments), executed: true}
+		p := portal{statement: st, servedArguments: bytes.Clone(r.binding.Arguments), executed: true}
 		if end.limit > 0 {
-			p.served = servedRowsOf(result.Messages)
-			p.locals = len(w.c.Locals())
+			p.firstRows = servedRowsOf(result.Messages)
+			p.localsCount = len(w.c.Locals())
 		}
 		w.c.portals.set(nil, p)
 	}
@@ -127,15 +127,15 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	w := r.w
 	a, err := r.read.Find(w.c.Client, q, &w.Out)
 	w.Waited = 0
-	r.looked = true
-	w.Pure = a.Pure
+	r.lookedUp = true
+	w.OnlyReadsTables = a.Pure
 	switch {
 	case err != nil:
 		return results.Answer{}, err
 	case a.Bypass != "":
 		w.record.Bypass(a.Bypass)
 	case !a.Hit:
-		w.Missed = true
+		w.MissedCache = true
 		w.record.Miss()
 	}
 	w.record.lookedUp(a.Narrowed, a.InvalidatedBy)
@@ -155,12 +155,12 @@ func (r *resultRead) write(result *sourcedResult) {
 		counts.Transactions++
 		counts.TransactionTime += w.e.runner.Now().Sub(w.c.requested)
 	}
-	w.Unmark()
+	w.ForbidRetry()
 	w.Out.Write(result.Messages)
 }
 
 // missed reports whether the batch's statement has missed, so that its answer may be stored.
-func (r *resultRead) missed() bool { return r.looked && r.read.Missed() }
+func (r *resultRead) missed() bool { return r.lookedUp && r.read.Missed() }
 
 // confirm asks s whether the definitions that a missed statement uses are unchanged, without which its answer is not
 // stored. It is called right after the statement is sent to s, so that both share a round trip. Without a miss it does
@@ -187,13 +187,13 @@ func (r *resultRead) confirmAll() error {
 // end finishes the lookup of one attempt at a batch, if there was one. If the statement has missed and the attempt has
 // succeeded, end stores the answer in the cache.
 func (r *resultRead) end(succeeded bool) {
-	if !r.looked {
+	if !r.lookedUp {
 		return
 	}
-	r.looked = false
-	r.w.Pure = false
-	r.w.Missed = false
-	r.read.Discount(r.w.Waited)
+	r.lookedUp = false
+	r.w.OnlyReadsTables = false
+	r.w.MissedCache = false
+	r.read.ExcludeWait(r.w.Waited)
 	if why := r.read.End(&r.w.Out, succeeded); why != "" {
 		r.w.record.Bypass(why)
 	}

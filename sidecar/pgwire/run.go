@@ -68,7 +68,7 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 	if err := router.SendPreamble(s, st, p, arguments, last); err != nil {
 		return portal{}, err
 	}
-	started.watch, started.alone = router.Watch(st, p)
+	started.watch, started.homeOwnsAll = router.Watch(st, p)
 	switch {
 	case b == nil && spreads:
 		started.execution, err = w.validate(s, st, p)
@@ -88,7 +88,7 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 			return portal{}, err
 		}
 		s.Bind(b.Portal, name, arguments, use)
-		started.plain = !slices.Contains(b.ResultFormats, wire.BinaryFormat) ||
+		started.withoutOIDs = !slices.Contains(b.ResultFormats, wire.BinaryFormat) ||
 			!st.Plan.Effects.Has(bind.UsesCursor|bind.Executes) && s.IsPlain(&st.Statement)
 		if spreads {
 			started.execution = w.c.Current().Execution(s, st, name, arguments, p)
@@ -105,7 +105,7 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 	effects := st.Plan.Effects
 	needsBlock := effects.Has(bind.DeclaresCursor) && !effects.Has(bind.SessionState)
-	if needsBlock && !w.Block && !w.c.InBlock() {
+	if needsBlock && !w.MultiStatement && !w.c.InBlock() {
 		return s.Settle()
 	}
 	return s.BeforeStatement()
@@ -139,7 +139,7 @@ func (w *worker) afterStatement(s *txn.Session, p portal) error {
 	if err := s.SendPostamble(st); err != nil {
 		return err
 	}
-	if p.alone {
+	if p.homeOwnsAll {
 		s.ConfirmAlone()
 	}
 	w.results.confirm(s)
@@ -188,7 +188,7 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 	case st.Is(plan.RollbackTo):
 		// A server frees the names of the portals that were made since the savepoint. A control statement's portal that
 		// has run is of no further use, so its name is freed whatever its age.
-		maps.DeleteFunc(c.portals.named, func(_ string, p portal) bool { return p.done })
+		maps.DeleteFunc(c.portals.named, func(_ string, p portal) bool { return p.controlDone })
 	}
 	return err
 }

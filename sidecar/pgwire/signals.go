@@ -115,7 +115,7 @@ func (all *engines) answer(question []byte) []byte {
 	if json.Unmarshal(question, &q) != nil {
 		return nil
 	}
-	if e := all.of(q.ID); e.runner.Submit(func() { q.put(e, answered) }) {
+	if e := all.of(q.ID); e.runner.Submit(func() { q.answerOn(e, answered) }) {
 		select {
 		case found := <-answered:
 			answer = clientAnswer{Found: found}
@@ -126,9 +126,10 @@ func (all *engines) answer(question []byte) []byte {
 	return encoded
 }
 
-// put looks for the client of q in e, and signals it if q says so. It sends that client to answered, or nil if there is
-// none. For a cancellation it does so only when the shards have taken the request. It must run on the event loop of e.
-func (q clientQuestion) put(e *engine, answered chan<- *txn.Peer) {
+// answerOn looks for the client of q in e, and signals it if q says so. It sends that client to answered, or nil if
+// there is none. For a cancellation it does so only when the shards have taken the request. It must run on the event
+// loop of e.
+func (q clientQuestion) answerOn(e *engine, answered chan<- *txn.Peer) {
 	c := e.clients[q.ID]
 	if c == nil || c.gone() {
 		answered <- nil

@@ -51,7 +51,7 @@ func (w *worker) query(m wire.Message) error {
 		}
 		return w.runSimple(&w.current)
 	}
-	w.Block = true
+	w.MultiStatement = true
 	if setter := (localSetter{w}); setter.applies(&w.current) {
 		if served, err := setter.queryAll(sql); served || err != nil {
 			return err

@@ -38,9 +38,9 @@ type statements struct {
 
 	// journal has the changes that can still be reverted, oldest first.
 	journal []change
-	// dropped is how many changes commit has removed from the journal in all. It keeps versions from starting over when
-	// the journal is emptied.
-	dropped int
+	// committedChanges is how many changes commit has removed from the journal in all. It keeps versions from starting
+	// over when the journal is emptied.
+	committedChanges int
 }
 
 // change is an entry of the journal, by which one call of statements.set can be undone.
@@ -104,19 +104,19 @@ func (s *statements) freeNamed() {
 }
 
 // version returns a number that identifies the present state, to which revert can go back.
-func (s *statements) version() int { return s.dropped + len(s.journal) }
+func (s *statements) version() int { return s.committedChanges + len(s.journal) }
 
-// mayName returns an error if the client may not prepare a statement of size bytes under name: the name is taken, or
-// the statement would exceed a limit of cfg.
-func (s *statements) mayName(name []byte, size int, cfg *Config) error {
+// checkNewName returns an error if the client may not prepare a statement of size bytes under name: the name is taken,
+// or the statement would exceed a limit of cfg.
+func (s *statements) checkNewName(name []byte, size int, cfg *Config) error {
 	switch {
 	case s.get(name) != nil:
 		return sqlerr.Refuse(sqlerr.DuplicateStatement, "", "prepared statement %q already exists", name)
 	case len(s.named) >= cfg.MaxStatements:
-		return sqlerr.Refuse(sqlerr.LimitExceeded, cureOfStatements+"max_statements.",
+		return sqlerr.Refuse(sqlerr.LimitExceeded, statementsHintPrefix+"max_statements.",
 			"a client can have at most %d prepared statements", cfg.MaxStatements)
 	case s.size+len(name)+size > cfg.MaxMessage:
-		return sqlerr.Refuse(sqlerr.LimitExceeded, cureOfStatements+"max_message.",
+		return sqlerr.Refuse(sqlerr.LimitExceeded, statementsHintPrefix+"max_message.",
 			"the prepared statements of a client can have at most %d bytes", cfg.MaxMessage)
 	}
 	return nil
@@ -136,7 +136,7 @@ func (s *statements) lookUp(name []byte) (*exec.Statement, error) {
 
 // revert undoes the changes since version, except for those that commit has made final.
 func (s *statements) revert(version int) {
-	kept := min(max(version-s.dropped, 0), len(s.journal))
+	kept := min(max(version-s.committedChanges, 0), len(s.journal))
 	for _, c := range slices.Backward(s.journal[kept:]) {
 		s.exchange(c.name, c.was)
 	}
@@ -146,7 +146,7 @@ func (s *statements) revert(version int) {
 // commit makes all changes so far final, by emptying the journal.
 func (s *statements) commit() {
 	const maxSpareJournal = 4
-	s.dropped += len(s.journal)
+	s.committedChanges += len(s.journal)
 	if s.journal = slices.Delete(s.journal, 0, len(s.journal)); cap(s.journal) > maxSpareJournal {
 		s.journal = nil
 	}

@@ -43,7 +43,7 @@ func TestPreparedStatementsAreBounded(t *testing.T) {
 		{Config{MaxStatements: 1, MaxMessage: 18}, sqlerr.LimitExceeded},
 		{Config{MaxStatements: 2, MaxMessage: 17}, sqlerr.LimitExceeded},
 	} {
-		if err := s.mayName([]byte("b"), len("select 2"), &test.cfg); sqlerr.StateOf(err) != test.want {
+		if err := s.checkNewName([]byte("b"), len("select 2"), &test.cfg); sqlerr.StateOf(err) != test.want {
 			t.Errorf("within %d statements and %d bytes: %v", test.cfg.MaxStatements, test.cfg.MaxMessage, err)
 		}
 	}

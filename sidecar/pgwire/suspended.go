@@ -50,15 +50,15 @@ func (w *worker) resumeServed(p portal) (portal, error) {
 	st := p.statement
 	st.Plan.Select.FetchedInPortions = true
 	// A retry of the batch would not have the portal.
-	w.Unmark()
+	w.ForbidRetry()
 	if err := cmp.Or(w.drain(), w.c.Current().Usable()); err != nil {
 		return portal{}, err
 	}
-	if w.c.ResultObstacle() != "" || len(w.c.Locals()) != p.locals {
+	if w.c.ResultBypassReason() != "" || len(w.c.Locals()) != p.localsCount {
 		return portal{}, errServedRows()
 	}
 	var b wire.Binding
-	b.DecodeArguments(p.exhausted)
+	b.DecodeArguments(p.servedArguments)
 	b.Params.Types = st.ParameterTypes()
 	resumed, err := w.startWith(st, &b, backend.Discard)
 	if err != nil {
@@ -69,7 +69,7 @@ func (w *worker) resumeServed(p portal) (portal, error) {
 	if resumed.execution != nil {
 		return portal{}, errServedRows()
 	}
-	rows, err := w.c.Session().FetchUnnamed(p.served.count)
+	rows, err := w.c.Session().FetchUnnamed(p.firstRows.count)
 	if err != nil {
 		return portal{}, err
 	}
@@ -77,7 +77,7 @@ func (w *worker) resumeServed(p portal) (portal, error) {
 	for _, row := range rows {
 		messages = wire.AppendRow(messages, row)
 	}
-	if sha256.Sum256(messages) != p.served.digest {
+	if sha256.Sum256(messages) != p.firstRows.digest {
 		return portal{}, errServedRows()
 	}
 	return resumed, nil

@@ -9,7 +9,7 @@ import (
 // client gets its answer. The check may have the query run again. execute is the portal's first Execute, or nil for a
 // Query, and limit is its row limit.
 func (w *worker) runWatched(p portal, execute wire.Message, limit int) error {
-	last := !w.Block
+	last := !w.MultiStatement
 	if execute != nil {
 		next := w.in.frame(0)
 		last = next != nil && next.Kind() == wire.Sync
@@ -46,7 +46,7 @@ func (w *worker) runWatched(p portal, execute wire.Message, limit int) error {
 			s.ClosePortal(string(name))
 			s.Bind(name, there, p.arguments, backend.Discard)
 		}
-		if s.BeforeExecute(p.statement); p.plain {
+		if s.BeforeExecute(p.statement); p.withoutOIDs {
 			s.Forward(execute)
 		} else {
 			s.ForwardExecute(execute, name)

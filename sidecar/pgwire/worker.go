@@ -107,7 +107,7 @@ func (w *worker) serve() {
 		}
 		w.deliverNotifications()
 		switch {
-		case w.e.drained != nil && !c.InBlock():
+		case w.e.onDrained != nil && !c.InBlock():
 			c.Disconnect(errShutdown)
 		case len(w.in.unread()) > 0:
 			c.FollowDefaults()
@@ -116,7 +116,7 @@ func (w *worker) serve() {
 			c.Disconnect(nil)
 		default:
 			c.conn.ResumeRead()
-			c.awaitQuery()
+			c.limitIdlenessAfterReady()
 			return
 		}
 	}
@@ -177,11 +177,11 @@ func (w *worker) reportParameters() {
 	c := w.c
 	now := c.Parameters()
 	for _, name := range slices.Sorted(maps.Keys(now)) {
-		if was, told := c.told[name]; !told || was != now[name] {
+		if was, told := c.reportedParameters[name]; !told || was != now[name] {
 			w.Out.Write(wire.AppendMessage(nil, &pgproto3.ParameterStatus{Name: name, Value: now[name]}))
 		}
 	}
-	c.told = now
+	c.reportedParameters = now
 }
 
 // deliverNotifications sends the client its queued notifications, unless it is in a transaction block.
@@ -214,7 +214,7 @@ func (w *worker) drain() error {
 			return err
 		}
 	}
-	if !w.Repeatable() {
+	if !w.Retryable() {
 		w.c.statements.commit()
 	}
 	return nil

@@ -44,9 +44,9 @@ type Audit struct {
 	hidden bool
 	// catches is true if the statement's code may catch a unique violation.
 	catches bool
-	// repeat is a copy of the statement and its arguments, to be run on the other shards if it turns out to have run
+	// request is a copy of the statement and its arguments, to be run on the other shards if it turns out to have run
 	// DDL. It is set only if defines is true.
-	repeat exec.Request
+	request exec.Request
 	// mayMisread is true if the statement's code may read one of the forbidden tables, and so may fail for the lack of
 	// other shards' rows.
 	mayMisread bool
@@ -60,8 +60,8 @@ type Audit struct {
 // Audits holds the audits of one transaction's statements, which may be bound long before they run. The zero value is
 // ready for use.
 type Audits struct {
-	// of maps each statement that is bound in a session, and needs an audit, to that audit.
-	of map[audited]*Audit
+	// byStatement maps each statement that is bound in a session, and needs an audit, to that audit.
+	byStatement map[audited]*Audit
 	// last is the audit whose mark no other statement has followed in any session, so that its statement needs no new
 	// mark. It is nil if there is none.
 	last *Audit
@@ -69,9 +69,9 @@ type Audits struct {
 	cursors bool
 	// runs lists the executions that may still fail because their code lacks other shards' rows.
 	runs []auditedRun
-	// failed is the most recent audited execution that has failed and must be audited afterwards. It is zero if there
-	// is none.
-	failed auditedRun
+	// lastFailed is the most recent audited execution that has failed and must be audited afterwards. It is zero if
+	// there is none.
+	lastFailed auditedRun
 }
 
 // audited identifies a statement that is bound in a session. It is the key under which Audits keeps the statement's
@@ -119,18 +119,18 @@ func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte
 	as.endRun()
 	as.last = nil
 	if a == nil {
-		delete(as.of, audited{s, st})
+		delete(as.byStatement, audited{s, st})
 		return
 	}
 	if a.defines {
-		a.repeat = exec.Request{
+		a.request = exec.Request{
 			Statement: &wire.Statement{SQL: bytes.Clone(st.SQL), Types: st.Types}, Arguments: bytes.Clone(arguments),
 		}
 	}
-	if as.of == nil {
-		as.of = map[audited]*Audit{}
+	if as.byStatement == nil {
+		as.byStatement = map[audited]*Audit{}
 	}
-	as.of[audited{s, st}] = a
+	as.byStatement[audited{s, st}] = a
 	as.last = a
 	as.cursors = as.cursors || a.tables != nil
 	as.mark(s, a)
@@ -152,7 +152,7 @@ func (a *Audit) mark(s *backend.Backend) {
 // BeforeExecute sends the mark of st's audit again if other statements have run since the last one. Call it before each
 // Execute of a client's portal.
 func (as *Audits) BeforeExecute(s *backend.Backend, st *exec.Statement) {
-	a := as.of[audited{s, st}]
+	a := as.byStatement[audited{s, st}]
 	if a != as.last {
 		as.endRun()
 	}
@@ -168,7 +168,7 @@ type Finding struct {
 	// follows.
 	Held bool
 
-	deeds
+	statementChanges
 	// audit is the audit that has produced the finding.
 	audit *Audit
 	// session is the session in which the statement has run.
@@ -183,7 +183,7 @@ func (f Finding) Defined() bool { return f.shared || f.home }
 // End sends s the audit of st, if st has one. Call it after the statement, or after an Execute of it. It waits for the
 // answer only if the statement may have run DDL, and otherwise returns a zero Finding.
 func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
-	a := as.of[audited{s, st}]
+	a := as.byStatement[audited{s, st}]
 	if a == nil {
 		return Finding{}, nil
 	}
@@ -193,7 +193,7 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	a.locks.judge(s)
 	if a.defines {
 		did, err := a.judgeDefinitions(s)
-		return Finding{Held: held, deeds: did, audit: a, session: s, plan: st.Plan}, err
+		return Finding{Held: held, statementChanges: did, audit: a, session: s, plan: st.Plan}, err
 	}
 	use := backend.Discard
 	if held {
@@ -203,8 +203,8 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	return Finding{}, nil
 }
 
-// deeds says what a statement that may run DDL has changed on a shard.
-type deeds struct {
+// statementChanges says what a statement that may run DDL has changed on a shard.
+type statementChanges struct {
 	// shared is true if the statement has changed definitions that every shard needs.
 	shared bool
 	// home is true if the statement has changed the definitions of home tables.
@@ -215,25 +215,25 @@ type deeds struct {
 
 // judgeDefinitions asks s what the statement since the mark has changed, and waits for the answer. It fails if the
 // statement has used one of the forbidden tables.
-func (a *Audit) judgeDefinitions(s *backend.Backend) (deeds, error) {
+func (a *Audit) judgeDefinitions(s *backend.Backend) (statementChanges, error) {
 	s.TakeRows()
 	s.Run(judgeDefinitionsStatement, a.arguments(), backend.Collect)
 	if err := s.Await(); err != nil {
-		return deeds{}, err
+		return statementChanges{}, err
 	}
 	row := s.TakeLastRow()
-	return deeds{shared: wire.IsTrue(row[0]), home: wire.IsTrue(row[1]), wrote: wire.IsTrue(row[2])}, nil
+	return statementChanges{shared: wire.IsTrue(row[0]), home: wire.IsTrue(row[1]), wrote: wire.IsTrue(row[2])}, nil
 }
 
 // errDefinesAndWrites refuses a statement whose DDL every shard needs, but which also writes rows.
 var errDefinesAndWrites = sqlerr.Refuse(sqlerr.NotSupported, "Give the DDL a statement or a DO block of its own.",
 	"the statement has changed both definitions, which every shard needs, and rows, so it cannot be repeated on each shard")
 
-// Repeat records the DDL that an audit has found inside code. It returns the Definition that runs the same statement on
-// the other shards of t, or nil if they are not to run it. It refuses DDL that has run on another shard than the home
-// shard, and may refuse DDL that comes with writes.
-func (c *Change) Repeat(f Finding, t *topology.Topology) (*Definition, error) {
-	c.noteHidden(f.audit.catches)
+// DefineAudited records the DDL that an audit has found inside code. It returns the Definition that runs the same
+// statement on the other shards of t, or nil if they are not to run it. It refuses DDL that has run on another shard
+// than the home shard, and may refuse DDL that comes with writes.
+func (c *Change) DefineAudited(f Finding, t *topology.Topology) (*Definition, error) {
+	c.noteInCode(f.audit.catches)
 	switch {
 	case f.session.Shard() != t.Home():
 		return nil, sqlerr.Refuse(sqlerr.NotSupported, "Send it without a shard key, or name the shard.",
@@ -244,17 +244,18 @@ func (c *Change) Repeat(f Finding, t *topology.Topology) (*Definition, error) {
 		return nil, errDefinesAndWrites
 	}
 	return &Definition{
-		Statement: &exec.Statement{Statement: *f.audit.repeat.Statement, Plan: f.plan}, Required: f.shared,
-		change: c, home: f.session, send: f.audit.repeatIn, begin: resumeDefinitionStatement,
-		remote: bind.Alters, numbers: f.shared,
+		Statement: &exec.Statement{Statement: *f.audit.request.Statement, Plan: f.plan}, Required: f.shared,
+		change: c, home: f.session, send: f.audit.runOnOtherShard, begin: resumeDefinitionStatement,
+		remoteEffects: bind.Alters, mayFillSharded: f.shared,
 	}, nil
 }
 
-// repeatIn runs the audited statement in s, a session on another shard. It fails if the statement changes rows there.
-func (a *Audit) repeatIn(s *backend.Backend) error {
+// runOnOtherShard runs the audited statement in s, a session on another shard. It fails if the statement changes rows
+// there.
+func (a *Audit) runOnOtherShard(s *backend.Backend) error {
 	again := Audit{tables: noTables, defines: true}
 	again.mark(s)
-	cursor, err := s.Send(a.repeat)
+	cursor, err := s.Send(a.request)
 	if err != nil {
 		return err
 	}

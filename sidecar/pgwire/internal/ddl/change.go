@@ -31,22 +31,22 @@ type Change struct {
 	// then lead to such a table.
 	namedSharded bool
 
-	// possible is true if the transaction has run DDL that may change how statements are routed.
-	possible bool
+	// mayReroute is true if the transaction has run DDL that may change how statements are routed.
+	mayReroute bool
 	// fence is the ID of the fence that the transaction has set, or "" if it has set none.
 	fence string
-	// code is true if the DDL may have added or changed a function, an operator or a domain.
-	code bool
-	// own is the schema with the transaction's uncommitted DDL, as its session on the home shard has shown it. It is
-	// nil if it has not been read since the last DDL.
-	own *bind.Schema
+	// mayChangeCode is true if the DDL may have added or changed a function, an operator or a domain.
+	mayChangeCode bool
+	// ownSchema is the schema with the transaction's uncommitted DDL, as its session on the home shard has shown it. It
+	// is nil if it has not been read since the last DDL.
+	ownSchema *bind.Schema
 
-	// defaults is true if the DDL may have changed the settings that new sessions start with.
-	defaults bool
+	// changesDefaults is true if the DDL may have changed the settings that new sessions start with.
+	changesDefaults bool
 	// everywhere is true if some of the DDL was meant for all shards, and not just for one that the client has named.
 	everywhere bool
-	// hidden is true if some of the DDL ran inside code, where only an audit has found it.
-	hidden bool
+	// inCode is true if some of the DDL ran inside code, where only an audit has found it.
+	inCode bool
 	// catches is true if code that has run DDL may catch a unique violation.
 	catches bool
 	// deferral tracks whether the DDL is simple enough to skip the review and the reload of the schemas.
@@ -67,16 +67,17 @@ type Change struct {
 // Ran reports whether the transaction has run a DDL statement, or an audit has found DDL in its code.
 func (c *Change) Ran() bool { return c.ran }
 
-// Possible reports whether the transaction has run DDL that may change how statements are routed.
-func (c *Change) Possible() bool { return c.possible }
+// MayReroute reports whether the transaction has run DDL that may change how statements are routed.
+func (c *Change) MayReroute() bool { return c.mayReroute }
 
 // NamedSharded reports whether the DDL has named or created a sharded table. Names that the committed schema lacks may
 // then lead to such a table.
 func (c *Change) NamedSharded() bool { return c.namedSharded }
 
-// Own returns the schema with the transaction's uncommitted DDL, or nil if that has not been read since the last DDL.
+// OwnSchema returns the schema with the transaction's uncommitted DDL, or nil if that has not been read since the last
+// DDL.
 // Unlike Schema, it never asks a shard.
-func (c *Change) Own() *bind.Schema { return c.own }
+func (c *Change) OwnSchema() *bind.Schema { return c.ownSchema }
 
 // Catches reports whether some of the DDL ran inside code that may catch a unique violation.
 func (c *Change) Catches() bool { return c.catches }
@@ -92,8 +93,8 @@ func (c *Change) NoteStatement(namesSharded, everywhere bool) {
 // NoteAtCommit records that a shard has reported DDL during the commit. Nothing more is known of that DDL, so it counts
 // as changing routes and code.
 func (c *Change) NoteAtCommit() {
-	c.possible = true
-	c.code = true
+	c.mayReroute = true
+	c.mayChangeCode = true
 	c.deferral.refuse()
 }
 
@@ -122,21 +123,21 @@ func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
 	if effects := st.Plan.Effects; effects.Has(bind.Alters) {
-		c.defaults = c.defaults || st.Plan.Defaults.Changes
+		c.changesDefaults = c.changesDefaults || st.Plan.Defaults.Changes
 		// TRUNCATE and temporary tables are everyday work, which must not pay for reading the catalogs.
 		if effects.Has(bind.Opaque) || !effects.Has(bind.Writes|bind.SessionState) {
 			// The statement has not run yet, so it counts only after the rest of this function.
 			defer func() {
-				c.possible = true
-				c.own = nil
+				c.mayReroute = true
+				c.ownSchema = nil
 			}()
-			c.code = c.code || st.Plan.Definition == nil
+			c.mayChangeCode = c.mayChangeCode || st.Plan.Definition == nil
 			c.deferral.note(env, st.Plan)
 			c.results.noteStatement(st.Plan)
 		}
 	}
 	t := env.Topology.Current()
-	if !c.possible || !env.InBlock || st.Plan.Kind == plan.DDL || p.Shard == "" || len(t.Shards) == 1 {
+	if !c.mayReroute || !env.InBlock || st.Plan.Kind == plan.DDL || p.Shard == "" || len(t.Shards) == 1 {
 		return p, nil
 	}
 	if t.HomeOwnsAll() && !route.Effects.Has(bind.Opaque) {
@@ -156,13 +157,13 @@ func (c *Change) Follow(
 	return p.WithPolicies(t, st.Plan.Amend(schema, env.SearchPath, &st.Scanned, route)), nil
 }
 
-// JudgeUnknown changes route into a refusal, for a statement with names that the committed schema lacks, since the
-// transaction's DDL may have led those names to a sharded table. It leaves route alone if they are all new home tables,
-// so that a migration can fill them. usable is true if the transaction can run statements.
-func (c *Change) JudgeUnknown(
+// RefuseUnknownNames changes route into a refusal, for a statement with names that the committed schema lacks, since
+// the transaction's DDL may have led those names to a sharded table. It leaves route alone if they are all new home
+// tables, so that a migration can fill them. usable is true if the transaction can run statements.
+func (c *Change) RefuseUnknownNames(
 	env Env, committed *bind.Schema, st *exec.Statement, route *plan.Route, usable bool,
 ) error {
-	if c.possible && env.InBlock && usable && !env.Topology.Current().HomeOwnsAll() {
+	if c.mayReroute && env.InBlock && usable && !env.Topology.Current().HomeOwnsAll() {
 		own, err := c.Schema(env)
 		if err != nil || st.Plan.UnknownsAreNewTables(committed, own, env.SearchPath) {
 			return err
@@ -175,28 +176,28 @@ func (c *Change) JudgeUnknown(
 	return nil
 }
 
-// noteHidden records that an audit has found DDL inside code. catches is true if that code may catch a unique
+// noteInCode records that an audit has found DDL inside code. catches is true if that code may catch a unique
 // violation.
-func (c *Change) noteHidden(catches bool) {
+func (c *Change) noteInCode(catches bool) {
 	c.ran = true
-	c.possible = true
+	c.mayReroute = true
 	c.everywhere = true
-	c.hidden = true
-	c.code = true
+	c.inCode = true
+	c.mayChangeCode = true
 	c.deferral.refuse()
 	c.catches = c.catches || catches
-	c.own = nil
+	c.ownSchema = nil
 }
 
-// Forget drops the transaction's own schema, so that it is read again when needed. Call it after a rollback to a
+// ForgetSchema drops the transaction's own schema, so that it is read again when needed. Call it after a rollback to a
 // savepoint, which may have brought a policy back.
-func (c *Change) Forget() { c.own = nil }
+func (c *Change) ForgetSchema() { c.ownSchema = nil }
 
 // Schema returns the schema with the transaction's uncommitted DDL. It reads that from the transaction's session on the
 // home shard, unless it has done so since the last DDL.
 func (c *Change) Schema(env Env) (*bind.Schema, error) {
-	if c.own != nil {
-		return c.own, nil
+	if c.ownSchema != nil {
+		return c.ownSchema, nil
 	}
 	t := env.Topology.Current()
 	home, err := env.Client.Join(t.Home())
@@ -205,20 +206,20 @@ func (c *Change) Schema(env Env) (*bind.Schema, error) {
 	}
 	values, err := describeIn([]*backend.Backend{home}, catalogStatement, shardKeysStatement)
 	if err == nil {
-		env.Task.Offload(func(context.Context) { c.own, err = env.Schemas.Uncommitted(t, values[0][0], values[0][1]) })
+		env.Task.Offload(func(context.Context) { c.ownSchema, err = env.Schemas.Uncommitted(t, values[0][0], values[0][1]) })
 	}
-	return c.own, err
+	return c.ownSchema, err
 }
 
 // BeforeCommit reviews the transaction's DDL, and sets a fence if the DDL changes how statements are routed. After an
 // error the transaction must not commit. The transaction must have a session on the home shard.
 func (c *Change) BeforeCommit(env Env) error {
-	if !c.possible || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
+	if !c.mayReroute || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
 		return nil
 	}
 	own, err := c.Schema(env)
 	if err == nil && c.everywhere && env.ReadCatalogs != nil {
-		err = c.review.judge(env, own, c.hidden)
+		err = c.review.validate(env, own, c.inCode)
 	}
 	if err != nil {
 		return err
@@ -256,7 +257,7 @@ func (c *Change) explainViolation(env Env, failure error) error {
 	if err != nil {
 		return nil
 	}
-	if err := c.review.judgeCode(env, own); sqlerr.StateOf(err) == sqlerr.NotSupported {
+	if err := c.review.validateCode(env, own); sqlerr.StateOf(err) == sqlerr.NotSupported {
 		return err
 	}
 	return nil
@@ -266,13 +267,13 @@ func (c *Change) explainViolation(env Env, failure error) error {
 // after the commit or rollback. keepsSchema is true if the sidecar has a use for its schema. The report says when the
 // client may be told. The error wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
-	if c.defaults {
+	if c.changesDefaults {
 		// The sidecars must replace their sessions before the catalog token is invalidated. Otherwise one could read a
 		// role's settings anew from a session that still has the old defaults.
 		env.broadcast(FenceMessage{Defaults: true})
 	}
-	report, err = c.results.end(env)
-	switch outdates := keepsSchema && (c.possible || c.fence != ""); {
+	report, err = c.results.invalidate(env)
+	switch outdates := keepsSchema && (c.mayReroute || c.fence != ""); {
 	case !outdates:
 	case c.fence == "" && c.deferral.holds(env):
 		c.deferral.commit(env)
@@ -333,7 +334,7 @@ func (c *Change) publish(env Env) {
 	before := env.Schema
 	after := env.Schemas.Current(t)
 	concernsOthers := len(t.Shards) > 1 || (after != nil && after.AllSettingChanges().Any())
-	changed := c.possible && after != before && concernsOthers
+	changed := c.mayReroute && after != before && concernsOthers
 	if changed && len(t.Shards) > 1 && before != nil && after != nil {
 		for _, p := range after.Policies() {
 			if !slices.Contains(before.Policies(), p) {

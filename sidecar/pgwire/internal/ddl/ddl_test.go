@@ -111,7 +111,7 @@ func TestAReferenceTableThatDDLHasFilledDifferentlyIsFound(t *testing.T) {
 }
 
 func (f *fixture) reviewHidden() error {
-	f.change.noteHidden(false)
+	f.change.noteInCode(false)
 	return f.change.BeforeCommit(f.env)
 }
 
@@ -158,12 +158,12 @@ func TestDDLOfCodeIsRepeatedOrRefused(t *testing.T) {
 			found, err := audits.End(s, st)
 			var d *Definition
 			if found.Defined() {
-				d, err = f.change.Repeat(found, cluster)
+				d, err = f.change.DefineAudited(found, cluster)
 			}
 			if d != nil {
 				_, err = d.Spread(f.env, cluster)
 			}
-			if sqlerr.StateOf(err) != c.want || f.ran("s3", block) != c.repeated || f.change.Possible() != found.Defined() {
+			if sqlerr.StateOf(err) != c.want || f.ran("s3", block) != c.repeated || f.change.MayReroute() != found.Defined() {
 				t.Errorf("%s: got %v, and s3 %v", name, err, f.sessions["s3"].Received())
 			}
 		}, c.script)
@@ -229,7 +229,7 @@ func TestWhichStatementsAFenceStops(t *testing.T) {
 				f.check(json.Unmarshal(encoded, &m))
 				f.Task().OnLoop(func() {
 					fences.Apply(m)
-					met = running.Meet(m, st.Effects)
+					met = running.MeetFence(m, st.Effects)
 				})
 			}
 			if c.watched {

@@ -22,8 +22,8 @@ type deferral struct {
 	// statements lists the transaction's DDL so far, so that it can be evaluated again under a newer schema.
 	statements []definedUnder
 
-	// by is the committed schema under which the statements were evaluated, or nil before the first evaluation.
-	by *bind.Schema
+	// schema is the committed schema under which the statements were evaluated, or nil before the first evaluation.
+	schema *bind.Schema
 	// outdated lists the names about which the statements make the committed schema wrong. The sidecars are sent it
 	// after the commit.
 	outdated bind.Outdated
@@ -53,7 +53,7 @@ func (d *deferral) note(env Env, st *plan.Statement) {
 	}
 	next := definedUnder{st.Definition, env.SearchPath}
 	d.statements = append(d.statements, next)
-	d.judge(env, next)
+	d.evaluate(env, next)
 }
 
 // holds reports whether all DDL so far may be deferred. It evaluates the statements again if the sidecar's schema has
@@ -65,29 +65,29 @@ func (d *deferral) holds(env Env) bool {
 	schema := env.Schemas.Current(env.Topology.Current())
 	if schema == nil {
 		d.refuse()
-	} else if schema != d.by {
-		*d = deferral{statements: d.statements, by: schema}
+	} else if schema != d.schema {
+		*d = deferral{statements: d.statements, schema: schema}
 		for _, st := range d.statements {
-			d.judge(env, st)
+			d.evaluate(env, st)
 		}
 	}
 	return !d.refused
 }
 
-// judge adds the names that st outdates to d.outdated and d.lag. It refuses the deferral if st needs a new schema at
+// evaluate adds the names that st outdates to d.outdated and d.lag. It refuses the deferral if st needs a new schema at
 // once, may change a table's record, or exceeds maxDeferred.
-func (d *deferral) judge(env Env, st definedUnder) {
+func (d *deferral) evaluate(env Env, st definedUnder) {
 	if d.refused {
 		return
 	}
 	t := env.Topology.Current()
-	o, ok := d.by.Outdates(st.Definition, st.path, len(t.Shards) > 1, &d.lag, env.Schemas.Lag(d.by))
+	o, ok := d.schema.Outdates(st.Definition, st.path, len(t.Shards) > 1, &d.lag, env.Schemas.Lag(d.schema))
 	tooMuch := len(d.statements)+len(d.outdated.Names)+len(o.Names) > maxDeferred
-	if !ok || tooMuch || d.by.Sharded() && mayChangeRecord(t, st.Definition, o.Names) {
+	if !ok || tooMuch || d.schema.Sharded() && mayChangeRecord(t, st.Definition, o.Names) {
 		d.refuse()
 		return
 	}
-	d.lag.Add(d.by, o)
+	d.lag.Add(d.schema, o)
 	d.outdated.All = d.outdated.All || o.All
 	d.outdated.Names = append(d.outdated.Names, o.Names...)
 	d.outdated.Created = append(d.outdated.Created, o.Created...)

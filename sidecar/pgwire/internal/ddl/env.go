@@ -39,9 +39,9 @@ type Deps struct {
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	// Broadcast sends an encoded FenceMessage to all sidecars, this one included, and waits for those that answer.
 	Broadcast func(ctx context.Context, message []byte)
-	// Poison puts write intents on the cache entries that r names, so that readers neither use nor fill them until lift
-	// is called. It may be nil.
-	Poison func(ctx context.Context, shard string, r *origin.Report) (lift func())
+	// SetWriteIntents puts write intents on the cache entries that r names, so that readers neither use nor fill them
+	// until lift is called. It may be nil.
+	SetWriteIntents func(ctx context.Context, shard string, r *origin.Report) (lift func())
 	// EndCatalog invalidates the catalog token, and with it all cached results. It records in r when the client may be
 	// told of the commit. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error

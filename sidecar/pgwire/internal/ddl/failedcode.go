@@ -74,7 +74,7 @@ func (as *Audits) NoteError(s *backend.Backend, pg *pgconn.PgError) {
 		mayBeOfDDL := r.audit.showsDDL && !strings.HasPrefix(pg.Code, raisedByCode)
 		if !mayBeOfDDL && pg.Code != cancelled && pg.Code != sqlerr.NotSupported {
 			r.err = pg
-			as.failed = r
+			as.lastFailed = r
 		}
 		as.runs = nil // The transaction has failed, so the other executions do not run.
 		return
@@ -84,16 +84,16 @@ func (as *Audits) NoteError(s *backend.Backend, pg *pgconn.PgError) {
 // Suspects reports whether err comes from an audited statement that may have failed for the lack of other shards' rows.
 // The caller must then call AuditFailed.
 func (as *Audits) Suspects(err error) bool {
-	r := as.failed
+	r := as.lastFailed
 	return r.err != nil && errors.Is(err, r.err) && r.session.Status() == wire.StatusFailed
 }
 
-// JudgeFailed runs the audit that the server has skipped because the statement failed with err. It returns the audit's
+// AuditFailed runs the audit that the server has skipped because the statement failed with err. It returns the audit's
 // refusal if the code has used a forbidden table, and otherwise err. The caller must have rolled the statement back,
 // and kept its session in a transaction block.
-func (as *Audits) JudgeFailed(err error) error {
-	r := as.failed
-	as.failed = auditedRun{}
+func (as *Audits) AuditFailed(err error) error {
+	r := as.lastFailed
+	as.lastFailed = auditedRun{}
 	r.session.Post(restoreMarkStatement, wire.BinaryArguments(r.mark.Rows[0][0]))
 	r.session.Post(judgeUseStatement, r.audit.arguments(wire.Bool(false)))
 	refusal, ok := errors.AsType[*pgconn.PgError](r.session.Settle())

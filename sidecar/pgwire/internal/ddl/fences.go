@@ -185,9 +185,9 @@ func (f *Fences) Apply(m FenceMessage) {
 	})
 }
 
-// Meet reports whether the new fence m concerns a statement that the transaction has routed, so that the caller must
-// abort the transaction. If so, it marks r as outdated. effects are those of the transaction.
-func (r *Routed) Meet(m FenceMessage, effects bind.Effects) bool {
+// MeetFence reports whether the new fence m concerns a statement that the transaction has routed, so that the caller
+// must abort the transaction. If so, it marks r as outdated. effects are those of the transaction.
+func (r *Routed) MeetFence(m FenceMessage, effects bind.Effects) bool {
 	if len(m.Words) == 0 || (m.Writers && !effects.Has(bind.Writes)) {
 		return false
 	}

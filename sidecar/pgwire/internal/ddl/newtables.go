@@ -61,8 +61,8 @@ func (c *Change) HasNewTables() bool { return len(c.review.tables.guarded) > 0 }
 // whether this call has sharded any. Call it before the commit, and before each statement that may use a table.
 func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	n := &c.review.tables
-	mayRefer := n.expected && c.namedSharded || c.hidden && !env.Topology.Current().HomeOwnsAll()
-	searched := n.asOf != nil && n.asOf == c.own
+	mayRefer := n.expected && c.namedSharded || c.inCode && !env.Topology.Current().HomeOwnsAll()
+	searched := n.asOf != nil && n.asOf == c.ownSchema
 	if !mayRefer || searched || !env.InBlock || env.ReadCatalogs == nil {
 		return false, nil
 	}
@@ -74,7 +74,7 @@ func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 		n.guarded = append(n.guarded, tables...)
 		c.namedSharded = true
 		c.deferral.refuse()
-		c.Forget()
+		c.ForgetSchema()
 	}
 	n.asOf, err = c.Schema(env)
 	return len(tables) > 0, err
@@ -84,7 +84,7 @@ func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 // and returns them. It refuses the migration if their rows or a running move prevent that. While the home shard has all
 // rows, the foreign keys hold without sharding, so then it shards no table if one of them has rows.
 func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
-	if err := r.remember(env); err != nil {
+	if err := r.loadCommitted(env); err != nil {
 		return nil, err
 	}
 	sessions, err := env.everyShard()
@@ -118,16 +118,16 @@ func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	}
 	filled, err := r.findFilled(sessions, tables) // Adding the guards has locked the tables, so no row can arrive.
 	if filled != nil {
-		return nil, refuseMigration(cureFilled(filled.Plain(), filled.Key.Name),
+		return nil, refuseMigration(fixForFilled(filled.Plain(), filled.Key.Name),
 			"%s refers to the sharded table %s, and cannot be sharded with it since it has rows already",
 			filled.Quoted, filled.Parent.Quoted)
 	}
 	return tables, err
 }
 
-// cureFilled returns the hint for a home table that has got rows before its foreign key to a sharded table. column is
+// fixForFilled returns the hint for a home table that has got rows before its foreign key to a sharded table. column is
 // the shard key to suggest.
-func cureFilled(table, column string) string {
+func fixForFilled(table, column string) string {
 	return "Add the foreign key before the first row, which shards the table. If the rows are committed, first run " +
 		display.Command("table", "shard", table, "--by", column) + "."
 }

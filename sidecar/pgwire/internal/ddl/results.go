@@ -40,8 +40,9 @@ func (r *resultToken) noteStatement(st *plan.Statement) {
 // cached results.
 func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.results.keptOn, shard) }
 
-// PoisonCatalog puts a write intent on the catalog token, if the DDL that the named shard is about to commit concerns
-// cached results. Call it after that shard's report. No result is then served or stored until the token is invalidated.
+// SetCatalogIntent puts a write intent on the catalog token, if the DDL that the named shard is about to commit
+// concerns cached results. Call it after that shard's report. No result is then served or stored until the token is
+// invalidated.
 // This could happen otherwise:
 //
 //  1. The DDL makes a view read table B, and commits.
@@ -49,12 +50,12 @@ func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.re
 //  3. Another client's write of B is acknowledged, and the next reader is given those rows.
 //
 // If the write intent cannot be set, the DDL counts as made outside ringside until it is acknowledged.
-func (c *Change) PoisonCatalog(env Env, shard string) {
+func (c *Change) SetCatalogIntent(env Env, shard string) {
 	r := &c.results
 	if !env.Alters || slices.Contains(r.keptOn, shard) {
 		return
 	}
-	r.poison(env)
+	r.setIntent(env)
 }
 
 // maxSuspension is the longest that SuspendResults lasts, since a batch job must not send all reads to the shard for
@@ -70,7 +71,7 @@ const maxSuspension = 10 * time.Second
 //  3. The WAL reader or the code's reply invalidates the token.
 func (c *Change) SuspendResults(env Env) {
 	r := &c.results
-	r.poison(env)
+	r.setIntent(env)
 	if r.lift == nil {
 		return
 	}
@@ -82,23 +83,23 @@ func (c *Change) SuspendResults(env Env) {
 	}
 }
 
-// poison puts a write intent on the catalog token, unless the transaction has one there or no results are cached. In
+// setIntent puts a write intent on the catalog token, unless the transaction has one there or no results are cached. In
 // any case it marks the token for invalidation.
-func (r *resultToken) poison(env Env) {
+func (r *resultToken) setIntent(env Env) {
 	r.due = true
 	t := env.Topology.Current()
-	if r.lift != nil || env.Poison == nil || !t.CachesResults() {
+	if r.lift != nil || env.SetWriteIntents == nil || !t.CachesResults() {
 		return
 	}
 	var report origin.Report
 	report.EndToken(tabletoken.Catalog)
-	env.Task.Offload(func(ctx context.Context) { r.lift = env.Poison(ctx, t.Home(), &report) })
+	env.Task.Offload(func(ctx context.Context) { r.lift = env.SetWriteIntents(ctx, t.Home(), &report) })
 }
 
-// end removes the write intent and invalidates the catalog token, if that is due. Call it when the transaction has
-// ended. The report says when the client may be told. From then on, no sidecar serves a result that the DDL has
+// invalidate removes the write intent and invalidates the catalog token, if that is due. Call it when the transaction
+// has ended. The report says when the client may be told. From then on, no sidecar serves a result that the DDL has
 // outdated.
-func (r *resultToken) end(env Env) (report origin.Report, err error) {
+func (r *resultToken) invalidate(env Env) (report origin.Report, err error) {
 	if r.due && env.EndCatalog != nil {
 		env.Task.Offload(func(ctx context.Context) {
 			if r.lift != nil {

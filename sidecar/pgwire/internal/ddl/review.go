@@ -51,19 +51,19 @@ type review struct {
 	tables newTables
 }
 
-// remember reads the home shard's committed tables into r.before, unless it has already done so.
-func (r *review) remember(env Env) (err error) {
+// loadCommitted reads the home shard's committed tables into r.before, unless it has already done so.
+func (r *review) loadCommitted(env Env) (err error) {
 	if r.before == nil {
 		r.before, err = env.committedTables(env.Topology.Current().Home())
 	}
 	return err
 }
 
-// judge returns a refusal with SQLSTATE 0A000 if the transaction's DDL must not commit, and warns the client of lesser
-// findings. It also gives the guard to partitions that the DDL has detached. own is the transaction's own schema, and
-// hidden is true if code has run some of the DDL.
-func (r *review) judge(env Env, own *bind.Schema, hidden bool) error {
-	if err := cmp.Or(r.remember(env), r.judgeCode(env, own)); err != nil {
+// validate returns a refusal with SQLSTATE 0A000 if the transaction's DDL must not commit, and warns the client of
+// lesser findings. It also gives the guard to partitions that the DDL has detached. own is the transaction's own
+// schema, and hidden is true if code has run some of the DDL.
+func (r *review) validate(env Env, own *bind.Schema, hidden bool) error {
+	if err := cmp.Or(r.loadCommitted(env), r.validateCode(env, own)); err != nil {
 		return err
 	}
 	sessions, err := env.everyShard()
@@ -112,9 +112,10 @@ func refuseMigration(fix, format string, args ...any) error {
 	return err
 }
 
-// judgeCode refuses a migration that adds code for which the sidecar would have to refuse writes that work without it.
+// validateCode refuses a migration that adds code for which the sidecar would have to refuse writes that work without
+// it.
 // It only warns of code that needs its statement to stay on one shard. own is the transaction's own schema.
-func (r *review) judgeCode(env Env, own *bind.Schema) error {
+func (r *review) validateCode(env Env, own *bind.Schema) error {
 	added := check.AddedCode(env.Schema.Code(), own.Code())
 	if len(added) > 0 { // The schema may lack code that was just created directly on the shards.
 		if err := env.Client.ReloadSchema(); err != nil {

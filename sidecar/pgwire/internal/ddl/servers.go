@@ -61,9 +61,9 @@ func (s *sharedServers) ask(env Env, shard string) error {
 	return nil
 }
 
-// follows reports whether another shard on the same server runs the transaction's server-wide statements for the named
-// shard.
-func (s *sharedServers) follows(shard string) bool {
+// coveredByOther reports whether another shard on the same server runs the transaction's server-wide statements for the
+// named shard.
+func (s *sharedServers) coveredByOther(shard string) bool {
 	return s.through[shard] != "" && s.through[shard] != shard
 }
 
@@ -71,7 +71,7 @@ func (s *sharedServers) follows(shard string) bool {
 // role which the transaction has created through another shard of the same server. It returns nil if the shard's own
 // error stands.
 func (s *sharedServers) explainMissing(shard string, failure error) error {
-	if sqlerr.StateOf(failure) != sqlerr.UndefinedObject || !s.follows(shard) {
+	if sqlerr.StateOf(failure) != sqlerr.UndefinedObject || !s.coveredByOther(shard) {
 		return nil
 	}
 	return sqlerr.Refuse(sqlerr.NotSupported, "Commit the statements on roles first.",

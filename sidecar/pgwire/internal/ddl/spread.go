@@ -56,14 +56,14 @@ type Definition struct {
 	// begin is the statement that LockReferences runs: beginDefinitionStatement, or resumeDefinitionStatement if code
 	// has already run the DDL.
 	begin *wire.Statement
-	// remote holds the effects that the statement has on the sessions of the other shards.
-	remote bind.Effects
-	// numbers is true if the statement may fill a column of a sharded table. It must then not call nextval on the other
-	// shards, whose own copies of a sequence would give duplicate values.
-	numbers bool
-	// keyCure is the hint for RefuseForeignKey if the altered table is a home table or a reference table. It is empty
-	// otherwise.
-	keyCure string
+	// remoteEffects holds the effects that the statement has on the sessions of the other shards.
+	remoteEffects bind.Effects
+	// mayFillSharded is true if the statement may fill a column of a sharded table. It must then not call nextval on
+	// the other shards, whose own copies of a sequence would give duplicate values.
+	mayFillSharded bool
+	// foreignKeyFix is the hint for RefuseForeignKey if the altered table is a home table or a reference table. It is
+	// empty otherwise.
+	foreignKeyFix string
 }
 
 // Define returns the Definition of the DDL statement st, which is to run first in the session home. It sends nothing.
@@ -74,7 +74,7 @@ func (c *Change) Define(home *backend.Backend, st *exec.Statement) *Definition {
 	}
 	// On the other shards the statement counts as no write, so that they can commit without prepared transactions.
 	remote := st.Plan.Effects &^ bind.Writes
-	return &Definition{Statement: st, change: c, home: home, send: send, begin: beginDefinitionStatement, remote: remote}
+	return &Definition{Statement: st, change: c, home: home, send: send, begin: beginDefinitionStatement, remoteEffects: remote}
 }
 
 // temporaryStatement tells whether any of the names in $1 is a temporary relation of the session, and whether any is
@@ -111,21 +111,21 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	alteration := &d.Statement.Plan.Alteration
 	path := env.SearchPath
 	schema := cmp.Or(env.Schemas.Current(env.Topology.Current()), env.Schema)
-	if d.change.possible && env.InBlock && alteration.NeedsSchema(d.change.code) {
+	if d.change.mayReroute && env.InBlock && alteration.NeedsSchema(d.change.mayChangeCode) {
 		if schema, err = d.change.Schema(env); err != nil {
 			return false, err
 		}
 	}
 	table, known := schema.Lookup(path, alteration.Table.Schema, alteration.Table.Name)
-	d.numbers = table.Placement == bind.PlacedSharded || (!known && d.change.namedSharded)
+	d.mayFillSharded = table.Placement == bind.PlacedSharded || (!known && d.change.namedSharded)
 	switch {
 	case known && table.Placement == bind.PlacedHome:
-		d.keyCure = cureFilled(table.Schema+"."+table.Name, "COLUMN")
+		d.foreignKeyFix = fixForFilled(table.Schema+"."+table.Name, "COLUMN")
 	case known && table.Placement == bind.PlacedReference:
-		d.keyCure = check.CureReference(table.Schema + "." + table.Name)
+		d.foreignKeyFix = check.CureReference(table.Schema + "." + table.Name)
 	}
 	code := d.Statement.Plan.Code(schema, path)
-	if i := slices.IndexFunc(code.Called, func(c bind.Code) bool { return c.Need == bind.NeedsAllRows || d.numbers }); i >= 0 {
+	if i := slices.IndexFunc(code.Called, func(c bind.Code) bool { return c.Need == bind.NeedsAllRows || d.mayFillSharded }); i >= 0 {
 		return false, exec.RefuseCode(code.Called[i])
 	}
 	if code.Dynamic {
@@ -133,7 +133,7 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 			"the statement needs several shards: it calls a function with dynamic SQL for each row")
 	}
 	if alteration.Detaches && d.Statement.Plan.Effects.Has(bind.NoTransaction) && env.ReadCatalogs != nil {
-		err = d.change.review.remember(env)
+		err = d.change.review.loadCommitted(env)
 	}
 	if part, _ := schema.Lookup(path, alteration.Attaches.Schema, alteration.Attaches.Name); part.GuardedBy != "" {
 		plain := d.send
@@ -151,7 +151,7 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
 	const fixSharded = "Let it join the shard keys of both tables, or refer to a reference table. " +
 		"Change shard keys by UPDATE, not by USING."
-	return sqlerr.Refuse(sqlerr.NotSupported, cmp.Or(d.keyCure, fixSharded),
+	return sqlerr.Refuse(sqlerr.NotSupported, cmp.Or(d.foreignKeyFix, fixSharded),
 		"the foreign key %s of table %s.%s cannot hold, since its rows may be on different shards",
 		violation.ConstraintName, violation.SchemaName, violation.TableName)
 }
@@ -190,10 +190,10 @@ func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, 
 		if other.Name == d.home.Shard() {
 			continue
 		}
-		if d.Statement.Plan.Alteration.ServerWide && d.change.servers.follows(other.Name) {
+		if d.Statement.Plan.Alteration.ServerWide && d.change.servers.coveredByOther(other.Name) {
 			continue
 		}
-		s, ended, err := env.Client.JoinQuietly(other.Name, d.remote)
+		s, ended, err := env.Client.JoinQuietly(other.Name, d.remoteEffects)
 		if err == nil {
 			err = d.runOn(env, s)
 			ended()
@@ -222,7 +222,7 @@ func (d *Definition) runOn(env Env, s *backend.Backend) error {
 	} else if err := d.change.WatchMigration(env, s.Shard()); err != nil {
 		return err
 	}
-	numbers := d.numbers && env.InBlock && !env.Topology.Current().HomeOwnsAll()
+	numbers := d.mayFillSharded && env.InBlock && !env.Topology.Current().HomeOwnsAll()
 	if numbers {
 		s.Post(discardSequencesStatement, wire.NoArguments)
 	}

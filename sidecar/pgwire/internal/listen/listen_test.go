@@ -132,7 +132,7 @@ func TestEachNotificationArrivesOnceAcrossAChangeOfSource(t *testing.T) {
 			f.handOver(first, Adopted)
 			f.handOver(second, Freed)
 			f.Do(func() {
-				if !second.Needs("s1") || !second.TakeOver(second) || second.Needs("s1") {
+				if !second.NeedsTakeOver("s1") || !second.TakeOver(second) || second.NeedsTakeOver("s1") {
 					t.Error("the session has not taken over from the relay")
 				}
 			})

@@ -75,8 +75,8 @@ type Listener struct {
 	channels []string
 	// encoding is the client_encoding in which the names in channels are written.
 	encoding string
-	// only is true if the client has channels, and LISTEN is the only state in its session.
-	only bool
+	// listenOnly is true if the client has channels, and LISTEN is the only state in its session.
+	listenOnly bool
 
 	// relay is the relay on the home shard to which the client is subscribed, or nil. The subscription continues while
 	// the client uses its own session.
@@ -113,7 +113,7 @@ func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool)
 	slices.Sort(channels)
 	l.channels = channels
 	l.encoding = encodingOf(s)
-	l.only = len(channels) > 0 && !otherState
+	l.listenOnly = len(channels) > 0 && !otherState
 	l.relays.listen(l, channels)
 }
 
@@ -145,15 +145,15 @@ func (l *Listener) leave() {
 // Listens reports whether the client has channels, or is still subscribed to a relay on the home shard.
 func (l *Listener) Listens() bool { return len(l.channels) > 0 || l.relay != nil }
 
-// Needs reports whether the client gets the named shard's notifications from a relay in place of its own session. A
-// session on that shard must then go through TakeOver before a transaction uses it.
-func (l *Listener) Needs(shard string) bool { return l.relayed && shard == l.relay.shard }
+// NeedsTakeOver reports whether the client gets the named shard's notifications from a relay in place of its own
+// session. A session on that shard must then go through TakeOver before a transaction uses it.
+func (l *Listener) NeedsTakeOver(shard string) bool { return l.relayed && shard == l.relay.shard }
 
 // TakeOver makes s, a session from the pool, listen to the client's channels in place of the relay. If it reports
 // false, the client has been disconnected.
 func (l *Listener) TakeOver(s Session) bool {
 	return l.keepsEncoding() &&
-		l.changeSource(s, commandForEach("listen", l.channels), "unlisten "+syntax.Quote(l.relay.marks))
+		l.changeSource(s, commandForEach("listen", l.channels), "unlisten "+syntax.Quote(l.relay.markChannel))
 }
 
 // keepsEncoding reports whether the client's encoding is still that of its channels, and disconnects the client
@@ -168,12 +168,12 @@ func (l *Listener) keepsEncoding() bool {
 
 // MayHandOver reports whether HandOver has anything to do: the client gets notifications from its own session, and
 // either is subscribed to a relay or has no state but LISTEN.
-func (l *Listener) MayHandOver() bool { return !l.relayed && (l.relay != nil || l.only) }
+func (l *Listener) MayHandOver() bool { return !l.relayed && (l.relay != nil || l.listenOnly) }
 
 // MustRelearn reports whether Learn must be called again before HandOver, because the session s has changed its
 // encoding.
 func (l *Listener) MustRelearn(s *backend.Backend) bool {
-	return l.only && s.Lost() == nil && encodingOf(s) != l.encoding
+	return l.listenOnly && s.Lost() == nil && encodingOf(s) != l.encoding
 }
 
 // Outcome says what HandOver has done with the client's session.
@@ -201,7 +201,7 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	if l.relay != nil && l.relay.relayKey != key {
 		l.leave()
 	}
-	r := l.relays.all[key]
+	r := l.relays.byKey[key]
 	if r == nil {
 		// The client's own session becomes the relay. A wait for another session could last for ever, if the listeners
 		// that wait held them all.
@@ -229,7 +229,7 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 // canShare reports whether the relay for key can replace the client's session s, and whether that would save a session.
 // It may wait for s to answer what it has been sent.
 func (l *Listener) canShare(s Session, key relayKey) bool {
-	fits := l.only && len(l.channels) <= maxSharedChannels && l.client.Encoding() == l.encoding
+	fits := l.listenOnly && len(l.channels) <= maxSharedChannels && l.client.Encoding() == l.encoding
 	if !fits || l.task.Gone || !l.relays.hasOtherListener(l, key) {
 		return false
 	}
@@ -237,7 +237,7 @@ func (l *Listener) canShare(s Session, key relayKey) bool {
 	if conn.Settle() != nil || conn.Lost() != nil || conn.Status() != wire.StatusIdle {
 		return false
 	}
-	if l.relays.all[key] == nil && s.ReadLastValues() { // s will become the relay, which no client can ask for lastval.
+	if l.relays.byKey[key] == nil && s.ReadLastValues() { // s will become the relay, which no client can ask for lastval.
 		return conn.Settle() == nil
 	}
 	return true
@@ -257,7 +257,7 @@ func (l *Listener) changeSource(s Session, before, after string) (changed bool) 
 	l.change = change
 	s.SetQuiet(true)
 	limits := fmt.Sprintf("set local statement_timeout = %d; set local lock_timeout = %[1]d; ", markWait.Milliseconds())
-	mark := fmt.Sprintf("listen %s; notify %[1]s, '%s'", syntax.Quote(r.marks), change.mark)
+	mark := fmt.Sprintf("listen %s; notify %[1]s, '%s'", syntax.Quote(r.markChannel), change.mark)
 	backend.Query(s.Conn(), limits+before+mark, backend.Discard)
 	err := s.Conn().Exec(limits + after)
 	s.SetQuiet(false)
@@ -281,7 +281,7 @@ func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	change := l.change
 	fromOld := l.relayed == (s == nil)
 	switch {
-	case string(channel) == l.relay.marks:
+	case string(channel) == l.relay.markChannel:
 		if change != nil && string(payload) == change.mark {
 			l.passMark(fromOld)
 		}

@@ -58,8 +58,8 @@ type Relays struct {
 	deps Deps
 	// listeners maps each client that has channels to those channels, whose names are in the client's encoding.
 	listeners map[*Listener][]string
-	// all holds every relay, by its shard, user and encoding.
-	all map[relayKey]*relay
+	// byKey holds every relay, by its shard, user and encoding.
+	byKey map[relayKey]*relay
 	// waiting holds the callbacks of Follow, which are called once each relay of the other shards listens or has
 	// failed.
 	waiting []func()
@@ -69,7 +69,7 @@ type Relays struct {
 
 // New returns Relays without listeners.
 func New(deps Deps) *Relays {
-	return &Relays{deps: deps, listeners: map[*Listener][]string{}, all: map[relayKey]*relay{}}
+	return &Relays{deps: deps, listeners: map[*Listener][]string{}, byKey: map[relayKey]*relay{}}
 }
 
 // Listener returns the Listener for a client that has no channels yet. t is the client's task.
@@ -106,15 +106,15 @@ type relay struct {
 	session *backend.Backend
 	// withdraw cancels the relay's request for a session from the pool. It is nil if no request is pending.
 	withdraw func()
-	// sent lists, sorted, the channels that the session listens to once it has run all that it was sent.
-	sent []string
+	// channels lists, sorted, the channels that the session listens to once it has run all that it was sent.
+	channels []string
 	// missed is true if the relay has lost its session or has failed to get one. Its clients are disconnected when it
 	// listens again, since they may have missed notifications.
 	missed bool
 
-	// marks is the name of the relay's private channel for marks. It is empty unless the relay is on the home shard,
-	// the only one where clients change their source.
-	marks string
+	// markChannel is the name of the relay's private channel for marks. It is empty unless the relay is on the home
+	// shard, the only one where clients change their source.
+	markChannel string
 	// marked maps the payload of each expected mark to the listener that waits for it. It is nil unless the relay is on
 	// the home shard.
 	marked map[string]*Listener
@@ -128,18 +128,18 @@ type relay struct {
 func (rs *Relays) newRelay(key relayKey) *relay {
 	r := &relay{Relays: rs, relayKey: key, clients: map[string][]*Listener{}}
 	r.task = task.New(rs.deps.Runner, r)
-	rs.all[key] = r
+	rs.byKey[key] = r
 	return r
 }
 
 // onHome reports whether the relay is on the home shard.
-func (r *relay) onHome() bool { return r.marks != "" }
+func (r *relay) onHome() bool { return r.markChannel != "" }
 
 // hasOtherListener reports whether a client other than l could use the relay for key. A relay for a single client would
 // save no session.
 func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	for other := range rs.listeners {
-		if other != l && other.User == key.user && other.encoding == key.encoding && other.only {
+		if other != l && other.User == key.user && other.encoding == key.encoding && other.listenOnly {
 			return true
 		}
 	}
@@ -150,14 +150,14 @@ func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 // session already listens to.
 func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	r := rs.newRelay(key)
-	r.marks = "ringside_" + rand.Text()
+	r.markChannel = "ringside_" + rand.Text()
 	r.marked = map[string]*Listener{}
-	r.sent = channels
+	r.channels = channels
 	given.GiveAway(r.receive)
 	s := given.Conn()
 	s.TakeBack()
 	r.use(s)
-	backend.Query(s, "listen "+syntax.Quote(r.marks), backend.Discard)
+	backend.Query(s, "listen "+syntax.Quote(r.markChannel), backend.Discard)
 	return r
 }
 
@@ -189,7 +189,7 @@ func (rs *Relays) listen(l *Listener, channels []string) {
 // listeners, it runs again every relayPoll.
 func (rs *Relays) Follow(done func()) {
 	if shards, known := rs.deps.Notifying(); known || len(rs.listeners) == 0 {
-		for _, r := range rs.all {
+		for _, r := range rs.byKey {
 			if !r.onHome() {
 				clear(r.clients)
 			}
@@ -198,7 +198,7 @@ func (rs *Relays) Follow(done func()) {
 			rs.subscribeAll(shard)
 		}
 	}
-	for _, r := range rs.all {
+	for _, r := range rs.byKey {
 		switch {
 		case r.onHome():
 		case len(r.clients) > 0 && r.session == nil && r.withdraw == nil:
@@ -228,7 +228,7 @@ func (rs *Relays) subscribeAll(shard string) {
 		if l.OneShard {
 			continue
 		}
-		r := rs.all[key]
+		r := rs.byKey[key]
 		if r == nil {
 			r = rs.newRelay(key)
 		}
@@ -258,7 +258,7 @@ func (r *relay) unsubscribe(l *Listener, channels []string) {
 // wakeWaiting calls and clears the callbacks in rs.waiting, unless a relay of another shard still waits for its first
 // session or for an answer.
 func (rs *Relays) wakeWaiting() {
-	for _, r := range rs.all {
+	for _, r := range rs.byKey {
 		awaitsFirstSession := r.withdraw != nil && !r.missed
 		awaitsAnswer := r.session != nil && r.session.Busy()
 		if !r.onHome() && (awaitsFirstSession || awaitsAnswer) {
@@ -281,7 +281,7 @@ func (r *relay) acquired(s *backend.Backend, err error) {
 		r.wakeWaiting()
 		return
 	}
-	r.sent = nil
+	r.channels = nil
 	r.use(s)
 	r.update()
 }
@@ -306,8 +306,8 @@ func (r *relay) update() {
 		return
 	}
 	wanted := slices.Sorted(maps.Keys(r.clients))
-	sql := commandForEach("listen", without(wanted, r.sent)) + commandForEach("unlisten", without(r.sent, wanted))
-	r.sent = wanted
+	sql := commandForEach("listen", without(wanted, r.channels)) + commandForEach("unlisten", without(r.channels, wanted))
+	r.channels = wanted
 	if sql != "" {
 		backend.Query(r.session, sql, backend.Discard)
 	}
@@ -394,8 +394,8 @@ func (r *relay) members() []*Listener {
 // end closes the relay, and removes it from the event loop's relays.
 func (r *relay) end() {
 	r.close()
-	if r.all[r.relayKey] == r {
-		delete(r.all, r.relayKey)
+	if r.byKey[r.relayKey] == r {
+		delete(r.byKey, r.relayKey)
 	}
 }
 
@@ -423,7 +423,7 @@ func (r *relay) receive(m wire.Message) {
 		for _, l := range r.clients[string(channel)] {
 			l.client.Notify(nil, m)
 		}
-	case string(channel) != r.marks:
+	case string(channel) != r.markChannel:
 		m = r.withoutPooledSender(m)
 		for _, l := range r.clients[string(channel)] {
 			if l.relay == r {

@@ -82,18 +82,18 @@ type Cache struct {
 
 	// snapshots keeps this loop's current snapshot of each scope. The index is the scope.
 	snapshots [scopes]*snapshots
-	// asking maps each profile that a client of this loop is reading from the home shard to that load, so that the
-	// loop's other clients can wait for it.
-	asking map[*profileEntry]*shared
+	// profileLoads maps each profile that a client of this loop is reading from the home shard to that load, so that
+	// the loop's other clients can wait for it.
+	profileLoads map[*profileEntry]*sharedLoad
 	// verifier compares a sample of the hits with the shards' answers.
 	verifier verifier
 	// narrowed keeps the strings of Answer.Narrowed, so that a lookup need not allocate one.
-	narrowed lists
+	narrowed joinedLists
 }
 
 // New returns the Cache of one event loop. It asks no server before the first lookup.
 func New(cfg Config, deps Deps) *Cache {
-	c := &Cache{cfg: cfg, deps: deps, asking: map[*profileEntry]*shared{}}
+	c := &Cache{cfg: cfg, deps: deps, profileLoads: map[*profileEntry]*sharedLoad{}}
 	c.verifier.cache = c
 	for of := range scopes {
 		c.snapshots[of] = newSnapshots(&c.deps, of)
@@ -123,8 +123,8 @@ func (c *Cache) server(name string) resultcache.Server {
 // shareWait is how long after its start a load may keep other statements waiting.
 const shareWait = time.Second
 
-// shared is a load that is carried out once, while other tasks of the same event loop wait for it to end.
-type shared struct {
+// sharedLoad is a load that is carried out once, while other tasks of the same event loop wait for it to end.
+type sharedLoad struct {
 	// began is when the load in progress started. It is zero if no load is in progress.
 	began time.Time
 	// waiters are the tasks to wake when the load ends.
@@ -132,11 +132,11 @@ type shared struct {
 }
 
 // running reports whether a load is in progress.
-func (s *shared) running() bool { return !s.began.IsZero() }
+func (s *sharedLoad) running() bool { return !s.began.IsZero() }
 
 // await suspends t until the load has ended or has run for shareWait, or until t is interrupted. It returns at once if
 // no load is in progress.
-func (s *shared) await(t *task.Task, now time.Time) {
+func (s *sharedLoad) await(t *task.Task, now time.Time) {
 	began := s.began
 	if left := shareWait - now.Sub(began); s.running() && left > 0 {
 		s.waiters = append(s.waiters, t)
@@ -145,9 +145,9 @@ func (s *shared) await(t *task.Task, now time.Time) {
 }
 
 // end marks the load as finished, and wakes the tasks that wait for it.
-func (s *shared) end() {
+func (s *sharedLoad) end() {
 	waiters := s.waiters
-	*s = shared{}
+	*s = sharedLoad{}
 	for _, t := range waiters {
 		t.Wake()
 	}

@@ -59,12 +59,12 @@ type copyFetcher struct {
 
 	// probes has one lookup for each vnode that a fetch asks by. Later fetches reuse them.
 	probes []*probe
-	// owed counts the probes of the current fetch that have not answered yet.
-	owed int
+	// outstanding counts the probes of the current fetch that have not answered yet.
+	outstanding int
 	// fetched collects the copies that the current fetch has received so far.
 	fetched []catalogCopy
-	// obstacle is the reason why the most recently failed probe got no copy.
-	obstacle string
+	// lastFailure is the reason why the most recently failed probe got no copy.
+	lastFailure string
 }
 
 // probe fetches the catalog token from one cache server.
@@ -86,7 +86,7 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint
 		p.link = f.newLink(&p.lookup, func() { f.take(&p.lookup) })
 		f.probes = append(f.probes, p)
 	}
-	f.owed = len(vnodes)
+	f.outstanding = len(vnodes)
 	f.fetched = nil
 	for i, vnode := range vnodes {
 		l := &f.probes[i].lookup
@@ -100,13 +100,13 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint
 // take records the answer of one probe, and calls f.done if it was the last one outstanding.
 func (f *copyFetcher) take(l *resultcache.Lookup) {
 	if l.Outcome == resultcache.Bypass {
-		f.obstacle = l.Reason
+		f.lastFailure = l.Reason
 	} else {
 		f.fetched = append(f.fetched, catalogCopyOf(l))
 	}
-	f.owed--
-	if f.owed == 0 {
-		f.done(f.fetched, f.obstacle)
+	f.outstanding--
+	if f.outstanding == 0 {
+		f.done(f.fetched, f.lastFailure)
 	}
 }
 

@@ -85,9 +85,9 @@ type table struct {
 	ownVersion int64
 	// keyed lists the keyed columns by which readers may narrow a read, the best first.
 	keyed []keyedColumn
-	// notWide is the reason why readers may not use the table's own token, so that only narrowed reads are cached. It
-	// is empty if they may.
-	notWide string
+	// ownTokenRefusal is the reason why readers may not use the table's own token, so that only narrowed reads are
+	// cached. It is empty if they may.
+	ownTokenRefusal string
 	// usage counts the table's hits and misses.
 	usage *tabletoken.Counter
 }
@@ -180,9 +180,9 @@ func tableOf(record enrolment.Table, usable cacheable.Tokens, usage *tabletoken.
 	switch {
 	case !usable.Only:
 	case len(columns) == 0:
-		t.notWide = "the keyed columns of " + record.Name + " are changing"
+		t.ownTokenRefusal = "the keyed columns of " + record.Name + " are changing"
 	default:
-		t.notWide = fmt.Sprintf("%s is written so often that only its reads by %s are cached",
+		t.ownTokenRefusal = fmt.Sprintf("%s is written so often that only its reads by %s are cached",
 			record.Name, strings.Join(columns, " or "))
 	}
 	return t

@@ -20,37 +20,37 @@ func needsServer(schema *cacheable.Schema, s sqlplan.Setting) bool {
 // KnowsSetConfig reports whether the client's calls of set_config are certain to reach the built-in function. It may
 // wait for a snapshot.
 func (r *Read) KnowsSetConfig(c Client) bool {
-	if c.ResultObstacle() != "" {
+	if c.ResultBypassReason() != "" {
 		return false
 	}
 	snap, why := r.cache.snapshots[homeShard].get(r.cache.deps.Topology.Current(), c.Task())
 	return why == "" && !snap.schema.HasOwnSetConfig()
 }
 
-// Foresee predicts what set_config returns for each of next, the settings that the client is about to give its
+// PredictSetConfig predicts what set_config returns for each of next, the settings that the client is about to give its
 // transaction. It returns nil unless a server is known to accept them all without reporting a changed parameter. Like a
 // hit, the prediction reflects all DDL that has been acknowledged.
-func (r *Read) Foresee(c Client, next []sqlplan.Setting) (shown []string, err error) {
-	if c.ResultObstacle() != "" {
+func (r *Read) PredictSetConfig(c Client, next []sqlplan.Setting) (shown []string, err error) {
+	if c.ResultBypassReason() != "" {
 		return nil, nil
 	}
 	locals := append(c.Locals(), next...)
 	for range fetchTries {
-		p := plan{by: r.cache.deps.Topology.Current(), homeOnly: true}
+		p := plan{topology: r.cache.deps.Topology.Current(), homeOnly: true}
 		var why string
-		p.snapshot, why = r.cache.snapshots[homeShard].get(p.by, c.Task())
+		p.snapshot, why = r.cache.snapshots[homeShard].get(p.topology, c.Task())
 		if why != "" || p.snapshot.schema.HasOwnSetConfig() {
 			return nil, nil
 		}
 		p.profile, _, err = r.cache.profileOf(c, p.snapshot, locals)
-		if p.profile == nil || p.profile.reports || !c.ReadsCommitted(p.profile.readCommitted) {
+		if p.profile == nil || p.profile.changesReported || !c.ReadsCommitted(p.profile.readCommitted) {
 			return nil, err
 		}
 		asked := func(s sqlplan.Setting) bool { return needsServer(p.snapshot.schema, s) }
 		if !slices.ContainsFunc(next, asked) {
 			return p.show(next), nil
 		}
-		if p.by != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
+		if p.topology != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
 			continue
 		}
 		r.scratch = append(r.scratch[:0], make([]byte, keyHead)...) // No entry has this key: only the token matters.

@@ -53,9 +53,9 @@ type tableUse struct {
 type countedRead struct {
 	// usage is the counter of the mentioned table.
 	usage *tabletoken.Counter
-	// confining names the columns, keyed or not, that restrict the mention to a few values. It is empty if there are
+	// restrictedBy names the columns, keyed or not, that restrict the mention to a few values. It is empty if there are
 	// none, or if the values are of no use.
-	confining enrolment.Columns
+	restrictedBy enrolment.Columns
 }
 
 // find fills n with the tokens on which the request depends. It returns why the statement cannot be cached with the
@@ -78,8 +78,8 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 		switch {
 		case narrowed:
 			n.tokens = append(n.tokens, &t.bulk)
-		case t.notWide != "":
-			bypass = t.notWide
+		case t.ownTokenRefusal != "":
+			bypass = t.ownTokenRefusal
 		default:
 			n.tokens = append(n.tokens, &t.own)
 			n.version += t.ownVersion
@@ -116,7 +116,7 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 		read := countedRead{t.usage, mentions[i].Columns}
 		keyed, narrowed := n.narrowMention(t, mentions[i].By)
 		if keyed && !narrowed {
-			read.confining = "" // The keyed column does not help: its values are too many or not understood.
+			read.restrictedBy = "" // The keyed column does not help: its values are too many or not understood.
 		}
 		n.reads = append(n.reads, read)
 		all = all && narrowed
@@ -181,7 +181,7 @@ func (n *needs) size() int {
 func (n *needs) count(hits uint64, repeats bool) {
 	if repeats {
 		for _, read := range n.reads {
-			read.usage.Read(read.confining)
+			read.usage.Read(read.restrictedBy)
 		}
 	}
 	for _, t := range n.tables {
@@ -199,8 +199,8 @@ func (n *needs) count(hits uint64, repeats bool) {
 // maxLists is the most strings that a joinedLists keeps. It starts afresh when it is full.
 const maxLists = 1024
 
-// lists joins names with commas, and keeps each joined string so that only a new list allocates.
-type lists struct {
+// joinedLists joins names with commas, and keeps each joined string so that only a new list allocates.
+type joinedLists struct {
 	// known maps each joined string to itself.
 	known map[string]string
 	// text is the buffer in which join builds a list.
@@ -208,7 +208,7 @@ type lists struct {
 }
 
 // join returns the names separated by ", ", or "" if there are none.
-func (l *lists) join(names []string) string {
+func (l *joinedLists) join(names []string) string {
 	if len(names) == 0 {
 		return ""
 	}

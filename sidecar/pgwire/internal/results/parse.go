@@ -13,7 +13,7 @@ import (
 // waits. If there are none, keeps may be true: Describe has then begun to capture out, and the caller must call
 // KeepDescription after asking a server.
 func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (messages []byte, keeps bool, err error) {
-	q := Request{Statement: st, parses: true}
+	q := Request{Statement: st, describeOnly: true}
 	if refusal(c, q) != "" || st.Plan.Select.History.BackedOff() {
 		return nil, false, nil
 	}

@@ -10,8 +10,8 @@ import (
 
 // plan holds everything under which one statement was found cacheable, and from which its lookup is built.
 type plan struct {
-	// by is the topology that was current when the plan was made.
-	by *topology.Topology
+	// topology is the topology that was current when the plan was made.
+	topology *topology.Topology
 	// snapshot is the snapshot of the system catalogs under which the statement was examined.
 	snapshot *snapshot
 	// profile is the profile of the client's role and settings.
@@ -28,7 +28,7 @@ func (r *Read) Explain(c Client, q Request) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
 	}
-	p, a, err := r.judge(c, q)
+	p, a, err := r.makePlan(c, q)
 	if err == nil && a.Bypass == "" {
 		r.findNeeds(c, q, p, &a)
 	}
@@ -38,7 +38,7 @@ func (r *Read) Explain(c Client, q Request) (Answer, error) {
 // findNeeds fills r.needs with the tokens on which the request depends. For a request of rows it also sets a.Bypass or
 // a.Narrowed.
 func (r *Read) findNeeds(c Client, q Request, p plan, a *Answer) {
-	if q.parses {
+	if q.describeOnly {
 		r.needs.findDefinitions(p.snapshot, p.verdict.Version)
 		return
 	}
@@ -66,15 +66,15 @@ func refusal(c Client, q Request) string {
 			return "a parameter is declared as timetz, or of a user's type"
 		}
 	}
-	return c.ResultObstacle()
+	return c.ResultBypassReason()
 }
 
 // oidTimetz is the OID of PostgreSQL's type timetz.
 const oidTimetz = 1266
 
-// judge decides whether the request may use the cache. The plan is complete unless a.Bypass or err is set. Only a
+// makePlan decides whether the request may use the cache. The plan is complete unless a.Bypass or err is set. Only a
 // verdict tells which scope the statement needs, so the scope of the shape's last execution is tried first.
-func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
+func (r *Read) makePlan(c Client, q Request) (p plan, a Answer, err error) {
 	shape := q.Statement.Plan.Select
 	for range scopes {
 		t := r.cache.deps.Topology.Current()
@@ -82,7 +82,7 @@ func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 		if shape.BeyondHome {
 			tried = allShards
 		}
-		p, a, err = r.judgeIn(r.cache.snapshots[tried], t, c, q)
+		p, a, err = r.makePlanIn(r.cache.snapshots[tried], t, c, q)
 		if p.verdict == nil {
 			shape.BeyondHome = false // The home shard's snapshot may be enough by the next execution.
 		}
@@ -98,12 +98,12 @@ func (r *Read) judge(c Client, q Request) (p plan, a Answer, err error) {
 	return p, Answer{Bypass: beingRead}, nil
 }
 
-// judgeIn decides whether the request may use the cache, under the snapshot that snapshots has for t. It may wait for
-// that snapshot, and for the client's profile.
-func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
+// makePlanIn decides whether the request may use the cache, under the snapshot that snapshots has for t. It may wait
+// for that snapshot, and for the client's profile.
+func (r *Read) makePlanIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
 	cache := r.cache
 	st := q.Statement
-	p.by = t
+	p.topology = t
 	if p.snapshot, a.Bypass = snapshots.get(t, c.Task()); a.Bypass != "" {
 		return p, a, nil
 	}
@@ -118,13 +118,13 @@ func (r *Read) judgeIn(snapshots *snapshots, t *topology.Topology, c Client, q R
 	a.Pure = p.verdict.Pure
 	a.Bypass = p.verdict.Refusal
 	if a.Bypass == "" {
-		a.Bypass = cache.obstacle(c, q, p)
+		a.Bypass = cache.bypassReason(c, q, p)
 	}
 	return p, a, nil
 }
 
-// obstacle returns why this execution must go to the primary although its shape may be cacheable, or "".
-func (c *Cache) obstacle(client Client, q Request, p plan) string {
+// bypassReason returns why this execution must go to the primary although its shape may be cacheable, or "".
+func (c *Cache) bypassReason(client Client, q Request, p plan) string {
 	var params [][]byte
 	if q.Binding != nil {
 		params = q.Binding.Params.Values

@@ -23,17 +23,17 @@ type Premises struct {
 // may also run a statement that has backed off, or whose table is paused. Call it after a Find that has given no hit.
 // The caller must fail the statement with an error that it returns.
 func (r *Read) Premises(c Client, q Request) (*Premises, error) {
-	if r.cached != nil && r.Missed() { // A standby may order the rows differently from the result being verified.
+	if r.sampledMessages != nil && r.Missed() { // A standby may order the rows differently from the result being verified.
 		return nil, nil
 	}
 	if refusal(c, q) != "" {
 		return nil, nil
 	}
-	p, a, err := r.judge(c, q)
+	p, a, err := r.makePlan(c, q)
 	if err != nil || p.verdict == nil {
 		return nil, err
 	}
-	onlyPaused := p.verdict.Paused && r.cache.obstacle(c, q, p) == ""
+	onlyPaused := p.verdict.Paused && r.cache.bypassReason(c, q, p) == ""
 	if a.Bypass != "" && !onlyPaused {
 		return nil, nil
 	}

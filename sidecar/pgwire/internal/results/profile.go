@@ -63,8 +63,8 @@ type profile struct {
 	session cacheable.Session
 	// readCommitted is true if the default isolation level is READ COMMITTED, or the equivalent READ UNCOMMITTED.
 	readCommitted bool
-	// patience is how long a statement that has missed may wait for another reader to compute the same result.
-	patience time.Duration
+	// maxLeaseWait is how long a statement that has missed may wait for another reader to compute the same result.
+	maxLeaseWait time.Duration
 	// digest is a hash of the profile's key, the session's report and the snapshot's versions. It goes into each
 	// result's key.
 	digest [32]byte
@@ -78,9 +78,9 @@ type profile struct {
 
 	// shown holds what set_config returns for each of the locals in the profile's key.
 	shown []string
-	// reports is true if the locals in the profile's key change a parameter that a server reports to its client. shown
-	// is then nil.
-	reports bool
+	// changesReported is true if the locals in the profile's key change a parameter that a server reports to its
+	// client. shown is then nil.
+	changesReported bool
 }
 
 // profiles holds the profiles that belong to a snapshot. All event loops share them.
@@ -165,8 +165,8 @@ func (p *profiles) entry(key profileKey) *profileEntry {
 	return p.byKey[key]
 }
 
-// longestPatience is the longest that any statement waits for another reader to compute the same result.
-const longestPatience = time.Minute
+// longestLeaseWait is the longest that any statement waits for another reader to compute the same result.
+const longestLeaseWait = time.Minute
 
 // noProfile is the reason for a bypass while the client has no valid profile.
 const noProfile = "its role's settings are being read"
@@ -184,8 +184,8 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 	paused := fault != nil && now.Before(fault.retryAt)
 	switch {
 	case !freshness.Due(now), leftToOthers, paused:
-	case c.asking[entry] != nil: // A task can wait only for a client of its own loop.
-		c.asking[entry].await(client.Task(), now)
+	case c.profileLoads[entry] != nil: // A task can wait only for a client of its own loop.
+		c.profileLoads[entry].await(client.Task(), now)
 	case client.MayAsk():
 		if err := c.askProfile(client, snap, key, locals, entry); err != nil {
 			return nil, "", err
@@ -207,12 +207,12 @@ func (c *Cache) askProfile(
 	client Client, snap *snapshot, key profileKey, locals []sqlplan.Setting, entry *profileEntry,
 ) error {
 	now := c.deps.Runner.Now()
-	load := &shared{began: now}
-	c.asking[entry] = load
+	load := &sharedLoad{began: now}
+	c.profileLoads[entry] = load
 	entry.readers.Add(1)
 	defer func() {
 		entry.readers.Add(-1)
-		delete(c.asking, entry)
+		delete(c.profileLoads, entry)
 		load.end()
 	}()
 	answer, shown, err := client.AskHome(profileStatement, locals)
@@ -243,7 +243,7 @@ func (c *Cache) askProfile(
 	maps.DeleteFunc(next.shaping, func(name, _ string) bool { return !snap.schema.MayRead(name) })
 	next.shapingID = sha256.Sum256(slices.Concat(next.digest[:], shaping))
 	next.shown = shown
-	next.reports = len(shown) < len(locals)
+	next.changesReported = len(shown) < len(locals)
 	if last := entry.last.Load().profile; last != nil && last.equals(next) {
 		next = last // Keep the same pointer, since Read.Premises compares profiles by their addresses.
 	} else if last != nil {
@@ -298,7 +298,7 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 			Path: said.Path, UTC: slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, said.Zone),
 		},
 		readCommitted: said.Isolation == "read committed" || said.Isolation == "read uncommitted",
-		patience:      longestPatience,
+		maxLeaseWait:  longestLeaseWait,
 		digest:        sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", key.user, key.settings, versions, answer)),
 	}
 	if len(said.Timeouts) > 0 {
@@ -306,7 +306,7 @@ func newProfile(answer []byte, key profileKey, versions []string) (*profile, err
 	}
 	for _, timeout := range said.Timeouts {
 		if d := durationOf(timeout); d > 0 {
-			p.patience = min(p.patience, d/2) // Leave time for the statement to run after all, and to get its error.
+			p.maxLeaseWait = min(p.maxLeaseWait, d/2) // Leave time for the statement to run after all, and to get its error.
 		}
 	}
 	return p, nil

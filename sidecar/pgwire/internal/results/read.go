@@ -30,8 +30,8 @@ type Client interface {
 	Locals() []sqlplan.Setting
 	// Dialect returns the settings under which the client's SQL text is read, such as its encoding.
 	Dialect() *exec.Dialect
-	// ResultObstacle returns why the client's state keeps its next statement from using the cache, or "".
-	ResultObstacle() string
+	// ResultBypassReason returns why the client's state keeps its next statement from using the cache, or "".
+	ResultBypassReason() string
 	// ReadsCommitted reports whether the client's next statement runs at READ COMMITTED. byDefault is true if that is
 	// the client's default level.
 	ReadsCommitted(byDefault bool) bool
@@ -56,8 +56,8 @@ type Request struct {
 	// Limit is the row limit of the Execute message. Zero means all rows.
 	Limit uint32
 
-	// parses is true if only the statement's description is wanted, to answer a Parse, and not its rows.
-	parses bool
+	// describeOnly is true if only the statement's description is wanted, to answer a Parse, and not its rows.
+	describeOnly bool
 }
 
 // Answer says what the cache has for a Request.
@@ -107,11 +107,11 @@ type Read struct {
 	capture wire.Capture
 	// renewal is the timer that renews this reader's lease on the missing result. It is nil if the reader has no lease.
 	renewal *evloop.Timer
-	// cached holds the messages of a hit that is treated as a miss, to be compared with the shards' answer. It is nil
-	// for a real miss.
-	cached []byte
-	// text is the normalized statement of the hit that is being verified, for the log.
-	text []byte
+	// sampledMessages holds the messages of a hit that is treated as a miss, to be compared with the shards' answer. It
+	// is nil for a real miss.
+	sampledMessages []byte
+	// sampledText is the normalized statement of the hit that is being verified, for the log.
+	sampledText []byte
 }
 
 // NewRead returns a Read for one worker, which reuses it for all its lookups.
@@ -154,7 +154,7 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	r.scratch = q.append(append(r.scratch[:0], make([]byte, keyHead)...))
 	if !shape.History.Wants(deps.Runner.Now(), func() uint32 { return crc32.ChecksumIEEE(r.scratch) }) {
 		// The caller must still learn whether the statement is pure, so that later reads of its transaction can hit.
-		_, judged, err := r.judge(c, q)
+		_, judged, err := r.makePlan(c, q)
 		return Answer{Bypass: whyBackedOff(&shape.History), Pure: judged.Pure}, err
 	}
 	p, a, err := r.fetch(c, q)
@@ -162,9 +162,9 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 		return a, err
 	}
 	if r.lookup.Outcome == resultcache.Miss && shape.History.Slow() && c.MayAsk() {
-		r.share(c.Task(), p.profile.patience)
+		r.claimOrWait(c.Task(), p.profile.maxLeaseWait)
 	}
-	r.cached = nil
+	r.sampledMessages = nil
 	switch outcome := r.lookup.Outcome; outcome {
 	case resultcache.Bypass:
 		r.needs.count(0, shape.History.Repeats())
@@ -183,8 +183,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 			return a, nil
 		}
 		// The verifier has chosen this hit, so the statement runs on the shards as after a miss.
-		r.cached = bytes.Clone(r.lookup.Result.Messages)
-		r.text = q.Statement.Scanned.AppendNormalized(nil)
+		r.sampledMessages = bytes.Clone(r.lookup.Result.Messages)
+		r.sampledText = q.Statement.Scanned.AppendNormalized(nil)
 	case resultcache.Claimed:
 		r.renewal = deps.Runner.AfterFunc(resultcache.LeaseLife/3, r.renew)
 		fallthrough
@@ -200,9 +200,9 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	return a, nil
 }
 
-// Discount subtracts a wait from the measured duration of the current miss. That duration stands for the work that each
-// later hit saves.
-func (r *Read) Discount(waited time.Duration) { r.began = r.began.Add(waited) }
+// ExcludeWait subtracts a wait from the measured duration of the current miss. That duration stands for the work that
+// each later hit saves.
+func (r *Read) ExcludeWait(waited time.Duration) { r.began = r.began.Add(waited) }
 
 // Missed reports whether the current statement has missed, and End has not been called yet.
 func (r *Read) Missed() bool { return r.shape != nil }
@@ -219,10 +219,10 @@ const fetchTries = 3
 // catalog token does not confirm the plan's snapshot.
 func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	for range fetchTries {
-		if p, a, err = r.judge(c, q); err != nil || a.Bypass != "" {
+		if p, a, err = r.makePlan(c, q); err != nil || a.Bypass != "" {
 			return p, a, err
 		}
-		if p.by != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
+		if p.topology != r.cache.deps.Topology.Current() { // The topology has changed during a wait.
 			continue
 		}
 		r.findNeeds(c, q, p, &a)
@@ -248,23 +248,23 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 // the catalog token confirms p's snapshot. If the token has changed, it marks that snapshot as stale.
 func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	l := &r.lookup
-	r.aim(p)
+	r.prepareLookup(p)
 	r.call(c.Task(), resultcache.Link.Find)
 	if l.Outcome == resultcache.Bypass {
 		return false
 	}
 	if !p.snapshot.copies.confirm(catalogCopyOf(l)) {
-		r.cache.snapshots[p.snapshot.scope].outdate(p.snapshot, l.Vnode)
+		r.cache.snapshots[p.snapshot.scope].markStale(p.snapshot, l.Vnode)
 		return false
 	}
 	return true
 }
 
-// aim fills in the request fields of r.lookup from p, r.needs and r.scratch. A narrowed result is stored on the vnode
-// of its first token of a value, so that a hit asks only one server.
-func (r *Read) aim(p plan) {
+// prepareLookup fills in the request fields of r.lookup from p, r.needs and r.scratch. A narrowed result is stored on
+// the vnode of its first token of a value, so that a hit asks only one server.
+func (r *Read) prepareLookup(p plan) {
 	l := &r.lookup
-	results := p.by.Results()
+	results := p.topology.Results()
 	l.Tokens = r.needs.tokens
 	l.Seal = p.snapshot.seal
 	l.HomeOnly = p.homeOnly
@@ -300,7 +300,7 @@ func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 // values, and the kind of messages that ask for it. The client and the database are not included.
 func (q Request) append(dst []byte) []byte {
 	st := q.Statement
-	if st.Named && !q.parses {
+	if st.Named && !q.describeOnly {
 		// ResultKey covers the settings under which a server has read the literals. The signature keeps the client from
 		// being served columns that a migration has given the statement since. A server would refuse it those too.
 		dst = binary.BigEndian.AppendUint64(append(append(dst, 'N'), st.ResultKey[:]...), uint64(st.Signature))
@@ -313,7 +313,7 @@ func (q Request) append(dst []byte) []byte {
 		dst = binary.BigEndian.AppendUint64(append(dst, 'S'), uint64(st.Signature))
 	}
 	switch {
-	case q.parses:
+	case q.describeOnly:
 		return append(dst, wire.Parse)
 	case q.Binding == nil:
 		return append(dst, wire.Query)

@@ -84,10 +84,10 @@ type checker struct {
 // errTooOften means that a check was refused, because too many checks have come before they were due.
 var errTooOften = errors.New(beingRead)
 
-// after returns a snapshot for t that was read after the copies in fetched. It asks the shards unless those copies and
+// check returns a snapshot for t that was read after the copies in fetched. It asks the shards unless those copies and
 // the polls confirm the last snapshot. refuted is a snapshot that a session has contradicted, which the polls cannot
 // confirm, or nil. The call blocks, and may fail with errTooOften.
-func (c *checker) after(
+func (c *checker) check(
 	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
 ) (*snapshot, error) {
 	c.mu.Lock()

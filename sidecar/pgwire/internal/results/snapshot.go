@@ -47,16 +47,16 @@ type snapshots struct {
 	sessionsFrom time.Time
 
 	// check is the check in progress, if any, for which statements can wait.
-	check shared
+	check sharedLoad
 	// retryAt is the time before which no check begins, because the last one has failed.
 	retryAt time.Time
-	// obstacle is the reason why the last check has failed, or "". While it is set, a statement that lacks a valid
+	// lastFailure is the reason why the last check has failed, or "". While it is set, a statement that lacks a valid
 	// snapshot bypasses the cache instead of waiting.
-	obstacle string
+	lastFailure string
 	// copies fetches the catalog token from all cache servers, as the first step of a check.
 	copies copyFetcher
-	// by is the topology for which the check in progress was started.
-	by *topology.Topology
+	// checkTopology is the topology for which the check in progress was started.
+	checkTopology *topology.Topology
 
 	// degraded is the last answer of anyDegraded: true if direct writes on some shard may be noticed late.
 	degraded bool
@@ -106,8 +106,8 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		switch {
 		case valid:
 			return last, ""
-		case s.obstacle != "":
-			return nil, s.obstacle
+		case s.lastFailure != "":
+			return nil, s.lastFailure
 		case tries == 2: // A statement waits twice, since the first check may have begun too early.
 			return nil, beingRead
 		}
@@ -115,9 +115,9 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 	}
 }
 
-// outdate marks the current snapshot as stale, if that is still old. Call it when a lookup in vnode has found a copy of
-// the catalog token that old does not confirm.
-func (s *snapshots) outdate(old *snapshot, vnode uint16) {
+// markStale marks the current snapshot as stale, if that is still old. Call it when a lookup in vnode has found a copy
+// of the catalog token that old does not confirm.
+func (s *snapshots) markStale(old *snapshot, vnode uint16) {
 	if s.current == old {
 		s.stale = true
 		s.staleAt = vnode
@@ -137,10 +137,10 @@ func (s *snapshots) refute(old *snapshot) {
 // begin starts a check for t by fetching the catalog token. gotCopies continues the check.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	if now.Sub(s.retryAt) > 3*retryAfter {
-		s.obstacle = "" // The last failure is too old to keep a statement from waiting for this check.
+		s.lastFailure = "" // The last failure is too old to keep a statement from waiting for this check.
 	}
 	s.check.began = now
-	s.by = t
+	s.checkTopology = t
 	s.copies.fetch(t, s.scope == homeShard, s.staleAt)
 }
 
@@ -154,7 +154,7 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	if s.deps.Runner.Abandoned() {
 		return
 	}
-	t := s.by
+	t := s.checkTopology
 	checker := &s.deps.Catalogs.checkers[s.scope]
 	var refuted *snapshot
 	if s.checkEarly {
@@ -164,7 +164,7 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	s.deps.Runner.Go(func(ctx context.Context) {
 		var next *snapshot
 		var err error
-		check := func() { next, err = checker.after(ctx, fetched, refuted, t, s.deps.Services) }
+		check := func() { next, err = checker.check(ctx, fetched, refuted, t, s.deps.Services) }
 		if p := s.deps.Panics.Run(check); p != nil {
 			err = p
 		}
@@ -176,7 +176,7 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 // during pause.
 func (s *snapshots) fail(reason string, pause time.Duration) {
 	s.retryAt = s.deps.Runner.Now().Add(pause)
-	s.obstacle = reason
+	s.lastFailure = reason
 	s.check.end()
 }
 
@@ -188,7 +188,7 @@ func (s *snapshots) install(next *snapshot, err error) {
 		return
 	}
 	if err != nil {
-		if s.obstacle == "" {
+		if s.lastFailure == "" {
 			s.deps.Log.Warn("no results are cached for now", "error", err)
 		}
 		s.deps.Counts.ResultFaults++
@@ -204,6 +204,6 @@ func (s *snapshots) install(next *snapshot, err error) {
 	}
 	s.current = next
 	s.stale = false
-	s.obstacle = ""
+	s.lastFailure = ""
 	s.check.end()
 }

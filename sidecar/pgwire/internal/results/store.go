@@ -10,10 +10,10 @@ import (
 
 // This file finishes a miss: it keeps the lease on the result, and stores the answer of the shards.
 
-// share takes the lease on a missing result, or waits up to timeout for the reader that has the lease to store the
-// result. r.lookup has the outcome. A client that has a session must not call it: its locks could keep that reader's
-// statement waiting behind a migration.
-func (r *Read) share(t *task.Task, timeout time.Duration) {
+// claimOrWait takes the lease on a missing result, or waits up to timeout for the reader that has the lease to store
+// the result. r.lookup has the outcome. A client that has a session must not call it: its locks could keep that
+// reader's statement waiting behind a migration.
+func (r *Read) claimOrWait(t *task.Task, timeout time.Duration) {
 	const shortestPause, longestPause = 2 * time.Millisecond, 100 * time.Millisecond
 	runner := r.cache.deps.Runner
 	began := runner.Now()
@@ -47,8 +47,8 @@ func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 	}
 	r.shape = nil
 	r.renewal = nil
-	r.cached = nil
-	r.text = nil
+	r.sampledMessages = nil
+	r.sampledText = nil
 	r.confirmation = confirmation{}
 	return bypass
 }
@@ -68,8 +68,8 @@ func (r *Read) store() (bypass string) {
 		judgedBy := r.confirmation.snapshot
 		cache.snapshots[judgedBy.scope].refute(judgedBy)
 	default:
-		if r.cached != nil {
-			cache.verifier.compare(r.cached, result.Messages, &r.lookup, r.text)
+		if r.sampledMessages != nil {
+			cache.verifier.compare(r.sampledMessages, result.Messages, &r.lookup, r.sampledText)
 		}
 		bypass = r.takeRoom(&result)
 	}

@@ -33,8 +33,8 @@ type verifier struct {
 	// suspect holds the stamps of a cached result that has differed from the shards' answer, until conclude has decided
 	// whether it was stale. It is nil if there is no such result.
 	suspect []byte
-	// shape is the normalized statement of the suspect result, for the log.
-	shape []byte
+	// suspectText is the normalized statement of the suspect result, for the log.
+	suspectText []byte
 	// lookup fetches the tokens of the suspect result again, after verifyGrace.
 	lookup resultcache.Lookup
 	// link sends lookup to the cache servers. It is nil until a result first differs.
@@ -83,7 +83,7 @@ func (v *verifier) compare(cached, fresh []byte, hit *resultcache.Lookup, statem
 		v.link = deps.NewLink(&v.lookup, v.conclude)
 	}
 	v.suspect = bytes.Clone(hit.Stamps)
-	v.shape = statement
+	v.suspectText = statement
 	v.lookup = resultcache.Lookup{Vnode: hit.Vnode, HomeOnly: hit.HomeOnly, Admit: hit.Admit}
 	for _, token := range hit.Tokens {
 		own := *token
@@ -99,10 +99,10 @@ func (v *verifier) conclude() {
 	if deps := &v.cache.deps; v.lookup.Outcome != resultcache.Bypass && bytes.Equal(v.lookup.Stamps, v.suspect) {
 		deps.Counts.ResultsStale++
 		deps.Log.Error("a cached result differs from the shards' answer; it is stale, unless the statement leaves "+
-			"open which rows it returns", "statement", string(v.shape[:min(len(v.shape), 200)]))
+			"open which rows it returns", "statement", string(v.suspectText[:min(len(v.suspectText), 200)]))
 	}
 	v.suspect = nil
-	v.shape = nil
+	v.suspectText = nil
 }
 
 // sameRows reports whether two answers have the same messages, in any order.

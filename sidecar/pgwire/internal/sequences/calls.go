@@ -16,12 +16,12 @@ import (
 
 // This file rewrites a statement's calls of currval and lastval, so that they return the client's last values.
 
-// cureOfLastValues is the hint of the errors that refuse a call of currval or lastval.
-const cureOfLastValues = "Read the id with INSERT ... RETURNING, and pass it as a parameter."
+// lastValuesFix is the hint of the errors that refuse a call of currval or lastval.
+const lastValuesFix = "Read the id with INSERT ... RETURNING, and pass it as a parameter."
 
 // errValueInCode refuses a call of currval or lastval that the sidecar cannot rewrite, and whose value the session
 // lacks.
-var errValueInCode = sqlerr.Refuse(sqlerr.NotSupported, cureOfLastValues,
+var errValueInCode = sqlerr.Refuse(sqlerr.NotSupported, lastValuesFix,
 	"currval and lastval in a function, a default, a cursor or PREPARE do not know the ids that the sidecar has drawn, "+
 		"or that the client has drawn in another pooled session")
 
@@ -90,7 +90,7 @@ func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expres
 	var list []string
 	for i, call := range calls {
 		if !call.Constant {
-			return sqlerr.Refuse(sqlerr.NotSupported, "Name the sequence by a literal. "+cureOfLastValues,
+			return sqlerr.Refuse(sqlerr.NotSupported, "Name the sequence by a literal. "+lastValuesFix,
 				"the statement uses a sharded table, and computes the argument of %s", call.Function)
 		}
 		sequence := cmp.Or(strings.TrimSpace(string(text[call.Open+1:call.Close])), "0")
@@ -106,7 +106,7 @@ func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expres
 		if number == nil {
 			expressions[i] = "null::pg_catalog.int8"
 		} else if (call.Function == "lastval" && !draws.None()) || draws.Has(binary.BigEndian.Uint32(sequence)) {
-			return sqlerr.Refuse(sqlerr.NotSupported, cureOfLastValues,
+			return sqlerr.Refuse(sqlerr.NotSupported, lastValuesFix,
 				"the statement uses a sharded table, and may itself change the value that it asks %s for", call.Function)
 		} else if n := int64(binary.BigEndian.Uint64(number)); n < 0 {
 			expressions[i] = fmt.Sprintf("(%d)::pg_catalog.int8", n)
@@ -128,7 +128,7 @@ func (q *Client) ExplainUndefined(home *Session, pg *pgconn.PgError) *pgconn.PgE
 		return pg
 	}
 	q.takeArrived()
-	if !q.elsewhere(home) {
+	if !q.hasValuesElsewhere(home) {
 		return pg
 	}
 	refusal := *errValueInCode

@@ -59,8 +59,8 @@ type Client struct {
 	// pending lists the client's last values that are still in sessions, or are being read from them, and that values
 	// therefore lacks.
 	pending []*sessionValues
-	// statement lists the sequences from which the current statement may allocate. It may be nil.
-	statement *bind.Draws
+	// statementDraws lists the sequences from which the current statement may allocate. It may be nil.
+	statementDraws *bind.Draws
 	// batchAt is the client's clock at the start of the current batch.
 	batchAt uint64
 
@@ -71,15 +71,15 @@ type Client struct {
 type transaction struct {
 	// setsSequence is true if a statement of the transaction calls setval.
 	setsSequence bool
-	// drawsLate is true if the transaction may still allocate at a moment that the sidecar is not told of: in a cursor
-	// WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that the
-	// client has so far.
-	drawsLate bool
+	// mayAllocateLate is true if the transaction may still allocate at a moment that the sidecar is not told of: in a
+	// cursor WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that
+	// the client has so far.
+	mayAllocateLate bool
 	// running is the statement most recently passed to Follow or Resume. It is nil for a cursor.
 	running *exec.Statement
-	// drawingPortals lists the sessions in which the transaction has opened a portal or a cursor that may allocate when
+	// portalSessions lists the sessions in which the transaction has opened a portal or a cursor that may allocate when
 	// it continues.
-	drawingPortals []*Session
+	portalSessions []*Session
 }
 
 // Client returns the Client for a new connection, whose task is t.
@@ -91,7 +91,7 @@ func (q *Client) BeginBatch() { q.batchAt = q.values.clock }
 
 // FailBatch marks the last values that the sidecar has allocated during the batch as unknown, since a single server
 // might have failed before allocating them. Call it when the client is sent an error.
-func (q *Client) FailBatch() { q.values.doubt(q.batchAt) }
+func (q *Client) FailBatch() { q.values.markUnknownSince(q.batchAt) }
 
 // SetsSequence reports whether the current transaction has called setval.
 func (q *Client) SetsSequence() bool { return q.setsSequence }

@@ -68,7 +68,7 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	if effects.Has(bind.UsesCursor) && !st.OnHome {
 		q.resumeIn(s, false)
 	}
-	q.DrawFor(draws)
+	q.BeginStatement(draws)
 	q.running = st.Statement
 	q.setsSequence = q.setsSequence || st.Plan.Calls("setval")
 	if !draws.None() {
@@ -76,10 +76,10 @@ func (q *Client) Follow(s *Session, st Statement) error {
 		// Resume is not called when a portal on several shards continues.
 		scattered := st.Portal && st.Method == plan.Scatter
 		suspends := st.Portal || effects.Has(bind.DeclaresCursor)
-		if suspends && !slices.Contains(q.drawingPortals, s) {
-			q.drawingPortals = append(q.drawingPortals, s)
+		if suspends && !slices.Contains(q.portalSessions, s) {
+			q.portalSessions = append(q.portalSessions, s)
 		}
-		q.drawsLate = q.drawsLate || held || scattered || (draws.Defers && draws.ByCode)
+		q.mayAllocateLate = q.mayAllocateLate || held || scattered || (draws.Defers && draws.ByCode)
 	}
 	switch {
 	case st.Plan.DiscardsSequences() && st.OnHome:
@@ -89,8 +89,8 @@ func (q *Client) Follow(s *Session, st Statement) error {
 			q.keepLatest(s)
 		}
 	case !st.OnHome:
-		q.values.loseDraws(draws)
-	case draws.Catches && draws.None() && (q.elsewhere(s) || q.isOutdated(s)):
+		q.values.markRemoteUnknown(draws)
+	case draws.Catches && draws.None() && (q.hasValuesElsewhere(s) || q.isOutdated(s)):
 		return errValueInCode
 	default:
 		q.followOnHome(s, st, draws)
@@ -117,12 +117,12 @@ func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
 // onHome is true if s is on the home shard. On another shard the client's last values become unknown.
 func (q *Client) resumeIn(s *Session, onHome bool) {
 	switch unknown := (&bind.Draws{Any: true}); {
-	case !slices.Contains(q.drawingPortals, s):
+	case !slices.Contains(q.portalSessions, s):
 	case onHome:
 		q.keepLatest(s)
 		q.open(s).include(unknown)
 	default:
-		q.values.loseDraws(unknown)
+		q.values.markRemoteUnknown(unknown)
 	}
 }
 
@@ -150,6 +150,6 @@ func (q *Client) followOnHome(s *Session, st Statement, draws *bind.Draws) {
 		}
 	}
 	if draws.ByCode && st.Method != plan.NoMethod && st.Method != plan.Reference {
-		q.values.loseDraws(draws)
+		q.values.markRemoteUnknown(draws)
 	}
 }

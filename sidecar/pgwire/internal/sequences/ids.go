@@ -18,21 +18,21 @@ import (
 var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid)
 from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
 
-// DrawFor starts a new statement, and records all sequences from which it may allocate. They decide whether an id from
-// the sidecar is certain to be the client's lastval. Follow calls it. Call it directly to allocate a statement's ids
-// before Follow.
-func (q *Client) DrawFor(statement *bind.Draws) {
+// BeginStatement starts a new statement, and records all sequences from which it may allocate. They decide whether an
+// id from the sidecar is certain to be the client's lastval. Follow calls it. Call it directly to allocate a
+// statement's ids before Follow.
+func (q *Client) BeginStatement(statement *bind.Draws) {
 	q.values.endWrites()
-	q.statement = statement
+	q.statementDraws = statement
 }
 
-// DrawAside allocates the requested ids outside the client's sessions: from a block, or else in one of the sidecar's
-// own sessions. If that session is refused, it returns too few ids and no error, and the caller allocates the rest in
-// the client's session.
-func (q *Client) DrawAside(r ids.Request) ([]int64, error) {
+// AllocateOutside allocates the requested ids outside the client's sessions: from a block, or else in one of the
+// sidecar's own sessions. If that session is refused, it returns too few ids and no error, and the caller allocates the
+// rest in the client's session.
+func (q *Client) AllocateOutside(r ids.Request) ([]int64, error) {
 	values := q.shared.source.Begin(r)
 	if len(values) == r.Count {
-		q.noteDrawn(r, values)
+		q.noteAllocated(r, values)
 		return values, nil
 	}
 	var err error
@@ -47,13 +47,13 @@ func (q *Client) DrawAside(r ids.Request) ([]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	q.noteDrawn(r, values)
+	q.noteAllocated(r, values)
 	return values, nil
 }
 
-// MayBeDrawing reports whether s has yet to answer statements of the client that may allocate from the sequence, or set
-// it. It is false during a COPY, since all statements before the COPY have been answered.
-func (q *Client) MayBeDrawing(s *Session, sequence uint32) bool {
+// MayBeAllocating reports whether s has yet to answer statements of the client that may allocate from the sequence, or
+// set it. It is false during a COPY, since all statements before the COPY have been answered.
+func (q *Client) MayBeAllocating(s *Session, sequence uint32) bool {
 	v := q.inSession(s)
 	if v == nil || !s.Busy() || s.Copying() {
 		return false
@@ -61,9 +61,9 @@ func (q *Client) MayBeDrawing(s *Session, sequence uint32) bool {
 	return v.all || slices.Contains(v.sequences, sequence)
 }
 
-// DrawIn appends the ids that values still lacks for r, by calling nextval in home, the transaction's session on the
-// home shard.
-func (q *Client) DrawIn(home *Session, r ids.Request, values []int64) ([]int64, error) {
+// AllocateIn appends the ids that values still lacks for r, by calling nextval in home, the transaction's session on
+// the home shard.
+func (q *Client) AllocateIn(home *Session, r ids.Request, values []int64) ([]int64, error) {
 	q.keepLatest(home)
 	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})
 	values, err := q.shared.source.CompleteBy(r, values, func(n int) ([]int64, error) {
@@ -74,7 +74,7 @@ func (q *Client) DrawIn(home *Session, r ids.Request, values []int64) ([]int64, 
 		}
 		return drawn, errors.Join(err, q.task.Interrupted())
 	})
-	q.noteDrawn(r, values)
+	q.noteAllocated(r, values)
 	return values, err
 }
 
@@ -94,10 +94,10 @@ func (q *Client) Check(s *Session) (err error) {
 	return cmp.Or(err, q.task.Interrupted())
 }
 
-// noteDrawn records the last of values as the client's last value of r's sequence, if values has all ids that r asks
-// for.
-func (q *Client) noteDrawn(r ids.Request, values []int64) {
+// noteAllocated records the last of values as the client's last value of r's sequence, if values has all ids that r
+// asks for.
+func (q *Client) noteAllocated(r ids.Request, values []int64) {
 	if len(values) == r.Count && r.Count > 0 {
-		q.values.draw(r.Sequence, values[r.Count-1], q.statement.Only(r.Sequence) && !q.drawsLate)
+		q.values.putAllocated(r.Sequence, values[r.Count-1], q.statementDraws.Only(r.Sequence) && !q.mayAllocateLate)
 	}
 }

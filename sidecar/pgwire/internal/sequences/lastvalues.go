@@ -18,12 +18,12 @@ type lastValues struct {
 	// clock is the client's logical time. It advances when the sidecar records an allocation, or a session begins to
 	// hold values of the client.
 	clock uint64
-	// of maps the OID of a sequence on the home shard to the value for currval.
-	of map[uint32]lastValue
+	// bySequence maps the OID of a sequence on the home shard to the value for currval.
+	bySequence map[uint32]lastValue
 	// last is the value for lastval.
 	last lastValue
-	// lastOf is the OID of the sequence that the value for lastval came from, or 0 if that is not known.
-	lastOf uint32
+	// lastSequence is the OID of the sequence that the value for lastval came from, or 0 if that is not known.
+	lastSequence uint32
 	// lostAt is the clock when the client last allocated unknown values from unknown sequences, or 0 if it never has.
 	// All earlier values count as unknown.
 	lostAt uint64
@@ -44,8 +44,8 @@ type lastValue struct {
 	number int64
 	// known is true if number is certain to be what a single server would return.
 	known bool
-	// drawn is true if the sidecar has allocated the value as an id, and false if it comes from a session.
-	drawn bool
+	// bySidecar is true if the sidecar has allocated the value as an id, and false if it comes from a session.
+	bySidecar bool
 }
 
 // tick advances the client's clock, and returns the new time.
@@ -55,15 +55,15 @@ func (v *lastValues) tick() uint64 {
 }
 
 // empty reports whether v has no value, known or unknown, for currval or lastval.
-func (v *lastValues) empty() bool { return len(v.of) == 0 && v.last.at == 0 }
+func (v *lastValues) empty() bool { return len(v.bySequence) == 0 && v.last.at == 0 }
 
 // put stores value for currval of the sequence, unless v has a later one.
 func (v *lastValues) put(sequence uint32, value lastValue) {
-	if v.of == nil {
-		v.of = map[uint32]lastValue{}
+	if v.bySequence == nil {
+		v.bySequence = map[uint32]lastValue{}
 	}
-	if value.at >= v.of[sequence].at {
-		v.of[sequence] = value
+	if value.at >= v.bySequence[sequence].at {
+		v.bySequence[sequence] = value
 	}
 }
 
@@ -72,35 +72,35 @@ func (v *lastValues) put(sequence uint32, value lastValue) {
 func (v *lastValues) putLast(sequence uint32, value lastValue) {
 	if value.at >= v.last.at {
 		v.last = value
-		v.lastOf = sequence
+		v.lastSequence = sequence
 	}
 }
 
-// draw records id, the last one that the sidecar has allocated from the sequence for a statement. alone is true if the
-// statement uses no other sequence. Otherwise lastval becomes unknown, since the order in which a single server would
-// use the sequences is not known.
-func (v *lastValues) draw(sequence uint32, id int64, alone bool) {
+// putAllocated records id, the last one that the sidecar has allocated from the sequence for a statement. alone is true
+// if the statement uses no other sequence. Otherwise lastval becomes unknown, since the order in which a single server
+// would use the sequences is not known.
+func (v *lastValues) putAllocated(sequence uint32, id int64, alone bool) {
 	at := v.tick()
-	v.put(sequence, lastValue{at: at, number: id, known: true, drawn: true})
-	v.putLast(sequence, lastValue{at: at, number: id, known: alone, drawn: true})
+	v.put(sequence, lastValue{at: at, number: id, known: true, bySidecar: true})
+	v.putLast(sequence, lastValue{at: at, number: id, known: alone, bySidecar: true})
 }
 
-// doubt marks as unknown the values that the sidecar has allocated after the time since. It is called after an error,
-// because a single server might have stopped before any of those allocations.
-func (v *lastValues) doubt(since uint64) {
-	for sequence, value := range v.of {
-		if value.drawn && value.at > since {
-			v.of[sequence] = lastValue{at: value.at}
+// markUnknownSince marks as unknown the values that the sidecar has allocated after the time since. It is called after
+// an error, because a single server might have stopped before any of those allocations.
+func (v *lastValues) markUnknownSince(since uint64) {
+	for sequence, value := range v.bySequence {
+		if value.bySidecar && value.at > since {
+			v.bySequence[sequence] = lastValue{at: value.at}
 		}
 	}
-	if v.last.drawn && v.last.at > since {
+	if v.last.bySidecar && v.last.at > since {
 		v.last.known = false
 	}
 }
 
-// lose records that the client has allocated values at the time at that the sidecar cannot learn. lastval becomes
-// unknown, and so does currval of the given sequences, or of every sequence if all is true.
-func (v *lastValues) lose(at uint64, sequences []uint32, all bool) {
+// markUnknown records that the client has allocated values at the time at that the sidecar cannot learn. lastval
+// becomes unknown, and so does currval of the given sequences, or of every sequence if all is true.
+func (v *lastValues) markUnknown(at uint64, sequences []uint32, all bool) {
 	for _, sequence := range sequences {
 		v.put(sequence, lastValue{at: at})
 	}
@@ -110,11 +110,11 @@ func (v *lastValues) lose(at uint64, sequences []uint32, all bool) {
 	v.putLast(0, lastValue{at: at})
 }
 
-// loseDraws marks as unknown the values that a statement may allocate by d on a shard other than the home shard. It
-// leaves out d.Sharded, whose ids the sidecar allocates.
-func (v *lastValues) loseDraws(d *bind.Draws) {
+// markRemoteUnknown marks as unknown the values that a statement may allocate by d on a shard other than the home
+// shard. It leaves out d.Sharded, whose ids the sidecar allocates.
+func (v *lastValues) markRemoteUnknown(d *bind.Draws) {
 	if d.Any || len(d.Others) > 0 {
-		v.lose(v.tick(), d.Others, d.Any)
+		v.markUnknown(v.tick(), d.Others, d.Any)
 	}
 }
 
@@ -155,10 +155,10 @@ func (v *lastValues) literal(value lastValue) string {
 // values for currval that v holds.
 func (v *lastValues) currvalArguments() string {
 	var sequences, numbers, earlier []string
-	for _, sequence := range slices.Sorted(maps.Keys(v.of)) {
+	for _, sequence := range slices.Sorted(maps.Keys(v.bySequence)) {
 		sequences = append(sequences, fmt.Sprint(sequence))
-		numbers = append(numbers, v.literal(v.of[sequence]))
-		earlier = append(earlier, strconv.Itoa(v.writtenBefore(v.of[sequence])))
+		numbers = append(numbers, v.literal(v.bySequence[sequence]))
+		earlier = append(earlier, strconv.Itoa(v.writtenBefore(v.bySequence[sequence])))
 	}
 	values := fmt.Sprintf("'{%s}', '{%s}', %t", strings.Join(sequences, ","), strings.Join(numbers, ","), v.lostAt == 0)
 	if len(v.written) == 0 {
@@ -171,10 +171,10 @@ func (v *lastValues) currvalArguments() string {
 // later setval of that sequence, which changes lastval too.
 func (v *lastValues) lastvalArguments() string {
 	value := v.last
-	if later := v.of[v.lastOf]; value.known && later.at > value.at {
+	if later := v.bySequence[v.lastSequence]; value.known && later.at > value.at {
 		value = later
-	} else if v.lastOf == 0 && v.setAt > value.at {
+	} else if v.lastSequence == 0 && v.setAt > value.at {
 		value.known = false
 	}
-	return fmt.Sprintf("'%d', %s", v.lastOf, v.unlessNewTrigger(v.literal(value)))
+	return fmt.Sprintf("'%d', %s", v.lastSequence, v.unlessNewTrigger(v.literal(value)))
 }

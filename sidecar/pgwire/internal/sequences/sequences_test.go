@@ -110,8 +110,8 @@ func (f *fixture) drawLabel(s *session) {
 }
 
 func (f *fixture) drawPerson() {
-	f.client.DrawFor(&bind.Draws{Sharded: []uint32{people}})
-	_, err := f.client.DrawAside(ids.Request{Sequence: people, Count: 1})
+	f.client.BeginStatement(&bind.Draws{Sharded: []uint32{people}})
+	_, err := f.client.AllocateOutside(ids.Request{Sequence: people, Count: 1})
 	f.check(err)
 }
 
@@ -219,7 +219,7 @@ func TestADeferredDrawHidesLastvalUntilItsTransactionEnds(t *testing.T) {
 
 func TestAnIDOfTheClientsSessionIsMarkedAsDrawn(t *testing.T) {
 	play(t, func(f *fixture) {
-		values, err := f.client.DrawIn(&f.healthy().Session, ids.Request{Sequence: labels, Count: 1}, nil)
+		values, err := f.client.AllocateIn(&f.healthy().Session, ids.Request{Sequence: labels, Count: 1}, nil)
 		if err != nil || !slices.Equal(values, []int64{1}) || f.marked != 1 {
 			t.Errorf("got %v and %v; marked: %d", values, err, f.marked)
 		}

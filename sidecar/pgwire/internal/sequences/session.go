@@ -90,14 +90,14 @@ type sessionValues struct {
 
 	// cleared is the DISCARD SEQUENCES that was sent to remove the client's earlier values from the session. It is zero
 	// if there were none.
-	cleared question
+	cleared sentStatement
 	// read is the query that reads the values from the session. It is zero until ReadValues sends it.
-	read question
+	read sentStatement
 }
 
-// question is a statement of the sidecar's own that has been sent to a session. The server skips it if an earlier
+// sentStatement is a statement of the sidecar's own that has been sent to a session. The server skips it if an earlier
 // statement fails.
-type question struct {
+type sentStatement struct {
 	// answer receives the statement's rows. It is nil if no statement was sent.
 	answer *backend.Answer
 	// until is the position that follows the statement's last message in the session.
@@ -105,15 +105,15 @@ type question struct {
 }
 
 // ask sends st to s with the given parameters, and does not wait for the answer.
-func ask(s *Session, st *wire.Statement, values ...[]byte) question {
-	return question{answer: s.Ask(st, values...), until: s.Next()}
+func ask(s *Session, st *wire.Statement, values ...[]byte) sentStatement {
+	return sentStatement{answer: s.Ask(st, values...), until: s.Next()}
 }
 
 // done reports whether the statement was sent and has succeeded.
-func (q question) done() bool { return q.answer != nil && q.answer.Done }
+func (q sentStatement) done() bool { return q.answer != nil && q.answer.Done }
 
 // failed reports whether the statement was sent to s, and has failed or was skipped.
-func (q question) failed(s *Session) bool {
+func (q sentStatement) failed(s *Session) bool {
 	return q.answer != nil && !q.answer.Done && s.Answering() >= q.until
 }
 
@@ -128,8 +128,8 @@ func (v *sessionValues) include(d *bind.Draws) {
 // wanted reports whether a client that is still connected may ask for the values. v may be nil.
 func (v *sessionValues) wanted() bool { return v != nil && v.owner != nil && !v.owner.task.Gone }
 
-// over reports whether the values have arrived from the session, or never will.
-func (v *sessionValues) over() bool {
+// finished reports whether the values have arrived from the session, or never will.
+func (v *sessionValues) finished() bool {
 	if v.read.answer == nil {
 		return v.session.values != v || v.session.Lost() != nil
 	}
@@ -142,7 +142,7 @@ func (v *sessionValues) deliver(to *lastValues) {
 	if v.read.done() && (v.cleared.answer == nil || v.cleared.done()) {
 		to.take(v.at, v.read.answer.Rows)
 	} else if v.all || len(v.sequences) > 0 {
-		to.lose(v.at, v.sequences, v.all)
+		to.markUnknown(v.at, v.sequences, v.all)
 	}
 }
 
@@ -266,7 +266,7 @@ func (q *Client) open(s *Session) *sessionValues {
 	if q.inSession(s) == nil {
 		q.takeArrived()
 		s.pooled.MarkDirty()
-		s.values = &sessionValues{owner: q, session: s, at: q.values.tick(), all: q.drawsLate}
+		s.values = &sessionValues{owner: q, session: s, at: q.values.tick(), all: q.mayAllocateLate}
 		q.pending = append(q.pending, s.values)
 	}
 	return s.values
@@ -276,7 +276,7 @@ func (q *Client) open(s *Session) *sessionValues {
 // those that never will.
 func (q *Client) takeArrived() {
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
-		over := v.over()
+		over := v.finished()
 		if over {
 			v.deliver(&q.values)
 		}
@@ -316,8 +316,8 @@ func (q *Client) Gather(home *Session) error {
 	}
 }
 
-// elsewhere reports whether the client has last values outside s, in the sidecar or in another session.
-func (q *Client) elsewhere(s *Session) bool {
+// hasValuesElsewhere reports whether the client has last values outside s, in the sidecar or in another session.
+func (q *Client) hasValuesElsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 

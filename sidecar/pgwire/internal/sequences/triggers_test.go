@@ -11,7 +11,7 @@ import (
 func TestDroppedTablesAreForgotten(t *testing.T) {
 	const lasting, last = 1, 100
 	var v lastValues
-	v.draw(people, 1, true)
+	v.putAllocated(people, 1, true)
 	write := func(table string, relations ...pgcatalog.Relation) {
 		v.beginWrites(bind.NewSchema(pgcatalog.Snapshot{Relations: relations}, nil), []string{"public." + table})
 		v.endWrites()

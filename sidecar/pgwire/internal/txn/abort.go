@@ -12,12 +12,12 @@ import (
 // session at most, and there perhaps only as far as a savepoint of the sidecar's. freeLocks reports whether all
 // sessions can still serve ROLLBACK TO.
 func (tx *Transaction) freeLocks() bool {
-	undone := len(tx.others) == 0 && tx.current.Status() == wire.StatusFailed && !tx.current.saved
-	if undone || tx.prelude.overflowed || len(tx.m.topology().Shards) == 1 {
+	undone := len(tx.others) == 0 && tx.current.Status() == wire.StatusFailed && !tx.current.inOwnSavepoint
+	if undone || tx.replayed.overflowed || len(tx.m.topology().Shards) == 1 {
 		return true
 	}
 	defer tx.c.task.Restore(tx.c.task.Shield())
-	last := tx.prelude.lastSavepoint()
+	last := tx.replayed.lastSavepoint()
 	sessions := tx.sessions()
 	for _, s := range sessions {
 		// The client gets only the first error.
@@ -26,23 +26,23 @@ func (tx *Transaction) freeLocks() bool {
 			// This session has done nothing since the savepoint.
 			continue
 		}
-		s.later = nil
+		s.deferred = nil
 		if last < 0 {
 			// Without a savepoint no ROLLBACK TO can succeed, so the session needs no further steps.
-			s.replayed = len(tx.prelude.steps)
+			s.replayed = len(tx.replayed.steps)
 			backend.Query(s.Backend, "rollback and chain", backend.Discard)
 			continue
 		}
 		// The session may still have a later savepoint of the same name, which the client has released.
-		tx.prelude.replay(s)
-		undo := "rollback to " + syntax.Quote(tx.prelude.steps[last].plan.Name)
+		tx.replayed.replay(s)
+		undo := "rollback to " + syntax.Quote(tx.replayed.steps[last].plan.Name)
 		backend.Query(s.Backend, undo, backend.Discard)
 	}
 	return settleAll(sessions) == nil
 }
 
 // lastSavepoint returns the index of the step that set the client's innermost open savepoint, or -1 if none is open.
-func (p *prelude) lastSavepoint() int {
+func (p *replayedStatements) lastSavepoint() int {
 	open := []int{-1}
 	for i, step := range p.steps {
 		st := step.plan

@@ -17,8 +17,8 @@ import (
 // configureTries is how many pooled sessions may turn out unusable before the client is given the error.
 const configureTries = 3
 
-// request has the options with which acquireWith prepares a session.
-type request struct {
+// acquireOptions has the options with which acquireWith prepares a session.
+type acquireOptions struct {
 	// pipelined lets acquireWith return before the session has answered the statements that reset it.
 	pipelined bool
 	// shared is true if the session's answers may be cached for other clients. The session must then have exactly the
@@ -28,7 +28,7 @@ type request struct {
 
 // acquireWith waits for a session on shard, gives it the wanted settings, and removes what another client has left in
 // it. It tries another session if a pooled one turns out unusable.
-func (c *Client) acquireWith(shard string, wanted *settings, how request) (*Session, error) {
+func (c *Client) acquireWith(shard string, wanted *settings, how acquireOptions) (*Session, error) {
 	for tries := 1; ; tries++ {
 		s, err := c.acquireAny(shard, wanted)
 		if err != nil {
@@ -60,7 +60,7 @@ func (c *Client) acquireAny(shard string, wanted *settings) (*Session, error) {
 		s.ResumeRead()
 		return s, nil
 	}
-	c.announce()
+	c.announceLoan()
 	take := c.take
 	if len(c.held) == 0 {
 		take = c.takeFirst
@@ -114,7 +114,7 @@ func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
 func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 	recent := onShard(c.recent, shard)
 	s, ok := c.takeIdle(shard, recent, func(s *Session) bool {
-		return s.has(wanted) && !s.foreign && (!s.dirty || s == recent && s.owner == c.ID)
+		return s.has(wanted) && !s.needsFullReset && (!s.dirty || s == recent && s.owner == c.ID)
 	})
 	if ok {
 		return s, nil
@@ -126,7 +126,7 @@ func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 // prefers a session for which fits is true, and among equals prefer. Both may be nil. The caller passes the session to
 // hold.
 func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
-	c.announce()
+	c.announceLoan()
 	return c.takeIdle(shard, prefer, fits)
 }
 
@@ -142,9 +142,9 @@ func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) boo
 	}
 }
 
-// announce tells the pools what the client's next request for a session is for: a further session, work on one shard
-// only, a transaction block, or an autocommit statement. The pools reserve sessions accordingly.
-func (c *Client) announce() {
+// announceLoan tells the pools what the client's next request for a session is for: a further session, work on one
+// shard only, a transaction block, or an autocommit statement. The pools reserve sessions accordingly.
+func (c *Client) announceLoan() {
 	c.m.renewShadowed()
 	t := c.m.topology()
 	switch {
@@ -165,7 +165,7 @@ func (c *Client) announce() {
 func (c *Client) hold(s *Session) {
 	// The client's own leftovers are wrong too once it has worked in another session: lastval would give an older
 	// value.
-	s.foreign = s.foreign || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
+	s.needsFullReset = s.needsFullReset || s.dirty && (s.owner != c.ID || onShard(c.recent, s.Shard()) != s)
 	s.client = c
 	s.owner = c.ID
 	s.Used = c.m.now()
@@ -191,7 +191,7 @@ func (c *Client) queue(shard string) (s *Session, err error) {
 		c.task.Suspend()
 	}
 	if err != nil {
-		c.noteRefusal(shard, err)
+		c.noteAcquireError(shard, err)
 	}
 	waited := c.m.now().Sub(c.WaitingSince)
 	c.m.deps.Counts.WaitTime += waited
@@ -242,7 +242,7 @@ func (c *Client) Release(s *Session) {
 // sidecar's own, with argument. It returns the two answers to Describe as rows of one value, followed by the rows of
 // question. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
-	s, err := c.acquireWith(shard, c.settings, request{shared: true})
+	s, err := c.acquireWith(shard, c.settings, acquireOptions{shared: true})
 	if err != nil {
 		return nil, err
 	}

@@ -13,12 +13,12 @@ import (
 // This file decides which statements package ddl audits, and acts on what it finds. An audit asks the shard afterwards
 // what a statement's functions, triggers or DO block have done, such as DDL or reads of sharded tables.
 
-// judgeCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly in s,
-// and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
+// validateUserCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly
+// in s, and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
 //
 // It may add to the route's effects. It returns p with the ownership check that the decision relies on, and the audit
 // that must surround the statement, or nil if none is needed.
-func (r *Router) judgeCode(
+func (r *Router) validateUserCode(
 	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
 ) (exec.Placement, *ddl.Audit, error) {
 	tx := r.c.tx
@@ -47,7 +47,7 @@ func (r *Router) judgeCode(
 	}
 	route.Effects |= route.Code.Effects
 	at := exec.CodeSite{
-		Home: s.Shard() == t.Home(), Method: p.Method, InBlock: tx.explicit || r.c.batch.Block,
+		Home: s.Shard() == t.Home(), Method: p.Method, InBlock: tx.explicit || r.c.batch.MultiStatement,
 		Hinted:  own.Key != nil || (standing.Key != nil && route.Target != plan.Home),
 		Lenient: t.Format() < topology.Format3,
 	}
@@ -64,7 +64,7 @@ func (r *Router) judgeCode(
 	if err != nil {
 		return p, nil, r.invalidOr(st, err)
 	}
-	schema := cmp.Or(tx.ddl.Own(), tx.m.Schemas.Current(tx.m.topology()), tx.schema)
+	schema := cmp.Or(tx.ddl.OwnSchema(), tx.m.Schemas.Current(tx.m.topology()), tx.schema)
 	return p, ddl.NewAudit(st, &route.Code, p.Method, verdict, schema), nil
 }
 
@@ -73,7 +73,7 @@ func (r *Router) judgeCode(
 func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	found, err := tx.audits.End(s.Backend, st)
 	if err == nil && found.Defined() {
-		err = tx.repeatDefinitions(s, found)
+		err = tx.spreadAuditedDDL(s, found)
 	}
 	if err == nil && found.Held {
 		tx.c.batch.Out.Confirm()
@@ -81,19 +81,19 @@ func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	return err
 }
 
-// repeatDefinitions runs on the other shards the DDL that an audit has found a statement's code to have run in s. It
+// spreadAuditedDDL runs on the other shards the DDL that an audit has found a statement's code to have run in s. It
 // also marks the transaction as one that has run DDL.
-func (tx *Transaction) repeatDefinitions(s *Session, found ddl.Finding) error {
+func (tx *Transaction) spreadAuditedDDL(s *Session, found ddl.Finding) error {
 	t := tx.m.topology()
 	tx.effects |= bind.Alters
 	s.effects |= bind.Alters
 	tx.pinned = true
-	d, err := tx.ddl.Repeat(found, t)
+	d, err := tx.ddl.DefineAudited(found, t)
 	if d == nil {
 		return err
 	}
-	if tx.prelude.overflowed {
-		return errPreludeOverflow
+	if tx.replayed.overflowed {
+		return errReplayOverflow
 	}
 	if err := d.LockReferences(t); err != nil {
 		return err
@@ -110,9 +110,9 @@ func (c *Client) auditFailure(err error) error {
 	}
 	defer c.task.Restore(c.task.Shield())
 	// This makes freeLocks take the session out of its failed state.
-	tx.current.saved = true
+	tx.current.inOwnSavepoint = true
 	if !tx.freeLocks() {
 		return err
 	}
-	return tx.audits.JudgeFailed(err)
+	return tx.audits.AuditFailed(err)
 }

@@ -38,8 +38,8 @@ const (
 )
 
 var (
-	// keepBarrierStatement releases the savepoint that a reader sets before it closes the barrier.
-	keepBarrierStatement = wire.Own("release savepoint ringside_barrier")
+	// releaseBarrierSavepointStatement releases the savepoint that a reader sets before it closes the barrier.
+	releaseBarrierSavepointStatement = wire.Own("release savepoint ringside_barrier")
 	// closeBarrierStatement keeps further commits out of a shard, and waits for those under way. It returns false if
 	// that takes too long. $1 limits each wait, and $2 the idle time of the session, both in milliseconds.
 	closeBarrierStatement = wire.Own("select ringside.close_barrier($1, $2)")
@@ -50,8 +50,8 @@ var (
 // barrierLimits bound the waits at the barrier. A commit is willing to wait longer than a reader's turn and hold
 // together.
 type barrierLimits struct {
-	// patience is how long a commit or a reader waits at the barrier in all before it fails.
-	patience time.Duration
+	// timeout is how long a commit or a reader waits at the barrier in all before it fails.
+	timeout time.Duration
 	// turn is how long one attempt of a reader may keep commits out of some shards while it waits for other shards.
 	turn time.Duration
 	// hold is how long a reader may keep the barrier closed on all its shards until it has its last snapshot.
@@ -65,7 +65,7 @@ type barrierLimits struct {
 func (c *Config) barrierLimits() barrierLimits {
 	timeout := max(c.LockWait, time.Second)
 	return barrierLimits{
-		patience: timeout, turn: min(timeout/3, time.Second), hold: min(timeout/3, 5*time.Second),
+		timeout: timeout, turn: min(timeout/3, time.Second), hold: min(timeout/3, 5*time.Second),
 		idle: min(timeout, 10*time.Second),
 	}
 }
@@ -89,15 +89,15 @@ type readBarrier struct {
 	limits barrierLimits
 	// sessions close the barrier, one on each shard. They are in transaction blocks, and sorted by shard name.
 	sessions []*Session
-	// saved has a key for each session that has been sent the barrier's savepoint. The value is the answer to the
-	// RELEASE of that savepoint, which follows the opening of the barrier, or nil if open has not sent it yet.
-	saved map[*Session]*backend.Answer
+	// savepointReleases has a key for each session that has been sent the barrier's savepoint. The value is the answer
+	// to the RELEASE of that savepoint, which follows the opening of the barrier, or nil if open has not sent it yet.
+	savepointReleases map[*Session]*backend.Answer
 }
 
 // newReadBarrier returns an open barrier that c can close through sessions.
 func newReadBarrier(c *Client, sessions []*Session) *readBarrier {
 	return &readBarrier{
-		c: c, limits: c.m.cfg.barrierLimits(), sessions: byShard(sessions), saved: map[*Session]*backend.Answer{},
+		c: c, limits: c.m.cfg.barrierLimits(), sessions: byShard(sessions), savepointReleases: map[*Session]*backend.Answer{},
 	}
 }
 
@@ -105,7 +105,7 @@ func newReadBarrier(c *Client, sessions []*Session) *readBarrier {
 // attempts until the time limit. After an error the barrier is open everywhere, and failed is the session that has
 // failed, or whose shard has stayed busy.
 func (b *readBarrier) close() (failed *Session, err error) {
-	end := b.c.m.now().Add(b.limits.patience)
+	end := b.c.m.now().Add(b.limits.timeout)
 	for pause := time.Duration(0); ; {
 		if failed, err = b.takeTurn(); failed == nil {
 			return nil, nil
@@ -117,7 +117,7 @@ func (b *readBarrier) close() (failed *Session, err error) {
 			return failed, sqlerr.Refuse(sqlerr.Serialization,
 				"Repeat the transaction. If this goes on, ringside status shows what is still prepared.",
 				"could not serialize access: a commit on several shards has not ended on shard %s within %v",
-				failed.Shard(), b.limits.patience)
+				failed.Shard(), b.limits.timeout)
 		}
 		pause = wait.Backoff(pause, firstBarrierPause, lastBarrierPause)
 		if err := b.c.task.Sleep(pause); err != nil {
@@ -155,7 +155,7 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 // sendClose sends s a savepoint and the request to close the barrier, without waiting. limit bounds each wait of the
 // server for a lock. The answer is true if the barrier is closed.
 func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer {
-	b.saved[s] = nil
+	b.savepointReleases[s] = nil
 	s.Post(commit.BarrierSavepoint, wire.NoArguments)
 	return s.Ask(closeBarrierStatement, millisecondsOf(limit), millisecondsOf(b.limits.idle))
 }
@@ -163,7 +163,7 @@ func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer
 // open sends s the request to open the barrier, so that the commits on its shard go on. It does not wait.
 func (b *readBarrier) open(s *Session) {
 	s.Post(openBarrierStatement, wire.NoArguments)
-	b.saved[s] = s.Ask(keepBarrierStatement)
+	b.savepointReleases[s] = s.Ask(releaseBarrierSavepointStatement)
 	s.Flush()
 }
 
@@ -173,7 +173,7 @@ func (b *readBarrier) openAll() {
 	defer b.c.task.Restore(b.c.task.Shield())
 	var holding []*Session
 	for _, s := range b.sessions {
-		opened, saved := b.saved[s]
+		opened, saved := b.savepointReleases[s]
 		if opened != nil && !opened.Done {
 			// The caller already has the first error.
 			_ = s.Settle()
@@ -184,7 +184,7 @@ func (b *readBarrier) openAll() {
 			holding = append(holding, s)
 		}
 	}
-	clear(b.saved)
+	clear(b.savepointReleases)
 	closeFailed(holding)
 }
 

@@ -17,17 +17,18 @@ type Batch struct {
 	Out wire.Output
 	// Synced is true once the batch's last message has been read: its Sync, or the Query.
 	Synced bool
-	// Last is true if the message after the one being handled is the Sync that ends the batch.
-	Last bool
-	// Block is true if the batch is a Query with several statements, which form one implicit transaction.
-	Block bool
+	// SyncIsNext is true if the message after the one being handled is the Sync that ends the batch.
+	SyncIsNext bool
+	// MultiStatement is true if the batch is a Query with several statements, which form one implicit transaction.
+	MultiStatement bool
 	// Rewritten is true if a server has been sent other SQL than the client wrote. The position in an error would then
 	// mislead, and is left out.
 	Rewritten bool
-	// Pure is true if the statement that is about to be sent is known to do nothing but read tables.
-	Pure bool
-	// Missed is true if the present statement has missed the cache of results, so that its answer may be stored there.
-	Missed bool
+	// OnlyReadsTables is true if the statement that is about to be sent is known to do nothing but read tables.
+	OnlyReadsTables bool
+	// MissedCache is true if the present statement has missed the cache of results, so that its answer may be stored
+	// there.
+	MissedCache bool
 	// Waited is the total time spent waiting for sessions and replicas. The code that times a statement resets it, and
 	// leaves it out of the statement's duration.
 	Waited time.Duration
@@ -42,16 +43,17 @@ type Batch struct {
 	// retry has the backoff between the attempts after conflicts, and the shard to which a conflict has redirected the
 	// batch.
 	retry sqlerr.Retry
-	// checked is when the batch sent its oldest ownership check that no later recheck has confirmed, or zero if there
-	// is none. A check that has grown old is made again before the client is answered.
-	checked time.Time
+	// oldestCheckSent is when the batch sent its oldest ownership check that no later recheck has confirmed, or zero if
+	// there is none. A check that has grown old is made again before the client is answered.
+	oldestCheckSent time.Time
 	// router routes the batch's statements.
 	router Router
 	// watch checks across shards the unique values that the running statement writes. It stays set if that check is
 	// left to the commit, and is nil if the statement needs none.
 	watch *UniqueWatch
-	// drawn lists the columns for which the last call of Router.WithIDs has allocated ids, each with its lowest id.
-	drawn []filling
+	// filledColumns lists the columns for which the last call of Router.WithIDs has allocated ids, each with its lowest
+	// id.
+	filledColumns []generatedColumn
 	// resetFailed is true if a session has failed a reset that the batch did not wait for. The next attempt then waits
 	// for each reset.
 	resetFailed bool
@@ -64,8 +66,8 @@ type Batch struct {
 type mark struct {
 	// valid is true while a rollback would undo everything that the batch has done since the mark.
 	valid bool
-	// prelude is the number of replayed statements that the transaction had recorded at the mark.
-	prelude int
+	// stepCount is the number of replayed statements that the transaction had recorded at the mark.
+	stepCount int
 	// explicit is true if the client was inside its own transaction block at the mark.
 	explicit bool
 }
@@ -73,11 +75,11 @@ type mark struct {
 // Begin clears the state of the last batch, and any request to cancel it. Call it before a batch's first message.
 func (b *Batch) Begin() {
 	b.Synced = false
-	b.Block = false
+	b.MultiStatement = false
 	b.Rewritten = false
 	b.retry = sqlerr.Retry{}
-	b.checked = time.Time{}
-	b.Last = false
+	b.oldestCheckSent = time.Time{}
+	b.SyncIsNext = false
 	b.resetFailed = false
 	b.outage = outage{}
 	b.c.task.Cancelled = false
@@ -109,7 +111,7 @@ func (b *Batch) Mark(hasPortals bool) {
 	b.Out.Mark()
 	if tx := b.c.tx; tx != nil {
 		b.mark.valid = !tx.pinned && !tx.failed && tx.abandoned == nil && (tx.explicit || !hasPortals)
-		b.mark.prelude = len(tx.prelude.steps)
+		b.mark.stepCount = len(tx.replayed.steps)
 		b.mark.explicit = tx.explicit
 	}
 }
@@ -121,13 +123,13 @@ func (b *Batch) Concluded() {
 	b.Out.Admit()
 }
 
-// Unmark rules out a retry of the batch from its present mark. Call it when the batch does something that a rollback
-// would not undo, or that must not happen twice.
-func (b *Batch) Unmark() { b.mark.valid = false }
+// ForbidRetry rules out a retry of the batch from its present mark. Call it when the batch does something that a
+// rollback would not undo, or that must not happen twice.
+func (b *Batch) ForbidRetry() { b.mark.valid = false }
 
-// Repeatable reports whether the batch can still be retried from its mark: a rollback would undo all that it has done
+// Retryable reports whether the batch can still be retried from its mark: a rollback would undo all that it has done
 // since, and the client has seen none of its output.
-func (b *Batch) Repeatable() bool { return b.mark.valid && !b.Out.Seen() }
+func (b *Batch) Retryable() bool { return b.mark.valid && !b.Out.Seen() }
 
 // Rewind prepares a retry after err, if err is a conflict or an avoidable outage and the batch can be retried. It takes
 // the transaction and the output back to the mark, and returns how long to wait before the messages are handled again.
@@ -143,7 +145,7 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 			err = earlier
 		}
 		if c.tx.wroteUnwrapped() {
-			b.Unmark()
+			b.ForbidRetry()
 		}
 		for _, s := range c.tx.sessions() {
 			if s.resetFailed() && c.task.Interrupted() == nil && !errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -161,7 +163,7 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 		c.m.deps.Suspect()
 		pause, again = b.retry.Next(err, c.m.now(), c.m.cfg.QueryWait)
 	}
-	if !again || !b.Repeatable() {
+	if !again || !b.Retryable() {
 		return 0, err
 	}
 	if tx := c.tx; tx != nil {
@@ -171,17 +173,17 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 		tx.wrapped = false
 		tx.committing = false
 		tx.pinned = false
-		tx.prelude.truncate(b.mark.prelude)
+		tx.replayed.truncate(b.mark.stepCount)
 		c.front.TransactionEnded()
 	}
-	if !b.Repeatable() {
+	if !b.Retryable() {
 		return 0, err
 	}
 	c.m.deps.Counts.Retries++
 	b.Out.Retract()
 	b.Synced = false
-	b.Last = false
-	b.Block = false
+	b.SyncIsNext = false
+	b.MultiStatement = false
 	return pause, nil
 }
 
@@ -201,7 +203,7 @@ func (b *Batch) Fail(err error) {
 	b.Out.Admit()
 	b.Out.TakePending()
 	b.Out.Write(wire.AppendReport(nil, sqlerr.SeverityError, report))
-	b.Unmark()
+	b.ForbidRetry()
 	switch {
 	case tx == nil:
 	case tx.explicit && !tx.committing:

@@ -34,10 +34,10 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 			tx.snapshot.unused = append(tx.snapshot.unused, s)
 		}
 	default:
-		under := tx.snapshot.under
+		under := tx.snapshot.takenUnder
 		missing := tx.snapshot.missing
 		err = tx.restart()
-		tx.snapshot.under = under
+		tx.snapshot.takenUnder = under
 		tx.snapshot.missing = missing
 	}
 	if err == nil {
@@ -66,7 +66,7 @@ func (tx *Transaction) restart() error {
 func (tx *Transaction) newSession(shard string) (*Session, error) {
 	if s := tx.snapshot.use(shard); s != nil {
 		s.claims.Reset(tx.m.topology())
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 		return s, nil
 	}
 	s, err := tx.acquire(shard)
@@ -84,7 +84,7 @@ func (tx *Transaction) AttachAnywhere() (*Session, error) {
 		return tx.Attach(tx.current.Shard())
 	}
 	if unused := tx.snapshot.unused; len(unused) > 0 {
-		tx.standsIn = unused[0].Shard() != tx.m.topology().Home()
+		tx.onFallback = unused[0].Shard() != tx.m.topology().Home()
 		return tx.Attach(unused[0].Shard())
 	}
 	return tx.attachFor(plan.Anywhere)
@@ -121,28 +121,30 @@ func (tx *Transaction) standingOverride() exec.Override {
 // reset if the batch could be retried after a failed reset.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
-	pipelined := c.batch.mayFail() && !c.batch.resetFailed
-	return c.acquireForTransaction(shard, request{pipelined: pipelined, shared: tx.mayFillCache()})
+	pipelined := c.batch.canRetryOwnFailure() && !c.batch.resetFailed
+	return c.acquireForTransaction(shard, acquireOptions{pipelined: pipelined, shared: tx.mayFillCache()})
 }
 
-// mayFail reports whether the batch could be retried if one of the sidecar's own statements failed, so that such a
-// statement can be sent without waiting for its result. That is not so for COPY and DDL, which send further messages
-// after a Sync: the server would not skip those.
-func (b *Batch) mayFail() bool { return b.Repeatable() && !b.c.tx.effects.Has(bind.CopyIn|bind.Alters) }
+// canRetryOwnFailure reports whether the batch could be retried if one of the sidecar's own statements failed, so that
+// such a statement can be sent without waiting for its result. That is not so for COPY and DDL, which send further
+// messages after a Sync: the server would not skip those.
+func (b *Batch) canRetryOwnFailure() bool {
+	return b.Retryable() && !b.c.tx.effects.Has(bind.CopyIn|bind.Alters)
+}
 
 // acquireForTransaction waits for a session on shard that has the client's settings and listens on its channels. It
 // first waits while a migration holds new transactions back. It refuses if the client has settings on another shard
 // that cannot be copied.
-func (c *Client) acquireForTransaction(shard string, how request) (*Session, error) {
+func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Session, error) {
 	if err := c.awaitQuiescence(); err != nil {
 		return nil, err
 	}
 	if err := c.refuseWithoutUnnamed(shard); err != nil {
 		return nil, err
 	}
-	how.pipelined = how.pipelined && !c.listening.Needs(shard)
+	how.pipelined = how.pipelined && !c.listening.NeedsTakeOver(shard)
 	s, err := c.acquireWith(shard, c.settings, how)
-	if err == nil && c.listening.Needs(shard) && !c.takeOverChannels(s) {
+	if err == nil && c.listening.NeedsTakeOver(shard) && !c.takeOverChannels(s) {
 		return nil, sqlerr.ErrGone
 	}
 	return s, err
@@ -156,7 +158,7 @@ func (tx *Transaction) join(s *Session) {
 	if tx.wrapped {
 		s.Post(beginStatement, wire.NoArguments)
 	}
-	tx.prelude.replay(s)
+	tx.replayed.replay(s)
 }
 
 // switchTo makes the session on shard the current one of a pinned transaction, and takes one if there is none. The
@@ -181,7 +183,7 @@ func (tx *Transaction) leaveCurrent() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
 	}
-	tx.c.batch.checked = time.Time{}
+	tx.c.batch.oldestCheckSent = time.Time{}
 	tx.visibility.awaited = nil
 	return tx.carrySettings()
 }
@@ -196,15 +198,15 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 		tx.current.use()
 		return tx.current, nil
 	}
-	if tx.prelude.overflowed {
-		return nil, errPreludeOverflow
+	if tx.replayed.overflowed {
+		return nil, errReplayOverflow
 	}
 	if s := tx.Other(shard); s != nil {
 		// The session may have joined for a statement that cannot run in a transaction block, and so lack BEGIN.
 		if tx.wrapped && s.isIdle() && !s.Busy() {
 			s.Post(beginStatement, wire.NoArguments)
 		}
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 		s.use()
 		return s, nil
 	}
@@ -219,11 +221,11 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 // catchUpOthers has the sessions other than the current one run the replayed statements that they lack, and waits for
 // them. ROLLBACK TO needs that at once, so that all shards free the locks taken after the savepoint.
 func (tx *Transaction) catchUpOthers() error {
-	if len(tx.others) > 0 && tx.prelude.overflowed {
-		return errPreludeOverflow
+	if len(tx.others) > 0 && tx.replayed.overflowed {
+		return errReplayOverflow
 	}
 	for _, s := range tx.others {
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 	}
 	return settleAll(tx.others)
 }
@@ -232,14 +234,14 @@ func (tx *Transaction) catchUpOthers() error {
 // was recorded since it was set. A transaction can thus set and release any number of savepoints without reaching the
 // size limit.
 func (tx *Transaction) forgetSavepoint(name string) error {
-	first := tx.prelude.releasedFrom(name)
-	if first < 0 || tx.prelude.overflowed || tx.c.batch.Repeatable() {
+	first := tx.replayed.releasedFrom(name)
+	if first < 0 || tx.replayed.overflowed || tx.c.batch.Retryable() {
 		return nil
 	}
 	behind := slices.Concat(tx.others, tx.snapshot.unused)
 	behind = slices.DeleteFunc(behind, func(s *Session) bool { return s.replayed <= first })
 	for _, s := range behind {
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 	}
 	if err := settleAll(behind); err != nil {
 		return err
@@ -247,6 +249,6 @@ func (tx *Transaction) forgetSavepoint(name string) error {
 	for _, s := range append(behind, tx.current) {
 		s.replayed = min(s.replayed, first)
 	}
-	tx.prelude.truncate(first)
+	tx.replayed.truncate(first)
 	return nil
 }

@@ -84,9 +84,9 @@ type Client struct {
 	// settings are the client's session-level settings, which each of its sessions is given. It is nil until Greet has
 	// succeeded.
 	settings *settings
-	// asReset has the settings that the client's last RESET ALL has left, or nil. While those are in force, another
-	// RESET ALL would change nothing.
-	asReset *settings
+	// afterResetAll has the settings that the client's last RESET ALL has left, or nil. While those are in force,
+	// another RESET ALL would change nothing.
+	afterResetAll *settings
 	// dialect has the settings that the scanner and the router need, such as the search path. It includes the changes
 	// of the open transaction.
 	dialect dialect
@@ -275,7 +275,7 @@ func (c *Client) Recover(cause error) {
 	}
 	// The transaction may have committed DDL.
 	if c.tx != nil {
-		c.tx.endDraws()
+		c.tx.endSequenceUse()
 		c.m.deps.Altered()
 		c.tx = nil
 		c.watchdog.end()

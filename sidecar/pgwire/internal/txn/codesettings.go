@@ -62,8 +62,8 @@ type codeVersions struct {
 	// absent is the set of names that the schema still lacked after a reload, such as those of temporary tables. They
 	// cause no further reload.
 	absent map[string]bool
-	// failed is when a reload of the schema last failed, or zero if none has.
-	failed time.Time
+	// reloadFailedAt is when a reload of the schema last failed, or zero if none has.
+	reloadFailedAt time.Time
 }
 
 const (
@@ -77,8 +77,8 @@ const (
 // functions returns the function stamp that s has given at the end of tx, or "" if it has given none. changed is true
 // if tx may have called a function that the schema lacks, or knows in an older version.
 func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, changed bool) {
-	if tx.survey.answers(s, tx.survey.functions) {
-		stamp = string(tx.survey.functions.Rows[0][0])
+	if tx.readback.answers(s, tx.readback.functions) {
+		stamp = string(tx.readback.functions.Rows[0][0])
 	}
 	return stamp, tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
 }
@@ -91,12 +91,12 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 		return true
 	}
 	m := tx.m
-	if m.now().Sub(v.failed) < reloadPause || m.deps.Shards.Down(m.topology().Home()) != nil {
+	if m.now().Sub(v.reloadFailedAt) < reloadPause || m.deps.Shards.Down(m.topology().Home()) != nil {
 		return false
 	}
 	m.Schemas.Want()
 	if tx.c.reloadSchema() != nil {
-		v.failed = m.now()
+		v.reloadFailedAt = m.now()
 		return false
 	}
 	if v.stamps == nil || len(v.absent) > maxAbsent {
@@ -128,7 +128,7 @@ func (tx *Transaction) reviewCode(s *Session) {
 	overflowed := tx.routed.Overflowed() && schema != tx.schema
 	// tx.routed may lack what was run: EXECUTE runs a statement of an earlier transaction, and a FunctionCall has no
 	// text.
-	unlisted := overflowed || tx.effects.Has(bind.Executes) || tx.last == functionCall.Plan
+	unlisted := overflowed || tx.effects.Has(bind.Executes) || tx.lastPlan == functionCall.Plan
 	var sets bind.SettingChanges
 	if unlisted {
 		sets.Names = schema.AllSettingChanges().Names
@@ -163,7 +163,7 @@ func (tx *Transaction) reviewCode(s *Session) {
 	s.setsUnnamed = s.setsUnnamed || sets.Unnamed() || tooMany
 	tx.effects |= bind.ChangesSettings
 	if len(tx.settings.custom) > asked {
-		tx.survey.settings = nil
+		tx.readback.settings = nil
 	}
 }
 

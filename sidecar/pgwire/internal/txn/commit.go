@@ -28,7 +28,7 @@ func newCommitter(cfg Config, deps Deps) *commit.Committer {
 	barrier := cfg.barrierLimits()
 	return commit.New(commit.Config{
 		WriteTimeout: cfg.WriteTimeout, LockWait: cfg.LockWait, MaxAge: maxCommitAge,
-		BarrierTimeout: barrier.patience, BarrierTurn: barrier.turn,
+		BarrierTimeout: barrier.timeout, BarrierTurn: barrier.turn,
 	}, commit.Deps{
 		Runner: deps.Runner, Rows: deps.Rows, PoisonEarly: deps.PoisonEarly,
 		Counts: deps.Counts, Panics: deps.Panics, Log: deps.Log,
@@ -71,8 +71,8 @@ func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err err
 	if err := tx.noteFinalSettings(); err != nil {
 		return "", err
 	}
-	if tx.prelude.overflowed {
-		return "", errPreludeOverflow
+	if tx.replayed.overflowed {
+		return "", errReplayOverflow
 	}
 	if err := tx.recheck(tx.current); err != nil || !chain {
 		return "", tx.explainRefusal(tx.current, err)
@@ -92,11 +92,11 @@ func (tx *Transaction) describe() commit.Transaction {
 		branches = append(branches, s.describe(t))
 	}
 	return commit.Transaction{Branches: branches, Task: &tx.c.task, Checks: commitChecks{tx}, Facts: commit.Facts{
-		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.checked,
+		Effects: tx.effects, Explicit: tx.explicit, RunsTriggers: tx.runsTriggers, Checked: tx.c.batch.oldestCheckSent,
 		Plain: tx.plain.IsPlain(), Reads: tx.plain.Reads(),
 		WritesCached: tx.plain.WritesCached(), FiresGuard: tx.plain.FiresGuard(),
 		Watched: tx.c.batch.watch.isLeftToCommit(), OnlyCalls: tx.onlyCalls(),
-		Last: tx.last, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
+		Last: tx.lastPlan, LikelyTokens: tx.likelyTokens, Epoch: t.Epoch, Spread: !t.HomeOwnsAll(),
 		Bare: len(tx.m.deps.Keyspaces.Keyspaces()) == 0 && !needsSchema(t) && !t.CachesResults(),
 	}}
 }
@@ -114,12 +114,12 @@ func (s *Session) describe(t *topology.Topology) *commit.Branch {
 // what the acknowledgement must wait for. It returns err in the form that the client is to get.
 func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	if result.Final {
-		tx.c.batch.Unmark()
+		tx.c.batch.ForbidRetry()
 	}
 	if result.Surveyed {
-		tx.survey.due = true
+		tx.readback.afterEnd = true
 	}
-	tx.committedPlainly = result.Plain && err == nil
+	tx.committedByFastPath = result.Plain && err == nil
 	for i := range result.Invalidated {
 		on := &result.Invalidated[i]
 		tx.ddl.NoteFlushed(on.Shard, &on.Report, tx.m.deps.Keyspaces)
@@ -226,7 +226,7 @@ func (c commitChecks) AfterStop(shard string) error {
 // without DDL.
 func (c commitChecks) BeforeCommit(shard string) error {
 	env := c.tx.ddlEnv()
-	c.tx.ddl.PoisonCatalog(env, shard)
+	c.tx.ddl.SetCatalogIntent(env, shard)
 	return c.tx.ddl.WatchMigration(env, shard)
 }
 
@@ -234,7 +234,7 @@ func (c commitChecks) BeforeCommit(shard string) error {
 type commitSession struct{ s *Session }
 
 // CatchUp sends the transaction's savepoints and settings that the session has not run yet.
-func (c commitSession) CatchUp() { c.s.client.tx.prelude.replay(c.s) }
+func (c commitSession) CatchUp() { c.s.client.tx.replayed.replay(c.s) }
 
 // SendRecheck sends the checks that the shard still owns the keys on which the transaction relies. It does not wait.
 func (c commitSession) SendRecheck() { c.s.sendRecheck() }
@@ -247,7 +247,7 @@ func (c commitSession) AskWrote() { c.s.AskWrote() }
 
 // SendAfterCommit sends, behind COMMIT, the queries about the settings and state that the transaction has left in the
 // session.
-func (c commitSession) SendAfterCommit() { c.s.client.tx.sendSurvey(c.s) }
+func (c commitSession) SendAfterCommit() { c.s.client.tx.sendReadback(c.s) }
 
 // AskDrawnIDs asks the shard whether a client may have written, as an explicit value, an id that the sidecar has
 // allocated for the transaction. With stops, a yes is an error that stops the commit. Otherwise commitChecks evaluates

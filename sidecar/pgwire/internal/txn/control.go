@@ -57,14 +57,14 @@ func (c *Client) Control(st *exec.Statement) error {
 	case plan.DiscardAll:
 		return x.discardAll()
 	case plan.DDL:
-		return x.define(st)
+		return x.runDDL(st)
 	}
 	return st.Plan.Refusal
 }
 
-// pass runs the statement in the transaction's session, which it takes if there is none. It relays the answer to the
+// forward runs the statement in the transaction's session, which it takes if there is none. It relays the answer to the
 // client, and waits for it.
-func (x controller) pass() error {
+func (x controller) forward() error {
 	s, err := x.AttachAnywhere()
 	if err != nil {
 		return err
@@ -77,18 +77,18 @@ func (x controller) pass() error {
 // true and the transaction has no session yet, the sidecar answers the statement itself, and the first session runs it
 // later.
 func (x controller) step(mayWait bool) error {
-	if mayWait && x.current == nil && x.prelude.size+len(x.st.SQL) < maxPrelude/2 {
+	if mayWait && x.current == nil && x.replayed.size+len(x.st.SQL) < maxReplayedBytes/2 {
 		x.out.WriteComplete(x.st.Plan.Tag)
-	} else if err := x.pass(); err != nil {
+	} else if err := x.forward(); err != nil {
 		return err
 	}
 	x.record(x.st, wire.NoArguments)
 	return nil
 }
 
-// repeatStep adds the statement to the replayed statements, and runs it again in the current session without answering
+// rerunStep adds the statement to the replayed statements, and runs it again in the current session without answering
 // the client, which already has its answer. The parameter is ignored: it gives the method the signature of step.
-func (x controller) repeatStep(bool) error {
+func (x controller) rerunStep(bool) error {
 	x.record(x.st, wire.NoArguments)
 	return x.current.Exec(string(x.st.SQL))
 }
@@ -153,7 +153,7 @@ func (x controller) rollbackTo() error {
 	x.settings.pathStale = x.settings.pathChanged
 	// The replayed statements may still list local settings that the rollback has undone.
 	x.impure = x.impure || x.effects.Has(bind.LocalSettings)
-	x.ddl.Forget()
+	x.ddl.ForgetSchema()
 	x.settings.literals.undo()
 	x.settings.resetsAll = false
 	x.c.watchdog.note(nil)
@@ -178,7 +178,7 @@ func (x controller) set() error {
 	}
 	x.modes = x.modes.With(st.Plan.Modes)
 	lasts := st.Plan.Effects.Has(bind.ChangesSettings)
-	if batch.Block || lasts && !batch.Synced && !batch.Last {
+	if batch.MultiStatement || lasts && !batch.Synced && !batch.SyncIsNext {
 		// An error later in the batch must undo the SET.
 		x.wrap()
 	}
@@ -200,16 +200,16 @@ func (x controller) set() error {
 		})
 	}
 	if lasts && !x.open() && restore == "" {
-		return x.setAndSurvey(first && !st.Plan.Resets && len(names) == 1 && standsAlone(names[0]))
+		return x.setAndReadBack(first && !st.Plan.Resets && len(names) == 1 && standsAlone(names[0]))
 	}
 	step := x.step
 	if !x.open() && !lasts {
 		// The server warns that SET LOCAL has no effect outside a block. In a batch it has one nonetheless, until Sync.
-		if err := x.pass(); err != nil || batch.Synced {
+		if err := x.forward(); err != nil || batch.Synced {
 			return err
 		}
 		x.wrap()
-		step = x.repeatStep
+		step = x.rerunStep
 	}
 	mayWait := x.explicit && len(x.m.topology().Shards) > 1 && locals == nil &&
 		!slices.ContainsFunc(names, func(name string) bool { return changesSearchPath(name) || c.startup.reports(name) })
@@ -226,10 +226,10 @@ func (x controller) set() error {
 	return x.current.Exec(restore)
 }
 
-// setAndSurvey runs a SET that is outside a transaction block, and in the same round trip reads the session's new
+// setAndReadBack runs a SET that is outside a transaction block, and in the same round trip reads the session's new
 // settings. alone is true if the transaction changes only the one setting that the SET names, so that only that value
 // is read.
-func (x controller) setAndSurvey(alone bool) error {
+func (x controller) setAndReadBack(alone bool) error {
 	s, err := x.AttachAnywhere()
 	if err != nil {
 		return err
@@ -237,12 +237,12 @@ func (x controller) setAndSurvey(alone bool) error {
 	backend.Query(s.Backend, x.st.SQL, backend.Relay)
 	questions := s.Next()
 	if alone {
-		x.sendSurveyOf(s, x.c.batch.router.route.Settings[0])
+		x.sendReadbackOf(s, x.c.batch.router.route.Settings[0])
 	} else {
-		x.sendSurvey(s)
+		x.sendReadback(s)
 	}
 	if err := s.Settle(); err != nil && (s.Fault().At < questions || s.Lost() != nil) {
-		x.survey = survey{}
+		x.readback = readback{}
 		return err
 	}
 	return nil
@@ -344,7 +344,7 @@ func (x controller) chain() error {
 // reaches a server, where it would free the advisory lock that is the session's connection slot.
 func (x controller) discardAll() error {
 	c := x.c
-	if x.open() || c.batch.Block {
+	if x.open() || c.batch.MultiStatement {
 		return sqlerr.Refuse(sqlerr.InTransaction, "", "DISCARD ALL cannot run inside a transaction block")
 	}
 	if err := x.Conclude(); err != nil {
@@ -375,7 +375,7 @@ func (c *Client) Deallocate(st *exec.Statement) (passed bool, err error) {
 	}
 	x := controller{Transaction: c.Transaction(), st: st}
 	x.effects |= bind.SessionState
-	if err = x.pass(); err == nil && st.Is(plan.DeallocateAll) {
+	if err = x.forward(); err == nil && st.Is(plan.DeallocateAll) {
 		x.current.ForgetPrepared()
 		c.hasPreparedInSQL = false
 		c.preparedOnAll = false

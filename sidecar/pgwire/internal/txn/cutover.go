@@ -38,7 +38,7 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 		// map.
 		epoch := m.topology().Epoch
 		p, err := r.Locate(st, params)
-		if err != nil || !r.heedsPauses(st) {
+		if err != nil || !r.waitsForPauses(st) {
 			return p, err
 		}
 		rows := tx.moves.Rows()
@@ -54,11 +54,11 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 	}
 }
 
-// heedsPauses reports whether the last located statement must wait while a cut-over pauses its rows. An autocommit read
-// need not: a frozen shard still answers it, and the sidecar retries it after a refusal.
-func (r *Router) heedsPauses(st *exec.Statement) bool {
+// waitsForPauses reports whether the last located statement must wait while a cut-over pauses its rows. An autocommit
+// read need not: a frozen shard still answers it, and the sidecar retries it after a refusal.
+func (r *Router) waitsForPauses(st *exec.Statement) bool {
 	onlyReads := !r.c.tx.open() && !r.route.Effects.Has(pinning)
-	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Repeatable())
+	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Retryable())
 }
 
 // addRows adds to rows the vnodes that the last located statement may use under placement p, or all vnodes if they are

@@ -22,9 +22,9 @@ import (
 
 // This file routes DDL, and adapts a transaction to the interfaces of package ddl.
 
-// define runs a DDL statement on the home shard, whose answer the client gets, and then on the other shards if they
+// runDDL runs a DDL statement on the home shard, whose answer the client gets, and then on the other shards if they
 // need it. In a transaction block no shard commits yet, so that a failure on one shard changes none.
-func (tx *Transaction) define(st *exec.Statement) error {
+func (tx *Transaction) runDDL(st *exec.Statement) error {
 	router := &tx.c.batch.router
 	home, p, err := router.Choose(st, &NoParams)
 	if err != nil {
@@ -46,8 +46,8 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		}
 		p.Every = !other
 	}
-	if p.Every && tx.prelude.overflowed {
-		return errPreludeOverflow
+	if p.Every && tx.replayed.overflowed {
+		return errReplayOverflow
 	}
 	t := tx.m.topology()
 	alteration := &st.Plan.Alteration
@@ -77,7 +77,7 @@ func (tx *Transaction) define(st *exec.Statement) error {
 		tx.expectIndexes(st, route.Tables)
 	}
 	if !tx.open() {
-		tx.c.batch.Unmark()
+		tx.c.batch.ForbidRetry()
 		if err := tx.ddl.WatchMigration(tx.ddlEnv(), home.Shard()); err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func (tx *Transaction) reviewDDL() error {
 // the cache. Call it after the end of every transaction. The error wraps shard.ErrOutcomeUnknown.
 func (tx *Transaction) endDDL() error {
 	altered := tx.ddl.Ran() || tx.effects.Has(bind.Alters)
-	if !altered && !tx.ddl.Possible() {
+	if !altered && !tx.ddl.MayReroute() {
 		return nil
 	}
 	report, err := tx.ddl.AfterEnd(tx.ddlEnv(), needsSchema(tx.m.topology()) || tx.m.Schemas.Wanted())
@@ -183,11 +183,11 @@ func (tx *Transaction) endDDL() error {
 // ownSchema returns the schema as the transaction sees it, with its uncommitted DDL. It may query the home shard.
 func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.Schema(tx.ddlEnv()) }
 
-// judgeUnknown changes the route of a statement with names that the committed schema lacks to one that needs all rows,
-// since the transaction's own DDL may have made those names refer to a sharded table. The statement is then refused
-// unless the home shard has all rows. The route stays as it is if the names are only of new home tables.
-func (tx *Transaction) judgeUnknown(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
-	return tx.ddl.JudgeUnknown(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
+// restrictUnknownNames changes the route of a statement with names that the committed schema lacks to one that needs
+// all rows, since the transaction's own DDL may have made those names refer to a sharded table. The statement is then
+// refused unless the home shard has all rows. The route stays as it is if the names are only of new home tables.
+func (tx *Transaction) restrictUnknownNames(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
+	return tx.ddl.RefuseUnknownNames(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
 }
 
 // newDDLDeps returns the components that package ddl needs, taken from deps.
@@ -198,7 +198,7 @@ func newDDLDeps(deps Deps) *ddl.Deps {
 		Broadcast: deps.Broadcast, EndCatalog: deps.EndCatalog, MaxCommitAge: maxCommitAge, Log: deps.Log,
 	}
 	if deps.PoisonEarly != nil {
-		shared.Poison = func(ctx context.Context, shard string, r *origin.Report) func() {
+		shared.SetWriteIntents = func(ctx context.Context, shard string, r *origin.Report) func() {
 			_, lift := deps.PoisonEarly(ctx, shard, r)
 			return lift
 		}

@@ -85,7 +85,7 @@
 //   - A session that has run a user's code is reset before it gives an answer that is cached (unread.go).
 //   - No statement is routed by what acknowledged DDL has outdated, although the schema may lack that DDL (lag.go).
 //   - No statement of a client changes ringside's own objects by naming them (ownobjects.go).
-//   - P11: while the home shard is down, a fallback shard does its work where that gives the same answer (standin.go).
+//   - P11: while the home shard is down, a fallback shard does its work where that gives the same answer (fallback.go).
 //   - P10: a copy of a reference table is read only if it has all acknowledged commits (lastshard.go).
 //   - The client's idle and transaction timeouts are measured for the client, not for each session (timeouts.go).
 //   - DISCARD ALL never reaches a shard, and a session that has lost its connection slot is closed.

@@ -26,7 +26,7 @@ func (tx *Transaction) Execution(
 	parsing := tx.c.Parsing()
 	// A plan depends on types and columns, which a rollback of the transaction's DDL would take away. So its key
 	// includes the transaction's own schema.
-	if own := tx.ddl.Own(); own != nil {
+	if own := tx.ddl.OwnSchema(); own != nil {
 		parsing = fmt.Sprint(parsing, " schema ", own.Serial())
 	}
 	return exec.New(tx.env(), exec.Call{
@@ -40,7 +40,7 @@ func (tx *Transaction) Execution(
 // may have written.
 func (tx *Transaction) hasOtherStatements() bool {
 	b := tx.c.batch
-	if tx.explicit || b.Block {
+	if tx.explicit || b.MultiStatement {
 		return true
 	}
 	wrote := func(s *Session) bool { return s.effects.Has(bind.Writes) }
@@ -64,7 +64,7 @@ func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, err
 func (tx *Transaction) env() exec.Env {
 	c := tx.c
 	return exec.Env{
-		Sessions: executor{tx}, Sequences: tx.drawer(), Client: watchedClient{c}, Task: &c.task, Memory: &c.Memory,
+		Sessions: executor{tx}, Sequences: tx.idAllocator(), Client: watchedClient{c}, Task: &c.task, Memory: &c.Memory,
 		Shared: &tx.m.shared,
 	}
 }
@@ -93,13 +93,13 @@ func (e executor) MustResume(home exec.Session) bool {
 	if tx.visibility.lockPending {
 		return true
 	}
-	return home != tx.current || !tx.c.batch.checked.IsZero() || tx.settings.unrecorded || tx.current.Failed()
+	return home != tx.current || !tx.c.batch.oldestCheckSent.IsZero() || tx.settings.unrecorded || tx.current.Failed()
 }
 
 // RenewSchema reads the system catalogs again, and reports whether the schema then differs from old. It does nothing
 // and reports false if old is the transaction's own schema, with uncommitted DDL.
 func (e executor) RenewSchema(old *bind.Schema) bool {
-	return old != e.tx.ddl.Own() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
+	return old != e.tx.ddl.OwnSchema() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
 // Layout returns the present topology and the schema for it, which includes the transaction's own DDL where plans need
@@ -111,7 +111,7 @@ func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 		if schema := tx.m.Schemas.Current(t); schema != nil {
 			err := tx.confirmChanges()
 			// Plans spell out the tables' columns, which the transaction's DDL may have changed.
-			if err == nil && tx.ddl.Possible() && tx.open() && !t.HomeOwnsAll() {
+			if err == nil && tx.ddl.MayReroute() && tx.open() && !t.HomeOwnsAll() {
 				schema, err = tx.ownSchema()
 			}
 			return t, schema, err
@@ -127,7 +127,7 @@ func (e executor) Topology() *topology.Topology { return e.tx.m.topology() }
 
 // SnapshotTopology returns the topology under which the transaction has taken the snapshot that all its statements
 // share, or nil if it has none.
-func (e executor) SnapshotTopology() *topology.Topology { return e.tx.snapshot.under }
+func (e executor) SnapshotTopology() *topology.Topology { return e.tx.snapshot.takenUnder }
 
 // Join returns the transaction's session on shard, and takes one if there is none. The current session stays the same.
 func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include(shard) }
@@ -215,10 +215,10 @@ func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([
 }
 
 // InBlock reports whether the client has opened a transaction block, or has sent several statements in one Query.
-func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.Block }
+func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.MultiStatement }
 
 // Repeatable reports whether the whole batch would be retried after a conflict.
-func (e executor) Repeatable() bool { return e.tx.c.batch.Repeatable() }
+func (e executor) Repeatable() bool { return e.tx.c.batch.Retryable() }
 
 // Backoff prepares the retry of one statement after conflict: it calls undo, and sleeps for the next pause of r. It
 // returns conflict if the retries have gone on for too long, or if undo fails.
@@ -228,7 +228,7 @@ func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) er
 	// Under a fixed snapshot the shards' answers cannot change. A retry helps only if the sidecar's topology is behind,
 	// so the limit is shorter.
 	if e.SnapshotTopology() != nil {
-		limit = min(limit, m.cfg.barrierLimits().patience)
+		limit = min(limit, m.cfg.barrierLimits().timeout)
 	}
 	pause, again := r.Next(conflict, m.now(), limit)
 	if !again || undo() != nil {

@@ -57,7 +57,7 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 	for c := range m.clients {
 		tx := c.tx
 		runsNoMore := tx == nil || tx.ddl.HasSent(message) || c.task.Shielded()
-		if runsNoMore || !tx.routed.Meet(message, tx.effects) {
+		if runsNoMore || !tx.routed.MeetFence(message, tx.effects) {
 			continue
 		}
 		for _, s := range tx.sessions() {
@@ -81,7 +81,7 @@ func (tx *Transaction) passFences(st *plan.Statement) error {
 // awaitFences waits, at most for query_wait, until no migration's fence stops st. It waits only if the batch cannot be
 // retried. The migration has all its locks by then, so it does not in turn wait for this transaction.
 func (c *Client) awaitFences(st *plan.Statement) error {
-	for began := c.m.now(); c.m.Fences.Stops(st) && !c.batch.Repeatable(); {
+	for began := c.m.now(); c.m.Fences.Stops(st) && !c.batch.Retryable(); {
 		if c.m.now().Sub(began) > c.m.cfg.QueryWait {
 			return ddl.FencedOn(c.m.topology().Home())
 		}

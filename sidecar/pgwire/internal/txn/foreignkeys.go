@@ -27,7 +27,7 @@ func (tx *Transaction) explainForeignKey(shard string, pg *pgconn.PgError) error
 	if tx.routed.Outdated() {
 		return ddl.FencedOn(shard)
 	}
-	return explainMissingParent(tx.m.topology(), cmp.Or(tx.ddl.Own(), tx.schema), pg)
+	return explainMissingParent(tx.m.topology(), cmp.Or(tx.ddl.OwnSchema(), tx.schema), pg)
 }
 
 // explainMissingParent returns 0A000 in place of the foreign key violation pg if another shard may have the referenced

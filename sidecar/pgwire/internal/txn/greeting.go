@@ -89,7 +89,7 @@ func (c *Client) FollowDefaults() {
 	}
 	// Any request to cancel was meant for the last batch.
 	c.task.Cancelled = false
-	s, err := c.acquireWith(shard, c.settings, request{})
+	s, err := c.acquireWith(shard, c.settings, acquireOptions{})
 	if err != nil {
 		return
 	}
@@ -131,7 +131,7 @@ func (c *Client) learnStartupSettings() error {
 		c.startup = known.after
 		return nil
 	}
-	s, err := c.acquireWith(shard, c.startup, request{shared: true})
+	s, err := c.acquireWith(shard, c.startup, acquireOptions{shared: true})
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Place
 	if !tx.MayGuess(&r.route, p) {
 		return p
 	}
-	inBlock := tx.explicit || c.batch.Block
+	inBlock := tx.explicit || c.batch.MultiStatement
 	isFirst := !inBlock && !tx.pinned && tx.effects == 0
 	shard, guess := c.m.shared.Guess(exec.Sought{
 		Statement: st, Params: params, Schema: c.m.Schemas.Current(t), Path: c.dialect.SearchPath, Parsing: c.Parsing(),
@@ -49,7 +49,7 @@ func (r *Router) NoteInserted(p exec.Placement) {
 		return
 	}
 	m := r.c.m
-	for _, f := range r.c.batch.drawn {
+	for _, f := range r.c.batch.filledColumns {
 		m.shared.NoteInserted(m.topology(), r.route.Written[0], f.column, f.lowest, p.Shard)
 	}
 }

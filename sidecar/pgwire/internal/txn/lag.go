@@ -11,10 +11,10 @@ import (
 // This file routes statements while the sidecar's schema lags: some acknowledged DDL does not make the sidecars reload
 // the schema at once (schemas.Source.Defer).
 
-// heedLag corrects the route of st for acknowledged DDL that schema still lacks. It reports false if the route may be
-// wrong nonetheless, so that the schema must be reloaded first. reloaded is true if the caller has already done that,
-// so that the schema lacks only DDL which is concurrent with the statement.
-func (r *Router) heedLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
+// correctForLag corrects the route of st for acknowledged DDL that schema still lacks. It reports false if the route
+// may be wrong nonetheless, so that the schema must be reloaded first. reloaded is true if the caller has already done
+// that, so that the schema lacks only DDL which is concurrent with the statement.
+func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath
 	r.lag = lag

@@ -42,8 +42,9 @@ func (tx *Transaction) nearbyShard() string {
 	if name == "" || name == t.Home() || c.batch.outage.nearby.avoided {
 		return ""
 	}
-	// A session on the home shard may have temporary tables or own writes. A listener is notified by that shard's commit.
-	usesHome := onShard(c.held, t.Home()) != nil || c.listening.Needs(t.Home())
+	// A session on the home shard may have temporary tables or own writes. A listener is notified by that shard's
+	// commit.
+	usesHome := onShard(c.held, t.Home()) != nil || c.listening.NeedsTakeOver(t.Home())
 	// A transaction's snapshot may be older than the shard's copies.
 	if usesHome || tx.namesAreUnsure() || tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return ""
@@ -61,7 +62,7 @@ func (tx *Transaction) attachNearby() (*Session, error) {
 		return tx.Attach(tx.current.Shard())
 	}
 	s, err := tx.Attach(tx.c.lastShard)
-	tx.standsIn = err == nil
+	tx.onFallback = err == nil
 	tx.c.batch.outage.nearby = nearbyChoice{shard: tx.c.lastShard, unreachable: err != nil}
 	return s, err
 }
@@ -117,7 +118,7 @@ func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 		return nil, err
 	}
 	// An earlier statement of a pipeline may take long.
-	if tx.visibility.inBatch || !r.c.batch.checked.IsZero() {
+	if tx.visibility.inBatch || !r.c.batch.oldestCheckSent.IsZero() {
 		if err := s.Await(); err != nil {
 			return nil, err
 		}

@@ -45,7 +45,7 @@ func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, 
 			}
 			v.unused = append(v.unused, s)
 		}
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 		own = append(own, s)
 	}
 	if err := cmp.Or(settleAll(own), c.task.Interrupted()); err != nil {
@@ -81,7 +81,7 @@ func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, 
 	if err := settleAll(closers); err != nil {
 		return err
 	}
-	v.under = t
+	v.takenUnder = t
 	v.fixed = true
 	v.missing = missing
 	return nil

@@ -95,7 +95,7 @@ func (s *Session) Identify(st *exec.Statement) (err error) {
 	if dependsOnRules(st) {
 		st.ParsedUnder, err = s.literalRules()
 	}
-	s.client.giveKeys(st)
+	s.client.setStatementKeys(st)
 	return err
 }
 
@@ -111,13 +111,13 @@ func (c *Client) Identify(st *exec.Statement) {
 	if dependsOnRules(st) {
 		st.ParsedUnder = c.settings.literals
 	}
-	c.giveKeys(st)
+	c.setStatementKeys(st)
 }
 
-// giveKeys sets st.Key, under which sessions share the prepared statement, and for a SELECT st.ResultKey, under which
-// its results are cached. A statement with a literal that reads the clock, such as 'now', gets a random Key and is
-// never shared.
-func (c *Client) giveKeys(st *exec.Statement) {
+// setStatementKeys sets st.Key, under which sessions share the prepared statement, and for a SELECT st.ResultKey, under
+// which its results are cached. A statement with a literal that reads the clock, such as 'now', gets a random Key and
+// is never shared.
+func (c *Client) setStatementKeys(st *exec.Statement) {
 	sharedBy := c.Parsing() + st.ParsedUnder
 	if cacheable.ReadsClock(&st.Scanned, nil) {
 		sharedBy = rand.Text()

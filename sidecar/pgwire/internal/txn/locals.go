@@ -16,14 +16,14 @@ import (
 // known, the block's reads can use the cache of results. The statements that make the settings then wait among the
 // replayed statements until a read misses the cache and needs a session.
 
-// unfollowed are settings whose local values the sidecar does not track: it must learn them from a session, or they do
-// more than shape answers.
-var unfollowed = []string{clientEncoding, conformingStrings, sessionAuthorization, "seed"}
+// untrackedSettings are settings whose local values the sidecar does not track: it must learn them from a session, or
+// they do more than shape answers.
+var untrackedSettings = []string{clientEncoding, conformingStrings, sessionAuthorization, "seed"}
 
-// isUnfollowed reports whether a server must run the statement that makes s: one of unfollowed, a timeout, a
+// isUntracked reports whether a server must run the statement that makes s: one of unfollowed, a timeout, a
 // transaction mode, or a setting of ringside's own.
-func isUnfollowed(s plan.Setting) bool {
-	return slices.Contains(unfollowed, s.Name) || slices.Contains(timeoutNames[:], s.Name) ||
+func isUntracked(s plan.Setting) bool {
+	return slices.Contains(untrackedSettings, s.Name) || slices.Contains(timeoutNames[:], s.Name) ||
 		strings.Contains(s.Name, "transaction_") || strings.HasPrefix(s.Name, "ringside.")
 }
 
@@ -38,7 +38,7 @@ func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Settin
 		return nil
 	}
 	locals := st.Plan.Locals.Read(&st.Scanned, params, c.allUTF8())
-	if slices.ContainsFunc(locals, isUnfollowed) {
+	if slices.ContainsFunc(locals, isUntracked) {
 		return nil
 	}
 	return locals
@@ -53,7 +53,7 @@ func (c *Client) allUTF8() bool {
 // is complete whenever the transaction may use cached results.
 func (c *Client) Locals() (locals []plan.Setting) {
 	if c.tx != nil && c.tx.effects.Has(bind.LocalSettings) {
-		for _, step := range c.tx.prelude.steps {
+		for _, step := range c.tx.replayed.steps {
 			locals = append(locals, step.locals...)
 		}
 	}
@@ -64,7 +64,7 @@ func (c *Client) Locals() (locals []plan.Setting) {
 // session. arguments are those of its Bind.
 func (c *Client) MayHoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) bool {
 	reported := func(s plan.Setting) bool { return c.startup.reports(s.Name) }
-	fits := c.tx.prelude.size+len(st.SQL)+len(arguments) < maxPrelude/2
+	fits := c.tx.replayed.size+len(st.SQL)+len(arguments) < maxReplayedBytes/2
 	// The statement may put the schema ringside into the search path, which the router must know at once.
 	namesOwnSchema := bytes.Contains(st.SQL, []byte("ringside"))
 	return len(c.held) == 0 && fits && !namesOwnSchema && !slices.ContainsFunc(locals, reported)
@@ -97,11 +97,11 @@ func (tx *Transaction) recordLocals(st *exec.Statement, arguments []byte, locals
 // noteLocals attaches locals to the replayed statement that has just been recorded. If locals is nil, or the statement
 // did not fit, the transaction's settings are unknown, and it stops using cached results.
 func (tx *Transaction) noteLocals(locals []plan.Setting) {
-	if locals == nil || tx.prelude.overflowed {
+	if locals == nil || tx.replayed.overflowed {
 		tx.impure = true
 		return
 	}
-	tx.prelude.steps[len(tx.prelude.steps)-1].locals = locals
+	tx.replayed.steps[len(tx.replayed.steps)-1].locals = locals
 }
 
 // takeLocals returns b.Locals and clears the field, since it describes only one statement.

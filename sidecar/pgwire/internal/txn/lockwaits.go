@@ -139,10 +139,10 @@ func (w *LockWaits) Clients() (all []deadlock.Client) {
 	return all
 }
 
-// Break cancels the statement by which the client waits in cycle, a deadlock whose victim it is. described is the
-// client as LockWaits.Clients gave it to the detector. Nothing is cancelled if the client has made progress since, or
-// if the cycle may yet end by itself.
-func (c *Client) Break(described deadlock.Client, cycle *deadlock.Cycle) {
+// BreakDeadlock cancels the statement by which the client waits in cycle, a deadlock whose victim it is. described is
+// the client as LockWaits.Clients gave it to the detector. Nothing is cancelled if the client has made progress since,
+// or if the cycle may yet end by itself.
+func (c *Client) BreakDeadlock(described deadlock.Client, cycle *deadlock.Cycle) {
 	if progress, _ := c.progress(); progress != described.Progress {
 		return
 	}
@@ -163,7 +163,7 @@ func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	switch {
 	case cycle.IsOwn():
 		return errSharedServer(cycle.Waits[0])
-	case c.yielder != nil && c.yielder.takes(cycle):
+	case c.yielder != nil && c.yielder.acceptCycle(cycle):
 		return errYield
 	case !cycle.Mature():
 		return nil

@@ -12,7 +12,7 @@ import (
 // the trigger that keeps their values unique across shards. Call it before the commit, and before a statement that may
 // use such a table.
 func (tx *Transaction) shardNewTables() error {
-	if !tx.ddl.Possible() || tx.current == nil {
+	if !tx.ddl.MayReroute() || tx.current == nil {
 		return nil
 	}
 	sharded, err := tx.ddl.ShardNewTables(tx.ddlEnv())
@@ -30,7 +30,7 @@ func (tx *Transaction) shardNewTables() error {
 func (r *Router) routeNewTables(committed *bind.Schema, st *exec.Statement, params *bind.Params) (*bind.Schema, error) {
 	tx := r.c.tx
 	mayUseTable := r.route.Target != plan.Anywhere || r.route.Unknown
-	if !tx.ddl.Possible() || !mayUseTable || !tx.open() || tx.Usable() != nil {
+	if !tx.ddl.MayReroute() || !mayUseTable || !tx.open() || tx.Usable() != nil {
 		return committed, nil
 	}
 	// DDL does not trigger the sharding, since it may yet decide the shard key.

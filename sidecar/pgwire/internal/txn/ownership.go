@@ -79,8 +79,8 @@ func (s *Session) check(p exec.Placement) (fenced bool) {
 // noteCheck records the present time as that of the batch's oldest unconfirmed ownership check, unless there is an
 // earlier one.
 func (b *Batch) noteCheck() {
-	if b.checked.IsZero() {
-		b.checked = b.c.m.now()
+	if b.oldestCheckSent.IsZero() {
+		b.oldestCheckSent = b.c.m.now()
 	}
 }
 
@@ -153,14 +153,14 @@ func (tx *Transaction) recheck(s *Session) error {
 	if !tx.checkIsOld() {
 		return nil
 	}
-	checked := tx.c.batch.checked
-	tx.c.batch.checked = time.Time{}
+	checked := tx.c.batch.oldestCheckSent
+	tx.c.batch.oldestCheckSent = time.Time{}
 	return s.checkSince(servedSinceStatement, checked)
 }
 
 // checkIsOld reports whether the batch has an unconfirmed ownership check that was sent more than recheckAfter ago.
 func (tx *Transaction) checkIsOld() bool {
-	checked := tx.c.batch.checked
+	checked := tx.c.batch.oldestCheckSent
 	return !checked.IsZero() && tx.m.now().Sub(checked) > recheckAfter
 }
 

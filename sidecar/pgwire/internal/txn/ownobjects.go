@@ -92,6 +92,6 @@ func (h *dumpHeader) note(settings []string) {
 	h.xmlOption = h.xmlOption || slices.Contains(settings, "xmloption")
 }
 
-// Restores reports whether the client seems to be restoring a dump, because it has made the settings with which
+// IsRestoringDump reports whether the client seems to be restoring a dump, because it has made the settings with which
 // pg_dump's output begins.
-func (c *Client) Restores() bool { return c.dump.functionBodies && c.dump.xmlOption }
+func (c *Client) IsRestoringDump() bool { return c.dump.functionBodies && c.dump.xmlOption }

@@ -52,7 +52,7 @@ func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 		return nil
 	}
 	tx.plain.NoteWrite(w)
-	tx.draws = tx.draws || route.Draws != nil
+	tx.usesSequence = tx.usesSequence || route.Draws != nil
 	if !tx.explicit {
 		tx.likelyTokens = w.Tokens(route.WrittenValues)
 	}
@@ -97,7 +97,7 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	if !skip.Guard {
 		tx.plain.NoteGuarded(w)
 	}
-	if skip.Guard && tx.isOneWrite() && r.c.batch.mayFail() && s.plain.Vouch(s.Backend, w, tx.m.now()) {
+	if skip.Guard && tx.isOneWrite() && r.c.batch.canRetryOwnFailure() && s.plain.Vouch(s.Backend, w, tx.m.now()) {
 		return
 	}
 	s.plain.Begin(s.Backend, w, skip)
@@ -110,7 +110,7 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 // outside any transaction block of the client.
 func (tx *Transaction) isOneWrite() bool {
 	b := tx.c.batch
-	isLast := !tx.explicit && !b.Block && (b.Synced || tx.c.front.EndsBatch())
+	isLast := !tx.explicit && !b.MultiStatement && (b.Synced || tx.c.front.EndsBatch())
 	return isLast && tx.plain.HasOneWrite()
 }
 
@@ -133,7 +133,7 @@ func (tx *Transaction) leavesSessionsClean() bool {
 	if tx.effects == bind.LocalSettings {
 		return !tx.impure || !tx.settings.pathChanged
 	}
-	return tx.committedPlainly && !tx.draws && tx.effects&^(bind.Writes|bind.Locks|bind.LocalSettings) == 0
+	return tx.committedByFastPath && !tx.usesSequence && tx.effects&^(bind.Writes|bind.Locks|bind.LocalSettings) == 0
 }
 
 // SendPlainChecks sends the checks by which the shard confirms that the transaction's tables qualify for the fast path.

@@ -93,7 +93,7 @@ func (pre *preamble) validateCode() (err error) {
 	if err != nil {
 		return err
 	}
-	pre.placement, pre.audit, err = r.judgeCode(pre.session, pre.statement, pre.placement, pre.arguments)
+	pre.placement, pre.audit, err = r.validateUserCode(pre.session, pre.statement, pre.placement, pre.arguments)
 	return err
 }
 
@@ -108,7 +108,7 @@ func (pre *preamble) completeRoute() error {
 		}
 	}
 	// A shard's own version of a function may change further settings, so the settings are collected last.
-	r.heedVariants(s, st, pre.placement)
+	r.applyVariants(s, st, pre.placement)
 	r.noteCodeSettings(s, st)
 	return nil
 }
@@ -127,7 +127,7 @@ func (pre *preamble) admitEffects() error {
 // may do. It sends nothing, does not wait and cannot fail. No step reads what another one writes.
 func (pre *preamble) record() {
 	pre.fastWrite = pre.router.notePlain(pre.session, pre.statement)
-	pre.tx.last = pre.statement.Plan
+	pre.tx.lastPlan = pre.statement.Plan
 	pre.recordLock()
 	pre.recordPinning()
 	pre.recordSettings()
@@ -149,7 +149,7 @@ func (pre *preamble) recordLock() {
 // recordPinning pins the transaction if it could not be restarted on another shard after the statement.
 func (pre *preamble) recordPinning() {
 	tx := pre.tx
-	keepsViewOfShard := (tx.explicit || tx.snapshot.under != nil) && pre.placement.Shard != ""
+	keepsViewOfShard := (tx.explicit || tx.snapshot.takenUnder != nil) && pre.placement.Shard != ""
 	if pre.spansShards() || pre.effects().Has(pinning) || keepsViewOfShard {
 		tx.pinned = true
 	}
@@ -169,7 +169,7 @@ func (pre *preamble) recordSettings() {
 		valuesKnown = false
 		tx.settings.noteUnrecorded(route.Settings)
 	}
-	if !tx.c.batch.Pure && !valuesKnown {
+	if !tx.c.batch.OnlyReadsTables && !valuesKnown {
 		tx.impure = true
 	}
 }
@@ -190,7 +190,7 @@ func (pre *preamble) recordCode() {
 func (pre *preamble) recordSessionState() {
 	c, effects := pre.tx.c, pre.effects()
 	if effects.Has(bind.SessionState) {
-		c.batch.Unmark() // A rollback does not release a session lock, so the batch must not be retried.
+		c.batch.ForbidRetry() // A rollback does not release a session lock, so the batch must not be retried.
 	}
 	if effects.Has(bind.DeclaresCursor) {
 		c.noteCursor(pre.statement.Plan.Name, pre.session.Shard())
@@ -230,7 +230,7 @@ func (pre *preamble) send() error {
 // commits.
 func (pre *preamble) needsBlock() bool {
 	effects := pre.effects()
-	inMultiStatementQuery := pre.tx.c.batch.Block
+	inMultiStatementQuery := pre.tx.c.batch.MultiStatement
 	// The operator of a read that is a whole transaction opens a block itself, and only if it needs one.
 	isLoneRead := pre.last && pre.placement.Method == plan.Scatter && pre.tx.effects == 0
 	operatorNeedsBlock := pre.spansShards() && !isLoneRead

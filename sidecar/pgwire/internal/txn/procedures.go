@@ -26,7 +26,7 @@ var (
 // shards, or inside a transaction.
 func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	tx := r.c.tx
-	alone := tx.Inert() && !r.c.batch.Block && len(tx.m.topology().Shards) == 1
+	alone := tx.Inert() && !r.c.batch.MultiStatement && len(tx.m.topology().Shards) == 1
 	if !alone || !r.mayCommit(st) {
 		return nil
 	}
@@ -66,6 +66,6 @@ func (s *Session) BeforeStatement() error {
 	if err := s.Settle(); err != nil {
 		return err
 	}
-	tx.c.batch.Unmark()
+	tx.c.batch.ForbidRetry()
 	return nil
 }

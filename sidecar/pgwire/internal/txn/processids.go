@@ -112,7 +112,7 @@ func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Stat
 // server.
 func (r *Router) onHomeUnlessOwn(st *exec.Statement, database []byte) (*exec.Statement, error) {
 	home := r.c.m.topology().Home()
-	own, err := r.holds(st, home, isOwnDatabaseStatement, database)
+	own, err := r.askBool(st, home, isOwnDatabaseStatement, database)
 	if err != nil || own {
 		return st, err
 	}
@@ -123,9 +123,9 @@ func (r *Router) onHomeUnlessOwn(st *exec.Statement, database []byte) (*exec.Sta
 	return named, nil
 }
 
-// holds runs question, a query with one boolean value, in the transaction ahead of st, and returns that value. It runs
-// on shard, or on any shard if that is empty.
-func (r *Router) holds(st *exec.Statement, shard string, question *wire.Statement, values ...[]byte) (bool, error) {
+// askBool runs question, a query with one boolean value, in the transaction ahead of st, and returns that value. It
+// runs on shard, or on any shard if that is empty.
+func (r *Router) askBool(st *exec.Statement, shard string, question *wire.Statement, values ...[]byte) (bool, error) {
 	tx := r.c.tx
 	if err := tx.shareSnapshot(st.Plan, exec.Placement{Shard: shard}); err != nil {
 		return false, err
@@ -160,7 +160,7 @@ func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Stateme
 	if target != nil {
 		user = target.User
 	}
-	allowed, err := r.holds(st, "", maySignalStatement, []byte(user), []byte(signatures[call.Function]))
+	allowed, err := r.askBool(st, "", maySignalStatement, []byte(user), []byte(signatures[call.Function]))
 	if err = cmp.Or(err, c.task.Interrupted()); err != nil {
 		return nil, err
 	}
@@ -169,7 +169,7 @@ func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Stateme
 		return nil, sqlerr.Refuse(sqlerr.NoPrivilege, "Only a superuser may signal a superuser. Any other process takes the "+
 			"privileges of its role, or those of pg_signal_backend.", "permission denied to signal process %d", call.PID)
 	} else if target != nil {
-		c.batch.Unmark()
+		c.batch.ForbidRetry()
 		terminates := call.Function == "pg_terminate_backend"
 		c.task.Offload(func(ctx context.Context) { signalled, err = peers.Signal(ctx, *target, terminates) })
 	}

@@ -41,7 +41,7 @@ func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (sho
 	alone := len(statements) == 1 && !c.InBlock()
 	for _, st := range statements {
 		step, certain := c.stepOf(st, params)
-		if !certain || !step.isPredictable(now, alone) || c.InBlock() && !c.tx.admits(step, now) {
+		if !certain || !step.isPredictable(now, alone) || c.InBlock() && !c.tx.mayRecallInBlock(step, now) {
 			return nil, nil
 		}
 		known, err := c.outcomeOfStep(step, now)
@@ -72,15 +72,15 @@ func (c *Client) adoptRecalled(s *settings) {
 	c.ParametersChanged = true
 }
 
-// admits reports whether Recall may apply step inside this transaction block, as if the step had preceded BEGIN. before
-// has the settings ahead of the step. The block's session then gets the new settings before BEGIN, and undoRecalled
-// takes them back after a rollback.
-func (tx *Transaction) admits(step settingStep, before *settings) bool {
+// mayRecallInBlock reports whether Recall may apply step inside this transaction block, as if the step had preceded
+// BEGIN. before has the settings ahead of the step. The block's session then gets the new settings before BEGIN, and
+// undoRecalled takes them back after a rollback.
+func (tx *Transaction) mayRecallInBlock(step settingStep, before *settings) bool {
 	if step.shows {
 		return true
 	}
 	// If BEGIN is the only step, no rollback to a savepoint can undo this one.
-	onlyBegun := len(tx.prelude.steps) == 1
+	onlyBegun := len(tx.replayed.steps) == 1
 	// Above READ COMMITTED, set_config would take the snapshot.
 	if !onlyBegun || tx.aboveReadCommitted() {
 		return false
@@ -114,7 +114,7 @@ func (c *Client) outcomeOfStep(step settingStep, before *settings) (*outcome, er
 	if known, due := c.m.outcomeOf(key, shard); !due {
 		return known, nil
 	}
-	s, err := c.acquireWith(shard, before, request{shared: true})
+	s, err := c.acquireWith(shard, before, acquireOptions{shared: true})
 	if err != nil {
 		return nil, err
 	}

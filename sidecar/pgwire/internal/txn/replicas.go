@@ -61,7 +61,7 @@ func (r *Router) placeAtOnce(t *topology.Topology, st *exec.Statement, params *b
 	if st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route) != nil {
 		return exec.Placement{}, false
 	}
-	if !r.heedLag(t, schema, st.Plan, false) || r.route.Unknown && !t.HomeOwnsAll() {
+	if !r.correctForLag(t, schema, st.Plan, false) || r.route.Unknown && !t.HomeOwnsAll() {
 		return exec.Placement{}, false
 	}
 	p, err := exec.Place(t, &r.route, exec.Override{}, exec.Override{})

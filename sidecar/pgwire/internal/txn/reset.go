@@ -62,7 +62,7 @@ func (s *Session) configure(wanted *settings) error {
 	if s.Lost() != nil {
 		return s.Lost()
 	}
-	fits := !s.foreign && s.has(wanted)
+	fits := !s.needsFullReset && s.has(wanted)
 	// A reset would lose the settings whose names are unknown. A session with such settings needs none, since its
 	// client has changed settings in no other session.
 	if fits || s.hasUnnamed {
@@ -70,7 +70,7 @@ func (s *Session) configure(wanted *settings) error {
 		return nil
 	}
 	sql := resetSettingsSQL
-	if s.foreign {
+	if s.needsFullReset {
 		s.sequences.ReadValues()
 		sql += resetRestSQL(s)
 	}
@@ -79,8 +79,8 @@ func (s *Session) configure(wanted *settings) error {
 	err := s.Exec(sql + wanted.sql)
 	if s.quiet = false; err == nil {
 		s.settings = wanted
-		s.dirty = s.dirty && !s.foreign
-		s.foreign = false
+		s.dirty = s.dirty && !s.needsFullReset
+		s.needsFullReset = false
 		s.unread = false
 	}
 	return err
@@ -97,18 +97,18 @@ func (s *Session) configure(wanted *settings) error {
 // client's next text by client_encoding and standard_conforming_strings, so these two must be right already.
 func (s *Session) sendReset(wanted *settings) bool {
 	same := func(name string) bool { return s.Parameter(name) == wanted.reported[name] }
-	if s.Lost() != nil || s.kept || !s.foreign && s.has(wanted) || !same(clientEncoding) || !same(conformingStrings) {
+	if s.Lost() != nil || s.kept || !s.needsFullReset && s.has(wanted) || !same(clientEncoding) || !same(conformingStrings) {
 		return false
 	}
 	s.reset.from = s.Next()
 	s.Post(beginStatement, wire.NoArguments)
-	if s.foreign && s.sequences.ReadValues() {
+	if s.needsFullReset && s.sequences.ReadValues() {
 		s.Flush() // Otherwise the client that needs these values would wait for the new client's statement.
 	}
 	for _, st := range resetSettings {
 		s.Post(st, wire.NoArguments)
 	}
-	if s.foreign {
+	if s.needsFullReset {
 		for _, st := range resetRest {
 			s.Post(st, wire.NoArguments)
 		}
@@ -121,14 +121,14 @@ func (s *Session) sendReset(wanted *settings) bool {
 	s.reset.until = s.Next()
 	s.client.ParametersChanged = s.client.ParametersChanged || !s.has(wanted)
 	s.settings = wanted
-	s.dirty = s.dirty && !s.foreign
-	s.foreign = false
+	s.dirty = s.dirty && !s.needsFullReset
+	s.needsFullReset = false
 	s.unread = false
 	return true
 }
 
-// resetRun is a range of consecutive messages that were sent to a session.
-type resetRun struct {
+// messageRange is a range of consecutive messages that were sent to a session.
+type messageRange struct {
 	// from is the position of the first message of the range.
 	from backend.Position
 	// until is the position after the last message of the range.

@@ -69,14 +69,14 @@ func (s *Session) TakeFence(t *topology.Topology) { s.takeFence(t) }
 // reports whether that lock covers the next statement under t.
 func (s *Session) takeFence(t *topology.Topology) bool {
 	tx := s.client.tx
-	if s.saved { // The sidecar may roll back to its savepoint, which would release the fence.
+	if s.inOwnSavepoint { // The sidecar may roll back to its savepoint, which would release the fence.
 		s.rest.Decline()
 	}
 	if tx.aboveReadCommitted() {
 		s.rest.Decline()
 		return false
 	}
-	attempt := rest.Attempt{Topology: t, InBlock: tx.open(), MayFail: s.client.batch.mayFail()}
+	attempt := rest.Attempt{Topology: t, InBlock: tx.open(), MayFail: s.client.batch.canRetryOwnFailure()}
 	return s.rest.Covers(s.m.resting, s.Backend, attempt)
 }
 

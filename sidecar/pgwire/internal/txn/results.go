@@ -19,10 +19,10 @@ func (c *Client) SplitSettings() (builtIn string, custom []plan.Setting) {
 	return c.settings.builtIn, c.settings.custom
 }
 
-// ResultObstacle returns the reason why the client's next statement can neither be answered from the result cache nor
-// fill it, or "" if it can. A transaction that has done more than read may see its own changes, or rely on a lock for
-// what it reads next.
-func (c *Client) ResultObstacle() string {
+// ResultBypassReason returns the reason why the client's next statement can neither be answered from the result cache
+// nor fill it, or "" if it can. A transaction that has done more than read may see its own changes, or rely on a lock
+// for what it reads next.
+func (c *Client) ResultBypassReason() string {
 	switch tx := c.tx; {
 	case c.Shard != "" || tx != nil && (tx.override.Shard != "" || tx.override.Key != nil):
 		return "the client chooses the shard"
@@ -64,7 +64,7 @@ func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 //
 // shown has what set_config returns for each of locals. It is nil if those change a parameter that a server reports.
 func (c *Client) AskHome(question *wire.Statement, locals []plan.Setting) (value []byte, shown []string, err error) {
-	s, err := c.acquireWith(c.m.topology().Home(), c.settings, request{shared: true})
+	s, err := c.acquireWith(c.m.topology().Home(), c.settings, acquireOptions{shared: true})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -22,7 +22,7 @@ func TestOnlyAClientThatHasJustReadUsesCachedResults(t *testing.T) {
 		"session mode":                {&Client{Login: Login{SessionMode: true}}, false},
 		"a shard of its choice":       {&Client{Login: Login{Shard: "s2"}}, false},
 	} {
-		if why := test.client.ResultObstacle(); (why == "") != test.may {
+		if why := test.client.ResultBypassReason(); (why == "") != test.may {
 			t.Errorf("%s: the obstacle is %q", name, why)
 		}
 	}

@@ -74,7 +74,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 			if err := st.Plan.Route(schema, &c.dialect.Session, &st.Scanned, params, &r.route); err != nil {
 				return exec.Placement{}, err
 			}
-			routeIsCurrent := r.heedLag(t, schema, st.Plan, reloaded)
+			routeIsCurrent := r.correctForLag(t, schema, st.Plan, reloaded)
 			schema, err := r.routeNewTables(schema, st, params)
 			if err != nil {
 				return exec.Placement{}, err
@@ -108,7 +108,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 // namesAreUnsure reports whether a name may mean something else in the transaction than in the sidecar's schema,
 // because the transaction may have run DDL or changed its search path.
 func (tx *Transaction) namesAreUnsure() bool {
-	return tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
+	return tx.ddl.Ran() || tx.ddl.MayReroute() || tx.settings.pathStale
 }
 
 // needsSchema reports whether routing under t needs the schema. It does if the meaning of a name can decide where a
@@ -134,7 +134,7 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 		route.Reason = "PREPARE has named a sharded table"
 		route.Hint = "Let the driver prepare it."
 	case route.Unknown && c.tx.ddl.NamedSharded() && route.Target != plan.EveryShard:
-		if err := c.tx.judgeUnknown(schema, st, route); err != nil {
+		if err := c.tx.restrictUnknownNames(schema, st, route); err != nil {
 			return exec.Placement{}, err
 		}
 	}
@@ -189,7 +189,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 		s, err = r.attachHome("it draws ids, or runs on several shards")
 	default:
 		s, err = tx.Attach(p.Shard)
-		tx.standsIn = false
+		tx.onFallback = false
 		if p.Check == exec.CheckKeys {
 			r.c.lastShard = p.Shard
 		}
@@ -299,7 +299,7 @@ func (r *Router) catchUp(name string) error {
 	m.deps.Suspect()
 	for end := m.now().Add(m.cfg.QueryWait); r.behind(name); {
 		if m.now().After(end) {
-			r.c.batch.Unmark()
+			r.c.batch.ForbidRetry()
 			return sqlerr.Conflict(name, "the sidecar has not learnt the topology that the shard is at")
 		}
 		if err := r.c.task.Sleep(topologyPoll); err != nil {

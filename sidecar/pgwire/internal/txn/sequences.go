@@ -37,7 +37,7 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	if err != nil && sqlerr.StateOf(err) != sqlerr.NotSupported {
 		return nil, err
 	}
-	draws := r.draws(st)
+	draws := r.sequencesUsedBy(st)
 	atHome := err == nil && p.Shard == home && (p.Method == plan.NoMethod || p.Method == plan.Reference)
 	if err := tx.shareSnapshot(st.Plan, p); err != nil {
 		return nil, err
@@ -49,9 +49,9 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	if err != nil {
 		return nil, err
 	}
-	othersFollow := c.batch.Block || (!c.batch.Synced && !c.front.EndsBatch())
+	othersFollow := c.batch.MultiStatement || (!c.batch.Synced && !c.front.EndsBatch())
 	if (atHome && !draws.None()) || othersFollow {
-		c.batch.Unmark() // A retry would read the values that the first attempt has allocated after this point.
+		c.batch.ForbidRetry() // A retry would read the values that the first attempt has allocated after this point.
 	}
 	if atHome && c.sequences.AllInSession() {
 		return st, nil
@@ -77,8 +77,9 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	return filled, nil
 }
 
-// draws returns the sequences that st, the last located statement, may advance. It returns nil if there are none.
-func (r *Router) draws(st *exec.Statement) *bind.Draws {
+// sequencesUsedBy returns the sequences that st, the last located statement, may advance. It returns nil if there are
+// none.
+func (r *Router) sequencesUsedBy(st *exec.Statement) *bind.Draws {
 	return sequences.DrawsOf(st, r.route.Draws, r.c.m.Schemas.Current(r.c.m.topology()), &r.c.dialect.Dialect)
 }
 
@@ -88,13 +89,13 @@ func (r *Router) draws(st *exec.Statement) *bind.Draws {
 func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement, portal bool) error {
 	tx := r.c.tx
 	if !s.sequences.Checked() && st.Plan.MayCallNextval(tx.schema) {
-		if err := tx.drawer().Check(s); err != nil {
+		if err := tx.idAllocator().Check(s); err != nil {
 			return err
 		}
 	}
 	return r.c.sequences.Follow(&s.sequences, sequences.Statement{
-		Statement: st, Method: p.Method, Draws: r.draws(st), OnHome: s.onHome(),
-		Unbound: tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale,
+		Statement: st, Method: p.Method, Draws: r.sequencesUsedBy(st), OnHome: s.onHome(),
+		Unbound: tx.ddl.Ran() || tx.ddl.MayReroute() || tx.settings.pathStale,
 		Portal:  portal, Written: r.route.Written, Schema: tx.schema,
 	})
 }
@@ -102,18 +103,18 @@ func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placemen
 // onHome reports whether the session is on the home shard.
 func (s *Session) onHome() bool { return s.Shard() == s.m.topology().Home() }
 
-// drawsInSession reports whether ids must be allocated in the client's own session, because the transaction may have
-// set or altered a sequence. The sidecar's blocks of ids are then out of date, and another session would wait for the
-// transaction's lock.
-func (tx *Transaction) drawsInSession() bool {
+// allocatesInSession reports whether ids must be allocated in the client's own session, because the transaction may
+// have set or altered a sequence. The sidecar's blocks of ids are then out of date, and another session would wait for
+// the transaction's lock.
+func (tx *Transaction) allocatesInSession() bool {
 	return tx.c.sequences.SetsSequence() || tx.effects.Has(bind.Alters)
 }
 
-// endDraws ends the transaction's tracking of sequences. If the transaction may have changed a sequence, the sidecar
-// drops its blocks of ids and what it knows of the highest ids. Call it after the transaction has ended, before the
-// client is told.
-func (tx *Transaction) endDraws() {
-	if tx.drawsInSession() {
+// endSequenceUse ends the transaction's tracking of sequences. If the transaction may have changed a sequence, the
+// sidecar drops its blocks of ids and what it knows of the highest ids. Call it after the transaction has ended, before
+// the client is told.
+func (tx *Transaction) endSequenceUse() {
+	if tx.allocatesInSession() {
 		tx.m.deps.IDs.Drop()
 		tx.m.uniques().DropIDs()
 	}
@@ -130,45 +131,47 @@ func (tx *Transaction) requireApart(needs []bind.Code) error {
 	return tx.m.apart.Require(needs, tx.m.topology(), tx.m.now(), read)
 }
 
-// drawAside allocates the requested ids outside the client's session, and may return fewer than were requested. It
+// allocateAside allocates the requested ids outside the client's session, and may return fewer than were requested. It
 // first waits for the client's earlier statements that may use the sequence. In a pipeline they may not have run yet,
 // and would then get the higher values.
-func (tx *Transaction) drawAside(r ids.Request) ([]int64, error) {
+func (tx *Transaction) allocateAside(r ids.Request) ([]int64, error) {
 	home := cmp.Or(tx.Other(tx.m.topology().Home()), tx.current)
-	if home != nil && tx.c.sequences.MayBeDrawing(&home.sequences, r.Sequence) {
+	if home != nil && tx.c.sequences.MayBeAllocating(&home.sequences, r.Sequence) {
 		if err := home.Await(); err != nil {
 			return nil, err
 		}
 	}
-	return tx.c.sequences.DrawAside(r)
+	return tx.c.sequences.AllocateOutside(r)
 }
 
-// drawer allocates ids for the new rows of a transaction. It implements exec.Sequences.
-type drawer struct {
+// idAllocator allocates ids for the new rows of a transaction. It implements exec.Sequences.
+type idAllocator struct {
 	// tx is the transaction whose rows get the ids.
 	tx *Transaction
 }
 
-// drawer returns the allocator of ids for the transaction's new rows.
-func (tx *Transaction) drawer() drawer { return drawer{tx} }
+// idAllocator returns the allocator of ids for the transaction's new rows.
+func (tx *Transaction) idAllocator() idAllocator { return idAllocator{tx} }
 
 // Next allocates the requested ids, from the sidecar's blocks if it can. The client's own session allocates the rest,
 // as while the sequence is locked or used up. That waits or fails as it would on a single server.
-func (d drawer) Next(r ids.Request) (values []int64, err error) {
-	if !d.tx.drawsInSession() {
-		if values, err = d.tx.drawAside(r); err != nil || len(values) == r.Count {
+func (d idAllocator) Next(r ids.Request) (values []int64, err error) {
+	if !d.tx.allocatesInSession() {
+		if values, err = d.tx.allocateAside(r); err != nil || len(values) == r.Count {
 			return values, err
 		}
 	}
-	return d.drawInSession(r, values)
+	return d.allocateInSession(r, values)
 }
 
 // NextInSession allocates the requested ids in the client's own session on the home shard.
-func (d drawer) NextInSession(r ids.Request) ([]int64, error) { return d.drawInSession(r, nil) }
+func (d idAllocator) NextInSession(r ids.Request) ([]int64, error) {
+	return d.allocateInSession(r, nil)
+}
 
-// drawInSession completes values to the number of ids that r requests. It allocates the missing ones in the client's
-// own session on the home shard, which joins the transaction.
-func (d drawer) drawInSession(r ids.Request, values []int64) ([]int64, error) {
+// allocateInSession completes values to the number of ids that r requests. It allocates the missing ones in the
+// client's own session on the home shard, which joins the transaction.
+func (d idAllocator) allocateInSession(r ids.Request, values []int64) ([]int64, error) {
 	d.tx.ids.inSession = true
 	home, err := d.tx.include(d.tx.m.topology().Home())
 	switch {
@@ -182,13 +185,13 @@ func (d drawer) drawInSession(r ids.Request, values []int64) ([]int64, error) {
 		return nil, err
 	}
 	home.effects |= bind.Traces
-	return d.tx.c.sequences.DrawIn(&home.sequences, r, values)
+	return d.tx.c.sequences.AllocateIn(&home.sequences, r, values)
 }
 
 // Check waits until the home shard's sequences are safe to use, since they must first be raised if the server has a new
 // incarnation. Call it before a statement that may call nextval in the session. It does nothing unless the session is
 // on the home shard of a cluster with several shards.
-func (d drawer) Check(session exec.Session) error {
+func (d idAllocator) Check(session exec.Session) error {
 	s := session.(*Session)
 	if len(d.tx.m.topology().Shards) == 1 || !s.onHome() {
 		return nil
@@ -209,7 +212,7 @@ func (s *Session) Close() {
 // even their own client needs a reset before it uses the session again.
 func (s *Session) collectValues(done func()) bool {
 	collects := s.sequences.Collect(done)
-	s.foreign = s.foreign || collects
+	s.needsFullReset = s.needsFullReset || collects
 	return collects
 }
 

@@ -66,19 +66,19 @@ type Session struct {
 	owner uint32
 	// dirty is true if a client may have left state in the session besides settings, such as sequence values.
 	dirty bool
-	// foreign is true if the session has leftover state that its present client must not see, and so needs a full reset
-	// first.
-	foreign bool
+	// needsFullReset is true if the session has leftover state that its present client must not see, and so needs a
+	// full reset first.
+	needsFullReset bool
 	// temporary has the names of the session's temporary relations, as of the end of its last transaction.
 	temporary []string
 	// reset is the range of the messages that sendReset has last sent to the session.
-	reset resetRun
+	reset messageRange
 	// sequences tracks the values for currval and lastval that the session has.
 	sequences sequences.Session
 
-	// watched is the position of the session's next message at the last tick of its client's watchdog. If the position
-	// is the same at the next tick, nothing was sent in between.
-	watched backend.Position
+	// positionAtTick is the position of the session's next message at the last tick of its client's watchdog. If the
+	// position is the same at the next tick, nothing was sent in between.
+	positionAtTick backend.Position
 	// idleLimit is the idle_session_timeout after which the server may end the session while it is in the pool. 0 means
 	// no limit.
 	idleLimit time.Duration
@@ -101,8 +101,8 @@ type branch struct {
 	plain plain.Branch
 	// effects is the union of what the statements that were sent to this session may do.
 	effects bind.Effects
-	// saved is true if the session may be inside a savepoint that the sidecar has set.
-	saved bool
+	// inOwnSavepoint is true if the session may be inside a savepoint that the sidecar has set.
+	inOwnSavepoint bool
 	// interruption describes the sidecar's last cancellation of a statement in this session, with the error that the
 	// client gets in place of the server's.
 	interruption interruption
@@ -111,15 +111,15 @@ type branch struct {
 	// setsUnnamed is true if code that has run in this branch may have changed a setting whose name the sidecar does
 	// not know.
 	setsUnnamed bool
-	// later is a statement that PostLater has deferred until the session is next used, or nil.
-	later *wire.Statement
+	// deferred is a statement that PostLater has deferred until the session is next used, or nil.
+	deferred *wire.Statement
 	// ran is true if the session has run a whole statement of the client, and not only parts of statements on several
 	// shards.
 	ran bool
 
-	// calling is the range of the messages of the latest calls that check unique values in this session. Their notices
-	// are hidden from the client.
-	calling resetRun
+	// uniqueCalls is the range of the messages of the latest calls that check unique values in this session. Their
+	// notices are hidden from the client.
+	uniqueCalls messageRange
 	// keepsRows is true if the shard keeps written rows whose deferrable unique constraints must still be checked on
 	// the other shards.
 	keepsRows bool
@@ -144,7 +144,7 @@ func (s *Session) Kept() bool { return s.kept }
 // Save sends st, which is a SAVEPOINT, ahead of a statement that may be cancelled. The cancellation spares st. made
 // reports whether the server has set the savepoint.
 func (s *Session) Save(st *wire.Statement) (made func() bool) {
-	s.saved = true
+	s.inOwnSavepoint = true
 	answer := s.Ask(st)
 	s.SpareSent()
 	return func() bool { return answer.Done }
@@ -152,7 +152,7 @@ func (s *Session) Save(st *wire.Statement) (made func() bool) {
 
 // PostLater defers a statement without parameters until the transaction next uses the session. If the transaction never
 // does, the statement is not sent.
-func (s *Session) PostLater(st *wire.Statement) { s.later = st }
+func (s *Session) PostLater(st *wire.Statement) { s.deferred = st }
 
 // use prepares the session for more work of the client: it sends the deferred statements, and forgets the shard's
 // answer on whether the branch has written. Call it before sending anything for the client.
@@ -164,10 +164,10 @@ func (s *Session) use() {
 // postDeferred sends the statement of PostLater, unless the transaction has failed in the session. It also sends what a
 // fast-path write has left to be sent.
 func (s *Session) postDeferred() {
-	if s.later != nil && s.Status() != wire.StatusFailed {
-		s.Post(s.later, wire.NoArguments)
+	if s.deferred != nil && s.Status() != wire.StatusFailed {
+		s.Post(s.deferred, wire.NoArguments)
 	}
-	s.later = nil
+	s.deferred = nil
 	s.plain.SendDue(s.Backend)
 }
 
@@ -252,7 +252,7 @@ func (l *listener) Receive(m wire.Message) {
 	case m.Kind() == wire.Notice && l.hidesNotice(m):
 	case c.batch == nil || l.quiet || (*Session)(l).resetting():
 		l.noticed = l.noticed || m.Kind() == wire.Notice
-	case m.Kind() == wire.Notice && l.Answering() >= l.calling.from && l.Answering() < l.calling.until:
+	case m.Kind() == wire.Notice && l.Answering() >= l.uniqueCalls.from && l.Answering() < l.uniqueCalls.until:
 		// The notice belongs to a check of unique values. With debug_print_plan it would show the sidecar's key.
 	case m.Kind() == wire.Notice:
 		c.batch.Out.Pass(m)

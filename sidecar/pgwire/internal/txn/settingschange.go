@@ -186,7 +186,7 @@ func (tx *Transaction) readSearchPath() error {
 func (tx *Transaction) readSettings(s *Session) {
 	c := tx.c
 	defer c.task.Restore(c.task.Shield())
-	if s.Lost() != nil && tx.open() && !tx.survey.due {
+	if s.Lost() != nil && tx.open() && !tx.readback.afterEnd {
 		return // Either the transaction is rolled back, or the client is told that its outcome is unknown.
 	}
 	if err := c.adoptSettings(s); err != nil {
@@ -195,8 +195,8 @@ func (tx *Transaction) readSettings(s *Session) {
 		return
 	}
 	tx.settings.read = true
-	if tx.effects == bind.ChangesSettings && !tx.settings.undone && tx.prelude.endsWithResetAll() {
-		c.asReset = c.settings
+	if tx.effects == bind.ChangesSettings && !tx.settings.undone && tx.replayed.endsWithResetAll() {
+		c.afterResetAll = c.settings
 	}
 }
 
@@ -221,7 +221,7 @@ func (c *Client) adoptSettings(s *Session) error {
 	}
 	old := c.settings
 	next := newSettings(values)
-	queries := &c.tx.survey
+	queries := &c.tx.readback
 	next.reported = s.parameters()
 	changed := func(name string) bool { return next.values[name] != old.values[name] }
 	switch {
@@ -245,11 +245,11 @@ func (c *Client) adoptSettings(s *Session) error {
 // settingsIn returns the values of the client's settings, by name, after its transaction has ended in s. If s differs
 // from them, as when RESET has gone back beyond the client's start-up values, it also corrects s.
 func (c *Client) settingsIn(s *Session) (map[string]string, error) {
-	queries := &c.tx.survey
-	if queries.only != "" && queries.answers(s, queries.settings) {
+	queries := &c.tx.readback
+	if queries.onlySetting != "" && queries.answers(s, queries.settings) {
 		values := map[string]string{}
 		maps.Copy(values, c.settings.values)
-		values[queries.only] = string(queries.settings.Rows[0][1])
+		values[queries.onlySetting] = string(queries.settings.Rows[0][1])
 		return values, nil
 	}
 	rows, err := queries.rows(s, queries.settings, settingsStatement, c.tx.hiddenSettings())

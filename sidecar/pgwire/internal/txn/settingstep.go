@@ -27,8 +27,8 @@ var settable = []string{
 	"statement_timeout", "synchronous_commit", "timezone", "transform_null_equals", "work_mem", "xmlbinary",
 }
 
-// constants lists the settings that only a restart of the server can change.
-var constants = []string{
+// fixedSettings lists the settings that only a restart of the server can change.
+var fixedSettings = []string{
 	"block_size", "integer_datetimes", "lc_collate", "lc_ctype", "max_identifier_length", "max_index_keys",
 	"server_encoding", "server_version", "server_version_num",
 }
@@ -78,7 +78,7 @@ func (p settingStep) names(before *settings) (names []string) {
 func (p settingStep) isPredictable(before *settings, alone bool) bool {
 	names := p.names(before)
 	if p.shows {
-		return isSettable(names[0]) || slices.Contains(constants, names[0]) || alone && names[0] == "transaction_isolation"
+		return isSettable(names[0]) || slices.Contains(fixedSettings, names[0]) || alone && names[0] == "transaction_isolation"
 	}
 	needsServer := func(name string) bool {
 		return !isSettable(name) && !isCustom(name) || strings.HasPrefix(name, "ringside.")

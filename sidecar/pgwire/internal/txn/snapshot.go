@@ -54,8 +54,8 @@ func needsFormat3(t *topology.Topology) error {
 // commonSnapshot is the one snapshot that a transaction above READ COMMITTED has of all its shards. The zero value
 // means that the transaction has none.
 type commonSnapshot struct {
-	// under is the topology under which the snapshot was taken, or nil if there is no snapshot yet.
-	under *topology.Topology
+	// takenUnder is the topology under which the snapshot was taken, or nil if there is no snapshot yet.
+	takenUnder *topology.Topology
 	// fixed is true if the snapshot was taken on all shards together, and each statement of the transaction is known to
 	// use it.
 	fixed bool
@@ -84,16 +84,16 @@ func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
 // that is impossible, it restricts the transaction to one shard. Call it before each statement st, whose placement is
 // p.
 func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
-	if tx.snapshot.under != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
+	if tx.snapshot.takenUnder != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return nil
 	}
 	spreads := p.Method != plan.NoMethod
-	if b := tx.c.batch; !tx.open() && !spreads && !b.Block && (b.Synced || tx.c.front.EndsBatch()) {
+	if b := tx.c.batch; !tx.open() && !spreads && !b.MultiStatement && (b.Synced || tx.c.front.EndsBatch()) {
 		return nil // The statement is the whole transaction, and runs on one shard.
 	}
 	t := tx.m.topology()
 	if t.HomeOwnsAll() {
-		tx.snapshot.under = t
+		tx.snapshot.takenUnder = t
 		return nil
 	}
 	if tx.m.cfg.ConsistentReads {
@@ -151,7 +151,7 @@ func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, sh
 // keepTo restricts the transaction to one shard: a statement that needs another of shards gets the error refusal. It is
 // for a transaction that takes its snapshot without the barrier.
 func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
-	*v = commonSnapshot{under: t, missing: map[string]error{}}
+	*v = commonSnapshot{takenUnder: t, missing: map[string]error{}}
 	for _, name := range shards {
 		if name != shard {
 			v.missing[name] = refusal
@@ -163,7 +163,7 @@ func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []str
 // out. It leaves out a shard that cannot take part, so that only a statement which needs that shard fails.
 func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []string) (err error) {
 	c := tx.c
-	*v = commonSnapshot{under: t, fixed: true, missing: map[string]error{}}
+	*v = commonSnapshot{takenUnder: t, fixed: true, missing: map[string]error{}}
 	defer func() {
 		if err != nil {
 			v.drop(tx)
@@ -203,7 +203,7 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 		if v.missing[name] != nil {
 			continue
 		}
-		s, err := c.acquireForTransaction(name, request{shared: c.tx.mayFillCache()})
+		s, err := c.acquireForTransaction(name, acquireOptions{shared: c.tx.mayFillCache()})
 		if interrupted := c.task.Interrupted(); err != nil && interrupted != nil {
 			return interrupted
 		} else if err != nil {
@@ -255,13 +255,13 @@ func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 // lacks the snapshot, or has got its first rows since the snapshot was taken.
 func (v *commonSnapshot) admit(shard string, t *topology.Topology) error {
 	switch {
-	case v.under == nil:
+	case v.takenUnder == nil:
 		return nil
 	case v.missing[shard] != nil:
 		return v.missing[shard]
-	case t == v.under || shard == t.Home():
+	case t == v.takenUnder || shard == t.Home():
 		return nil
-	case slices.Contains(exec.ShardsWith(t, nil), shard) && !slices.Contains(exec.ShardsWith(v.under, nil), shard):
+	case slices.Contains(exec.ShardsWith(t, nil), shard) && !slices.Contains(exec.ShardsWith(v.takenUnder, nil), shard):
 		return sqlerr.Conflict(shard, "it has got rows since the transaction's snapshot")
 	}
 	return nil

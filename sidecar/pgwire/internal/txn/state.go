@@ -66,7 +66,7 @@ func (s *Session) inspect() {
 	defer c.task.Restore(c.task.Shield())
 	// The session counts as kept already, so that its loss before the answer disconnects the client.
 	s.kept = s.kept || c.tx.effects.Has(bind.SessionState)
-	rows, err := c.tx.survey.rows(s, c.tx.survey.state, inspectStatement, s.slot(), s.mark())
+	rows, err := c.tx.readback.rows(s, c.tx.readback.state, inspectStatement, s.slot(), s.mark())
 	switch {
 	case err != nil:
 		s.End(err)
@@ -107,7 +107,7 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 	case plan.UnlistenAll:
 		return !c.listening.Listens()
 	case plan.ResetAll:
-		return c.settings.sql == c.startup.sql || c.settings == c.asReset
+		return c.settings.sql == c.startup.sql || c.settings == c.afterResetAll
 	}
 	return true
 }

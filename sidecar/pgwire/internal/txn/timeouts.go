@@ -113,8 +113,9 @@ type watchdog struct {
 	// lasting caches the client's timeouts outside a transaction: the role's defaults, overridden by the client's
 	// settings.
 	lasting timeouts
-	// of points to the client's settings from which lasting was computed. It is nil if lasting must be computed again.
-	of *settings
+	// computedFrom points to the client's settings from which lasting was computed. It is nil if lasting must be
+	// computed again.
+	computedFrom *settings
 
 	// current are the timeouts in the present transaction, as last read. They are zero between transactions.
 	current timeouts
@@ -134,13 +135,13 @@ type watchdog struct {
 // setDefaults stores the default timeouts of the client's role, and discards what was computed from the old ones.
 func (w *watchdog) setDefaults(defaults timeouts) {
 	w.defaults = defaults
-	w.of = nil
+	w.computedFrom = nil
 }
 
-// between returns the client's timeouts outside a transaction.
-func (w *watchdog) between() timeouts {
-	if now := cmp.Or(w.c.settings, w.c.startup); now != w.of {
-		w.of = now
+// outsideTransaction returns the client's timeouts outside a transaction.
+func (w *watchdog) outsideTransaction() timeouts {
+	if now := cmp.Or(w.c.settings, w.c.startup); now != w.computedFrom {
+		w.computedFrom = now
 		w.lasting = w.defaults
 		for i, name := range timeoutNames {
 			if value, set := now.values[name]; set {
@@ -153,7 +154,7 @@ func (w *watchdog) between() timeouts {
 
 // begin gives a new transaction the client's timeouts, and starts its transaction_timeout if there is one.
 func (w *watchdog) begin() {
-	if w.current = w.between(); w.current[wholeTransaction] > 0 {
+	if w.current = w.outsideTransaction(); w.current[wholeTransaction] > 0 {
 		w.deadline = w.c.m.now().Add(w.current[wholeTransaction])
 		w.arm()
 	}
@@ -221,7 +222,7 @@ func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 // serverLimit returns a time for which the client's sessions can surely idle before a server ends them. 0 means no
 // limit.
 func (w *watchdog) serverLimit() time.Duration {
-	own := shortest(w.between()[idleInTransaction], w.current[idleInTransaction])
+	own := shortest(w.outsideTransaction()[idleInTransaction], w.current[idleInTransaction])
 	limit := shortest(w.c.m.cfg.IdleTransaction, own, w.pooledLimit())
 	if w.stale {
 		return shortest(limit, unknownTimeout)
@@ -232,7 +233,7 @@ func (w *watchdog) serverLimit() time.Duration {
 // pooledLimit returns a time for which a session with the client's settings can surely idle outside a transaction. 0
 // means no limit. The role's default counts too, since RESET may have left the session with that.
 func (w *watchdog) pooledLimit() time.Duration {
-	return shortest(w.between()[idleSession], w.defaults[idleSession])
+	return shortest(w.outsideTransaction()[idleSession], w.defaults[idleSession])
 }
 
 // arm sets the timer so that tick runs well before a server's idle timeout, and no later than the transaction's
@@ -266,10 +267,10 @@ func (w *watchdog) tick() {
 		}
 	}
 	for _, s := range c.held {
-		if s.Next() == s.watched && (s.kept && s.isIdle() || !s.isIdle() && !s.Committing()) {
+		if s.Next() == s.positionAtTick && (s.kept && s.isIdle() || !s.isIdle() && !s.Committing()) {
 			s.KeepAlive()
 		}
-		s.watched = s.Next()
+		s.positionAtTick = s.Next()
 	}
 	if len(c.held) > 0 || !w.deadline.IsZero() {
 		w.arm()
@@ -288,7 +289,7 @@ func (w *watchdog) stop() {
 func (c *Client) IdleLimit() (time.Duration, *pgconn.PgError) {
 	switch w := &c.watchdog; {
 	case !c.InBlock():
-		return w.between()[idleSession], errIdleSession
+		return w.outsideTransaction()[idleSession], errIdleSession
 	case w.knows(idleInTransaction):
 		return w.current[idleInTransaction], errIdleInTransaction
 	}

@@ -55,14 +55,14 @@ type Transaction struct {
 	current *Session
 	// others are the transaction's sessions on the other shards. They owe no answer between statements.
 	others []*Session
-	// standsIn is true if the current session is on another shard only in place of the home shard, and no statement has
-	// needed that shard.
-	standsIn bool
+	// onFallback is true if the current session is on another shard only in place of the home shard, and no statement
+	// has needed that shard.
+	onFallback bool
 	// pinned is true if the transaction has done something that a restart on another shard would lose, such as a write.
 	// It then keeps its sessions until it ends.
 	pinned bool
-	// prelude has the statements that each session of the transaction must replay, such as BEGIN, SET and SAVEPOINT.
-	prelude prelude
+	// replayed has the statements that each session of the transaction must replay, such as BEGIN, SET and SAVEPOINT.
+	replayed replayedStatements
 	// override is the shard or shard key that a routing hint on BEGIN has named for all statements. It is zero without
 	// a hint.
 	override exec.Override
@@ -81,8 +81,8 @@ type Transaction struct {
 
 	// effects is the union of what the transaction's statements so far may have done.
 	effects bind.Effects
-	// last is the plan of the most recent statement that SendPreamble has prepared a session for, or nil.
-	last *plan.Statement
+	// lastPlan is the plan of the most recent statement that SendPreamble has prepared a session for, or nil.
+	lastPlan *plan.Statement
 	// likelyTokens has the tokens of cached results that the last statement is expected to invalidate. It is empty
 	// unless that statement is a fast-path write in autocommit.
 	likelyTokens string
@@ -104,19 +104,19 @@ type Transaction struct {
 	visibility visibility
 	// ids has the allocated ids that the transaction has inserted without a check on the other shards. The commit
 	// confirms that they are unique.
-	ids drawnIDs
-	// survey has the queries that ask what the transaction has left in its session, with their answers.
-	survey survey
+	ids allocatedIDs
+	// readback has the queries that ask what the transaction has left in its session, with their answers.
+	readback readback
 	// calls sums up what the schema says of the functions that the transaction calls.
 	calls calls
 	// plain tracks whether the transaction has only reads and fast-path writes, and what its commit must then check.
 	plain plain.Transaction
-	// draws is true if one of the transaction's fast-path writes may advance a sequence, which leaves a value in the
-	// session.
-	draws bool
-	// committedPlainly is true if the transaction has committed by the fast path, in which the shard confirms that its
-	// writes have run no code of a user.
-	committedPlainly bool
+	// usesSequence is true if one of the transaction's fast-path writes may advance a sequence, which leaves a value in
+	// the session.
+	usesSequence bool
+	// committedByFastPath is true if the transaction has committed by the fast path, in which the shard confirms that
+	// its writes have run no code of a user.
+	committedByFastPath bool
 	// settings records what the transaction's statements do to the client's settings.
 	settings settingsChange
 	// ddl records the DDL that the transaction has run or may have run.
@@ -162,10 +162,10 @@ func (tx *Transaction) Pin() {
 // record adds st to the statements that each session of the transaction must replay. The current session, if there is
 // one, must have been sent st, or be sent it next. If there is no room for st, the transaction is pinned instead.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
-	if !tx.prelude.add(st, arguments) {
+	if !tx.replayed.add(st, arguments) {
 		tx.pinned = true
 	} else if tx.current != nil {
-		tx.current.replayed = len(tx.prelude.steps)
+		tx.current.replayed = len(tx.replayed.steps)
 	}
 }
 
@@ -264,9 +264,9 @@ func (tx *Transaction) detach() {
 	}
 	tx.current = nil
 	tx.others = nil
-	tx.survey = survey{}
-	tx.c.batch.checked = time.Time{}
-	tx.standsIn = false
+	tx.readback = readback{}
+	tx.c.batch.oldestCheckSent = time.Time{}
+	tx.onFallback = false
 	tx.visibility = visibility{}
 }
 
@@ -302,11 +302,11 @@ func (tx *Transaction) giveBack(s *Session) {
 func (tx *Transaction) end() (err error) {
 	m := tx.m
 	c := tx.c
-	c.batch.Unmark()
+	c.batch.ForbidRetry()
 	tx.preferSetter()
 	if s := tx.current; s != nil {
 		err = tx.invalidateUnwrapped()
-		tx.completeSurvey(s)
+		tx.completeReadback(s)
 		if !tx.settings.undone && !c.task.Gone && s.Lost() == nil {
 			tx.reviewCode(s)
 			tx.keepUnnamed(s)
@@ -321,7 +321,7 @@ func (tx *Transaction) end() (err error) {
 		m.deps.Counts.TransactionTime += m.now().Sub(tx.began)
 	}
 	tx.detach()
-	tx.endDraws()
+	tx.endSequenceUse()
 	err = cmp.Or(err, tx.endDDL())
 	if len(c.held) == 0 {
 		c.forgetSessionState()

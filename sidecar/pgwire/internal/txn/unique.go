@@ -22,9 +22,9 @@ import (
 // shards. Package unique describes the protocol.
 
 const (
-	// copyPatience is how long a statement that cannot be retried, such as COPY, waits for a conflicting writer on an
-	// earlier shard before it yields.
-	copyPatience = 250 * time.Millisecond
+	// copyYieldTimeout is how long a statement that cannot be retried, such as COPY, waits for a conflicting writer on
+	// an earlier shard before it yields.
+	copyYieldTimeout = 250 * time.Millisecond
 	// maxMisdirected is the largest number of retries of an upsert whose rows have met other conflicts than were
 	// foreseen, and so went to the wrong shard.
 	maxMisdirected = 8
@@ -70,9 +70,9 @@ type UniqueWatch struct {
 	// spreads is true if an operator runs the statement on several shards and writes its answer. It is false if one
 	// session runs it.
 	spreads bool
-	// shown is true once the withholding of the present attempt's answer has begun. If the output withholds nothing
+	// withheld is true once the withholding of the present attempt's answer has begun. If the output withholds nothing
 	// after that, the client has already got a part of the answer.
-	shown bool
+	withheld bool
 	// proposed has the rows that the statement's ON CONFLICT proposes to insert, once their shards were looked up.
 	// Otherwise it is nil.
 	proposed *unique.Proposed
@@ -105,12 +105,12 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 		return nil, false
 	}
 	// The schema lacks what the transaction's own DDL has made.
-	unknown := tx.ddl.Ran() || tx.ddl.Possible() || tx.settings.pathStale
+	unknown := tx.ddl.Ran() || tx.ddl.MayReroute() || tx.settings.pathStale
 	standing := tx.standingOverride()
 	unknown = unknown || tx.routed.Watched()
 	hinted := standing.Shard != "" || standing.Key != nil || st.Scanned.Hint.Shard != nil || st.Scanned.Hint.Key != nil
 	reaches := route.Sharded || route.Unknown || p.Method == plan.Reference || hinted
-	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.drawn, triggers: route.RunsTriggers}
+	need := uniqueNeed{tx: tx, scope: scope, writes: route.Unique, filled: c.batch.filledColumns, triggers: route.RunsTriggers}
 	if p.Method == plan.Scatter && len(route.Unique.Moved) > 0 {
 		// Another writer of the same value could probe the row's new shard before the move, and its old one after.
 		need.writes.Changed = slices.Concat(route.Unique.Changed, route.Unique.Moved)
@@ -144,7 +144,7 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 	last = last && !tx.explicit
 	// Most executions of a statement that inserts nothing leave the unique values alone. So the commit reports the rare
 	// one that needs a check, which saves the others a round trip.
-	w.leftToCommit = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Repeatable() &&
+	w.leftToCommit = s != nil && last && len(tx.others) == 0 && !s.keepsRows && !w.insertsAny() && batch.Retryable() &&
 		tx.m.committer.TakesWatch(tx.describe())
 	w.caller = uniqueCaller{tx: tx, began: tx.m.now()}
 	w.spreads = s == nil
@@ -168,7 +168,7 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 			w.keep(last)
 			return nil
 		}
-		if err := w.prepareRepeat(err, &moves, &misdirected); err != nil {
+		if err := w.prepareRetry(err, &moves, &misdirected); err != nil {
 			return err
 		}
 	}
@@ -180,7 +180,7 @@ func (w *UniqueWatch) begin(final bool) {
 	tx := w.tx
 	w.scope = cmp.Or(tx.m.uniques().Scope(tx.m.topology()), w.scope)
 	w.armed = w.armed[:0]
-	w.shown = false
+	w.withheld = false
 	w.proposed = nil
 	tx.c.batch.watch = w
 	w.check = unique.Check{Scope: w.scope, Caller: &w.caller, Later: w.st == nil, Final: final || w.leftToCommit}
@@ -196,7 +196,7 @@ func (w *UniqueWatch) arm(s *Session) {
 		return
 	}
 	if w.armed = append(w.armed, armedSession{Session: s}); !w.leftToCommit {
-		s.saved = true
+		s.inOwnSavepoint = true
 		s.Post(uniqueSavepointStatement, wire.NoArguments)
 		if w.spreads {
 			s.SpareSent()
@@ -208,7 +208,7 @@ func (w *UniqueWatch) arm(s *Session) {
 	use := backend.Discard
 	if !w.spreads {
 		use = backend.Withhold
-		w.shown = true
+		w.withheld = true
 	}
 	s.Run(watchUniqueStatement, wire.BinaryArguments(w.argument()), use)
 }
@@ -262,16 +262,16 @@ func (w *UniqueWatch) checkRows() error {
 		takes[i] = a.take
 		answers[i] = a.taken.Rows[0][0]
 	}
-	if !w.repeatable() {
-		w.check.Patience = copyPatience
+	if !w.retryable() {
+		w.check.Patience = copyYieldTimeout
 	}
-	w.check.Drawn = w.onlyDrawn()
+	w.check.Drawn = w.onlyAllocatedIDs()
 	return w.check.Run(takes, answers)
 }
 
-// repeatable reports whether the statement can be retried without the client's help or knowledge.
-func (w *UniqueWatch) repeatable() bool {
-	return w.st == nil || !w.copies() && (!w.shown || w.tx.c.batch.Out.Withholds())
+// retryable reports whether the statement can be retried without the client's help or knowledge.
+func (w *UniqueWatch) retryable() bool {
+	return w.st == nil || !w.copies() && (!w.withheld || w.tx.c.batch.Out.Withholds())
 }
 
 // copies reports whether the statement is a COPY FROM STDIN, whose data the client cannot be asked for again.
@@ -297,7 +297,7 @@ func (w *UniqueWatch) undo() error {
 		return nil
 	}
 	for _, a := range w.armed {
-		a.later = nil
+		a.deferred = nil
 		a.undone = true
 		a.ForgetWrote()
 		a.Post(undoUniqueStatement, wire.NoArguments)
@@ -306,19 +306,19 @@ func (w *UniqueWatch) undo() error {
 	return settleAll(w.sessions())
 }
 
-// prepareRepeat handles err, the error of an attempt. It returns nil if it has undone the statement for a retry, and
+// prepareRetry handles err, the error of an attempt. It returns nil if it has undone the statement for a retry, and
 // otherwise the error that ends the statement.
 //
 // moves paces the retries after rows have moved. misdirected counts those of an upsert that went to the wrong shard.
-func (w *UniqueWatch) prepareRepeat(err error, moves *sqlerr.Retry, misdirected *int) error {
-	repeatable := w.repeatable() && !w.leftToCommit
+func (w *UniqueWatch) prepareRetry(err error, moves *sqlerr.Retry, misdirected *int) error {
+	repeatable := w.retryable() && !w.leftToCommit
 	violation, _ := errors.AsType[*unique.Violation](err)
 	yield, _ := errors.AsType[*unique.Yield](err)
 	moved, _ := errors.AsType[*unique.MovedError](err)
 	switch {
 	case moved != nil:
 		conflict := sqlerr.Conflict(moved.Shard, "%s", moved.Reason)
-		if !repeatable || w.tx.c.batch.Repeatable() {
+		if !repeatable || w.tx.c.batch.Retryable() {
 			w.tx.c.batch.Out.Withdraw()
 			return conflict
 		}
@@ -401,7 +401,7 @@ func (w *UniqueWatch) checkLeftRows() error {
 	}
 	w.tx.c.batch.watch = nil
 	if err := w.checkRows(); err != nil {
-		return w.prepareRepeat(err, nil, new(0))
+		return w.prepareRetry(err, nil, new(0))
 	}
 	w.tx.c.batch.Out.Admit()
 	return nil
@@ -419,8 +419,8 @@ type watchedClient struct {
 // buffer withholds all that is written from then on.
 func (c watchedClient) Output() *wire.Output {
 	out := c.c.front.Output()
-	if w := c.c.batch.watch; w != nil && w.spreads && !w.shown && !w.copies() {
-		w.shown = true
+	if w := c.c.batch.watch; w != nil && w.spreads && !w.withheld && !w.copies() {
+		w.withheld = true
 		out.Withhold()
 	}
 	return out

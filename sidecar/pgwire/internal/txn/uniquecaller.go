@@ -192,11 +192,11 @@ func (c *uniqueCaller) setDeadline() error {
 
 // sendUniqueCall sends one call of the check of unique values, without Sync, and returns its pending answer.
 func (s *Session) sendUniqueCall(call unique.Call) *backend.Answer {
-	if s.Answering() >= s.calling.until {
-		s.calling.from = s.Next()
+	if s.Answering() >= s.uniqueCalls.until {
+		s.uniqueCalls.from = s.Next()
 	}
 	a := s.Ask(uniqueCallStatement, call.Key, call.Vnodes, call.Request)
-	s.calling.until = s.Next()
+	s.uniqueCalls.until = s.Next()
 	return a
 }
 

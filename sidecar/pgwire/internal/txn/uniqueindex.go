@@ -72,7 +72,7 @@ func hasWord(st *exec.Statement, words ...string) bool {
 func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	n := tx.newIndexes()
 	switch {
-	case n == nil || !tx.ddl.NamedSharded() || !tx.ddl.Possible():
+	case n == nil || !tx.ddl.NamedSharded() || !tx.ddl.MayReroute():
 		return nil
 	case tx.open():
 		_, err := n.compareOwn()
@@ -163,7 +163,7 @@ func (n *newIndexes) markCompared(indexes []unique.Index) error {
 func (n *newIndexes) adopt(recent bool) ([]unique.Index, error) {
 	var shards []string
 	for _, s := range n.tx.sessions() {
-		n.tx.prelude.replay(s)
+		n.tx.replayed.replay(s)
 		shards = append(shards, s.Shard())
 	}
 	indexes, err := n.scope.Adopt(&n.caller, shards, recent)

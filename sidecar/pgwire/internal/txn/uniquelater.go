@@ -53,7 +53,7 @@ func (tx *Transaction) checkUniqueAtCommit() error {
 			return err
 		}
 	}
-	if err := tx.checkKept(true); err != nil || !tx.ddl.Possible() {
+	if err := tx.checkKept(true); err != nil || !tx.ddl.MayReroute() {
 		return err
 	}
 	return tx.announceIndexes()
@@ -76,13 +76,13 @@ func (tx *Transaction) checkKept(final bool) error {
 		}
 		for _, s := range tx.sessions() {
 			if keeps(s) {
-				tx.prelude.replay(s)
+				tx.replayed.replay(s)
 				w.arm(s)
 			}
 		}
 		switch err := w.checkRows(); {
 		case err != nil:
-			if err := w.prepareRepeat(err, &moves, new(0)); err != nil {
+			if err := w.prepareRetry(err, &moves, new(0)); err != nil {
 				return err
 			}
 		case final:
@@ -102,7 +102,7 @@ func (tx *Transaction) constraintModes() (modes []unique.Mode) {
 		modes int // the number of modes that were set before the savepoint
 	}
 	var open []savepoint
-	for _, step := range tx.prelude.steps {
+	for _, step := range tx.replayed.steps {
 		st := step.plan
 		at := len(open) - 1
 		for st != nil && at >= 0 && open[at].name != st.Name {

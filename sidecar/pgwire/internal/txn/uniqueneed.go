@@ -25,11 +25,11 @@ type uniqueNeed struct {
 	// catches is true if the statement's server-side code may handle a violation in an EXCEPTION block.
 	catches bool
 	// filled has the columns for which all inserted rows get generated values, from a sequence or at random.
-	filled []filling
+	filled []generatedColumn
 }
 
-// filling describes a column for which all inserted rows get generated values, from a sequence or at random.
-type filling struct {
+// generatedColumn describes a column for which all inserted rows get generated values, from a sequence or at random.
+type generatedColumn struct {
 	// column is the name of the column.
 	column string
 	// sequence is the OID of the sequence that gives the values, or 0 if they are random.
@@ -67,27 +67,27 @@ func (n *uniqueNeed) enforced(index bind.UniqueIndex) bool { return !n.scope.Exc
 // fresh reports whether the inserted rows have values in the index that no other row can have, because they are random
 // or newly allocated ids. It records such ids in the transaction, whose commit confirms that they were new.
 func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
-	if slices.ContainsFunc(n.filled, func(f filling) bool {
+	if slices.ContainsFunc(n.filled, func(f generatedColumn) bool {
 		return f.sequence == 0 && slices.Contains(index.Distinguishes, f.column)
 	}) {
 		return true
 	}
-	drawn, ok := n.drawn(index)
+	drawn, ok := n.allocatedIDs(index)
 	if ok = ok && drawn.Unused(); ok {
 		n.tx.ids.note(drawn)
 	}
 	return ok
 }
 
-// drawn describes the allocated ids that tell the inserted rows apart in the index. ok is false if there are none. The
-// ids must be in the index's first column, by which a shard finds its highest id. The first call for a column waits for
-// the shards to report that id.
-func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
+// allocatedIDs describes the allocated ids that tell the inserted rows apart in the index. ok is false if there are
+// none. The ids must be in the index's first column, by which a shard finds its highest id. The first call for a column
+// waits for the shards to report that id.
+func (n *uniqueNeed) allocatedIDs(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	c := n.tx.c
 	ids := &n.tx.m.uniques().IDs
 	scope := n.scope
-	i := slices.IndexFunc(n.filled, func(f filling) bool { return f.sequence != 0 && f.column == index.Leads })
-	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.tx.drawsInSession() || n.tx.ids.inSession {
+	i := slices.IndexFunc(n.filled, func(f generatedColumn) bool { return f.sequence != 0 && f.column == index.Leads })
+	if i < 0 || !slices.Contains(index.Distinguishes, index.Leads) || c.tx.allocatesInSession() || n.tx.ids.inSession {
 		return d, false
 	}
 	f := n.filled[i]
@@ -103,14 +103,14 @@ func (n *uniqueNeed) drawn(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	return unique.Drawn{Column: column, Lowest: f.lowest, Bound: bound}, true
 }
 
-// onlyDrawn returns the unique columns in which the inserted rows have only ids that the sidecar has allocated, and
-// none that the statement has given.
-func (n *uniqueNeed) onlyDrawn() (all []unique.Drawn) {
+// onlyAllocatedIDs returns the unique columns in which the inserted rows have only ids that the sidecar has allocated,
+// and none that the statement has given.
+func (n *uniqueNeed) onlyAllocatedIDs() (all []unique.Drawn) {
 	for _, index := range n.writes.Inserted {
 		if n.hidden || !n.enforced(index) || n.changes(index.Root) {
 			continue
 		}
-		if drawn, ok := n.drawn(index); ok {
+		if drawn, ok := n.allocatedIDs(index); ok {
 			all = append(all, drawn)
 		}
 	}
@@ -146,11 +146,11 @@ func (e executor) Filled(column string, sequence uint32, values []int64) {
 	if w == nil {
 		return
 	}
-	f := filling{column: column, sequence: sequence}
+	f := generatedColumn{column: column, sequence: sequence}
 	if len(values) > 0 {
 		f.lowest = slices.Min(values)
 	}
-	if i := slices.IndexFunc(w.filled, func(f filling) bool { return f.column == column }); i >= 0 {
+	if i := slices.IndexFunc(w.filled, func(f generatedColumn) bool { return f.column == column }); i >= 0 {
 		w.filled[i].lowest = min(w.filled[i].lowest, f.lowest)
 	} else {
 		w.filled = append(w.filled, f)

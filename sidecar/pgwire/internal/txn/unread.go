@@ -23,7 +23,7 @@ func (r *Router) mayCallUnseen(st *exec.Statement) bool {
 // ranCode reports whether the transaction may have run a user's function or trigger, whatever the schema says that code
 // does.
 func (tx *Transaction) ranCode() bool {
-	return tx.mayLeaveTraces || tx.effects.Has(bind.Opaque) || tx.effects.Has(bind.Writes) && !tx.committedPlainly
+	return tx.mayLeaveTraces || tx.effects.Has(bind.Opaque) || tx.effects.Has(bind.Writes) && !tx.committedByFastPath
 }
 
 // mayMisreadLiterals reports whether the transaction has changed a setting that decides how literals are read, and the
@@ -36,7 +36,7 @@ func (tx *Transaction) mayMisreadLiterals() bool {
 // mayFillCache reports whether a session that the transaction takes at this point may compute a result that is stored
 // in the result cache.
 func (tx *Transaction) mayFillCache() bool {
-	return tx.c.batch.Missed || tx.explicit && tx.m.topology().CachesResults()
+	return tx.c.batch.MissedCache || tx.explicit && tx.m.topology().CachesResults()
 }
 
 // hasUnread reports whether a user's code may have changed the session's settings since they were last reset.

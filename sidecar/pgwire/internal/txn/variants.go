@@ -11,10 +11,10 @@ import (
 // This file handles shards whose functions differ from the home shard's. The schema of such a shard is a variant
 // (schemas.Source.Variant). What a statement's code may do depends on the variants of the shards that run it.
 
-// heedVariants adds to the route what the functions of st do on a shard that defines them differently from the home
+// applyVariants adds to the route what the functions of st do on a shard that defines them differently from the home
 // shard. It considers the shard of s, or all shards if st may run on several. It may wait for a shard's functions to be
 // compared.
-func (r *Router) heedVariants(s *Session, st *exec.Statement, p exec.Placement) {
+func (r *Router) applyVariants(s *Session, st *exec.Statement, p exec.Placement) {
 	t := r.c.m.topology()
 	route := &r.route
 	callsCode := r.mayCallUnseen(st) || route.Effects.Has(bind.Opaque) || route.RunsTriggers

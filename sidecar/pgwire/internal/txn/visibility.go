@@ -74,9 +74,9 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 // spread records that the last statement goes to all shards after all, and so may take its locks on several.
 func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
 
-// owes reports whether the last statement must first wait for the prepared branches on the shard of s. It must if an
-// earlier statement may have locked on another shard, and s has not waited since.
-func (v *visibility) owes(s *Session) bool {
+// mustWait reports whether the last statement must first wait for the prepared branches on the shard of s. It must if
+// an earlier statement may have locked on another shard, and s has not waited since.
+func (v *visibility) mustWait(s *Session) bool {
 	return s != v.awaited && v.earlier.hasOtherThan(s.Shard())
 }
 
@@ -89,7 +89,7 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 	if !st.Is(plan.Query) || p.Shard == "" {
 		return
 	}
-	routed := spreads || p.Check != exec.CheckNothing || tx.standsIn
+	routed := spreads || p.Check != exec.CheckNothing || tx.onFallback
 	if tx.awaitPrepared(s, routed) {
 		tx.visibility.awaited = s
 	}
@@ -102,14 +102,14 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 // needs that. It reports whether it has sent one. routed is false if the client has named the shard.
 func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
 	consistent := tx.m.cfg.ConsistentReads && routed && len(tx.m.topology().Shards) > 1
-	if !consistent && !tx.visibility.owes(s) {
+	if !consistent && !tx.visibility.mustWait(s) {
 		return false
 	}
 	keepsSnapshot := tx.aboveReadCommitted()
-	if keepsSnapshot && (tx.open() || tx.snapshot.under != nil) {
+	if keepsSnapshot && (tx.open() || tx.snapshot.takenUnder != nil) {
 		return false
 	}
-	s.Post(awaitPreparedStatement, wire.BinaryArguments(millisecondsOf(tx.m.cfg.barrierLimits().patience)))
+	s.Post(awaitPreparedStatement, wire.BinaryArguments(millisecondsOf(tx.m.cfg.barrierLimits().timeout)))
 	if keepsSnapshot { // The statement is a whole transaction, whose snapshot must follow the wait.
 		s.Post(beginStatement, wire.NoArguments)
 		s.Post(endWaitStatement, wire.NoArguments)

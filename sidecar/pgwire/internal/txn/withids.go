@@ -22,24 +22,24 @@ import (
 // b is the statement's Bind, to which the ids are added as parameters. It is nil for a Query.
 func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	batch := r.c.batch
-	batch.drawn = batch.drawn[:0]
-	direct, err := r.direct(st, b)
+	batch.filledColumns = batch.filledColumns[:0]
+	direct, err := r.directInsert(st, b)
 	if direct == nil {
 		return st, err
 	}
-	r.c.sequences.DrawFor(r.route.Draws)
+	r.c.sequences.BeginStatement(r.route.Draws)
 	var values []int64
-	var fills []filling
+	var fills []generatedColumn
 	for _, d := range direct.Draws {
 		if b != nil && len(b.Params.Values)+len(values)+d.Count > math.MaxInt16 {
 			return st, nil
 		}
-		drawn, err := r.c.tx.drawAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
+		drawn, err := r.c.tx.allocateAside(ids.Request{Sequence: d.Sequence, Count: d.Count, ShardKey: d.ShardKey})
 		if len(drawn) < d.Count {
 			return st, err // Without an error, the client's own session will try to allocate the ids.
 		}
 		if values = append(values, drawn...); d.Fills != "" {
-			fills = append(fills, filling{d.Fills, d.Sequence, slices.Min(drawn)})
+			fills = append(fills, generatedColumn{d.Fills, d.Sequence, slices.Min(drawn)})
 		}
 	}
 
@@ -54,7 +54,7 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	if _, err := r.Analyze(st.Scanned.Comments().AppendTo(direct.SQL(expressions)), &planned); err != nil {
 		return st, err
 	}
-	batch.drawn = append(batch.drawn, fills...)
+	batch.filledColumns = append(batch.filledColumns, fills...)
 	filled := *st
 	filled.SQL = planned.SQL
 	filled.Plan = planned.Plan
@@ -72,13 +72,13 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	return &filled, nil
 }
 
-// direct analyzes an INSERT for the fast path of WithIDs. The result says which ids the rows lack, and builds the
+// directInsert analyzes an INSERT for the fast path of WithIDs. The result says which ids the rows lack, and builds the
 // statement that has them. It is nil if st cannot take that path.
-func (r *Router) direct(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
+func (r *Router) directInsert(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
 	c := r.c
 	t := c.m.topology()
 	if !st.Plan.Inserts() || len(t.Shards) == 1 || len(st.SQL) >= exec.LongText ||
-		c.Transaction().Usable() != nil || c.tx.drawsInSession() || st.Named && st.Signature == 0 {
+		c.Transaction().Usable() != nil || c.tx.allocatesInSession() || st.Named && st.Signature == 0 {
 		return nil, nil
 	}
 	params := &NoParams

@@ -24,8 +24,8 @@ import (
 const (
 	// firstDrain is how long the first retry waits for the open transactions to end. The wait doubles with each retry.
 	firstDrain = 500 * time.Millisecond
-	// lastDrain is the longest that one retry waits for the open transactions to end.
-	lastDrain = 4 * time.Second
+	// maxDrain is the longest that one retry waits for the open transactions to end.
+	maxDrain = 4 * time.Second
 )
 
 // These statements set, roll back to and release the savepoint by which a statement that yields is undone.
@@ -74,13 +74,13 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 		return err
 	}
 	var end time.Time
-	for drain := firstDrain; ; drain = min(2*drain, lastDrain) {
+	for drain := firstDrain; ; drain = min(2*drain, maxDrain) {
 		err := y.attempt(run)
 		if err == nil {
 			return y.onAll(releaseYieldSQL)
 		}
 		if end.IsZero() {
-			end = c.m.now().Add(max(c.m.cfg.QueryWait, 2*lastDrain))
+			end = c.m.now().Add(max(c.m.cfg.QueryWait, 2*maxDrain))
 		}
 		if !y.asked || y.final || sqlerr.StateOf(err) != errYield.Code || c.m.now().After(end) {
 			return err
@@ -111,7 +111,7 @@ func (y *yielder) attempt(run func() error) error {
 		for _, s := range y.sessions {
 			denied, err := lockAhead(s, lock)
 			if err != nil {
-				return y.located(s, err)
+				return y.withShard(s, err)
 			}
 			lacksLock = lacksLock || (denied && i < y.planned)
 		}
@@ -120,9 +120,9 @@ func (y *yielder) attempt(run func() error) error {
 	return run()
 }
 
-// located returns err with the name of the shard of s added, as an error of the statement itself would have it. An
+// withShard returns err with the name of the shard of s added, as an error of the statement itself would have it. An
 // error of the home shard stays as it is.
-func (y *yielder) located(s *Session, err error) error {
+func (y *yielder) withShard(s *Session, err error) error {
 	if s.Shard() == y.c.m.topology().Home() {
 		return err
 	}
@@ -142,10 +142,10 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 	return false, err
 }
 
-// takes reports whether undoing the statement may break the lock cycle, and if so records that the statement yields. A
-// wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a cycle is a deadlock on a single
-// server too.
-func (y *yielder) takes(cycle *deadlock.Cycle) bool {
+// acceptCycle reports whether undoing the statement may break the lock cycle, and if so records that the statement
+// yields. A wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a cycle is a deadlock
+// on a single server too.
+func (y *yielder) acceptCycle(cycle *deadlock.Cycle) bool {
 	own := cycle.Waits[0]
 	other := cycle.Waits[len(cycle.Waits)-1]
 	if y.asked {

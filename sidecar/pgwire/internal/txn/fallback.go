@@ -44,7 +44,7 @@ func (c *Client) defaultShard() string {
 	known := &c.batch.outage
 	home := t.Home()
 	// A client with a session or with channels on the home shard may have state there, and so stays.
-	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.Needs(home) {
+	if len(t.Shards) == 1 || onShard(c.held, home) != nil || c.listening.NeedsTakeOver(home) {
 		return home
 	}
 	if !known.avoided && shards.Down(home) == nil {
@@ -61,9 +61,9 @@ func (c *Client) defaultShard() string {
 	return up[int(c.ID)%len(up)]
 }
 
-// noteRefusal records whether err, which has ended the wait for a session on the named shard, shows that the home shard
-// is unreachable. A shard that is only busy has answered the sidecar's polls meanwhile.
-func (c *Client) noteRefusal(name string, err error) {
+// noteAcquireError records whether err, which has ended the wait for a session on the named shard, shows that the home
+// shard is unreachable. A shard that is only busy has answered the sidecar's polls meanwhile.
+func (c *Client) noteAcquireError(name string, err error) {
 	if name != c.m.topology().Home() {
 		return
 	}
@@ -102,7 +102,7 @@ func (b *Batch) avoidHome(err error) bool {
 func (tx *Transaction) attachDefault() (*Session, error) {
 	shard := tx.c.defaultShard()
 	s, err := tx.Attach(shard)
-	tx.standsIn = err == nil && shard != tx.m.topology().Home()
+	tx.onFallback = err == nil && shard != tx.m.topology().Home()
 	return s, err
 }
 
@@ -112,7 +112,7 @@ func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	route := &r.route
 	home := r.c.m.topology().Home()
-	chosen := tx.current != nil && !tx.standsIn // The client's earlier statements have chosen the shard.
+	chosen := tx.current != nil && !tx.onFallback // The client's earlier statements have chosen the shard.
 	switch {
 	case tx.Other(home) != nil:
 		return tx.Attach(home) // The client has seen the OIDs and the clock of that session.

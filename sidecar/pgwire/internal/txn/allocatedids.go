@@ -16,21 +16,21 @@ import (
 // lowest id that the sidecar has allocated for it. wasGivenArguments supplies the parameters.
 var wasGivenStatement = wire.Own(origin.WasGivenSQL)
 
-// drawnIDs tracks the ids that the sidecar has allocated for a transaction, and that were written without a search for
-// duplicates on other shards. In a round trip that the commit takes anyway, each shard tells whether a client may have
-// written one of them as an explicit value since its allocation. unique.IDs describes the protocol.
-type drawnIDs struct {
+// allocatedIDs tracks the ids that the sidecar has allocated for a transaction, and that were written without a search
+// for duplicates on other shards. In a round trip that the commit takes anyway, each shard tells whether a client may
+// have written one of them as an explicit value since its allocation. unique.IDs describes the protocol.
+type allocatedIDs struct {
 	// unprobed has, for each column, the lowest allocated id that was written without a search for duplicates.
 	unprobed []unique.Drawn
 	// inSession is true if the client's own session has taken ids from a sequence. Such ids come without the bounds
 	// that the sidecar reads when it allocates ids itself.
 	inSession bool
 	// asked has the queries that ask has sent, and whose answers check has yet to evaluate.
-	asked []askedMark
+	asked []explicitIDQuery
 }
 
-// askedMark is one query to a shard about whether a client may have written an allocated id as an explicit value.
-type askedMark struct {
+// explicitIDQuery is one query to a shard about whether a client may have written an allocated id as an explicit value.
+type explicitIDQuery struct {
 	// session is the session that was sent the query.
 	session *Session
 	// given is the shard's answer: true if a client may have written such an id.
@@ -38,7 +38,7 @@ type askedMark struct {
 }
 
 // note records ids that were written without a search for duplicates. It keeps the lowest id of each column.
-func (d *drawnIDs) note(drawn unique.Drawn) {
+func (d *allocatedIDs) note(drawn unique.Drawn) {
 	i := slices.IndexFunc(d.unprobed, func(u unique.Drawn) bool { return u.Column == drawn.Column })
 	if i < 0 {
 		d.unprobed = append(d.unprobed, drawn)
@@ -55,7 +55,7 @@ func wasGivenArguments(drawn unique.Drawn, stops bool) [][]byte {
 
 // joinChecks sends s one check for each column, which fails if a client may have written an allocated id as an explicit
 // value. Call it behind the savepoint of a commit's checks. If a check stops the commit, ask must follow.
-func (d *drawnIDs) joinChecks(s *Session) {
+func (d *allocatedIDs) joinChecks(s *Session) {
 	for _, drawn := range d.unprobed {
 		s.Post(wasGivenStatement, wire.BinaryArguments(wasGivenArguments(drawn, true)...))
 	}
@@ -63,18 +63,18 @@ func (d *drawnIDs) joinChecks(s *Session) {
 
 // ask asks s, for each column, whether a client may have written an allocated id as an explicit value. It does not
 // wait, and skips a session that was sent no write. Call it after the transaction's last write in s.
-func (d *drawnIDs) ask(s *Session) {
+func (d *allocatedIDs) ask(s *Session) {
 	if !s.effects.Has(bind.Writes) {
 		return
 	}
 	for _, drawn := range d.unprobed {
-		d.asked = append(d.asked, askedMark{s, s.Ask(wasGivenStatement, wasGivenArguments(drawn, false)...)})
+		d.asked = append(d.asked, explicitIDQuery{s, s.Ask(wasGivenStatement, wasGivenArguments(drawn, false)...)})
 	}
 }
 
 // check evaluates the answers to ask. If a shard has answered yes, it searches for duplicates of the ids written there,
 // and returns a unique violation if it finds one. The sessions must have given all answers without an error.
-func (d *drawnIDs) check(tx *Transaction) error {
+func (d *allocatedIDs) check(tx *Transaction) error {
 	var shards []string
 	for _, a := range d.asked {
 		// A query without an answer was skipped by a stopped commit, and has been sent again.
@@ -87,7 +87,7 @@ func (d *drawnIDs) check(tx *Transaction) error {
 	}
 	check := unique.Check{
 		Scope: tx.m.uniques().Survey(tx.m.topology()), Caller: &uniqueCaller{tx: tx, began: tx.m.now()},
-		Final: true, Patience: copyPatience, Drawn: d.unprobed,
+		Final: true, Patience: copyYieldTimeout, Drawn: d.unprobed,
 	}
 	err := check.Recall(shards)
 	if violation, ok := errors.AsType[*unique.Violation](err); ok {
@@ -103,12 +103,12 @@ func (d *drawnIDs) check(tx *Transaction) error {
 }
 
 // checkNow checks the allocated ids for duplicates at once, in a round trip of its own, and not as part of the commit.
-func (d *drawnIDs) checkNow(tx *Transaction) error {
+func (d *allocatedIDs) checkNow(tx *Transaction) error {
 	if len(d.unprobed) == 0 {
 		return nil
 	}
 	for _, s := range tx.sessions() {
-		tx.prelude.replay(s)
+		tx.replayed.replay(s)
 		d.ask(s)
 	}
 	if err := settleAll(tx.sessions()); err != nil {

@@ -10,17 +10,17 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// maxPrelude bounds the memory of a transaction's replayed statements, in bytes.
-const maxPrelude = 1 << 20
+// maxReplayedBytes bounds the memory of a transaction's replayed statements, in bytes.
+const maxReplayedBytes = 1 << 20
 
-// errPreludeOverflow refuses a further shard to a transaction whose replayed statements did not all fit into memory.
-var errPreludeOverflow = sqlerr.Refuse(sqlerr.NotSupported, "Release savepoints sooner, or split the transaction.",
+// errReplayOverflow refuses a further shard to a transaction whose replayed statements did not all fit into memory.
+var errReplayOverflow = sqlerr.Refuse(sqlerr.NotSupported, "Release savepoints sooner, or split the transaction.",
 	"the transaction has too many savepoints and settings to repeat them on another shard")
 
-// prelude lists the statements that shape a transaction, such as BEGIN, SET and SAVEPOINT, which each of its sessions
-// must run. A session runs them only when it is next used. It does nothing meanwhile, so a savepoint that is set late
-// covers the same work.
-type prelude struct {
+// replayedStatements lists the statements that shape a transaction, such as BEGIN, SET and SAVEPOINT, which each of its
+// sessions must run. A session runs them only when it is next used. It does nothing meanwhile, so a savepoint that is
+// set late covers the same work.
+type replayedStatements struct {
 	// steps has the recorded statements, in the order in which sessions run them.
 	steps []step
 	// size is the estimated memory of the statements in bytes, including those that did not fit.
@@ -47,8 +47,8 @@ func (s step) size() int { return 256 + len(s.statement.SQL) + len(s.arguments) 
 
 // add appends a copy of st and its Bind arguments. It reports false, and marks the list as overflowed, if there is no
 // room.
-func (p *prelude) add(st *exec.Statement, arguments []byte) bool {
-	if p.size += (step{statement: &st.Statement, arguments: arguments}).size(); p.size > maxPrelude {
+func (p *replayedStatements) add(st *exec.Statement, arguments []byte) bool {
+	if p.size += (step{statement: &st.Statement, arguments: arguments}).size(); p.size > maxReplayedBytes {
 		p.overflowed = true
 		return false
 	}
@@ -58,7 +58,7 @@ func (p *prelude) add(st *exec.Statement, arguments []byte) bool {
 }
 
 // truncate drops the steps from index first on.
-func (p *prelude) truncate(first int) {
+func (p *replayedStatements) truncate(first int) {
 	for _, s := range p.steps[first:] {
 		p.size -= s.size()
 	}
@@ -66,7 +66,7 @@ func (p *prelude) truncate(first int) {
 }
 
 // replay sends s the steps that it has not run yet, after any statement that was deferred for it. It does not wait.
-func (p *prelude) replay(s *Session) {
+func (p *replayedStatements) replay(s *Session) {
 	// A statement that has failed in the sidecar's own portal would keep that portal until ROLLBACK TO has run.
 	if s.Status() == wire.StatusFailed {
 		s.CloseOwnPortal()
@@ -85,7 +85,7 @@ func (p *prelude) replay(s *Session) {
 
 // releasedFrom returns the index of the step that set the savepoint name, if only rollbacks to it lie between that step
 // and the last one. Otherwise it returns -1. The last step must be the RELEASE of name.
-func (p *prelude) releasedFrom(name string) int {
+func (p *replayedStatements) releasedFrom(name string) int {
 	for i := len(p.steps) - 2; i >= 0; i-- {
 		switch st := p.steps[i].plan; {
 		case st == nil || st.Name != name:
@@ -101,7 +101,7 @@ func (p *prelude) releasedFrom(name string) int {
 
 // endsWithResetAll reports whether the client's last recorded statement is RESET ALL. It ignores the sidecar's own
 // steps.
-func (p *prelude) endsWithResetAll() bool {
+func (p *replayedStatements) endsWithResetAll() bool {
 	for _, s := range slices.Backward(p.steps) {
 		if s.plan != nil {
 			return s.plan.Reset == plan.ResetAll

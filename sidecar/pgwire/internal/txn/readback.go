@@ -11,12 +11,12 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// survey is the set of queries that ask what a transaction has left in its session, with their answers. They are sent
+// readback is the set of queries that ask what a transaction has left in its session, with their answers. They are sent
 // together, if possible in the round trip of the transaction's last statement. A query that has no answer at the end is
 // sent again.
-type survey struct {
-	// of is the session that the queries were sent to, or nil if none were sent.
-	of *Session
+type readback struct {
+	// session is the session that the queries were sent to, or nil if none were sent.
+	session *Session
 	// settings is the answer that has the session's settings, or nil if they were not asked for.
 	settings *backend.Answer
 	// dialect is the answer that has the search path, the role and the default modes of transactions, or nil if they
@@ -28,11 +28,11 @@ type survey struct {
 	// functions is the answer that has the shard's function stamp, which changes when a function is redefined. It is
 	// nil if that was not asked for.
 	functions *backend.Answer
-	// only is the name of the single setting that the field settings has the value of. It is empty if all settings were
-	// asked for.
-	only string
-	// due is true if the queries were sent after the transaction's end, so that what it has set may last.
-	due bool
+	// onlySetting is the name of the single setting that the field settings has the value of. It is empty if all
+	// settings were asked for.
+	onlySetting string
+	// afterEnd is true if the queries were sent after the transaction's end, so that what it has set may last.
+	afterEnd bool
 }
 
 // settingStatement returns the name and the value of the setting $1. Building pg_settings would cost a hundred times as
@@ -57,76 +57,76 @@ func needsInspection(s *Session, effects bind.Effects) bool {
 	return effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
 }
 
-// surveyedEffects returns the effects that decide what s is asked after the transaction. They lack bind.Opaque if the
+// effectsToReadBack returns the effects that decide what s is asked after the transaction. They lack bind.Opaque if the
 // schema proves that the transaction's functions leave nothing in the session.
-func (tx *Transaction) surveyedEffects(s *Session) bind.Effects {
+func (tx *Transaction) effectsToReadBack(s *Session) bind.Effects {
 	if tx.trustsCalls(s) {
 		return tx.effects &^ bind.Opaque
 	}
 	return tx.effects
 }
 
-// sendSurvey sends the queries that ask what the transaction has left in s, and does not wait. Call it after the
+// sendReadback sends the queries that ask what the transaction has left in s, and does not wait. Call it after the
 // message that ends the transaction there.
-func (tx *Transaction) sendSurvey(s *Session) {
-	tx.survey = survey{of: s}
-	if tx.surveyedEffects(s).Has(maySet) {
-		tx.survey.settings = s.Ask(settingsStatement, tx.hiddenSettings())
+func (tx *Transaction) sendReadback(s *Session) {
+	tx.readback = readback{session: s}
+	if tx.effectsToReadBack(s).Has(maySet) {
+		tx.readback.settings = s.Ask(settingsStatement, tx.hiddenSettings())
 	}
-	tx.sendRestOfSurvey(s)
+	tx.sendRestOfReadback(s)
 }
 
-// sendSurveyOf sends the queries that ask what the transaction has left in s, but reads only the named setting. It is
+// sendReadbackOf sends the queries that ask what the transaction has left in s, but reads only the named setting. It is
 // for a transaction that consists of one SET, whose name standsAlone accepts.
-func (tx *Transaction) sendSurveyOf(s *Session, name string) {
-	tx.survey = survey{of: s, only: strings.Clone(name), settings: s.Ask(settingStatement, []byte(name))}
-	tx.sendRestOfSurvey(s)
+func (tx *Transaction) sendReadbackOf(s *Session, name string) {
+	tx.readback = readback{session: s, onlySetting: strings.Clone(name), settings: s.Ask(settingStatement, []byte(name))}
+	tx.sendRestOfReadback(s)
 }
 
-// sendRestOfSurvey sends s the queries about the search path, the session's state and the function stamp, each only if
-// the transaction's effects call for it.
-func (tx *Transaction) sendRestOfSurvey(s *Session) {
-	effects := tx.surveyedEffects(s)
+// sendRestOfReadback sends s the queries about the search path, the session's state and the function stamp, each only
+// if the transaction's effects call for it.
+func (tx *Transaction) sendRestOfReadback(s *Session) {
+	effects := tx.effectsToReadBack(s)
 	if effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
-		tx.survey.dialect = s.Ask(searchPathStatement)
+		tx.readback.dialect = s.Ask(searchPathStatement)
 	}
 	if needsInspection(s, effects) {
 		// The session counts as kept already, so that its loss before the answer disconnects the client.
 		s.kept = s.kept || tx.effects.Has(bind.SessionState)
-		tx.survey.state = s.Ask(inspectStatement, s.slot(), s.mark())
+		tx.readback.state = s.Ask(inspectStatement, s.slot(), s.mark())
 	}
 	if tx.effects.Has(bind.Opaque) {
-		tx.survey.functions = s.Ask(functionStampStatement)
+		tx.readback.functions = s.Ask(functionStampStatement)
 	}
 }
 
-// completeSurvey gets the answers about what the ended transaction has left in s, unless they have come with its end.
+// completeReadback gets the answers about what the ended transaction has left in s, unless they have come with its end.
 // If some queries were left out because the functions seemed harmless, and the shard does not confirm those functions,
 // it sends all queries.
-func (tx *Transaction) completeSurvey(s *Session) {
-	if !tx.survey.answers(s, cmp.Or(tx.survey.settings, tx.survey.state, tx.survey.functions)) {
-		tx.runSurvey(s)
+func (tx *Transaction) completeReadback(s *Session) {
+	if !tx.readback.answers(s, cmp.Or(tx.readback.settings, tx.readback.state, tx.readback.functions)) {
+		tx.runReadback(s)
 	}
 	if tx.trustsCalls(s) && !tx.confirmCalls(s) {
-		tx.runSurvey(s)
+		tx.runReadback(s)
 	}
 }
 
-// runSurvey sends the queries that ask what the transaction has left in s, and waits for the answers. It does nothing
+// runReadback sends the queries that ask what the transaction has left in s, and waits for the answers. It does nothing
 // if none is needed, or if the session or the client is gone.
-func (tx *Transaction) runSurvey(s *Session) {
+func (tx *Transaction) runReadback(s *Session) {
 	if s.Lost() != nil || tx.c.task.Gone || !tx.effects.Has(maySet) && !tx.mayLeaveState(s) {
 		return
 	}
 	defer tx.c.task.Restore(tx.c.task.Shield())
-	tx.sendSurvey(s)
-	tx.survey.due = true
+	tx.sendReadback(s)
+	tx.readback.afterEnd = true
 	_ = s.Settle() // The caller sends each unanswered query again, and handles the error then.
 }
 
 // rows returns the rows of a, if that is a complete answer from s. Otherwise it runs question with the values in s, and
 // returns those rows.
-func (v *survey) rows(s *Session, a *backend.Answer, question *wire.Statement, values ...[]byte) ([][][]byte, error) {
+func (v *readback) rows(s *Session, a *backend.Answer, question *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	if v.answers(s, a) {
 		return a.Rows, nil
 	}
@@ -134,4 +134,6 @@ func (v *survey) rows(s *Session, a *backend.Answer, question *wire.Statement, v
 }
 
 // answers reports whether the queries were sent to s, and a, one of their answers, has arrived. a may be nil.
-func (v *survey) answers(s *Session, a *backend.Answer) bool { return v.of == s && a != nil && a.Done }
+func (v *readback) answers(s *Session, a *backend.Answer) bool {
+	return v.session == s && a != nil && a.Done
+}
