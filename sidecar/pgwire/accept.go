@@ -38,12 +38,12 @@ var (
 		Code: "53300", Message: "sorry, too many clients already",
 		Hint: "Raise postgres.max_clients, and the sidecar's limit of open files with it.",
 	}
-	// errShuttingDown refuses a login that ends after the engines have stopped taking clients.
+	// errShuttingDown refuses a login that ends after the event loops have stopped taking clients.
 	errShuttingDown = &login.Error{Code: "57P03", Message: "the sidecar is shutting down"}
 )
 
-// accept starts a goroutine that logs in a new connection, or refuses the connection at once if even maxSurplus is
-// exceeded. The listener calls it on the first event loop.
+// accept starts a goroutine that logs in a new connection. It refuses the connection at once if MaxClients is reached
+// and maxSurplus further connections are already being read. The listener calls it on the first event loop.
 func (s *Server) accept(a *evloop.Accepted) {
 	v := &loginConn{server: s, admitted: s.admit()}
 	if !v.admitted && s.surplus.Add(1) > maxSurplus {
@@ -76,7 +76,8 @@ func (s *Server) admit() bool {
 	return true
 }
 
-// release undoes a successful admit when the client has left. Any goroutine may call it.
+// release stops counting a client against MaxClients and returns its file descriptors, when the client has left. It
+// undoes a successful admit. Any goroutine may call it.
 func (s *Server) release() {
 	if files := s.deps.Descriptors; files != nil {
 		files.Return(s.filesOfClient())
@@ -100,20 +101,21 @@ func (s *Server) Descriptors() (own, clients int) {
 	return listener + loop*len(s.engines.each) + maxSurplus, s.access.Load().maxClients * s.filesOfClient()
 }
 
-// loginConn is an accepted connection that no engine has taken over: it is logging in, or it is a cancel request, a
+// loginConn is an accepted connection that no event loop has taken over: it is logging in, or it is a cancel request, a
 // client of the console or a client of another database. One goroutine serves it.
 type loginConn struct {
 	// server is the server that has accepted the connection.
 	server *Server
 	// conn is the connection in blocking form. It is nil until the login begins.
 	conn net.Conn
-	// admitted is true if the connection counts against MaxClients, and false if it counts against maxSurplus.
+	// admitted is true if the connection counts against MaxClients, and false if it is beyond that limit and counts
+	// against maxSurplus.
 	admitted bool
 }
 
 // admit makes sure that the connection counts against MaxClients, or returns the refusal. The login calls it, which
-// gives a surplus connection a second chance: its place may have been held by a cancel request, or by a client whose
-// close the event loop had not seen yet.
+// gives a connection that was accepted beyond that limit a second chance: its place may have been held by a cancel
+// request, or by a client whose close the event loop had not seen yet.
 func (v *loginConn) admit() *login.Error {
 	s := v.server
 	if v.admitted {
@@ -127,8 +129,8 @@ func (v *loginConn) admit() *login.Error {
 	return nil
 }
 
-// leave stops counting the connection, as a client or as surplus. It is called unless an engine has taken the client
-// over.
+// leave stops counting the connection against MaxClients or maxSurplus, whichever it counts against. It is called when
+// the connection ends, unless an event loop has taken the client over.
 func (v *loginConn) leave() {
 	if v.admitted {
 		v.server.release()
@@ -137,8 +139,9 @@ func (v *loginConn) leave() {
 	}
 }
 
-// serve logs the connection in and serves what it asks for: a cancel request, the console, another database, or the
-// sharded database. It reports true if an engine has taken the client over. Otherwise the connection is closed.
+// serve logs the connection in and serves what it asks for: a cancel request, the administrative console, another
+// database, or the sharded database. It reports true if an event loop has taken the client over. Otherwise the
+// connection is closed.
 func (v *loginConn) serve(a *evloop.Accepted) (adopted bool) {
 	s := v.server
 	r, err := v.logIn(a)
@@ -223,8 +226,8 @@ func (s *Server) cancel(key login.CancelKey) {
 	}
 }
 
-// handOver gives an authenticated client to one of the engines, and returns nil when that engine has taken it. It
-// returns a refusal if the database cannot be served or the server is stopping.
+// handOver gives an authenticated client to one of the event loops, which serves it from then on, and returns nil when
+// that loop has taken it. It returns a refusal if the database cannot be served or the server is stopping.
 func (s *Server) handOver(r *login.Request) *login.Error {
 	failpoint.At(failpoint.SQLLogin)
 	shard, refusal := resolveDatabase(r.Database, s.cfg.Database, s.deps.Topology.Current())
@@ -245,8 +248,8 @@ func (s *Server) handOver(r *login.Request) *login.Error {
 	return nil
 }
 
-// fairSlots returns this sidecar's fair share of a shard's connection slots, for the shard where that share is
-// smallest.
+// fairSlots returns this sidecar's fair share of the connections that all sidecars may open to a shard, for the shard
+// where that share is smallest.
 func (s *Server) fairSlots() int {
 	least := math.MaxInt
 	for _, sh := range s.deps.Topology.Current().Shards {
@@ -257,8 +260,9 @@ func (s *Server) fairSlots() int {
 	return least
 }
 
-// relays reports whether the clients of a database are relayed to the home shard's server by otherDatabases, instead of
-// being served by an engine.
+// relays reports whether the clients of a database just have their bytes copied to and from the home shard's server,
+// instead of having their statements routed. That holds for any database but Config.Database, if Config.MaxOtherClients
+// allows such clients and the cluster has a shard.
 func (s *Server) relays(database string) bool {
 	name, _, _ := strings.Cut(database, "/")
 	return name != s.cfg.Database && s.cfg.MaxOtherClients > 0 && len(s.deps.Topology.Current().Shards) > 0

@@ -7,8 +7,8 @@ import (
 	"ringside/internal/sql/wire"
 )
 
-// mark is the position in the client's messages from which a batch is retried. txn.Batch keeps the transaction's state
-// at the same point.
+// mark is the position in the client's messages from which a batch (the messages up to one ReadyForQuery) is retried:
+// its beginning, or its last Flush. txn.Batch keeps the transaction's state at the same point.
 type mark struct {
 	// input is the offset in input.buf of the first message to handle again.
 	input int
@@ -45,9 +45,9 @@ func (w *worker) runBatch() {
 	}
 }
 
-// releaseMemory frees the large buffers that a batch has left, and lowers the client's reservations of memory to what
-// the client keeps: prepared statements and the rows of portals. That cannot exceed the budget, since the batch had
-// reserved those bytes as input or as rows.
+// releaseMemory frees the large buffers that the messages just answered have left, and lowers the client's reservations
+// of memory to what the client keeps: prepared statements and the rows of portals. That cannot exceed the budget, since
+// the worker had reserved those bytes as input or as rows.
 func (w *worker) releaseMemory() {
 	c := w.c
 	if w.in.shrink() {
@@ -63,9 +63,9 @@ func (w *worker) releaseMemory() {
 	}
 }
 
-// attempt makes one attempt at the batch. It handles the messages from the mark to the batch's end, awaits the answers,
-// and commits unless the client is in a transaction block. It returns nil before the end if nothing is left to do or to
-// wait for.
+// attempt makes one attempt at the batch, which is the messages that one ReadyForQuery answers. It handles them from
+// their beginning or their last Flush, awaits the answers, and commits unless the client is in a transaction block. It
+// returns nil before the end if nothing is left to do or to wait for.
 func (w *worker) attempt() error {
 	for !w.Synced {
 		m, err := w.next()
@@ -89,8 +89,8 @@ func (w *worker) attempt() error {
 	return nil
 }
 
-// handle serves one message of the client, by calling the method for its type. It returns the error that fails the
-// batch.
+// handle serves one message of the client, by calling the method for its type. If it returns an error, the caller
+// retries or skips the messages up to Sync.
 func (w *worker) handle(m wire.Message) error {
 	w.record.message(m.Kind())
 	switch m.Kind() {
@@ -122,8 +122,8 @@ func (w *worker) handle(m wire.Message) error {
 	return nil
 }
 
-// flush serves a Flush message: it awaits all answers so far and sends them to the client. It then moves the mark here,
-// since what the client has seen cannot be retried.
+// flush serves a Flush message: it awaits all answers so far and sends them to the client. A later retry then starts
+// from here, since what the client has seen cannot be retried.
 func (w *worker) flush() error {
 	var err error
 	if tx := w.c.Current(); tx != nil && tx.Inert() && !w.c.portals.used {
@@ -141,16 +141,17 @@ func (w *worker) flush() error {
 	return nil
 }
 
-// setMark makes the present position the one from which the batch is retried, for the input, the prepared statements,
-// the transaction and the recorder.
+// setMark makes the present position the one to which a retry of the client's messages goes back, for the input, the
+// prepared statements, the transaction and the statistics.
 func (w *worker) setMark() {
 	w.mark = mark{input: w.in.read, version: w.c.statements.version()}
 	w.Mark(w.c.portals.used)
 	w.record.mark()
 }
 
-// rewind prepares a retry after the error err. If err allows one, rewind takes the batch back to its mark, waits for
-// the back-off, and returns nil. Otherwise it returns the error to give the client.
+// rewind prepares a retry after the error err. If err allows one, rewind takes the input, the prepared statements and
+// the transaction back to where setMark was last called, waits for the back-off, and returns nil. Otherwise it returns
+// the error to give the client.
 func (w *worker) rewind(err error) error {
 	pause, err := w.Rewind(err)
 	if err != nil {

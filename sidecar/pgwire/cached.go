@@ -22,7 +22,7 @@ import (
 // cachedRead answers a SELECT by key from the row cache, for one worker. Its memory is reused from statement to
 // statement.
 type cachedRead struct {
-	// w is the worker that owns this cachedRead.
+	// w is the worker that owns this cachedRead: the coroutine that reads the client's messages and answers them.
 	w *worker
 	// call is the SELECT being answered, with its parameters and result formats. It derives the row's key, and encodes
 	// the answer.
@@ -63,7 +63,8 @@ func (r *cachedRead) take(row rowroute.Row) {
 	}
 }
 
-// cachedRead returns the worker's cachedRead, and makes it at the first call.
+// cachedRead returns the worker's helper for answering a SELECT by key from a cached row, and makes it at the first
+// call.
 func (w *worker) cachedRead() *cachedRead {
 	if w.cached == nil {
 		w.cached = &cachedRead{w: w}
@@ -79,8 +80,8 @@ func (e *engine) optedIn(st *exec.Statement) bool {
 		func(ks *keyspace.Keyspace) bool { return point.Candidate(ks, st.Plan.Point) })
 }
 
-// cachedReadFor returns the worker's cachedRead if the row cache might answer st: st is a SELECT by key that has opted
-// in, and no transaction is under way. Otherwise it returns nil.
+// cachedReadFor returns the worker's cachedRead if the row cache might answer st: st may be a SELECT by the key of a
+// keyspace with sql_reads: cached, and no transaction is under way. Otherwise it returns nil.
 func (w *worker) cachedReadFor(st *exec.Statement) *cachedRead {
 	if w.c.Current() != nil || !st.Is(plan.Query) || !w.e.optedIn(st) {
 		return nil
@@ -98,8 +99,8 @@ func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 	return d != nil, err
 }
 
-// execute answers the rest of a batch from the row cache, if that rest is Bind, perhaps Describe, Execute and Sync. It
-// leaves the Sync unread. served is false if st has to go to the shard.
+// execute answers the client's messages up to Sync from the row cache, if they are Bind, perhaps Describe, Execute and
+// Sync. It leaves the Sync unread. served is false if st has to go to the shard.
 //
 // If parsed is true, the present message m is the Parse of st, which execute answers too. Otherwise m is the Bind.
 func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
@@ -124,9 +125,9 @@ func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	return true, nil
 }
 
-// decide determines whether the row cache can answer st. If so, it sets r.key and returns the description by which to
-// encode the row. Otherwise d is nil, and why is the reason. sql is the text of the SELECT, without any EXPLAIN, and
-// formats are the result formats of its Bind.
+// decide determines whether the row cache can answer st. If so, it sets r.key and returns the shard's description of
+// the statement's columns, by which to encode the row. Otherwise d is nil, and why is the reason. sql is the text of
+// the SELECT, without any EXPLAIN, and formats are the result formats of its Bind.
 //
 // decide may have to ask the shard for the description. If the shard cannot be asked, decide fails as the statement
 // would.
@@ -181,7 +182,7 @@ func (r *cachedRead) decide(
 }
 
 // read waits for the row that st selects, from the cache or by a load from its shard, and encodes it into r.dataRow. It
-// returns the statement's description, or nil if the statement has to go to the shard.
+// returns the shard's description of the statement's columns, or nil if the statement has to go to the shard.
 func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int16) (*point.Description, error) {
 	d, why, err := r.decide(st, st.SQL, params, formats)
 	if d == nil {
@@ -244,8 +245,8 @@ func (r *cachedRead) writeRow(limit uint32) {
 // cachedRowReason begins the reason that EXPLAIN (ROUTE) gives for a statement that a cached row answers.
 const cachedRowReason = "served from the cache, as "
 
-// explainCached returns the reason column of EXPLAIN (ROUTE), given the router's reason. For a SELECT by key that has
-// opted in, the result names the cached row that would answer, or says why none would.
+// explainCached returns the reason column of EXPLAIN (ROUTE), given the router's reason. For a SELECT by the key of a
+// keyspace with sql_reads: cached, the result names the cached row that would answer, or says why none would.
 func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason string) (string, error) {
 	if !w.e.optedIn(st) {
 		return reason, nil

@@ -23,14 +23,15 @@ const (
 // another shard. So caughtInsert never creates it. The INSERT runs as if the client had sent it, and a savepoint does
 // what the EXCEPTION block would.
 type caughtInsert struct {
-	// w is the worker that serves the Query.
+	// w is the worker that serves the Query: the coroutine that reads the client's messages and answers them.
 	w *worker
 	syntax.CaughtInsert
 }
 
-// serveCaughtInsert runs the Query sql as a caughtInsert, if it has that form and writes a sharded or reference table
-// in a transaction block. Otherwise served is false. w.current must be the Query's first statement, and may be
-// overwritten either way.
+// serveCaughtInsert serves the Query sql if it wraps an INSERT in a temporary function to catch a unique violation, and
+// writes a sharded or reference table in a transaction block. It runs the INSERT under a savepoint, without the
+// function. Otherwise served is false. w.current must be the Query's first statement, and may be overwritten either
+// way.
 func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 	c := w.c
 	hint := w.current.Scanned.Hint
@@ -58,8 +59,9 @@ func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 	return true, caughtInsert{w, form}.run()
 }
 
-// run inserts the row, and gives the client the answers that a server would give to the Query's three statements:
-// CREATE FUNCTION, SELECT and DROP FUNCTION.
+// run executes the INSERT that the client has wrapped in a temporary function, without creating that function. It gives
+// the client the answers that a server would give to the Query's three statements: CREATE FUNCTION, SELECT and DROP
+// FUNCTION.
 func (x caughtInsert) run() error {
 	out := &x.w.Out
 	if _, err := x.runHidden("savepoint ringside_caught"); err != nil {
@@ -90,9 +92,9 @@ func (x caughtInsert) run() error {
 	return nil
 }
 
-// insert runs the INSERT, and returns the DataRow that the function would have returned, which has that number of
-// columns. After a unique violation it rolls back to the savepoint, and returns a row of NULLs with the error's detail
-// in the last column.
+// insert runs the INSERT, and returns the DataRow that the client's temporary function around it would have returned,
+// which has that number of columns. After a unique violation it rolls back to the savepoint, and returns a row of NULLs
+// with the error's detail in the last column.
 func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	values := make([][]byte, columns)
 	inserted, err := x.runHidden(x.Insert)
@@ -151,7 +153,7 @@ func (x caughtInsert) runHidden(sql string) (answer *heldAnswer, err error) {
 	return answer, err
 }
 
-// divert calls do, and collects in answer all that do writes for the client.
+// divert calls do, and collects in answer all that do writes for the client, so that the client gets none of it.
 func (x caughtInsert) divert(answer *heldAnswer, do func()) {
 	out := &x.w.Out
 	defer func(clients wire.Output) { *out = clients }(*out)

@@ -23,16 +23,18 @@ const (
 	maxNotifications = 8 << 20
 )
 
-// client is one connection of an application, and what the application keeps between batches. It implements
-// evloop.Handler and txn.Frontend. An idle client has no worker and no buffer.
+// client is one connection of an application, and what the application keeps between requests. It implements
+// evloop.Handler and txn.Frontend. An idle client has no buffer, and no worker (the coroutine that answers its
+// messages).
 type client struct {
 	// Client has the client's settings, its transaction and its sessions.
 	*txn.Client
-	// engine is the engine on whose event loop the client is served.
+	// engine is the event loop that serves the client from its login until it leaves.
 	engine *engine
 	// conn is the network connection to the application.
 	conn *evloop.Conn
-	// onRemoved is called once, when the engine has removed the client. It frees the client's place among MaxClients.
+	// onRemoved is called once, when the client has left and its sessions are released. It frees the client's place
+	// among MaxClients.
 	onRemoved func()
 	// secret is the secret key of BackendKeyData. A CancelRequest must have it, together with the client's ID.
 	secret uint32
@@ -59,9 +61,10 @@ type client struct {
 	// ownLimitError is the error to disconnect with when the running idle timer fires, if the limit is one of the
 	// client's own settings, such as idle_session_timeout. It is nil if the limit is Config.IdleTransaction.
 	ownLimitError *pgconn.PgError
-	// connected is when the engine took the client over, after its login.
+	// connected is when the event loop took the client over, after its login.
 	connected time.Time
-	// requested is when the client's latest batch began.
+	// requested is when the sidecar began to handle the client's latest request: a Query, or extended messages up to
+	// Sync.
 	requested time.Time
 
 	// bytesToSkip is how many bytes of a refused message are still to arrive. They are discarded, and then the
@@ -78,9 +81,9 @@ type client struct {
 // gone reports whether the client has been disconnected, so that it gets no more answers.
 func (c *client) gone() bool { return c.Task().Gone }
 
-// Wake resumes the client's worker, so that it acts on whatever has changed, and returns when the worker waits or is
-// done. An idle client is given a worker first. A worker that is done goes back to the engine's spares, and the client
-// is then removed if its connection is closed.
+// Wake resumes the client's worker, the coroutine that answers its messages, so that it acts on whatever has changed,
+// and returns when the worker waits or is done. An idle client is given a worker first. A worker that is done is kept
+// for other clients, and the client is then removed if its connection is closed.
 func (c *client) Wake() {
 	e := c.engine
 	if e.runner.Abandoned() || c.worker == nil && e.clients[c.ID] != c {
@@ -101,7 +104,8 @@ func (c *client) Wake() {
 	}
 }
 
-// ensureWorker returns the client's worker, and gives it one if it has none.
+// ensureWorker returns the client's worker, the coroutine that answers its messages. A client that has none is given a
+// spare or a new one.
 func (c *client) ensureWorker() *worker {
 	if c.worker == nil {
 		if c.worker = c.engine.workers.Take(); c.worker == nil {
@@ -115,9 +119,9 @@ func (c *client) ensureWorker() *worker {
 // OnOpen does nothing, since engine.adopt wakes a new client. It implements evloop.Handler.
 func (c *client) OnOpen(*evloop.Conn) {}
 
-// OnData appends the bytes that have arrived to the worker's input, and wakes the worker. It always consumes all of in,
-// and pauses the socket if more than maxUnread bytes wait for a busy worker. The bytes of a disconnected client are
-// discarded.
+// OnData appends the bytes that have arrived to the client's input, and wakes its worker, the coroutine that answers
+// the messages. It always consumes all of in, and pauses the socket if more than maxUnread bytes wait for a busy
+// worker. The bytes of a disconnected client are discarded.
 func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 	if c.engine.runner.Abandoned() {
 		return len(in)
@@ -139,8 +143,8 @@ func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 	return len(in)
 }
 
-// OnDrain resumes the client's sessions and its worker, which have paused while the client did not read. The event loop
-// calls it when the unsent output has become small again.
+// OnDrain resumes the reading from the client's sessions and the handling of its messages, which have paused while the
+// client did not read. The event loop calls it when the unsent output has become small again.
 func (c *client) OnDrain(*evloop.Conn) {
 	c.stopTimer()
 	for _, s := range c.Held() {
@@ -149,8 +153,8 @@ func (c *client) OnDrain(*evloop.Conn) {
 	c.Wake()
 }
 
-// OnEOF notes that the client will send no more, and gives the worker eofGrace to finish what has arrived. A server
-// runs such statements too.
+// OnEOF notes that the client will send no more, and disconnects it once the statements that have arrived are finished,
+// or after eofGrace. A server runs such statements too.
 func (c *client) OnEOF(*evloop.Conn) {
 	c.stopTimer()
 	if c.eof = true; c.gone() {
@@ -161,7 +165,7 @@ func (c *client) OnEOF(*evloop.Conn) {
 	c.Wake()
 }
 
-// OnClose ends the client's work, so that its sessions are released and the engine removes it. The event loop calls it
+// OnClose ends the client's work, so that its sessions are released and the sidecar forgets it. The event loop calls it
 // last, when the connection is closed.
 func (c *client) OnClose(*evloop.Conn, error) {
 	c.connClosed = true
@@ -219,7 +223,7 @@ func (c *client) closeAfterMessage() {
 }
 
 // Backlogged reports whether the connection's output buffer is full, because the client does not read. If so, it also
-// starts the idle limit.
+// starts the timer that disconnects a client which keeps a session waiting for Config.IdleTransaction.
 func (c *client) Backlogged() bool {
 	full := c.conn.Full()
 	if full {
@@ -228,8 +232,8 @@ func (c *client) Backlogged() bool {
 	return full
 }
 
-// AwaitRoom waits until the connection's output buffer is not full. It fails if the batch is cancelled or the client
-// leaves.
+// AwaitRoom waits until the connection's output buffer is not full. It fails if the client's request is cancelled or
+// the client leaves.
 func (c *client) AwaitRoom() error {
 	for c.Backlogged() {
 		if err := c.Task().Interrupted(); err != nil {
@@ -240,7 +244,8 @@ func (c *client) AwaitRoom() error {
 	return nil
 }
 
-// Output returns the buffer for the answers to the client. The client must have a worker.
+// Output returns the buffer for the answers to the client. It may be called only while the client's messages are being
+// served, since an idle client has no buffer.
 func (c *client) Output() *wire.Output { return &c.worker.Out }
 
 // StatementVersion returns a number that identifies the present state of the client's prepared statements, for
@@ -317,8 +322,8 @@ func (c *client) idleTooLong() {
 		"terminating connection due to idle-in-transaction timeout of %v", c.engine.cfg.IdleTransaction))
 }
 
-// cancel interrupts the batch under way, unless it is being committed or rolled back. done is called when the shards
-// have taken the request.
+// cancel interrupts the client's statements that are under way, unless their transaction is being committed or rolled
+// back. done is called when the shards have taken the request.
 func (c *client) cancel(done func()) {
 	if c.worker == nil || c.Task().Shielded() {
 		done()

@@ -69,8 +69,8 @@ type Config struct {
 	// IdleTransaction is how long a client may idle while its transaction holds a session, before it is disconnected. 0
 	// means no limit.
 	IdleTransaction time.Duration
-	// ViewTTL is the length of a view lease: how long the sidecar may rely on a shard's last confirmation of its view
-	// of the cluster.
+	// ViewTTL is the length of a view lease: how long the sidecar may rely on a shard's last confirmation of its view,
+	// which is its record of the cluster.
 	ViewTTL time.Duration
 	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 means a default of some
 	// seconds.
@@ -91,7 +91,8 @@ type Config struct {
 type Deps struct {
 	// Topology holds the cluster's present topology: its shards, its tables and who owns each vnode.
 	Topology *topology.Holder
-	// Shards gives access to the shards' servers: sessions, system catalogs and view leases.
+	// Shards gives access to the shards' servers: sessions, system catalogs, and each shard's last confirmation of its
+	// record of the cluster.
 	Shards Shards
 	// Rows commits transactions so that the cached rows that they change are invalidated.
 	Rows Rows
@@ -110,17 +111,18 @@ type Deps struct {
 	EndCatalog func(ctx context.Context, r *origin.Report) error
 	// GateSQL is ignored. It remains so that code which sets it still compiles.
 	GateSQL func(shard string) string
-	// PoisonEarly puts write intents on the cached rows in guess, which a transaction on shard is likely to report as
-	// changed. The caller then calls commit in place of Rows.CommitSQL. It calls lift afterwards, or instead, to remove
-	// the intents that no commit has taken over. If PoisonEarly is nil, a commit of cached rows takes one more round
-	// trip.
+	// PoisonEarly puts write intents, which announce a coming write in the cache, on the rows in guess. Those are the
+	// rows that a transaction on shard is likely to report as changed. The caller then calls commit in place of
+	// Rows.CommitSQL. It calls lift afterwards, or instead, to remove the intents that no commit has taken over. If
+	// PoisonEarly is nil, a commit of cached rows takes one more round trip.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
 	// ReadCatalogs runs a query of a shard's system catalogs, and returns its one bytea value, as
 	// origin.Fleet.ReadCatalogs does. If it is nil, migrations are not reviewed, the shards' lock waits are not read,
 	// and no sequence counts as having separate values on each shard.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	// FollowTables updates ringside's catalog for the tables that a migration has dropped or renamed. vacated maps
-	// their former names to their OIDs on the home shard. If FollowTables is nil, an operator must update the catalog.
+	// their former names to their OIDs on the home shard. If FollowTables is nil, an administrator must update the
+	// catalog.
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	// Fingerprints returns a text for each keyspace's table on a shard, by the table's name, which changes whenever a
 	// migration may change how its rows read (origin.Fleet.Fingerprints). If it is nil, DDL flushes the cached rows
@@ -190,7 +192,7 @@ type Rows interface {
 	// reports. After an error that wraps shard.ErrOutcomeUnknown, tx may be committed.
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
 	// CommitBranches commits a transaction on several shards in two phases, and invalidates the cached rows that its
-	// branches report. each runs statements in the branches' sessions.
+	// branches, which are its parts on each shard, report as changed. each runs statements in the branches' sessions.
 	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
 	// CommittedSQL invalidates the cached rows that r reports, for a transaction that has already committed on a shard
 	// without the statements of PrepareSQL.
@@ -206,8 +208,8 @@ type Reader interface {
 
 // ResultReader is a Reader that can look up cached results too.
 type ResultReader interface {
-	// NewResultLink returns the link by which one worker finds and stores results on the cache servers. The link takes
-	// its question from lookup, puts the outcome there, and then calls done on the event loop.
+	// NewResultLink returns the link by which results are found and stored on the cache servers, one statement at a
+	// time. The link takes its question from lookup, puts the outcome there, and then calls done on the event loop.
 	NewResultLink(lookup *resultcache.Lookup, done func()) resultcache.Link
 }
 
@@ -218,7 +220,8 @@ type ResultServices = results.Services
 type Shards interface {
 	sqlpool.Shards
 	schema.Shards
-	// Confirmation returns the view lease of the named shard: the view that it has last confirmed, and when.
+	// Confirmation returns the view lease of the named shard: the record of the cluster that the shard has last
+	// confirmed, and when it did so.
 	Confirmation(name string) *shard.Confirmation
 	// UserTypes lists the types of a shard's database that are not built in. Each shard has its own OIDs for them.
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)

@@ -22,11 +22,12 @@ import (
 // client's role may read them.
 
 const (
-	// descriptionLife is how long a description may be used, from the moment at which it was asked for. It bounds how
-	// late a REVOKE takes effect on cached rows, which the manual promises.
+	// descriptionLife is how long a shard's description of a SELECT (its columns, and the role's right to read them)
+	// may be used, from the moment at which it was asked for. It bounds how late a REVOKE takes effect on cached rows,
+	// which the manual promises.
 	descriptionLife = time.Second
-	// renewAfter is the age at which one client asks the shard for a new description, while the others go on with the
-	// old one.
+	// renewAfter is the age at which one client asks the shard for a new description of a SELECT that cached rows
+	// answer, while the others go on with the old one.
 	renewAfter = descriptionLife * 3 / 4
 	// maxDescriptions bounds the entries of engine.descriptions. The map is emptied when it is full.
 	maxDescriptions = 4096
@@ -34,18 +35,18 @@ const (
 	maxDeclared = 8
 )
 
-// factsStatement asks a shard what a description needs besides the answer to Describe, such as the table that the
-// SELECT's name stands for.
+// factsStatement asks a shard what the sidecar must know, besides the answer to Describe, to serve a SELECT from cached
+// rows, such as the table that the SELECT's name stands for.
 var factsStatement = wire.Own(pgcatalog.PointFactsSQL)
 
-// descriptionKey identifies a cached description. It has all that the shard's answer depends on, besides the system
-// catalogs.
+// descriptionKey identifies a cached description, which is what a shard has said of a SELECT by key. It has all that
+// the shard's answer depends on, besides the system catalogs.
 type descriptionKey struct {
 	// plan is the plan of the SELECT, which stands for its text without the literals.
 	plan *plan.Statement
 	// keyspace is the keyspace whose cached rows would answer the SELECT.
 	keyspace *keyspace.Keyspace
-	// shard is the name of the shard that is asked.
+	// shard is the name of the shard that is asked to describe the SELECT.
 	shard string
 	// user is the role that the client has logged in as.
 	user string
@@ -65,22 +66,26 @@ type description struct {
 	// signature is a hash of the types of the SELECT's parameters and columns. It shows whether they have changed since
 	// a client prepared the statement.
 	signature wire.Signature
-	// asked is when the shard was asked. The description's age counts from then.
+	// asked is when the shard was asked to describe the SELECT. The description's age counts from then.
 	asked time.Time
-	// epoch is the epoch of the view that the shard had confirmed when it was asked.
+	// epoch is the version of the shard's record of the cluster, as last confirmed when the shard was asked. The
+	// description is valid only while that version is current.
 	epoch uint64
 }
 
-// descriptionEntry is a value of engine.descriptions.
+// descriptionEntry caches what a shard has said of one SELECT by key, as a value of engine.descriptions.
 type descriptionEntry struct {
-	// description is the shard's latest answer. It is zero before the first one.
+	// description is the shard's latest answer about the SELECT: its columns, and whether a cached row may answer it.
+	// It is zero before the first one.
 	description
-	// renewing is true while a client is asking the shard for a new description, so that no other client asks too.
+	// renewing is true while a client is asking the shard to describe the SELECT again, so that no other client asks
+	// too.
 	renewing bool
 }
 
-// freshness reports whether d may be used at the time now (valid), and whether the shard should be asked again (due).
-// epoch is that of the shard's present view.
+// freshness reports whether d, a shard's cached answer about a SELECT, may be used at the time now (valid), and whether
+// the shard should be asked again (due). epoch is the present version of the shard's view, which is its record of the
+// cluster.
 //
 // A commit that alters a keyspace's table is acknowledged only when each sidecar has heard of a new view, or its view
 // lease has expired. So a description from before that commit is never used after the acknowledgement.
@@ -104,9 +109,9 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 	return ks.Table
 }
 
-// description returns the shard's description of st for this client's role and settings. It takes that from
-// engine.descriptions, and asks the shard if the entry is missing or due for renewal. sql is the text of the SELECT,
-// without any EXPLAIN.
+// description returns what the shard says of the SELECT st for this client's role and settings: its columns, and
+// whether a cached row may answer it. It takes that from engine.descriptions, and asks the shard if the entry is
+// missing or due for renewal. sql is the text of the SELECT, without any EXPLAIN.
 func (r *cachedRead) description(
 	st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string,
 ) (description, error) {

@@ -27,9 +27,9 @@ var errShutdown = sqlerr.Refuse(sqlerr.Shutdown, "Connect again.", "terminating 
 // engine is one event loop of the SQL port, with the clients that it serves and their pools of sessions. Only that loop
 // may use it, except where noted.
 type engine struct {
-	// engines is the set of all engines, with what they share.
+	// engines is the set of all event loops of the SQL port, with what they share.
 	*engines
-	// index is this engine's position in engines.each.
+	// index is this event loop's position in engines.each.
 	index int
 	// runner is the engine's event loop, with the goroutines that work for it.
 	runner *task.Runner
@@ -43,17 +43,19 @@ type engine struct {
 	// counts are the engine's counters for the metrics, as totals since its start.
 	counts sqlstats.Counts
 
-	// observer takes the record of each finished statement to the statistics and the slow log.
+	// observer adds each finished statement to the statistics, and passes the slow ones to the slow log.
 	observer *observer
 
 	// reader reads cached rows on this event loop. It is nil if Deps.NewReader is.
 	reader Reader
 	// hasher hashes the keys of cached rows to their vnodes.
 	hasher *ring.Hasher
-	// descriptions caches what the shards have said of the SELECTs that cached rows may answer.
+	// descriptions caches what the shards have said of the SELECTs that cached rows may answer: their columns, and
+	// whether the client's role may read them.
 	descriptions map[descriptionKey]*descriptionEntry
-	// seenAlterations is the value that engines.alterations had when descriptions was last emptied. When the two
-	// differ, DDL may have outdated the descriptions.
+	// seenAlterations is the value that engines.alterations, the count of DDL transactions, had when the cache in
+	// descriptions was last emptied. When the two differ, DDL may have changed the columns of the SELECTs that are
+	// cached there.
 	seenAlterations uint64
 	// results is this event loop's access to cached results. It is nil if none are served.
 	results *results.Cache
@@ -62,13 +64,14 @@ type engine struct {
 	clients map[uint32]*client
 	// load counts the engine's clients, including those that are being handed over to it. Any goroutine may use it.
 	load atomic.Int64
-	// workers are the idle workers, which are kept for the next clients that have something to do.
+	// workers are the idle coroutines for answering a client's messages, which are kept for the next clients that have
+	// something to do.
 	workers task.Spares[worker]
 
 	// closing is true once the engine is draining or has stopped, so that it takes no new client.
 	closing bool
-	// onDrained is called when the last client has left. It is nil until drain is called, so it also tells the workers
-	// to disconnect their clients.
+	// onDrained is called when the last client has left. It is nil until drain is called, so a non-nil value also means
+	// that each client is to be disconnected once it is outside a transaction block.
 	onDrained func()
 }
 
@@ -123,8 +126,8 @@ func (e *engine) password(name string) (password string, ofClients bool) {
 	return user.PasswordOnShards()
 }
 
-// countError counts an error that a client is given, if its SQLSTATE is one of the four that have a counter of their
-// own.
+// countError counts an error that a client is given, if its SQLSTATE has a counter of its own: a serialization failure,
+// an unsupported statement, a lack of sessions, or a commit whose outcome is unknown.
 func (e *engine) countError(state string) {
 	switch state {
 	case sqlerr.Serialization:
@@ -175,8 +178,8 @@ func (e *engine) remove(c *client) {
 	}
 }
 
-// cancel serves a CancelRequest: it interrupts the batch of the client that has key. done is called when the shards
-// have taken the request, or at once if no client has that key.
+// cancel serves a CancelRequest: it interrupts the running statements of the client that has key. done is called when
+// the shards have taken the request, or at once if no client has that key.
 func (e *engine) cancel(key login.CancelKey, done func()) {
 	c := e.clients[key.PID]
 	if c == nil || c.secret != key.Secret {
@@ -189,7 +192,7 @@ func (e *engine) cancel(key login.CancelKey, done func()) {
 
 // onPanic reports a panic that has reached the event loop, and disconnects the clients that it may have affected. The
 // loop has already closed the connection of h, the handler that panicked. If h is neither a client nor a session, any
-// worker may have lost its wake-up, so all clients that have a worker are disconnected.
+// client may have lost the event that it waits for, so all clients that are not idle are disconnected.
 func (e *engine) onPanic(h evloop.Handler, recovered any) {
 	e.panics.Report(panics.From(recovered))
 	if _, isClient := h.(*client); isClient {

@@ -55,8 +55,8 @@ type engines struct {
 	resultBudget *resultcache.Budget
 	// panics logs and counts the panics that the SQL port recovers from.
 	panics *panics.Reporter
-	// alterations counts the transactions that may have committed DDL. Each engine drops its cached descriptions when
-	// the count has changed.
+	// alterations counts the transactions that may have committed DDL. When the count has changed, each event loop
+	// forgets what the shards have said of the columns of SELECTs.
 	alterations atomic.Uint64
 }
 
@@ -155,11 +155,12 @@ func (all *engines) receive(message []byte) {
 	txn.Receive(managers, message)
 }
 
-// of returns the only engine that can have the client with the process id id. That client need not exist.
+// of returns the only event loop that can have the client with the process id id. That client need not exist.
 func (all *engines) of(id uint32) *engine { return all.each[id%uint32(len(all.each))] }
 
-// choose returns the engine for a new client, which is the least loaded of those in use, and adds the client to its
-// load. clients is the server's number of clients, including the new one. slots is the result of Server.fairSlots.
+// choose returns the event loop for a new client, and counts the client for that loop. It takes the loop with the
+// fewest clients, among as many loops as the load justifies. clients is the server's number of clients, including the
+// new one. slots is the sidecar's fair share of a shard's connections (Server.fairSlots).
 func (all *engines) choose(clients, slots int) *engine {
 	e := slices.MinFunc(all.each[:loopsInUse(len(all.each), clients, slots)], func(a, b *engine) int {
 		return cmp.Compare(a.load.Load(), b.load.Load())

@@ -88,7 +88,7 @@ func refusalText(err error) string {
 }
 
 // planLines returns the lines of EXPLAIN (ROUTE, VERBOSE) that name the tables which a statement reads and writes. The
-// plan of a scatter names the tables that it reads itself.
+// plan of a statement that is scattered over several shards names the tables that it reads itself.
 func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	if len(route.Written) > 0 {
 		lines = append(lines, "writes: "+strings.Join(route.Written, ", "))
@@ -104,8 +104,8 @@ func planLines(route *plan.Route, p exec.Placement) (lines []string) {
 	return lines
 }
 
-// explainMethod returns the reason column of EXPLAIN (ROUTE) for a statement with the placement p. If the statement is
-// scattered over several shards, explainMethod plans it, and returns the lines of that plan too.
+// explainMethod returns the reason column of EXPLAIN (ROUTE) for a statement that runs where p says. If the statement
+// is scattered over several shards, explainMethod plans it, and returns the lines of that plan too.
 func explainMethod(
 	tx *txn.Transaction, st *exec.Statement, route *plan.Route, p exec.Placement,
 ) (reason string, lines []string, err error) {

@@ -87,7 +87,8 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Sta
 }
 
 // parseInSession sends the Parse of st, which the client calls name, to a session, whose answer is relayed. If the Bind
-// follows, its parameters choose the shard. For a control statement the worker answers ParseComplete itself.
+// follows, its parameters choose the shard. For a statement that is not routed, such as BEGIN or SET, the worker
+// answers ParseComplete itself.
 func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 	if err := w.c.Transaction().Usable(); err != nil && st.Plan != nil && !endsTransaction(st) {
 		return err
@@ -182,8 +183,8 @@ func duplicatePortal(name []byte) error {
 	return sqlerr.Refuse(sqlerr.DuplicatePortal, "", "cursor %q already exists", name)
 }
 
-// bindControl serves the Bind m of the control statement st. It checks the Bind as a server would, and keeps a copy in
-// the portal for Execute. No session is sent anything.
+// bindControl serves the Bind m of st, a control statement such as BEGIN, SET or DDL. It checks the Bind as a server
+// would, and keeps a copy in the portal for Execute. No session is sent anything.
 func (w *worker) bindControl(m wire.Message, st *exec.Statement) error {
 	tx := w.c.Current()
 	b := &wire.Binding{}
@@ -249,7 +250,7 @@ func (w *worker) describeServed(m wire.Message, p portal) error {
 }
 
 // describeStatement gives the client the parameter types and the columns of its prepared statement name. A session
-// describes a query, and the worker any other statement.
+// describes a statement that is routed to shards, and the sidecar any other, such as BEGIN or SET.
 func (w *worker) describeStatement(name []byte) error {
 	st, err := w.c.statements.lookUp(name)
 	if err != nil {
@@ -279,8 +280,8 @@ func (w *worker) prepareToDescribe(st *exec.Statement) (s *txn.Session, there st
 	return s, there, err
 }
 
-// describeControl answers a Describe of the control statement st. If b is not nil, the Describe is of the portal with
-// that binding, and so the answer has no parameter types.
+// describeControl answers a Describe of st, a control statement such as BEGIN, SET or DDL, without asking a server. If
+// b is not nil, the Describe is of the portal with that binding, and so the answer has no parameter types.
 func (w *worker) describeControl(st *exec.Statement, b *wire.Binding) error {
 	if err := w.drain(); err != nil {
 		return err
@@ -331,7 +332,7 @@ func (w *worker) forwardToPortal(m wire.Message, name []byte) (s *txn.Session, e
 }
 
 // execute serves an Execute message. It forwards the message to the portal's session, runs the portal on several
-// shards, or runs a control statement.
+// shards, or runs a control statement such as BEGIN or SET.
 func (w *worker) execute(m wire.Message) error {
 	body := m.Body()
 	name := body.Text()

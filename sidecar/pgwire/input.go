@@ -13,8 +13,8 @@ import (
 const (
 	// maxUnread is how many bytes of input may wait for a busy worker before the client's socket is paused.
 	maxUnread = 256 << 10
-	// maxRetryInput is how many bytes of handled messages are kept so that a batch can be retried. A longer batch
-	// cannot be retried, unless it is a single message.
+	// maxRetryInput is how many bytes of handled messages are kept so that a batch (the messages up to one
+	// ReadyForQuery) can be retried. A longer batch cannot be retried, unless it is a single message.
 	maxRetryInput = 1 << 20
 	// copiesOfInput is how many copies of a message may be in memory at once: as it has arrived, as a statement or the
 	// arguments of an execution, and on its way to a shard.
@@ -25,7 +25,7 @@ const (
 var errMalformed = sqlerr.Refuse(sqlerr.ProtocolViolation, "", "invalid message format")
 
 // input buffers what a client has sent, and cuts it into messages. Messages that were read stay in it until
-// discardRead, so that a batch can be retried.
+// discardRead, so that they can be handled again in a retry.
 type input struct {
 	// c is the client that sends the input.
 	c *client
@@ -33,11 +33,12 @@ type input struct {
 	buf []byte
 	// read is the offset in buf of the first unread byte.
 	read int
-	// awaited is true while the worker is waiting for more input, so that the socket must not be paused.
+	// awaited is true while the coroutine that serves the client is waiting for more input, so that the socket must not
+	// be paused.
 	awaited bool
 }
 
-// unread returns the bytes that have arrived, and that the worker has not consumed yet.
+// unread returns the bytes that have arrived, and that have not been consumed yet.
 func (in *input) unread() []byte { return in.buf[in.read:] }
 
 // discardRead frees the space of the messages that were read, which become invalid. It does nothing while more bytes
@@ -49,8 +50,8 @@ func (in *input) discardRead() {
 	}
 }
 
-// trim frees the messages that were read, unless the batch b may still be retried. It forbids a retry once they exceed
-// maxRetryInput.
+// trim frees the messages that were read, unless b, the client's request under way, may still be retried and so needs
+// them. It forbids a retry once they exceed maxRetryInput.
 func (in *input) trim(b *txn.Batch) {
 	if in.read > maxRetryInput {
 		b.ForbidRetry()
@@ -123,8 +124,8 @@ func (in *input) makeRoom(offset int) (waited bool) {
 	return len(in.buf) != had
 }
 
-// shrink replaces a large buffer by a copy of its unread bytes, and reports whether it has done so. It is called after
-// a batch.
+// shrink replaces a large buffer by a copy of its unread bytes, and reports whether it has done so. It is called when a
+// client's request has been answered.
 func (in *input) shrink() bool {
 	if cap(in.buf) < 2*maxRetryInput || len(in.unread()) > maxRetryInput {
 		return false
@@ -134,8 +135,8 @@ func (in *input) shrink() bool {
 	return true
 }
 
-// await suspends the worker until more of the message at an offset of the unread input may have arrived. It may return
-// early. It disconnects a client that will send no more.
+// await suspends the coroutine that serves the client until more of the message at an offset of the unread input may
+// have arrived. It may return early. It disconnects a client that will send no more.
 func (in *input) await(offset int) {
 	c := in.c
 	if !c.gone() && in.makeRoom(offset) {
@@ -165,8 +166,8 @@ func (in *input) peekBind(name []byte, b *wire.Binding) (found bool, err error) 
 	return err == nil && m.Kind() == wire.Bind && b.Decode(m) && bytes.Equal(b.Statement, name), err
 }
 
-// batchEnd describes the messages that end a batch after a Bind of the unnamed portal: perhaps Describe, then Execute
-// and Sync.
+// batchEnd describes the messages that end a client's request after a Bind of the unnamed portal: perhaps Describe,
+// then Execute and Sync.
 type batchEnd struct {
 	// describes is true if a Describe of the portal comes before the Execute.
 	describes bool
@@ -193,7 +194,7 @@ func (in *input) runsOnce(b *wire.Binding) bool {
 }
 
 // arrivedEnd returns the messages that follow the Bind b, and reports whether they have arrived, execute the unnamed
-// portal once, and end the batch. It does not wait. For a nil b, which stands for a Query, it reports true.
+// portal once, and end with Sync. It does not wait. For a nil b, which stands for a Query, it reports true.
 func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 	if b == nil {
 		return batchEnd{}, true
@@ -208,7 +209,7 @@ func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 	return end, ok && len(b.Portal) == 0
 }
 
-// peekBatchEnd reports whether the rest of the batch binds the unnamed portal and executes it once. If so, it has
+// peekBatchEnd reports whether the messages up to Sync just bind the unnamed portal and execute it once. If so, it has
 // decoded the Bind into b, and end describes what follows. If parsed is true, the present message m is the Parse of the
 // unnamed statement. Otherwise m is the Bind. peekBatchEnd consumes nothing. It may wait, which is safe for the reason
 // given at peekBind.

@@ -17,12 +17,12 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// maxRecalledStatements is the most statements that a Query may have for a localSetter to answer it.
+// maxRecalledStatements is the most statements that a Query may have for the sidecar to answer it without a session,
+// when all of them set or show settings.
 const maxRecalledStatements = 64
 
 // localSetter answers SET, RESET, SHOW and set_config for the worker w without taking a session, so that a request
-// whose reads all hit the cache needs none. Like resultRead, it consumes no message and writes none until it has the
-// answer.
+// whose reads all hit the cache needs none. It consumes no message and writes none until it has the answer.
 type localSetter struct{ w *worker }
 
 // settingFormOf returns which settings st sets or shows, and the columns of its result. It returns nil if st does
@@ -47,10 +47,9 @@ func (l localSetter) applies(st *exec.Statement) bool {
 	return c.MayRecall() && isSimpleASCII(st.SQL) && c.portals.unnamed.firstRows == nil
 }
 
-// takeEffect makes st take effect without the client's taking a session, and returns the values of its result, row by
-// row.
-// shown is nil if a server has to run st. params are the decoded parameters of its Bind, and arguments the encoded
-// ones.
+// takeEffect makes st, which sets or shows settings, take effect without the client's taking a session, and returns the
+// values of its result, row by row. shown is nil if a server has to run st. params are the decoded parameters of its
+// Bind, and arguments the encoded ones.
 func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	if st.Plan.Locals != nil {
 		return l.holdBack(st, params, arguments)
@@ -75,8 +74,8 @@ func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) 
 }
 
 // holdBack defers st, which makes settings for the transaction only, until the transaction takes a session. It returns
-// the values that a server would give those settings. If st cannot be deferred, holdBack returns nil, and leaves the
-// settings in w.Locals for when st is sent.
+// the values that a server would give those settings. If st cannot be deferred, holdBack returns nil, and notes in
+// w.Locals which settings st will make when it is sent.
 func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	w := l.w
 	locals := w.c.LocalsOf(st, params)
@@ -94,8 +93,8 @@ func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments
 	return shown, nil
 }
 
-// query answers st without a session, where st is a statement of a Query, or a SET or RESET at its Execute. served is
-// false if a server has to run st.
+// query answers st, which sets or shows settings, without a session. st is a statement of a Query, or a SET or RESET at
+// its Execute. served is false if a server has to run st.
 func (l localSetter) query(st *exec.Statement) (served bool, err error) {
 	w := l.w
 	endsBatch := !w.MultiStatement && (w.Synced || w.SyncIsNext)
@@ -187,7 +186,7 @@ func isSimpleASCII(sql []byte) bool {
 }
 
 // execute answers the Bind m of SHOW or of a call of set_config without a session, together with the Describe and
-// Execute that end its batch. It leaves the Sync unread. served is false if a server has to run st.
+// Execute that come before Sync. It leaves the Sync unread. served is false if a server has to run st.
 func (l localSetter) execute(st *exec.Statement, m wire.Message) (served bool, err error) {
 	w := l.w
 	b := &w.binding
@@ -247,8 +246,8 @@ func (l localSetter) writeRows(form *plan.SettingForm, shown []string, limit int
 	}
 }
 
-// rowsTag returns the command tag of an execution that has returned that number of rows. form is nil for a SELECT that
-// does not deal with settings.
+// rowsTag returns the command tag of an execution that has returned that number of rows. form says which settings the
+// statement sets or shows, and is nil for a SELECT that does not deal with settings.
 func rowsTag(form *plan.SettingForm, rows int) string {
 	if form != nil && form.Shows {
 		return "SHOW"

@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// hashedShape is how many bytes of a scanner's shape are hashed to tell it from others. A statement's normalized
-	// text is made of no more than these.
+	// hashedShape is how many bytes of a statement's shape, which is its text without the literals, are hashed to tell
+	// it from others. A statement's normalized text is made of no more than these.
 	hashedShape = 64 << 10
 	// slowBatch is how many slow statements are collected before the slow log gets them. They are handed over together,
 	// since all statements are slow when the machine is overloaded.
 	slowBatch = 128
-	// slowDelay is the longest that a slow statement waits for the others of its batch.
+	// slowDelay is the longest that a slow statement waits for others to be collected, before the slow log gets it.
 	slowDelay = 20 * time.Millisecond
 )
 
-// observer takes the records of all clients' statements to the counters, the table of shapes and the slow log. It
-// belongs to the event loop.
+// observer takes the records of all clients' statements to the counters, the statistics by statement text and the slow
+// log. It belongs to the event loop.
 type observer struct {
 	// loop is the engine's event loop, which supplies the clock and the timers.
 	loop *evloop.Loop
-	// counts are the engine's totals over all statements.
+	// counts are the event loop's totals over all statements.
 	counts *sqlstats.Statements
 	// table has the statistics of each shape, which is a statement's text without its literals.
 	table sqlstats.Table
@@ -36,23 +36,26 @@ type observer struct {
 	slow []sqlstats.Slow
 
 	// recent caches the entries of table for recent statements, so that most statements need not be normalized. It is
-	// indexed by the hash of the scanner's shape.
+	// indexed by the hash of a statement's text without its literals.
 	recent [2048]struct {
-		// hash is the whole hash, which tells apart the shapes that share an index.
+		// hash is the whole hash of the statement's text without its literals. It tells apart the statements that share
+		// an index.
 		hash uint64
-		// shape is the entry of table for that hash. It is nil while this element is unused.
+		// shape has the statistics of the statements whose text has that hash. It is nil while this element is unused.
 		shape *sqlstats.Shape
-		// form is the routable text of the query, under the search path that it last had. It may be nil.
+		// form is the entry of table that keeps the query's text in a way that can be routed again, with the search
+		// path that the query last had. It may be nil.
 		form *sqlstats.Form
 	}
 	// seed is the seed of the hashes in recent.
 	seed maphash.Seed
 	// text is the buffer in which a statement's text is normalized.
 	text []byte
-	// unknown is the shape under which a text that does not parse is counted, and so is an error outside of any
-	// statement.
+	// unknown is the row of the statistics under which a text that does not parse is counted, and so is an error
+	// outside of any statement.
 	unknown *sqlstats.Shape
-	// cursor is the shape under which an Execute is counted if no Bind has made its portal, as for a cursor of DECLARE.
+	// cursor is the row of the statistics under which an Execute is counted if no Bind has made its portal, as for a
+	// cursor of DECLARE.
 	cursor *sqlstats.Shape
 }
 
@@ -64,8 +67,9 @@ func newObserver(loop *evloop.Loop, counts *sqlstats.Statements, slowLog SlowLog
 	return o
 }
 
-// shapeOf returns the entries of the table under which st is counted. The shape is nil for an empty statement, and the
-// form is nil unless st is a query. A nil st stands for the Execute of a cursor. path is the client's search path.
+// shapeOf returns the entries of the table under which st is counted. The shape stands for its text without the
+// literals, and is nil for an empty statement. The form keeps that text in a way that can be routed again, and is nil
+// unless st is routed to shards. A nil st stands for the Execute of a cursor. path is the client's search path.
 func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, *sqlstats.Form) {
 	switch {
 	case st == nil:

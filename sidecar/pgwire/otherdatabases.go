@@ -56,7 +56,7 @@ type otherDatabases struct {
 	cancels map[login.CancelKey]func(context.Context) error
 }
 
-// newOtherDatabases returns a relay that has no clients.
+// newOtherDatabases returns an otherDatabases that has no clients yet.
 func newOtherDatabases(cfg *Config, deps *Deps) *otherDatabases {
 	return &otherDatabases{
 		cfg: cfg, deps: deps, clients: semaphore.NewWeighted(int64(cfg.MaxOtherClients)),

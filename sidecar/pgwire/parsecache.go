@@ -18,8 +18,8 @@ import (
 // This file answers a Parse without a session, if the statement's execution may need none either. A session that runs
 // the statement later compares its own description, so no client reads rows by a wrong one.
 
-// parseAnywhere answers the Parse of st from a known description if there is one, and otherwise has a session parse it.
-// It returns the statement to keep under name, which may be a copy of st.
+// parseAnywhere answers the Parse of st without a session if its parameter types and columns are already known, and
+// otherwise has a session parse it. It returns the statement to keep under name, which may be a copy of st.
 func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement, error) {
 	description, keeps, err := w.knownDescription(name, st)
 	if err != nil {
@@ -64,8 +64,9 @@ func (w *worker) knownDescription(name []byte, st *exec.Statement) (description 
 	return bytes.Clone(description), keeps, err
 }
 
-// answerParse gives the client ParseComplete without a session, and notes description in st, for a session to compare
-// later. If the next message is a Describe of the statement name, answerParse consumes and answers that too.
+// answerParse gives the client ParseComplete without a session, and notes description, the statement's
+// ParameterDescription and RowDescription, in st. A session that runs st later compares that with its own. If the next
+// message is a Describe of the statement name, answerParse consumes and answers that too.
 func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte) error {
 	next, err := w.in.peek(0)
 	if err != nil {
@@ -98,8 +99,8 @@ func describesStatement(m wire.Message, name []byte) bool {
 	return err == nil && of == wire.OfStatement && bytes.Equal(described, name)
 }
 
-// parseAndKeep has a session parse and describe st, and stores the description in the result cache, so that a later
-// Parse needs no session.
+// parseAndKeep has a session parse and describe st, and stores its parameter types and columns in the result cache, so
+// that a later Parse needs no session.
 func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	var description []byte
 	w.MissedCache = true
@@ -129,9 +130,9 @@ func descriptionIn(s *txn.Session, st *exec.Statement) ([]byte, error) {
 // was out of date.
 const justRecalled = time.Second
 
-// checkRecalled examines err, with which st has failed to start. If err shows that the cache has just described st
-// wrongly, DDL has bypassed the sidecars. The worker then invalidates all cached results and descriptions, so that the
-// client's next attempt succeeds.
+// checkRecalled examines err, with which st has failed to start. If err shows that the cache has just answered the
+// Parse of st with outdated columns, DDL has bypassed the sidecars. The worker then invalidates all cached results,
+// parameter types and columns, so that the client's next attempt succeeds.
 func (w *worker) checkRecalled(st *exec.Statement, err error) {
 	pg, refused := errors.AsType[*pgconn.PgError](err)
 	if refused && pg.Routine == sqlerr.Revalidation && w.e.runner.Now().Sub(st.Recalled) < justRecalled {

@@ -22,27 +22,29 @@ type portals struct {
 type portal struct {
 	// statement is the bound statement. It is nil if the portal does not exist.
 	statement *exec.Statement
-	// binding is a copy of the Bind of a control statement, which the worker runs at Execute. It is nil for a query.
+	// binding is a copy of the Bind of a control statement, such as BEGIN or SET, which the sidecar runs at Execute. It
+	// is nil for a statement that is routed to shards.
 	binding *wire.Binding
 	// execution is the run of a query on several shards. It is nil if one session runs the statement.
 	execution *exec.Execution
 	// watch checks the rows that the query writes against unique keys on other shards. It is nil if they need no check.
 	watch *txn.UniqueWatch
-	// arguments are the encoded arguments of the Bind, kept so that watch can have the query bound and run again. They
-	// are nil unless the portal has a watch and no execution.
+	// arguments are the encoded arguments of the Bind, kept so that the query can be bound and run again if the check
+	// of unique keys on other shards requires that. They are nil unless the query needs that check and runs in one
+	// session.
 	arguments []byte
 	// homeOwnsAll is true if the query's rows need no unique check on other shards only because the home shard owns all
-	// rows.
-	// The shard must confirm that after the statement.
+	// rows. The shard must confirm that after the statement.
 	homeOwnsAll bool
 	// shard is the name of the shard whose session has the portal. It is empty if no session has it.
 	shard string
-	// controlDone is true if the statement is a control statement and has run, so that a further Execute fails.
+	// controlDone is true if the statement is a control statement, such as BEGIN or SET, and has run, so that a further
+	// Execute fails.
 	controlDone bool
 	// executed is true once the portal has had an Execute.
 	executed bool
-	// withoutOIDs is true if the portal's rows are known to have no OIDs inside their values, so that they need no
-	// translation.
+	// withoutOIDs is true if the portal's rows are known to have no OIDs inside their values, so that nothing needs
+	// translating between the shards, which have different OIDs for one type.
 	withoutOIDs bool
 	// servedArguments are the encoded arguments of the Bind, if the sidecar has given the portal's rows without one of
 	// the transaction's sessions, as from the cache. No session has such a portal, so one must bind it with these if it
@@ -51,12 +53,13 @@ type portal struct {
 	// firstRows identifies the rows that the sidecar has given without a session, if a row limit made them only the
 	// first ones. Otherwise it is nil.
 	firstRows *servedRows
-	// localsCount is how many local settings the transaction had when it was given firstRows. The remaining rows can be
-	// fetched only if it has made none since.
+	// localsCount is how many settings the transaction had made for itself, as with SET LOCAL, when the portal's first
+	// rows were given without a session. The remaining rows can be fetched only if it has made none since.
 	localsCount int
 }
 
-// get returns a copy of the portal name, or the zero portal if there is none. It sets used.
+// get returns a copy of the portal name, or the zero portal if there is none. It sets p.used, to note that the
+// transaction has used portals.
 func (p *portals) get(name []byte) portal {
 	if p.used = true; len(name) == 0 {
 		return p.unnamed
@@ -64,8 +67,8 @@ func (p *portals) get(name []byte) portal {
 	return p.named[string(name)]
 }
 
-// set stores to under name, or with the zero portal deletes that name. It closes the execution of a portal that it
-// replaces.
+// set stores to under name, or with the zero portal deletes that name. If the replaced portal was running on several
+// shards, set ends that run.
 func (p *portals) set(name []byte, to portal) {
 	if old := p.get(name).execution; old != nil && old != to.execution {
 		old.Close()
@@ -82,7 +85,8 @@ func (p *portals) set(name []byte, to portal) {
 	}
 }
 
-// dropUnnamed deletes the unnamed portal, and closes its execution. Unlike set, it does not count as a use of portals.
+// dropUnnamed deletes the unnamed portal, and ends its run on several shards if it has one. Unlike set, it leaves
+// p.used as it is.
 func (p *portals) dropUnnamed() {
 	if x := p.unnamed.execution; x != nil {
 		x.Close()
@@ -90,7 +94,7 @@ func (p *portals) dropUnnamed() {
 	p.unnamed = portal{}
 }
 
-// heldBytes returns the bytes of the rows that the portals' executions keep for a later Execute.
+// heldBytes returns the bytes of the rows that the portals which run on several shards keep for a later Execute.
 func (p *portals) heldBytes() (bytes int) {
 	if x := p.unnamed.execution; x != nil {
 		bytes = x.Holds()

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// maxAnswered is how many answered statements a recorder collects within a batch, before it gives them to the
-	// observer.
+	// maxAnswered is how many answered statements a recorder collects at most. With that many it adds them to the
+	// statistics without waiting for ReadyForQuery.
 	maxAnswered = 1024
 	// maxSpareEntries is the largest capacity of recorder.entries that an idle worker keeps.
 	maxSpareEntries = 16
@@ -32,51 +32,52 @@ const (
 // A statement's time runs from its first message, or from the end of the statement before, to its last answer. The last
 // statement of a batch also has the time of the commit.
 type recorder struct {
-	// observer takes the finished records. It is nil while the worker has no client.
+	// observer adds the finished records to the statistics and the slow log. It is nil while no client is being served.
 	observer *observer
-	// client is the client whose statements are recorded. It is nil while the worker has none.
+	// client is the client whose statements are recorded. It is nil while no client is being served.
 	client *client
 
-	// entries are the statements that the observer has not been given yet, oldest first.
+	// entries are the records of the statements that have not been added to the statistics yet, oldest first.
 	entries []entry
-	// answered is how many of the first entries have had their last answer.
+	// answered is how many statements at the start of entries have had their last answer.
 	answered int
-	// marked is how many of the first entries come before the batch's mark, and so survive a retry.
+	// marked is how many statements at the start of entries come before the point to which a retry goes back, and so
+	// survive one.
 	marked int
 
-	// arrived is when the worker began to handle the present message.
+	// arrived is when the sidecar began to handle the client's present message.
 	arrived time.Time
-	// unrelated is true if the worker has taken up a message that does not belong to the last entry, so that an error
-	// is not charged to that entry. Sync, Flush and Close do not set it.
+	// unrelated is true if the sidecar has taken up a message that does not belong to the last recorded statement, so
+	// that an error is not charged to that statement. Sync, Flush and Close do not set it.
 	unrelated bool
-	// retryBegan is when the first attempt at a retried batch began. The next entry takes it as its start, so that its
-	// time includes the failed attempts. It is zero if the next entry is no retry.
+	// retryBegan is when the first attempt at retried statements began. The next recorded statement takes it as its
+	// start, so that its time includes the failed attempts. It is zero if that statement is no retry.
 	retryBegan time.Time
 	// lastEnd is when the last statement ended that the recorder has finished with. The next statement's time starts no
 	// earlier.
 	lastEnd time.Time
 }
 
-// entry is the record of a statement that the observer has not been given yet. A statement that is only parsed or bound
-// is counted only if that fails.
+// entry is the record of a statement that has not been added to the statistics yet. A statement that is only parsed or
+// bound is counted only if that fails.
 type entry struct {
 	sqlstats.Record
 	// statement is the recorded statement, by which the recorder recognizes that a later Bind or Execute belongs to
 	// this entry.
 	statement *exec.Statement
-	// awaits is the type of the answer that completes the entry: ParseComplete, BindComplete, or CommandComplete, which
-	// stands for any end of an execution.
+	// awaits is the type of the answer that completes the recorded statement: ParseComplete, BindComplete, or
+	// CommandComplete, which stands for any end of an execution.
 	awaits byte
 	// limit is the row limit of the statement's Execute, and so its row count after PortalSuspended. 0 means no limit.
 	limit int
-	// began is when the worker took up the statement's first message.
+	// began is when the sidecar took up the statement's first message.
 	began time.Time
 	// ended is when the statement's last answer was written. It is zero until then.
 	ended time.Time
 }
 
-// assign has the recorder record the statements of c for o. With nil for both, it detaches the recorder from its
-// client.
+// assign has the recorder record the statements of c, and give the records to o for the statistics. With nil for both,
+// it detaches the recorder from its client.
 func (r *recorder) assign(o *observer, c *client) {
 	r.observer = o
 	r.client = c
@@ -88,25 +89,27 @@ func (r *recorder) assign(o *observer, c *client) {
 // now returns the time of the event loop's clock.
 func (r *recorder) now() time.Time { return r.observer.loop.Now() }
 
-// last returns the newest entry, which is that of the present statement. There must be one.
+// last returns the newest record, which is that of the present statement. There must be one.
 func (r *recorder) last() *entry { return &r.entries[len(r.entries)-1] }
 
-// message notes that the worker begins to handle a client's message of the type kind. It is called before each message.
+// message notes the time at which the sidecar begins to handle a client's message of the type kind. It is called before
+// each message.
 func (r *recorder) message(kind byte) {
 	if r.arrived = r.now(); kind != wire.Sync && kind != wire.Flush && kind != wire.Close {
 		r.unrelated = true
 	}
 }
 
-// parse begins an entry for the Parse of st.
+// parse begins the record of st for the statistics, at its Parse message.
 func (r *recorder) parse(st *exec.Statement) { r.begin(st, wire.ParseComplete) }
 
-// bind records a Bind of st. It continues the entry of the Parse just before, or else begins a new one.
+// bind notes a Bind of st for the statistics. It continues the record of the Parse just before, or else begins a new
+// one.
 func (r *recorder) bind(st *exec.Statement) { r.advance(st, wire.ParseComplete, wire.BindComplete) }
 
-// execute records an Execute of st with a row limit, or a statement of a Query. It continues the entry of the Bind just
-// before, or else begins a new one. st is nil for a cursor's portal. continued is true if the portal has been executed
-// before.
+// execute records an Execute of st with a row limit, or a statement of a Query. It continues the record of the Bind
+// just before, or else begins a new one. st is nil for a cursor's portal. continued is true if the portal has been
+// executed before.
 func (r *recorder) execute(st *exec.Statement, limit int, continued bool) {
 	r.advance(st, wire.BindComplete, wire.CommandComplete)
 	e := r.last()
@@ -114,8 +117,9 @@ func (r *recorder) execute(st *exec.Statement, limit int, continued bool) {
 	e.Continued = continued
 }
 
-// advance makes the last entry await the answer to, if that entry is of st, awaits the answer from, and comes after the
-// mark. Otherwise it begins a new entry that awaits to.
+// advance moves the record of st on to its next step, as from Parse to Bind. The parameters from and to are the types
+// of the answers that end the previous step and the next one. It continues the newest record if that is of st, is at
+// the previous step, and comes after the point to which a retry goes back. Otherwise it begins a new record.
 func (r *recorder) advance(st *exec.Statement, from, to byte) {
 	n := len(r.entries)
 	if n == r.marked || r.last().statement != st || r.last().awaits != from {
@@ -127,7 +131,8 @@ func (r *recorder) advance(st *exec.Statement, from, to byte) {
 	r.unrelated = false
 }
 
-// begin appends an entry for st, which an answer of the type awaits completes.
+// begin starts a new record of st for the statistics. awaits is the type of the answer that will complete the record,
+// such as ParseComplete.
 func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	if r.answered >= maxAnswered {
 		r.count(r.answered)
@@ -145,7 +150,8 @@ func (r *recorder) begin(st *exec.Statement, awaits byte) {
 	}
 }
 
-// routeOfKind returns the route under which st is counted, unless its execution reports another one.
+// routeOfKind returns the category under which the statistics count st (one shard, DDL or control), unless its
+// execution reports another one.
 func routeOfKind(st *exec.Statement) sqlstats.Route {
 	switch {
 	case st == nil || st.Is(plan.Query):
@@ -165,8 +171,8 @@ func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 	}
 }
 
-// run runs x for at most limit rows, or with 0 for all, and records which route the present statement has taken. It
-// returns the error of x.Run.
+// run runs x for at most limit rows, or with 0 for all, and records how the present statement has run: on one shard,
+// gathered, streamed or split. It returns the error of x.Run.
 func (r *recorder) run(x *exec.Execution, limit int) error {
 	err := x.Run(limit)
 	switch e := r.last(); {
@@ -182,7 +188,7 @@ func (r *recorder) run(x *exec.Execution, limit int) error {
 	return err
 }
 
-// twoPhases records that the present statement is followed by a two-phase commit. DDL keeps its own route.
+// twoPhases records that the present statement is followed by a two-phase commit. DDL is still counted as DDL.
 func (r *recorder) twoPhases() {
 	if len(r.entries) > 0 && r.last().Route != sqlstats.DDL {
 		r.last().Route = sqlstats.TwoPhase
@@ -223,8 +229,8 @@ func (r *recorder) notOnReplica(reason string) {
 	r.last().NotOnReplica = sqlstats.Reason{Text: reason, At: r.now().UnixMilli()}
 }
 
-// served completes the entry of the present statement with that number of rows. It is for an answer that the worker
-// writes itself, since such an answer may not pass through Answered.
+// served records that the present statement has ended with that number of rows. It is for an answer that the sidecar
+// writes itself, as from the cache, since such an answer may not pass through Answered.
 func (r *recorder) served(rows int) {
 	e := r.last()
 	n := len(r.entries)
@@ -244,8 +250,9 @@ func (r *recorder) Miss() {
 	e.Reason = ""
 }
 
-// lookedUp records the details of the present statement's lookup in the result cache. narrowed names the keyed columns
-// that the lookup has used, and invalidatedBy the table whose write has caused a miss. Either may be empty.
+// lookedUp records the details of the present statement's lookup in the result cache. narrowed names the columns whose
+// values limit which writes invalidate the result, and invalidatedBy names the table whose write has caused a miss.
+// Either may be empty.
 func (r *recorder) lookedUp(narrowed, invalidatedBy string) {
 	e := r.last()
 	e.Narrowed = narrowed
@@ -255,8 +262,9 @@ func (r *recorder) lookedUp(narrowed, invalidatedBy string) {
 // Bypass records why the cache is not used for the present statement. reason must hold no literal of the statement.
 func (r *recorder) Bypass(reason string) { r.last().Reason = reason }
 
-// Answered completes the oldest unanswered entry, if a message of the type kind is what that entry awaits. rows is the
-// count in a CommandComplete. The client's output calls Answered as answers are written, by the interface wire.Watcher.
+// Answered completes the record of the oldest unanswered statement, if a message of the type kind is what that
+// statement awaits. rows is the count in a CommandComplete. The client's output calls Answered as answers are written,
+// by the interface wire.Watcher.
 func (r *recorder) Answered(kind byte, rows uint64) {
 	if r.answered == len(r.entries) {
 		return
@@ -276,15 +284,15 @@ func (r *recorder) Answered(kind byte, rows uint64) {
 	}
 }
 
-// mark notes that the batch's mark is set here, so that a retry keeps the entries so far. All of them are answered by
-// then. mark gives them to the observer, except for the last one, which may still get the time or the error of the
-// commit.
+// mark notes that a retry goes back no further than here, and so keeps the statements recorded so far. All of them are
+// answered by then. mark adds them to the statistics, except for the last one, which may still get the time or the
+// error of the commit.
 func (r *recorder) mark() {
 	r.count(min(r.answered, max(len(r.entries)-1, 0)))
 	r.marked = len(r.entries)
 }
 
-// rewind drops the entries since the batch's mark, because their statements are retried.
+// rewind drops the records that were begun since the last call of mark, because their statements are retried.
 func (r *recorder) rewind() {
 	if len(r.entries) > r.marked {
 		r.retryBegan = r.entries[r.marked].began
@@ -293,9 +301,9 @@ func (r *recorder) rewind() {
 	r.answered = min(r.answered, r.marked)
 }
 
-// fail records that the batch has failed with err, and gives its entries to the observer. The error belongs to the
-// oldest unanswered statement, and the later ones are dropped, since a server skips them. If all are answered, it
-// belongs to the last one, or to a new entry if the failed message was of no statement.
+// fail records that the client's request has failed with err, and adds its statements to the statistics. The error
+// belongs to the oldest unanswered statement, and the later ones are dropped, since a server skips them. If all are
+// answered, it belongs to the last one, or to a new record if the failed message was of no statement.
 func (r *recorder) fail(err error) {
 	switch gone := r.client.gone(); {
 	case r.answered < len(r.entries):
@@ -338,8 +346,8 @@ func reasonOf(message string) string {
 	return strings.Clone(reason)
 }
 
-// end finishes a batch. It adds the time of the commit to the last statement, gives the answered entries to the
-// observer, and drops the others.
+// end finishes the records of a client's request, before its ReadyForQuery. It adds the time of the commit to the last
+// statement, adds the answered statements to the statistics, and drops the others.
 func (r *recorder) end() {
 	if n := len(r.entries); n > 0 && r.answered == n && !r.unrelated {
 		e := r.last()
@@ -352,8 +360,8 @@ func (r *recorder) end() {
 	r.retryBegan = time.Time{}
 }
 
-// count removes the first n entries, which must be answered. It computes their durations, and gives the observer those
-// that were executed or have failed.
+// count removes the n oldest records, whose statements must be answered. It computes their durations, and adds to the
+// statistics those that were executed or have failed.
 func (r *recorder) count(n int) {
 	for i := range n {
 		e := &r.entries[i]

@@ -23,8 +23,8 @@ var (
 	}
 	// errOversized keeps a statement from a replica because its answer has recently been too large.
 	errOversized = &replicas.Refusal{Outcome: sqlstats.ReplicaIneligible, Cause: replicas.ErrTooLarge}
-	// errShardNotCovered keeps a statement from a replica because its definitions were not validated for the shard that
-	// would run it.
+	// errShardNotCovered keeps a statement from a replica because the definitions of the tables and functions that it
+	// uses were not validated for the shard that would run it.
 	errShardNotCovered = &replicas.Refusal{
 		Outcome: sqlstats.ReplicaIneligible, Cause: errors.New("its table is paused, and is not on the home shard"),
 	}
@@ -38,7 +38,7 @@ var (
 
 // replicaRead has a replica (a standby of a shard) answer a SELECT for which the cache has no result.
 type replicaRead struct {
-	// w is the worker that serves the statement.
+	// w is the worker that serves the statement: the coroutine that reads the client's messages and answers them.
 	w *worker
 	// read is the lookup in the result cache whose Find has just returned without a hit.
 	read *results.Read

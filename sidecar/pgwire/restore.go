@@ -100,8 +100,8 @@ func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err 
 	return true, nil
 }
 
-// skips reports whether st concerns ringside's own objects, and so must be left out. head is the result of headOf for
-// st. skips also keeps track of the large object that the statements open, write and close.
+// skips reports whether st concerns ringside's own objects, and so must be left out. head has the first tokens of st,
+// as headOf returns them. skips also keeps track of the large object that the statements open, write and close.
 func (f *restoreFilter) skips(w *worker, st *exec.Statement, head string) (bool, error) {
 	if st.Plan.Own.IsAsInDump() {
 		return true, nil

@@ -12,23 +12,23 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// resultRead answers the last statement of a batch from a cached result or a replica, for one worker. After a miss it
-// stores the answer. Like cachedRead, it consumes no message and writes none until it has the answer, so the caller can
-// always send the statement to the shard instead.
+// resultRead answers the last statement before a ReadyForQuery from a cached result or a replica, for one worker. After
+// a miss it stores the answer. It consumes no message and writes none until it has the answer, so the caller can always
+// send the statement to the shard instead.
 type resultRead struct {
-	// w is the worker that owns this resultRead.
+	// w is the worker that owns this resultRead: the coroutine that reads the client's messages and answers them.
 	w *worker
 	// read looks results up in the cache, and stores them. It is nil until ready first reports true.
 	read *results.Read
 	// binding is the decoded Bind message of the statement that is looked up.
 	binding wire.Binding
-	// lookedUp is true once this attempt at the batch has made its lookup. It keeps the Bind that follows a Parse from
-	// being looked up again.
+	// lookedUp is true once this attempt at the client's request has looked a statement up in the result cache. It
+	// keeps the Bind that follows a Parse from being looked up again.
 	lookedUp bool
 }
 
-// applies reports whether st should be looked up: it is a SELECT that does not just deal with settings, the cluster
-// caches results, and this attempt at the batch has made no lookup yet.
+// applies reports whether st should be looked up in the result cache: it is a SELECT that does not just deal with
+// settings, the cluster caches results, and this attempt at the client's request has made no lookup yet.
 func (r *resultRead) applies(st *exec.Statement) bool {
 	return !r.lookedUp && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
 }
@@ -60,8 +60,8 @@ func (r *resultRead) query(st *exec.Statement) (served bool, err error) {
 	return served, err
 }
 
-// execute answers the rest of a batch from a cached result or a replica, if that rest is Bind, perhaps Describe,
-// Execute and Sync. It leaves the Sync unread. served is false if the primary must run st.
+// execute answers the client's messages up to Sync from a cached result or a replica, if they are Bind, perhaps
+// Describe, Execute and Sync. It leaves the Sync unread. served is false if the primary must run st.
 //
 // If parsed is true, the present message m is the Parse of st, which execute answers too. Otherwise m is the Bind.
 func (r *resultRead) execute(st *exec.Statement, m wire.Message, parsed bool) (served bool, err error) {
@@ -121,7 +121,7 @@ type sourcedResult struct {
 	fromReplica bool
 }
 
-// find looks q up in the result cache, and notes the outcome in the batch and in the statement's record. After a miss
+// find looks q up in the result cache, and notes the outcome for the transaction and for the statistics. After a miss
 // the client's output is captured, so that end can store the answer.
 func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	w := r.w
@@ -142,7 +142,8 @@ func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	return a, nil
 }
 
-// write gives the client the messages of result, counts the statement, and forbids a retry of the batch.
+// write gives the client the messages of result, counts the statement, and forbids a retry of the client's request,
+// since the client has its answer.
 func (r *resultRead) write(result *sourcedResult) {
 	w := r.w
 	counts := &w.e.counts
@@ -159,20 +160,22 @@ func (r *resultRead) write(result *sourcedResult) {
 	w.Out.Write(result.Messages)
 }
 
-// missed reports whether the batch's statement has missed, so that its answer may be stored.
+// missed reports whether the present statement was looked up in the result cache and not found, so that its answer may
+// be stored.
 func (r *resultRead) missed() bool { return r.lookedUp && r.read.Missed() }
 
-// confirm asks s whether the definitions that a missed statement uses are unchanged, without which its answer is not
-// stored. It is called right after the statement is sent to s, so that both share a round trip. Without a miss it does
-// nothing.
+// confirm asks s whether the tables and functions of a statement that has missed the cache are still defined as the
+// sidecar knows them, without which its answer is not stored. It is called right after the statement is sent to s, so
+// that both share a round trip. Without a miss it does nothing.
 func (r *resultRead) confirm(s *txn.Session) {
 	if r.missed() {
 		r.read.Confirm(s.Backend)
 	}
 }
 
-// confirmAll does what confirm does in all sessions of the transaction, after a statement that has run on several
-// shards. Unlike confirm, it waits for the replies.
+// confirmAll asks all sessions of the transaction whether the tables and functions of a statement that has missed the
+// cache are still defined as the sidecar knows them, without which its answer is not stored. It is called after a
+// statement that has run on several shards, and waits for the replies. Without a miss it does nothing.
 func (r *resultRead) confirmAll() error {
 	if !r.missed() {
 		return nil
@@ -184,8 +187,8 @@ func (r *resultRead) confirmAll() error {
 	return backend.SettleAll(sessions)
 }
 
-// end finishes the lookup of one attempt at a batch, if there was one. If the statement has missed and the attempt has
-// succeeded, end stores the answer in the cache.
+// end finishes the lookup in the result cache, if this attempt at the client's request has made one. If the statement
+// has missed and the attempt has succeeded, end stores the answer in the cache.
 func (r *resultRead) end(succeeded bool) {
 	if !r.lookedUp {
 		return
@@ -200,7 +203,7 @@ func (r *resultRead) end(succeeded bool) {
 }
 
 // shrink frees the buffers of r if they have grown beyond wire.MaxSpare, or if large is true, which says that the
-// worker has had a large message.
+// client has sent a large message.
 func (r *resultRead) shrink(large bool) {
 	if large || r.read != nil && r.read.Size() > wire.MaxSpare {
 		*r = resultRead{w: r.w}

@@ -16,7 +16,8 @@ import (
 
 // start routes the query st, and sends it to its session, behind whatever must come before it. b is its Bind, or nil if
 // it is a statement of a Query. The returned portal says where the query runs: in a session, or as an execution on
-// several shards. The caller must run a portal that has an execution or a watch.
+// several shards. If it runs on several shards, or its rows need a check of unique keys on other shards, the caller
+// must still run it.
 //
 // start does not wait for the answer, which is relayed as it arrives. txn.Transaction.Conclude waits for it at the end
 // of the batch, and commits.
@@ -24,8 +25,9 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	return w.startWith(st, b, backend.Relay)
 }
 
-// startWith routes and sends the query st as start does. use says whether the server's BindComplete is relayed to the
-// client or discarded.
+// startWith routes and sends the query st, whose Bind is b or nil, without waiting for the answer. Like start, it
+// returns the portal that says where st runs. use says whether the server's BindComplete is relayed to the client or
+// discarded.
 func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use) (portal, error) {
 	router := w.Router()
 	st, err := router.WithLastValues(st, b)
@@ -111,8 +113,8 @@ func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 	return s.BeforeStatement()
 }
 
-// validate returns the execution for st, a statement of a Query that runs on several shards. It first has the session
-// home check st and the client's rights, without running it.
+// validate returns the execution, not yet started, for st: a statement of a Query that runs on the several shards that
+// p names. It first has the session home check st and the client's rights, without running it.
 func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placement) (*exec.Execution, error) {
 	if st.Plan.Parameters > 0 {
 		return nil, sqlerr.Refuse(sqlerr.UndefinedParameter, "", "there is no parameter $%d", st.Plan.Parameters)

@@ -13,7 +13,7 @@ import (
 	"ringside/sidecar/pgwire/internal/schemas"
 )
 
-// Server is the SQL port. It accepts clients, has them log in, and hands each to one of its engines.
+// Server is the SQL port. It accepts clients, has them log in, and hands each to one of its event loops.
 type Server struct {
 	// cfg is the configuration as New was given it. The present values of what Reload changes are in access.
 	cfg Config
@@ -34,8 +34,8 @@ type Server struct {
 	// ready is closed when the server is listening.
 	ready chan struct{}
 
-	// logins tracks the goroutines of the connections that no engine has: logins, cancel requests, and clients of the
-	// console or of other databases.
+	// logins tracks the goroutines of the connections that no event loop serves: logins, cancel requests, and clients
+	// of the console or of other databases.
 	logins sync.WaitGroup
 	// loginCtx ends when the server drains or stops, which ends the goroutines in logins.
 	loginCtx context.Context

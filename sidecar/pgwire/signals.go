@@ -24,9 +24,9 @@ const (
 // errTerminated is the last message to a client that pg_terminate_backend disconnects.
 var errTerminated = sqlerr.Refuse(sqlerr.Shutdown, "", "terminating connection due to administrator command")
 
-// randomID returns a process id for a client of the engine with the index engine, of that number of engines. The id is
-// positive as an int4, and engines.of finds the engine by it. Being random, it is rarely that of another sidecar's
-// client, or of a client that has left.
+// randomID returns a process id for a client of one event loop. engine is the index of that loop, and engines is the
+// number of loops. The id is positive as an int4, and engines.of finds the loop by it. Being random, it is rarely that
+// of another sidecar's client, or of a client that has left.
 func randomID(engine, engines int) uint32 {
 	n := uint32(engines)
 	return (lowestID/n+1+rand.N((math.MaxInt32-lowestID)/n-2))*n + uint32(engine)

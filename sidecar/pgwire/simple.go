@@ -171,7 +171,8 @@ func positionAfter(before []byte, err error) error {
 }
 
 // callFunction serves a FunctionCall message, which drivers send for large objects. It forwards the message to a
-// session, unless the restore filter answers it. Like a Query, the message ends its batch.
+// session, unless it would restore one of ringside's own large objects from a dump. Like a Query, the message is
+// answered with ReadyForQuery.
 func (w *worker) callFunction(m wire.Message) error {
 	if err := w.drain(); err != nil {
 		return err

@@ -35,7 +35,8 @@ func (s *Server) startStats() {
 	}
 }
 
-// sampleCounts adds the sum of all engines' counters to the history, once in each sqlstats.SampleEvery, until ctx ends.
+// sampleCounts adds the sum of all event loops' counters to the history, once in each sqlstats.SampleEvery, until ctx
+// ends.
 func (s *Server) sampleCounts(ctx context.Context) {
 	for wait.Rest(ctx, sqlstats.SampleEvery) == nil {
 		parts, ok := gather(s.engines, func(e *engine) sqlstats.Snapshot { return sqlstats.Snapshot{Total: e.counts} })
@@ -58,8 +59,8 @@ func (s *Server) Stats() sqlstats.Snapshot {
 	return s.snapshots.latest
 }
 
-// Shapes returns the statistics of each statement shape, summed over all event loops. The table is empty if a loop does
-// not answer. Any goroutine may call it.
+// Shapes returns the statistics of each shape, which is a statement's text without its literals, summed over all event
+// loops. The table is empty if a loop does not answer. Any goroutine may call it.
 func (s *Server) Shapes() sqlstats.Shapes {
 	if !s.isReady() {
 		return sqlstats.Shapes{}

@@ -9,7 +9,8 @@ import (
 	"ringside/internal/sql/sqlerr"
 )
 
-// parametersOf returns how many parameter values the Bind of the control statement st must have.
+// parametersOf returns how many parameter values the Bind of st, a control statement such as SET or EXPLAIN (ROUTE),
+// must have.
 func parametersOf(st *exec.Statement) int {
 	if st.Is(plan.ExplainRoute) {
 		return max(len(st.Types), min(st.Plan.Parameters, math.MaxUint16))
@@ -51,7 +52,8 @@ type change struct {
 	was *exec.Statement
 }
 
-// bytes returns an estimate of the statements' memory, which counts each text twice: as it is, and as its shape.
+// bytes returns an estimate of the statements' memory, which counts each text twice: as it is, and as the copy without
+// literals that the scanner makes.
 func (s *statements) bytes() int {
 	if s.unnamed == nil {
 		return 2 * s.size

@@ -14,19 +14,20 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// maxPipelined is how many answers a session may owe before the worker waits for them.
+// maxPipelined is how many answers a session may owe before the sidecar waits for them, instead of reading more of the
+// client's messages.
 const maxPipelined = 4096
 
 // worker is a coroutine that serves one client for as long as that has something to do. It reads the client's messages
 // in order, and answers them. An idle worker is reused for other clients of its engine.
 type worker struct {
-	// Batch is the state of the batch under way, with the output to the client.
+	// Batch is the state of the messages that the next ReadyForQuery answers, with the output to the client.
 	txn.Batch
 	// co is the coroutine on which the worker's code runs.
 	co *task.Coroutine
-	// e is the engine that owns the worker.
+	// e is the event loop that owns the worker.
 	e *engine
-	// c is the client that the worker is serving. It is nil while the worker is a spare.
+	// c is the client that the worker is serving. It is nil while the worker is idle and kept for reuse.
 	c *client
 	// idle is true once the worker has finished all that its client had to do. It is false while the worker merely
 	// waits.
@@ -34,7 +35,8 @@ type worker struct {
 
 	// in buffers the client's messages.
 	in input
-	// mark is the position from which the present batch would be retried.
+	// mark is the position in the client's messages to which a retry would go back: the beginning of the present
+	// request, or its last Flush.
 	mark mark
 	// record makes the record of each statement, for the statistics.
 	record recorder
@@ -93,8 +95,8 @@ func (w *worker) reset() {
 	w.Recycle(large)
 }
 
-// serve is the worker's main loop. It greets a new client, and runs batches until the input is used up. If the client
-// is disconnected, serve ends its transaction and releases its sessions.
+// serve is the worker's main loop. It greets a new client, and answers its messages until the input is used up. If the
+// client is disconnected, serve ends its transaction and releases its sessions.
 func (w *worker) serve() {
 	defer w.recoverClient()
 	c := w.c
