@@ -36,41 +36,46 @@ type Audit struct {
 	// sharded.
 	tables []byte
 	// defines is true if the statement may run DDL, which the other shards then need too. The sidecar then keeps the
-	// statement, and waits for the audit's answer. Otherwise the shard raises any error by itself, in the statement's
-	// round trip.
+	// statement, and waits for the shard's report of what it has changed. Otherwise the shard raises any error by
+	// itself, in the statement's round trip.
 	defines bool
-	// hidden is true if the statement itself shows no DDL. Unless defines is set, the audit then fails if its code
-	// changes a definition.
+	// hidden is true if the statement itself shows no DDL. Unless defines is set, the statement then fails if a
+	// function or trigger that it runs changes a definition.
 	hidden bool
-	// catches is true if the statement's code may catch a unique violation.
+	// catches is true if a function, trigger or DO block that the statement runs may catch a unique violation.
 	catches bool
 	// request is a copy of the statement and its arguments, to be run on the other shards if it turns out to have run
 	// DDL. It is set only if defines is true.
 	request exec.Request
-	// mayMisread is true if the statement's code may read one of the forbidden tables, and so may fail for the lack of
-	// other shards' rows.
+	// mayMisread is true if a function or other code that the statement runs may read a table whose rows this shard
+	// does not have in full, and so may fail for the lack of other shards' rows.
 	mayMisread bool
-	// showsDDL is true if the text of the statement's code may contain DDL. DDL scans and locks tables too, which the
-	// audit must not take for a query.
+	// showsDDL is true if the text of a function or DO block that the statement runs may contain DDL. DDL scans and
+	// locks tables too, which must not be taken for a query.
 	showsDDL bool
-	// locks is the audit of the locks that the code takes, or nil if the statement needs none.
+	// locks checks after the statement that its functions have taken no lock on one shard that every shard needs. It is
+	// nil if the statement needs no such check.
 	locks *lockAudit
 }
 
 // Audits holds the audits of one transaction's statements, which may be bound long before they run. The zero value is
 // ready for use.
 type Audits struct {
-	// byStatement maps each statement that is bound in a session, and needs an audit, to that audit.
+	// byStatement maps each statement that is bound in a session, and needs an audit, to that audit: the check, after
+	// the statement, of which tables its functions have used and whether they have run DDL.
 	byStatement map[audited]*Audit
-	// last is the audit whose mark no other statement has followed in any session, so that its statement needs no new
-	// mark. It is nil if there is none.
+	// last is the audit, or check of a statement's effects, for which a shard has most recently saved its usage
+	// counters. They need not be saved again before that statement executes. It is nil if there is none, or if another
+	// statement has followed in any session.
 	last *Audit
-	// cursors is true if audited code has run on the home shard, where it may have opened a cursor.
+	// cursors is true if a function or other code whose use of tables is checked has run on the home shard, where it
+	// may have opened a cursor.
 	cursors bool
-	// runs lists the executions that may still fail because their code lacks other shards' rows.
+	// runs lists the executions of statements that may still fail because a function that they run sees only one
+	// shard's rows. NoteError matches errors against them.
 	runs []auditedRun
-	// lastFailed is the most recent audited execution that has failed and must be audited afterwards. It is zero if
-	// there is none.
+	// lastFailed is the most recent execution that has failed, perhaps because a function saw only one shard's rows.
+	// AuditFailed checks which tables it has used. It is zero if there is none.
 	lastFailed auditedRun
 }
 
@@ -109,12 +114,13 @@ func shardedTables(schema *bind.Schema) []byte {
 	return wire.Array(wire.OIDOID, each.Map(schema.ShardedOIDs(), wire.Int4))
 }
 
-// MayHaveCursors reports whether audited code may have opened a cursor. Such a cursor reads its tables at FETCH, which
-// then needs an audit too.
+// MayHaveCursors reports whether a function whose use of tables had to be checked may have opened a cursor. Such a
+// cursor reads its tables at FETCH, which then needs the same check.
 func (as *Audits) MayHaveCursors() bool { return as.cursors }
 
-// Begin registers a as the audit of st in s, and sends its mark. a is nil if st needs no audit. arguments are those of
-// the statement's Bind. Call Begin before the Bind of every statement.
+// Begin registers a as the audit of st in s: the check, after st, of which tables its functions have used and whether
+// they have run DDL. It has the shard save its usage counters for that check. a is nil if st needs no audit. arguments
+// are those of the statement's Bind. Call Begin before the Bind of every statement.
 func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte, a *Audit) {
 	as.endRun()
 	as.last = nil
@@ -136,7 +142,8 @@ func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte
 	as.mark(s, a)
 }
 
-// arguments encodes the arguments for one of the audit's SQL functions: a.tables, followed by more.
+// arguments encodes the arguments for one of the SQL functions that check a statement's use of tables: the forbidden
+// tables in a.tables, followed by more.
 func (a *Audit) arguments(more ...[]byte) []byte {
 	binary := []int16{wire.BinaryFormat}
 	return wire.Arguments{Formats: binary, Values: append([][]byte{a.tables}, more...)}.Encode(binary)
@@ -149,8 +156,8 @@ func (a *Audit) mark(s *backend.Backend) {
 	a.locks.mark(s)
 }
 
-// BeforeExecute sends the mark of st's audit again if other statements have run since the last one. Call it before each
-// Execute of a client's portal.
+// BeforeExecute has the shard save its usage counters again, if st's use of tables is to be checked and other
+// statements have run since they were saved. Call it before each Execute of a client's portal.
 func (as *Audits) BeforeExecute(s *backend.Backend, st *exec.Statement) {
 	a := as.byStatement[audited{s, st}]
 	if a != as.last {
@@ -169,7 +176,8 @@ type Finding struct {
 	Held bool
 
 	statementChanges
-	// audit is the audit that has produced the finding.
+	// audit is the check of the statement's effects that has produced the finding. It holds a copy of the statement for
+	// the other shards.
 	audit *Audit
 	// session is the session in which the statement has run.
 	session *backend.Backend
@@ -180,8 +188,9 @@ type Finding struct {
 // Defined reports whether the statement has run DDL.
 func (f Finding) Defined() bool { return f.shared || f.home }
 
-// End sends s the audit of st, if st has one. Call it after the statement, or after an Execute of it. It waits for the
-// answer only if the statement may have run DDL, and otherwise returns a zero Finding.
+// End has the shard of s check that the functions which st has run have used no forbidden table or lock, if Begin has
+// registered such an audit. Call it after the statement, or after an Execute of it. If st may have run DDL, End waits,
+// and returns what st has changed. Otherwise it returns a zero Finding at once, and the shard raises any error itself.
 func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	a := as.byStatement[audited{s, st}]
 	if a == nil {
@@ -213,8 +222,8 @@ type statementChanges struct {
 	wrote bool
 }
 
-// judgeDefinitions asks s what the statement since the mark has changed, and waits for the answer. It fails if the
-// statement has used one of the forbidden tables.
+// judgeDefinitions asks s what the statement has changed since the shard saved its counters (Audit.mark), and waits for
+// the answer. It fails if the statement has used one of the forbidden tables.
 func (a *Audit) judgeDefinitions(s *backend.Backend) (statementChanges, error) {
 	s.TakeRows()
 	s.Run(judgeDefinitionsStatement, a.arguments(), backend.Collect)
@@ -229,9 +238,9 @@ func (a *Audit) judgeDefinitions(s *backend.Backend) (statementChanges, error) {
 var errDefinesAndWrites = sqlerr.Refuse(sqlerr.NotSupported, "Give the DDL a statement or a DO block of its own.",
 	"the statement has changed both definitions, which every shard needs, and rows, so it cannot be repeated on each shard")
 
-// DefineAudited records the DDL that an audit has found inside code. It returns the Definition that runs the same
-// statement on the other shards of t, or nil if they are not to run it. It refuses DDL that has run on another shard
-// than the home shard, and may refuse DDL that comes with writes.
+// DefineAudited records the DDL that a function or DO block has run, as the shard has reported in f. It returns the
+// Definition that runs the same statement on the other shards of t, or nil if they are not to run it. It refuses DDL
+// that has run on another shard than the home shard, and may refuse DDL that comes with writes.
 func (c *Change) DefineAudited(f Finding, t *topology.Topology) (*Definition, error) {
 	c.noteInCode(f.audit.catches)
 	switch {
@@ -250,8 +259,8 @@ func (c *Change) DefineAudited(f Finding, t *topology.Topology) (*Definition, er
 	}, nil
 }
 
-// runOnOtherShard runs the audited statement in s, a session on another shard. It fails if the statement changes rows
-// there.
+// runOnOtherShard repeats in s, a session on another shard, the statement whose functions have run DDL on the home
+// shard. It fails if the statement changes rows there.
 func (a *Audit) runOnOtherShard(s *backend.Backend) error {
 	again := Audit{tables: noTables, defines: true}
 	again.mark(s)

@@ -25,7 +25,8 @@ type migration map[string]*shardMigration
 type shardMigration struct {
 	// before maps the name of each keyspace's table to the fingerprint of its definition before the commit.
 	before map[string]string
-	// flushed is the set of keyspaces, by name, that the commit's own report has already flushed.
+	// flushed is the set of keyspaces, by name, whose cached rows have all been invalidated already, because the shard
+	// has reported them with the commit.
 	flushed map[string]bool
 }
 

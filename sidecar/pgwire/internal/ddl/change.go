@@ -25,7 +25,8 @@ import (
 // By their polls alone, the sidecars' schemas would lack that DDL until some time after its commit. They would split
 // statements by the old columns, and let them run under a policy that reads rows of other shards.
 type Change struct {
-	// ran is true if the transaction has run a DDL statement, or an audit has found DDL in its code.
+	// ran is true if the transaction has run a DDL statement, or a function or DO block of it has been found to run
+	// DDL.
 	ran bool
 	// namedSharded is true if the DDL has named or created a sharded table. Names that the committed schema lacks may
 	// then lead to such a table.
@@ -33,7 +34,8 @@ type Change struct {
 
 	// mayReroute is true if the transaction has run DDL that may change how statements are routed.
 	mayReroute bool
-	// fence is the ID of the fence that the transaction has set, or "" if it has set none.
+	// fence is the ID of the fence that the transaction has set, or "" if it has set none. The fence stops, on all
+	// sidecars, the statements that name what the DDL is about to route differently.
 	fence string
 	// mayChangeCode is true if the DDL may have added or changed a function, an operator or a domain.
 	mayChangeCode bool
@@ -45,11 +47,13 @@ type Change struct {
 	changesDefaults bool
 	// everywhere is true if some of the DDL was meant for all shards, and not just for one that the client has named.
 	everywhere bool
-	// inCode is true if some of the DDL ran inside code, where only an audit has found it.
+	// inCode is true if some of the DDL ran inside a function or DO block, so that the sidecar has learned of it only
+	// by asking the shard afterwards.
 	inCode bool
-	// catches is true if code that has run DDL may catch a unique violation.
+	// catches is true if a function or DO block that has run DDL may catch a unique violation.
 	catches bool
-	// deferral tracks whether the DDL is simple enough to skip the review and the reload of the schemas.
+	// deferral tracks whether the DDL is simple enough to skip the validation before the commit, and the reload of the
+	// schemas.
 	deferral deferral
 	// results tracks whether the DDL must invalidate all cached results.
 	results resultToken
@@ -64,7 +68,8 @@ type Change struct {
 	migration migration
 }
 
-// Ran reports whether the transaction has run a DDL statement, or an audit has found DDL in its code.
+// Ran reports whether the transaction has run a DDL statement, or a function or DO block of it has been found to run
+// DDL.
 func (c *Change) Ran() bool { return c.ran }
 
 // MayReroute reports whether the transaction has run DDL that may change how statements are routed.
@@ -106,19 +111,19 @@ func (c *Change) NoteOwnCommits() {
 }
 
 // MayAddCode reports whether the DDL may have added code that changes a setting or a route. That is assumed of all DDL
-// that cannot be deferred.
+// but the simple kind after which the sidecars may keep their schemas.
 func (c *Change) MayAddCode() bool { return c.deferral.refused }
 
-// HasCreated reports whether the transaction's DDL has created a relation with this name. It is false if the DDL cannot
-// be deferred.
+// HasCreated reports whether the transaction's DDL has created a relation with this name. It is false if the DDL is not
+// of the simple kind after which the sidecars may keep their schemas, since names are tracked only for that.
 func (c *Change) HasCreated(name string) bool { return c.deferral.lag.HasCreated(name) }
 
 // catalogStatement describes the system catalogs as a client's session sees them, for Schemas.Uncommitted.
 var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
-// Follow records st if it is DDL. If earlier DDL of the transaction may have changed the policies or the code that st
-// meets, Follow amends route and returns p with the policies of the transaction's own schema. Otherwise it returns p
-// unchanged. Call it before sending each statement.
+// Follow records st if it is DDL. If earlier DDL of the transaction may have changed the row security policies or the
+// functions that st meets, Follow amends route and returns p with the policies of the transaction's own schema.
+// Otherwise it returns p unchanged. Call it before sending each statement.
 func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
@@ -176,8 +181,8 @@ func (c *Change) RefuseUnknownNames(
 	return nil
 }
 
-// noteInCode records that an audit has found DDL inside code. catches is true if that code may catch a unique
-// violation.
+// noteInCode records that a shard has reported DDL inside a function or DO block. catches is true if that code may
+// catch a unique violation.
 func (c *Change) noteInCode(catches bool) {
 	c.ran = true
 	c.mayReroute = true
@@ -211,8 +216,9 @@ func (c *Change) Schema(env Env) (*bind.Schema, error) {
 	return c.ownSchema, err
 }
 
-// BeforeCommit reviews the transaction's DDL, and sets a fence if the DDL changes how statements are routed. After an
-// error the transaction must not commit. The transaction must have a session on the home shard.
+// BeforeCommit validates the tables that the transaction's DDL results in. If the DDL changes how statements are
+// routed, it sets a fence, which stops those statements on all sidecars until AfterEnd. After an error the transaction
+// must not commit. The transaction must have a session on the home shard.
 func (c *Change) BeforeCommit(env Env) error {
 	if !c.mayReroute || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
 		return nil
@@ -289,8 +295,8 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 }
 
 // followTables updates the topology's records of the tables that the DDL has dropped or renamed, and warns the client
-// if that fails. It must precede publish, so that the fence keeps statements off these names until all sidecars route
-// them by the new records.
+// if that fails. It must precede publish, so that statements on these names stay blocked until all sidecars route them
+// by the new records.
 func (c *Change) followTables(env Env) {
 	t := env.Topology.Current()
 	oids := vacated(t, env.Schema, env.Schemas.Current(t))
@@ -327,8 +333,9 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 	return oids
 }
 
-// publish makes the other sidecars reload their schemas and lift the fence, and waits for them. It also warns the
-// client of each new bind.Policy. Call it after this sidecar has reloaded its own schema.
+// publish makes the other sidecars reload their schemas and let the statements run that the migration has blocked, and
+// waits for them. It also warns the client of each new row security policy for which statements may be refused. Call it
+// after this sidecar has reloaded its own schema.
 func (c *Change) publish(env Env) {
 	t := env.Topology.Current()
 	before := env.Schema

@@ -17,7 +17,8 @@ const maxDeferred = 2000
 // causes no reading of the system catalogs, either for a review or after its commit, so its cost does not grow with the
 // database.
 type deferral struct {
-	// refused is true once some DDL of the transaction cannot be deferred. The other fields are then zero.
+	// refused is true once some DDL of the transaction requires the sidecars to reload their schemas at its commit. The
+	// other fields are then zero.
 	refused bool
 	// statements lists the transaction's DDL so far, so that it can be evaluated again under a newer schema.
 	statements []definedUnder
@@ -38,11 +39,12 @@ type definedUnder struct {
 	path []string
 }
 
-// refuse records that the transaction's DDL cannot be deferred, as when too little is known of it.
+// refuse records that the transaction's DDL requires validation and a reload of the sidecars' schemas, as when too
+// little is known of it.
 func (d *deferral) refuse() { *d = deferral{refused: true} }
 
-// note adds st, which may change definitions, to the deferred DDL, or refuses the deferral if st does not qualify. Call
-// it before st runs.
+// note adds st, which may change definitions, to the DDL after which the sidecars may keep their schemas, or sets
+// d.refused if st does not qualify. Call it before st runs.
 func (d *deferral) note(env Env, st *plan.Statement) {
 	if st.Definition != nil && st.Definition.CallsUsers() {
 		env.Schemas.Want() // The function may change a setting, and then the other sidecars must learn of the DDL.
@@ -56,8 +58,9 @@ func (d *deferral) note(env Env, st *plan.Statement) {
 	d.evaluate(env, next)
 }
 
-// holds reports whether all DDL so far may be deferred. It evaluates the statements again if the sidecar's schema has
-// been replaced, since another migration may have changed a function that the DDL uses.
+// holds reports whether all DDL so far may be deferred, which means that the sidecars keep their schemas and only note
+// the outdated names. It evaluates the statements again if the sidecar's schema has been replaced, since another
+// migration may have changed a function that the DDL uses.
 func (d *deferral) holds(env Env) bool {
 	if d.refused {
 		return false
@@ -74,8 +77,8 @@ func (d *deferral) holds(env Env) bool {
 	return !d.refused
 }
 
-// evaluate adds the names that st outdates to d.outdated and d.lag. It refuses the deferral if st needs a new schema at
-// once, may change a table's record, or exceeds maxDeferred.
+// evaluate adds the names that st outdates to d.outdated and d.lag. It sets d.refused, so that the schemas are
+// reloaded, if st needs a new schema at once, may change a table's entry in the topology, or exceeds maxDeferred.
 func (d *deferral) evaluate(env Env, st definedUnder) {
 	if d.refused {
 		return

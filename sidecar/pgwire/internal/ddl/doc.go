@@ -49,8 +49,8 @@
 // # Audits
 //
 // Code is audited where any use of certain tables would be wrong. Those are sharded tables under a function on the home
-// shard, and home tables under a hinted call on another shard. The shard compares its counts of scans and changed rows
-// from before and after the statement. Locks would not show the use, since a block that catches an error releases them.
+// shard, and home tables under a hinted call on another shard. The shard's counters are those of scans and changed
+// rows. Locks would not show the use, since a block that catches an error releases them.
 // If the code has DDL, two stamps of the system catalogs are compared too: one for what every shard needs, and one for
 // home tables.
 //
@@ -62,11 +62,9 @@
 //
 // # Cached rows and results
 //
-// The fingerprints of the keyspaces' tables are compared around a client's DDL, and the client is answered only after
-// the flush. That includes DETACH PARTITION CONCURRENTLY, even if it fails halfway, renaming a schema or an enum's
-// value, and DDL in DO. DDL in a function is noticed by the server's statistics, so track_counts must be on, as it is
-// by default.
+// The fingerprints of the keyspaces' tables are compared around a client's DDL, to find the cached rows to flush. That
+// includes DETACH PARTITION CONCURRENTLY, even if it fails halfway, renaming a schema or an enum's value, and DDL in
+// DO. DDL in a function is noticed by the server's statistics, so track_counts must be on, as it is by default.
 //
-// Before DDL commits, the shard says whether any result can depend on it. Only then is the token of the system catalogs
-// invalidated.
+// Before DDL commits, the shard says whether any result can depend on it. Only then is the catalog token invalidated.
 package ddl

@@ -31,7 +31,7 @@ type Deps struct {
 	// name. If it is nil, DDL flushes only the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// ReadCatalogs runs a query that returns one value on a shard, in one of the sidecar's own sessions. If it is nil,
-	// migrations are not reviewed.
+	// DDL is not validated before its commit.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	// FollowTables updates the topology's records of tables that a migration has dropped, renamed or sharded. vacated
 	// maps the names to be updated to the tables' OIDs on the home shard. If it is nil, an operator must update the
@@ -42,8 +42,8 @@ type Deps struct {
 	// SetWriteIntents puts write intents on the cache entries that r names, so that readers neither use nor fill them
 	// until lift is called. It may be nil.
 	SetWriteIntents func(ctx context.Context, shard string, r *origin.Report) (lift func())
-	// EndCatalog invalidates the catalog token, and with it all cached results. It records in r when the client may be
-	// told of the commit. It is nil if no results are cached.
+	// EndCatalog invalidates all cached results, by invalidating the catalog token, a cache entry on which they all
+	// depend. It records in r when the client may be told of the commit. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
 	// MaxCommitAge is the age from which a shard stops a statement that was sent together with its COMMIT.
 	MaxCommitAge time.Duration
@@ -57,10 +57,11 @@ type Schemas interface {
 	Current(*topology.Topology) *bind.Schema
 	// Want makes the sidecar read the system catalogs from then on, even if routing does not need them.
 	Want()
-	// Defer records the names that deferred DDL has outdated. Current goes on returning the same schema until the next
-	// load.
+	// Defer records the names about which committed DDL has made the schema wrong, in place of a reload. Current goes
+	// on returning the same schema until the next load.
 	Defer(bind.Outdated)
-	// Lag returns what a result of Current may be wrong about because of deferred DDL, or nil.
+	// Lag returns what a result of Current may be wrong about because of DDL that was passed to Defer and has not been
+	// loaded yet, or nil.
 	Lag(*bind.Schema) *bind.Lag
 	// Uncommitted builds a transaction's own schema from what its session has returned: encoded for
 	// pgcatalog.ClientChangesSQL, and shardKeys for ringside.shard_keys.
@@ -86,8 +87,8 @@ type Client interface {
 	Warn(*pgconn.PgError)
 	// ReloadSchema waits until the sidecar has read the committed system catalogs again.
 	ReloadSchema() error
-	// RequireApart returns an error unless the sequence that the code uses is set apart, so that the code may allocate
-	// from each shard's own copy of it.
+	// RequireApart returns an error unless the sequence that the code uses is set apart, which means that the shards'
+	// copies give different values, so that the code may allocate from each shard's own copy of it.
 	RequireApart(bind.Code) error
 }
 

@@ -29,11 +29,12 @@ var (
 
 // auditedRun is one execution of an audited statement: the messages that follow its mark in a session.
 type auditedRun struct {
-	// audit is the statement's audit.
+	// audit is the check of which tables the statement's functions have used.
 	audit *Audit
 	// session is the session in which the statement runs.
 	session *backend.Backend
-	// mark receives the sidecar's copy of the mark, which an error would remove from the session.
+	// mark receives the sidecar's copy of the usage counters that the shard has saved before the statement. An error
+	// would remove them from the session.
 	mark *backend.Answer
 	// until is the position that follows the execution's last message. It is 0 while more messages may follow.
 	until backend.Position
@@ -44,8 +45,8 @@ type auditedRun struct {
 // answered reports whether the execution has ended, and the session has answered all its messages.
 func (r auditedRun) answered() bool { return r.until != 0 && r.session.Answering() >= r.until }
 
-// mark sends the mark of a to s. If the statement may fail for the lack of other shards' rows, it also asks for a copy
-// of the mark, and adds the execution to as.runs.
+// mark has the shard of s save its usage counters before the statement that a checks. If that statement may fail for
+// the lack of other shards' rows, mark also asks for a copy of the counters, and adds the execution to as.runs.
 func (as *Audits) mark(s *backend.Backend, a *Audit) {
 	a.mark(s)
 	if a.mayMisread {
@@ -61,8 +62,8 @@ func (as *Audits) endRun() {
 	}
 }
 
-// NoteError remembers the audited execution to which the error pg belongs, if the lack of other shards' rows may have
-// caused it. The event loop calls it for each error of the transaction's sessions, as the error arrives.
+// NoteError remembers the execution of a statement to which the error pg belongs, if the lack of other shards' rows may
+// have caused it. The event loop calls it for each error of the transaction's sessions, as the error arrives.
 func (as *Audits) NoteError(s *backend.Backend, pg *pgconn.PgError) {
 	const cancelled, raisedByCode = "57014", "P0"
 	for _, r := range as.runs {
@@ -81,16 +82,16 @@ func (as *Audits) NoteError(s *backend.Backend, pg *pgconn.PgError) {
 	}
 }
 
-// Suspects reports whether err comes from an audited statement that may have failed for the lack of other shards' rows.
-// The caller must then call AuditFailed.
+// Suspects reports whether err comes from a statement that may have failed because a function that it ran saw only one
+// shard's rows. The caller must then call AuditFailed.
 func (as *Audits) Suspects(err error) bool {
 	r := as.lastFailed
 	return r.err != nil && errors.Is(err, r.err) && r.session.Status() == wire.StatusFailed
 }
 
-// AuditFailed runs the audit that the server has skipped because the statement failed with err. It returns the audit's
-// refusal if the code has used a forbidden table, and otherwise err. The caller must have rolled the statement back,
-// and kept its session in a transaction block.
+// AuditFailed asks the shard which tables a statement has used before it failed with err. It returns a refusal if the
+// statement's functions have used a table whose rows that shard does not have in full, and otherwise err. The caller
+// must have rolled the statement back, and kept its session in a transaction block.
 func (as *Audits) AuditFailed(err error) error {
 	r := as.lastFailed
 	as.lastFailed = auditedRun{}

@@ -37,41 +37,46 @@ const (
 // FenceMessage sets or lifts a fence on all sidecars, between which it travels as JSON. A message without words follows
 // every migration: the receiver reads the system catalogs again, and then lifts the fence, if there is one.
 type FenceMessage struct {
-	// ID identifies the fence. It is random, and the same in all messages on one transaction's fence. It is empty if
-	// there is no fence.
+	// ID identifies the fence, a migration's temporary block of certain statements on all sidecars. It is random, and
+	// the same in all messages on one transaction's fence. It is empty if there is no fence.
 	ID string `json:"id"`
 	// Words sets the fence: it stops the statements that contain one of these words (see bind.Schema.Rerouted).
 	Words []string `json:"words"`
-	// Writers is true if the fence stops only statements that write, as a new unique index requires.
+	// Writers is true if a statement that contains one of Words is stopped only if it writes, as a new unique index
+	// requires.
 	Writers bool `json:"writers,omitempty"`
-	// Watched is sent before the DDL of a new unique index. Writes that contain one of these words then have their rows
-	// checked whatever the schema says, so that the fence need not stop those that queue behind the DDL.
+	// Watched lists words from the names of tables that are about to get a unique index. It is sent before that DDL.
+	// Writes that contain one of these words then have their rows checked for uniqueness whatever the schema says, so
+	// that those which queue behind the DDL need not be stopped.
 	Watched []string `json:"watched,omitempty"`
 	// Defaults is true after DDL that may have changed the default settings of a role or the database. A session gets
 	// those only at its start, so the receiver replaces its sessions.
 	Defaults bool `json:"defaults,omitempty"`
-	// Outdated lists the names that deferred DDL has outdated, and spares the receiver reading the system catalogs. It
-	// is nil in other messages. A release that does not know the field ignores it, and reads the catalogs.
+	// Outdated lists the names about which simple DDL has made the sidecars' schemas wrong, and spares the receiver
+	// reading the system catalogs. It is nil in other messages. A release that does not know the field ignores it, and
+	// reads the catalogs.
 	Outdated *bind.Outdated `json:"outdated,omitempty"`
 }
 
-// Lifts reports whether the message has no words to fence or to watch, and so ends the fence with its ID after a
-// migration.
+// Lifts reports whether the message announces the end of a migration, so that the statements which were stopped under
+// its ID may run again. Such a message has neither Words nor Watched.
 func (m FenceMessage) Lifts() bool { return len(m.Words)+len(m.Watched) == 0 }
 
 // Fences holds the fences that are in force on one event loop.
 type Fences struct {
-	// runner runs the timers that end the fences which are never lifted.
+	// runner runs the timers that end a migration's block of statements if the migration never lifts it.
 	runner *task.Runner
-	// expireSchema makes the sidecar discard its schema. It is called when a fence expires, since the migration may
-	// have committed unannounced.
+	// expireSchema makes the sidecar discard its schema. It is called when a fence, a migration's block of certain
+	// statements, expires, since the migration may have committed unannounced.
 	expireSchema func()
-	// words maps the ID of each fence that stops both reads and writes to its words.
+	// words maps the ID of each fence, a migration's block of certain statements, to words from the names of tables and
+	// functions. Reads and writes that contain one of the words are stopped.
 	words map[string][]string
-	// writers maps the ID of each fence that stops only writes (FenceMessage.Writers) to its words.
+	// writers maps the ID of each fence that blocks only writes during a migration (FenceMessage.Writers) to words from
+	// table names. Writes that contain one of the words are stopped.
 	writers map[string][]string
-	// watched maps a fence's ID to the words whose writes must have their rows checked for a new unique index
-	// (FenceMessage.Watched).
+	// watched maps the ID of a migration's fence to words from table names. Writes that contain one of them must have
+	// their rows checked for a new unique index (FenceMessage.Watched).
 	watched map[string][]string
 }
 
@@ -89,12 +94,14 @@ func NewFences(runner *task.Runner, expireSchema func()) *Fences {
 type Routed struct {
 	// statements lists the transaction's different statements other than DDL, up to MaxRouted.
 	statements []*plan.Statement
-	// unwatched lists the statements that write and contained no word of FenceMessage.Watched when they were routed, up
-	// to MaxRouted. A fence for writers concerns only these.
+	// unwatched lists the writes, up to MaxRouted, that were routed without the extra check for a unique index that is
+	// being built (FenceMessage.Watched). A migration that stops writers concerns only these.
 	unwatched []*plan.Statement
-	// watched is true if the last routed statement writes, and contains a word of FenceMessage.Watched.
+	// watched is true if the last routed statement writes, and names a table that may be getting a unique index
+	// (FenceMessage.Watched).
 	watched bool
-	// outdated is true if a fence that concerns the transaction has been set since its last statement was routed.
+	// outdated is true if, since the transaction's last statement was routed, a migration has announced that it may
+	// change the routing of one of the transaction's statements.
 	outdated bool
 }
 
@@ -105,11 +112,12 @@ func (r *Routed) Statements() []*plan.Statement { return r.statements }
 // Overflowed reports whether the transaction has reached MaxRouted statements, so that Statements may lack some.
 func (r *Routed) Overflowed() bool { return len(r.statements) == MaxRouted }
 
-// Watched reports whether the last routed statement writes, and contains a word of FenceMessage.Watched. Its rows must
-// then be checked for a unique index that the schema may lack.
+// Watched reports whether the last routed statement writes, and names a table that may be getting a unique index
+// (FenceMessage.Watched). Its rows must then be checked for a unique index that the schema may lack.
 func (r *Routed) Watched() bool { return r.watched }
 
-// Outdated reports whether a fence that concerns the transaction has been set since its last statement was routed.
+// Outdated reports whether, since the transaction's last statement was routed, a migration has announced that it may
+// change the routing of one of the transaction's statements.
 func (r *Routed) Outdated() bool { return r.outdated }
 
 // Recycled returns an empty Routed for the next transaction, which reuses the memory of r.
@@ -124,8 +132,9 @@ func FencedOn(shard string) error {
 	return sqlerr.Conflict(shard, "a migration is changing what the statement names")
 }
 
-// SetFence sets a fence on all sidecars. It returns when none runs a statement that contains one of the words, and that
-// was routed by the current schema. If writers is true, the fence stops only writes. AfterEnd lifts the fence.
+// SetFence makes all sidecars stop the statements that contain one of the words, which come from the names that the DDL
+// reroutes. It returns when no sidecar runs such a statement that was routed by the current schema. If writers is true,
+// the fence stops only writes. AfterEnd lifts the fence.
 //
 // A sidecar does not abort a statement that was sent together with its COMMIT, since the shard would commit it
 // nonetheless. So SetFence waits, while the transaction keeps its locks, until the shard is sure to stop such a
@@ -138,18 +147,19 @@ func (c *Change) SetFence(env Env, words []string, writers bool) {
 	})
 }
 
-// WatchWriters makes all sidecars check the rows of the writes that contain one of the words, until the fence is
-// lifted. Call it before the DDL of a new unique index (see FenceMessage.Watched).
+// WatchWriters makes all sidecars check the uniqueness of the rows written by statements that contain one of the words,
+// until LiftFence. Call it before the DDL of a new unique index (see FenceMessage.Watched).
 func (c *Change) WatchWriters(env Env, words []string) {
 	c.fence = cmp.Or(c.fence, rand.Text())
 	env.broadcast(FenceMessage{ID: c.fence, Watched: words})
 }
 
-// LiftFence makes all sidecars read the system catalogs again and lift the transaction's fence, if there is one. It
-// waits for them.
+// LiftFence makes all sidecars read the system catalogs again and lift the transaction's fence, if there is one, so
+// that the statements which SetFence has stopped may run. It waits for them.
 func (c *Change) LiftFence(env Env) { env.broadcast(FenceMessage{ID: c.fence}) }
 
-// HasSent reports whether m is about this transaction's own fence.
+// HasSent reports whether m has the ID of this transaction's own fence, its block of statements on all sidecars, and so
+// does not come from another migration.
 func (c *Change) HasSent(m FenceMessage) bool { return c.fence == m.ID }
 
 // broadcast sends m to all sidecars, this one included, and returns when all that answer have received it.
@@ -158,8 +168,8 @@ func (env Env) broadcast(m FenceMessage) {
 	env.Task.Offload(func(ctx context.Context) { env.Broadcast(ctx, encoded) })
 }
 
-// Apply sets or lifts the fence that m describes on this event loop. The caller must then call Routed.MeetFence for its
-// other transactions.
+// Apply sets or lifts the fence that m describes on this event loop: a migration's block of the statements that contain
+// certain words. The caller must then call Routed.MeetFence for its other transactions.
 func (f *Fences) Apply(m FenceMessage) {
 	if len(m.Watched) > 0 {
 		f.watched[m.ID] = append(f.watched[m.ID], m.Watched...)
@@ -185,8 +195,9 @@ func (f *Fences) Apply(m FenceMessage) {
 	})
 }
 
-// MeetFence reports whether the new fence m concerns a statement that the transaction has routed, so that the caller
-// must abort the transaction. If so, it marks r as outdated. effects are those of the transaction.
+// MeetFence reports whether m, a migration's new block of statements with certain words, concerns a statement that the
+// transaction has routed, so that the caller must abort the transaction. If so, it marks r as outdated. effects are
+// those of the transaction.
 func (r *Routed) MeetFence(m FenceMessage, effects bind.Effects) bool {
 	if len(m.Words) == 0 || (m.Writers && !effects.Has(bind.Writes)) {
 		return false
@@ -203,8 +214,8 @@ func (r *Routed) MeetFence(m FenceMessage, effects bind.Effects) bool {
 	return true
 }
 
-// Route records st in r as being routed, and reports whether the fences let it pass. DDL always passes, and is not
-// recorded.
+// Route records st in r as being routed, and reports whether it may run, which it may not while a migration blocks a
+// name in it. DDL always passes, and is not recorded.
 func (f *Fences) Route(r *Routed, st *plan.Statement) bool {
 	r.outdated = false
 	if st.Kind == plan.DDL {
@@ -219,7 +230,8 @@ func (f *Fences) Route(r *Routed, st *plan.Statement) bool {
 	return !f.Stops(st)
 }
 
-// Stops reports whether a fence that is in force forbids running st.
+// Stops reports whether st must not run because a fence is in force: a migration is changing a table or function that
+// st names.
 func (f *Fences) Stops(st *plan.Statement) bool {
 	unchecked := st.Effects.Has(bind.Writes) && namesAny(st, f.writers) && !namesAny(st, f.watched)
 	return st.Kind != plan.DDL && (unchecked || namesAny(st, f.words))

@@ -18,9 +18,10 @@ var (
 // server's whole lock table, so only code that contains the keywords of such a lock gets one. The methods of a nil
 // *lockAudit send nothing.
 type lockAudit struct {
-	// tables is true if the audit looks for table locks that stop the writes of a sharded table.
+	// tables is true if the statement must fail if it has taken table locks that stop the writes of a sharded table.
 	tables bool
-	// rows is true if the audit looks for row locks that stop new children of a reference table.
+	// rows is true if the statement must fail if it has taken row locks in a reference table that keep other rows from
+	// referring to the locked ones.
 	rows bool
 }
 

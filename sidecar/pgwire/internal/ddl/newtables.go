@@ -41,11 +41,11 @@ var hasRowStatement = wire.Own(`select ringside.has_stray_row($1, $2)
 type newTables struct {
 	// expected is true if a DDL statement of the transaction may have added a foreign key.
 	expected bool
-	// asOf is the transaction's own schema after the last search for tables to shard, or nil before the first. No
-	// search is needed while it is current.
+	// asOf is the schema with the transaction's uncommitted DDL, as it was after the last search for tables to shard,
+	// or nil before the first. No search is needed while it is current.
 	asOf *bind.Schema
-	// guarded lists the tables that the transaction has sharded by giving them the guard. A rollback to a savepoint may
-	// have undone that for some.
+	// guarded lists the tables that the transaction has sharded by giving them the guard, which refuses rows that
+	// belong on another shard. A rollback to a savepoint may have undone that for some.
 	guarded []check.NewTable
 }
 
@@ -80,9 +80,10 @@ func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	return len(tables) > 0, err
 }
 
-// shardNewTables finds the tables that the migration's DDL requires to be sharded, gives them the guard on every shard,
-// and returns them. It refuses the migration if their rows or a running move prevent that. While the home shard has all
-// rows, the foreign keys hold without sharding, so then it shards no table if one of them has rows.
+// shardNewTables finds the tables that the migration's DDL requires to be sharded, and returns them. On every shard it
+// gives them the guard, which refuses rows that belong on another shard. It refuses the migration if their rows or a
+// running move prevent that. While the home shard has all rows, the foreign keys hold without sharding, so then it
+// shards no table if one of them has rows.
 func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	if err := r.loadCommitted(env); err != nil {
 		return nil, err

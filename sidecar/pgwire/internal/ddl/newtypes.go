@@ -18,8 +18,8 @@ var userTypesStatement = wire.Own("select convert_to((" + pgcatalog.UserTypesSQL
 // fills it. Each shard has its own OID for such a type, and only the transaction's session there can tell it. That
 // session must be asked before the statement, since it is busy by the time an unknown OID appears in its answer.
 type newTypes struct {
-	// asOf is the transaction's own schema when the sessions were last asked for their types, or nil if they never
-	// were.
+	// asOf is the schema with the transaction's uncommitted DDL, as it was when the sessions were last asked for their
+	// types, or nil if they never were.
 	asOf *bind.Schema
 }
 

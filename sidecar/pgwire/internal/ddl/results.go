@@ -21,14 +21,16 @@ const KeepsResultsNotice = "ringside_results"
 type resultToken struct {
 	// keptOn lists the shards that have sent KeepsResultsNotice, whose DDL leaves the cached results valid.
 	keptOn []string
-	// due is true if the catalog token must be invalidated when the transaction ends.
+	// due is true if the catalog token, the cache entry on which all cached results depend, must be invalidated when
+	// the transaction ends.
 	due bool
-	// lift removes the transaction's write intent from the catalog token. It is nil if the transaction has set none.
+	// lift removes the transaction's write intent from the catalog token, so that results may be served and stored
+	// again. It is nil if the transaction has set none.
 	lift func()
 }
 
-// noteStatement marks the catalog token for invalidation if the DDL statement st may commit by itself, since no shard
-// is asked about such a statement. Mere maintenance is exempt. Call it before st runs.
+// noteStatement marks all cached results for invalidation at the transaction's end if the DDL statement st may commit
+// by itself, since no shard is asked about such a statement. Mere maintenance is exempt. Call it before st runs.
 func (r *resultToken) noteStatement(st *plan.Statement) {
 	mayCommit := st.Effects.Has(bind.NoTransaction) || st.Unparsed
 	if mayCommit && !st.Maintains {
@@ -40,10 +42,9 @@ func (r *resultToken) noteStatement(st *plan.Statement) {
 // cached results.
 func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.results.keptOn, shard) }
 
-// SetCatalogIntent puts a write intent on the catalog token, if the DDL that the named shard is about to commit
-// concerns cached results. Call it after that shard's report. No result is then served or stored until the token is
-// invalidated.
-// This could happen otherwise:
+// SetCatalogIntent suspends the use of cached results, if the DDL that the named shard is about to commit concerns
+// cached results. Call it after that shard's report. It puts a write intent on the catalog token, the cache entry on
+// which all results depend, so that none is served or stored until the token is invalidated. Without that:
 //
 //  1. The DDL makes a view read table B, and commits.
 //  2. A reader that still has the old definition of the view gets B's rows, and stores them without B's token.
@@ -83,8 +84,9 @@ func (c *Change) SuspendResults(env Env) {
 	}
 }
 
-// setIntent puts a write intent on the catalog token, unless the transaction has one there or no results are cached. In
-// any case it marks the token for invalidation.
+// setIntent keeps all sidecars from serving or storing results. It puts a write intent on the catalog token, the cache
+// entry on which all results depend, unless the transaction has one there or no results are cached. In any case it
+// marks the token for invalidation.
 func (r *resultToken) setIntent(env Env) {
 	r.due = true
 	t := env.Topology.Current()
@@ -96,9 +98,9 @@ func (r *resultToken) setIntent(env Env) {
 	env.Task.Offload(func(ctx context.Context) { r.lift = env.SetWriteIntents(ctx, t.Home(), &report) })
 }
 
-// invalidate removes the write intent and invalidates the catalog token, if that is due. Call it when the transaction
-// has ended. The report says when the client may be told. From then on, no sidecar serves a result that the DDL has
-// outdated.
+// invalidate invalidates all cached results if the transaction's DDL requires it, and ends the suspension of caching
+// that setIntent has begun. Call it when the transaction has ended. The report says when the client may be told. From
+// then on, no sidecar serves a result that the DDL has outdated.
 func (r *resultToken) invalidate(env Env) (report origin.Report, err error) {
 	if r.due && env.EndCatalog != nil {
 		env.Task.Offload(func(ctx context.Context) {

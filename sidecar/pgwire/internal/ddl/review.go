@@ -60,8 +60,9 @@ func (r *review) loadCommitted(env Env) (err error) {
 }
 
 // validate returns a refusal with SQLSTATE 0A000 if the transaction's DDL must not commit, and warns the client of
-// lesser findings. It also gives the guard to partitions that the DDL has detached. own is the transaction's own
-// schema, and hidden is true if code has run some of the DDL.
+// lesser findings. It also keeps the partitions that the DDL has detached sharded, by giving each the guard that
+// refuses rows of other shards. own is the schema with the uncommitted DDL, and hidden is true if a function or DO
+// block has run some of the DDL.
 func (r *review) validate(env Env, own *bind.Schema, hidden bool) error {
 	if err := cmp.Or(r.loadCommitted(env), r.validateCode(env, own)); err != nil {
 		return err
@@ -112,9 +113,9 @@ func refuseMigration(fix, format string, args ...any) error {
 	return err
 }
 
-// validateCode refuses a migration that adds code for which the sidecar would have to refuse writes that work without
-// it.
-// It only warns of code that needs its statement to stay on one shard. own is the transaction's own schema.
+// validateCode refuses a migration that adds code, such as a trigger or a default, for which the sidecar would have to
+// refuse writes that work without it. It only warns of code that needs its statement to stay on one shard. own is the
+// schema with the transaction's uncommitted DDL.
 func (r *review) validateCode(env Env, own *bind.Schema) error {
 	added := check.AddedCode(env.Schema.Code(), own.Code())
 	if len(added) > 0 { // The schema may lack code that was just created directly on the shards.
@@ -134,8 +135,8 @@ func (r *review) validateCode(env Env, own *bind.Schema) error {
 	return nil
 }
 
-// report returns the error for the first finding that refuses a migration. If there is none, it warns the client of
-// each finding.
+// report returns the error for the first finding, a problem that package check has found in the tables, that forbids
+// the commit. If there is none, it warns the client of each finding.
 func (r *review) report(env Env, found []check.Finding) error {
 	if i := slices.IndexFunc(found, check.Finding.RefusesMigration); i >= 0 {
 		return refuseMigration(found[i].MigrationCure(), "%s", found[i].Message)
@@ -160,8 +161,9 @@ func (r *review) compare(env Env, home, other *check.Placed) error {
 	return r.report(env, check.Added(check.Differences(r.before.Shard, was.Shard, r.before.Layout), found))
 }
 
-// compareDefinitions refuses a migration that makes the shared definitions differ between the home shard, whose session
-// is first, and another shard. It is needed after DDL inside code, which may have taken another path on each shard.
+// compareDefinitions refuses a migration that makes the definitions that every shard needs alike differ between the
+// home shard, whose session is first, and another shard. It is needed after DDL inside a function or DO block, which
+// may have taken another path on each shard.
 func (r *review) compareDefinitions(env Env, sessions []*backend.Backend) error {
 	values, err := describeIn(sessions, sharedDefinitionsStatement)
 	if err != nil {
@@ -217,7 +219,7 @@ func tryLink(sessions []*backend.Backend, link *pgcatalog.ForeignKey) error {
 }
 
 // findStrayRows refuses the migration if one of the tables has a row on a shard where it does not belong. The tables
-// are those whose rows no guard has checked.
+// are those whose rows have not been checked against their shard keys as they were written.
 func (r *review) findStrayRows(sessions []*backend.Backend, tables []check.Sharded) error {
 	for _, table := range tables {
 		switch shard, err := findRow(sessions, strayRowStatement, table); {

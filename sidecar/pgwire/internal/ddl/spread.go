@@ -53,10 +53,11 @@ type Definition struct {
 	home *backend.Backend
 	// send runs the statement in the given session, and waits for its answer.
 	send func(*backend.Backend) error
-	// begin is the statement that LockReferences runs: beginDefinitionStatement, or resumeDefinitionStatement if code
-	// has already run the DDL.
+	// begin is the statement that LockReferences runs to keep the copies of the reference tables fixed during the DDL:
+	// beginDefinitionStatement, or resumeDefinitionStatement if code has already run the DDL.
 	begin *wire.Statement
-	// remoteEffects holds the effects that the statement has on the sessions of the other shards.
+	// remoteEffects holds the effects that the statement has on the sessions of the other shards, such as changing
+	// definitions. The transaction records them for its commit.
 	remoteEffects bind.Effects
 	// mayFillSharded is true if the statement may fill a column of a sharded table. It must then not call nextval on
 	// the other shards, whose own copies of a sequence would give duplicate values.

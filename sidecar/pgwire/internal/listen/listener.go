@@ -29,7 +29,7 @@ const (
 // Client is the connection of a client that listens.
 type Client interface {
 	// Notify sends the NotificationResponse m to the client. from is the client's own session that has received it, or
-	// nil if it came through a relay or was held back during a change of source.
+	// nil if it came through a relay, a shared listening session, or was held back during a switch between the two.
 	Notify(from *backend.Backend, m wire.Message)
 	// Disconnect closes the client's connection, and gives it reason as the error.
 	Disconnect(reason *pgconn.PgError)
@@ -46,8 +46,8 @@ type Session interface {
 	// ReadLastValues asks the session for the client's values of currval and lastval, so that the client keeps them
 	// without the session. It reports whether it has sent anything.
 	ReadLastValues() bool
-	// GiveAway takes the session from its client, to become a relay. From then on receive gets the session's notices,
-	// notifications and ParameterStatus messages.
+	// GiveAway takes the session from its client, to become a relay, which listens on behalf of many clients. From then
+	// on receive gets the session's notices, notifications and ParameterStatus messages.
 	GiveAway(receive func(wire.Message))
 }
 
@@ -57,18 +57,20 @@ type Login struct {
 	ID uint32
 	// User is the role that the client has logged in as.
 	User string
-	// OneShard is true if the client has named a shard with its database. It then gets no relays on the other shards.
+	// OneShard is true if the client has named a shard with its database. It then gets no notifications from the other
+	// shards.
 	OneShard bool
 }
 
 // Listener is the LISTEN state of one client. It must not be copied once it is in use.
 type Listener struct {
 	Login
-	// relays holds the relays of the client's event loop.
+	// relays holds the event loop's relays, the sessions that listen on behalf of many clients.
 	relays *Relays
 	// client is the connection to which notifications are sent.
 	client Client
-	// task is the client's task, which waits during a change of source.
+	// task is the client's task, which waits while its notifications are switched between its own session and a shared
+	// one.
 	task *task.Task
 
 	// channels lists the channels that the client listens to as of its last transaction, sorted.
@@ -78,37 +80,41 @@ type Listener struct {
 	// listenOnly is true if the client has channels, and LISTEN is the only state in its session.
 	listenOnly bool
 
-	// relay is the relay on the home shard to which the client is subscribed, or nil. The subscription continues while
-	// the client uses its own session.
+	// relay is the shared listening session on the home shard to which the client is subscribed, or nil. The
+	// subscription continues while the client uses its own session.
 	relay *relay
-	// joined lists the channels for which the client is subscribed to relay. They are its channels as of its last
-	// HandOver.
+	// joined lists the channels for which the client is subscribed to relay, the shared listening session. They are its
+	// channels as of its last HandOver.
 	joined []string
-	// relayed is true if the client gets the home shard's notifications from relay, and false if it gets them from its
-	// own session.
+	// relayed is true if the client gets the home shard's notifications from relay, the shared listening session, and
+	// false if it gets them from its own session.
 	relayed bool
-	// change is the change between the relay and the client's own session that is in progress, or nil.
+	// change is the switch in progress of the client's notifications between a shared listening session and its own, or
+	// nil.
 	change *sourceChange
 }
 
 // sourceChange is the state of a change of a client's source, from a relay to its own session or back.
 type sourceChange struct {
-	// mark is the payload of the notification at which the new source takes over.
+	// mark is the payload of the notification that marks the switch: the client gets earlier notifications from the old
+	// session, and later ones from the new.
 	mark string
-	// oldEnded is true once the old source has received the mark.
+	// oldEnded is true once the session that has supplied the client's notifications so far has received the special
+	// notification that marks the switch.
 	oldEnded bool
-	// newBegun is true once the new source has received the mark.
+	// newBegun is true once the session that is to supply the client's notifications has received the special
+	// notification that marks the switch.
 	newBegun bool
-	// ahead holds the notifications that the new source has received after the mark. The client gets them when the old
-	// source has reached the mark too.
+	// ahead holds the notifications that the new session has received after the one that marks the switch. The client
+	// gets them when the old session has reached that mark too, which keeps them in order.
 	ahead []wire.Message
 	// aheadBytes is the total size of the messages in ahead.
 	aheadBytes int
 }
 
 // Learn records the channels to which s, the client's session on the home shard, has said that it listens. otherState
-// is true if s also has session state other than LISTEN. If the channels have changed, Learn waits until the relays of
-// the other shards listen to them.
+// is true if s also has session state other than LISTEN. If the channels have changed, Learn waits until the shared
+// sessions on the other shards listen to them.
 func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool) {
 	slices.Sort(channels)
 	l.channels = channels
@@ -117,8 +123,8 @@ func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool)
 	l.relays.listen(l, channels)
 }
 
-// Forget drops all of the client's channels, and unsubscribes it from the relays. It sends no UNLISTEN to the sessions
-// that the client holds.
+// Forget drops all of the client's channels, and unsubscribes it from the shared listening sessions. It sends no
+// UNLISTEN to the sessions that the client holds.
 func (l *Listener) Forget() {
 	l.leave()
 	*l = l.relays.Listener(l.Login, l.client, l.task)
@@ -131,7 +137,7 @@ func (l *Listener) Remove() {
 	l.leave()
 }
 
-// leave unsubscribes the client from its relay on the home shard, if it has one.
+// leave unsubscribes the client from its relay, the shared listening session on the home shard, if it has one.
 func (l *Listener) leave() {
 	if r := l.relay; r != nil {
 		r.unsubscribe(l, l.joined)
@@ -142,15 +148,17 @@ func (l *Listener) leave() {
 	}
 }
 
-// Listens reports whether the client has channels, or is still subscribed to a relay on the home shard.
+// Listens reports whether the client has channels, or is still subscribed to a shared listening session on the home
+// shard.
 func (l *Listener) Listens() bool { return len(l.channels) > 0 || l.relay != nil }
 
-// NeedsTakeOver reports whether the client gets the named shard's notifications from a relay in place of its own
-// session. A session on that shard must then go through TakeOver before a transaction uses it.
+// NeedsTakeOver reports whether the client gets the named shard's notifications from a relay, a shared listening
+// session, in place of its own session. A session on that shard must then go through TakeOver before a transaction uses
+// it.
 func (l *Listener) NeedsTakeOver(shard string) bool { return l.relayed && shard == l.relay.shard }
 
-// TakeOver makes s, a session from the pool, listen to the client's channels in place of the relay. If it reports
-// false, the client has been disconnected.
+// TakeOver makes s, a session from the pool, listen to the client's channels in place of the relay, the shared session
+// that listens between the client's transactions. If it reports false, the client has been disconnected.
 func (l *Listener) TakeOver(s Session) bool {
 	return l.keepsEncoding() &&
 		l.changeSource(s, commandForEach("listen", l.channels), "unlisten "+syntax.Quote(l.relay.markChannel))
@@ -166,12 +174,13 @@ func (l *Listener) keepsEncoding() bool {
 	return same
 }
 
-// MayHandOver reports whether HandOver has anything to do: the client gets notifications from its own session, and
-// either is subscribed to a relay or has no state but LISTEN.
+// MayHandOver reports whether HandOver, which passes the client's channels to a shared listening session, has anything
+// to do: the client gets notifications from its own session, and either is subscribed to a shared one or has no state
+// but LISTEN.
 func (l *Listener) MayHandOver() bool { return !l.relayed && (l.relay != nil || l.listenOnly) }
 
-// MustRelearn reports whether Learn must be called again before HandOver, because the session s has changed its
-// encoding.
+// MustRelearn reports whether the names of the client's channels must be read again and given to Learn before HandOver,
+// because the session s has changed its encoding.
 func (l *Listener) MustRelearn(s *backend.Backend) bool {
 	return l.listenOnly && s.Lost() == nil && encodingOf(s) != l.encoding
 }
@@ -189,9 +198,9 @@ const (
 	Adopted
 )
 
-// HandOver passes the client's channels from its session s to a relay, if the client needs s only to listen. mayShare
-// is true if the client may do without a session of its own. Call HandOver after a transaction on the home shard, with
-// the task shielded from interruption.
+// HandOver passes the client's channels from its session s to a relay, a session that listens for many clients, if the
+// client needs s only to listen. mayShare is true if the client may do without a session of its own. Call HandOver
+// after a transaction on the home shard, with the task shielded from interruption.
 func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	key := relayKey{s.Conn().Shard(), l.User, l.encoding}
 	if !mayShare || !l.canShare(s, key) {
@@ -226,8 +235,8 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	return Unchanged
 }
 
-// canShare reports whether the relay for key can replace the client's session s, and whether that would save a session.
-// It may wait for s to answer what it has been sent.
+// canShare reports whether the relay for key, a session that listens for many clients, can replace the client's session
+// s, and whether that would save a session. It may wait for s to answer what it has been sent.
 func (l *Listener) canShare(s Session, key relayKey) bool {
 	fits := l.listenOnly && len(l.channels) <= maxSharedChannels && l.client.Encoding() == l.encoding
 	if !fits || l.task.Gone || !l.relays.hasOtherListener(l, key) {
@@ -246,9 +255,10 @@ func (l *Listener) canShare(s Session, key relayKey) bool {
 // encodingOf returns the client_encoding that the session s has last reported.
 func encodingOf(s *backend.Backend) string { return s.Server.Parameters["client_encoding"] }
 
-// changeSource switches the client's source from its relay to its session s, or back. s runs the SQL in before, sends
-// the mark, and runs the SQL in after. changeSource returns when both sessions have received the mark. After a failure
-// the client may have missed notifications, so it is disconnected, and changed is false.
+// changeSource switches the client's notifications from its relay, the shared listening session, to its own session s,
+// or back. s runs the SQL in before, sends a notification that marks the point of the switch, and runs the SQL in
+// after. changeSource returns when both sessions have received the mark. After a failure the client may have missed
+// notifications, so it is disconnected, and changed is false.
 func (l *Listener) changeSource(s Session, before, after string) (changed bool) {
 	r := l.relay
 	defer l.task.Restore(l.task.Shield())
@@ -270,8 +280,8 @@ func (l *Listener) changeSource(s Session, before, after string) (changed bool) 
 	return !l.task.Gone
 }
 
-// Receive handles the notification m, and passes it to the client unless the other source is responsible for it. s is
-// the client's own session that has received m, or nil if the client's relay on the home shard has.
+// Receive handles the notification m, and passes it to the client unless the client gets it through another session. s
+// is the client's own session that has received m, or nil if the shared listening session on the home shard has.
 func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	if l.relay == nil || (s != nil && s.Shard() != l.relay.shard) {
 		l.deliver(s, m)
@@ -301,8 +311,9 @@ func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	}
 }
 
-// passMark records that the old source, if inOld is true, or else the new source has received the mark. Once both have,
-// it sends the client the notifications that were held back, completes the change, and wakes the client's task.
+// passMark records that a session has received the notification that marks the switch of the client from one session to
+// another: the old session if inOld is true, and else the new one. Once both have, it sends the client the
+// notifications that were held back, completes the switch, and wakes the client's task.
 func (l *Listener) passMark(inOld bool) {
 	change := l.change
 	change.oldEnded = change.oldEnded || inOld
@@ -319,14 +330,14 @@ func (l *Listener) passMark(inOld bool) {
 }
 
 // deliver sends the notification m to the client, with the sender's process id adjusted by withSender. s is the session
-// that has received m, or nil for a relay.
+// that has received m, or nil for a shared listening session.
 func (l *Listener) deliver(s *backend.Backend, m wire.Message) {
 	l.client.Notify(s, l.withSender(s, m))
 }
 
 // withSender returns m with the sender's process id that the client is to see. The client's own notification gets the
-// id that the client was told at its login. s is the session that has received m. If s is nil, the relay has already
-// adjusted m.
+// id that the client was told at its login. s is the session that has received m. If s is nil, m comes from a shared
+// listening session, which has already adjusted it.
 func (l *Listener) withSender(s *backend.Backend, m wire.Message) wire.Message {
 	switch pid, _, _ := decodeNotification(m); {
 	case s == nil:

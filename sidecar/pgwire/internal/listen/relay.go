@@ -42,14 +42,16 @@ type Pool interface {
 type Deps struct {
 	// Runner runs the tasks and timers of the event loop.
 	Runner *task.Runner
-	// Pool supplies the sessions of relays on the shards other than the home shard.
+	// Pool supplies the sessions that listen on behalf of many clients on the shards other than the home shard.
 	Pool Pool
 	// Notifying returns the shards other than the home shard on which triggers or functions may notify. known is false
 	// while the sidecar has no current schema to tell that by.
 	Notifying func() (shards []string, known bool)
-	// ResetSQL is the SQL that resets a session's settings before a relay uses it. It ends with a semicolon.
+	// ResetSQL is the SQL that resets a session's settings before it starts to listen on behalf of many clients. It
+	// ends with a semicolon.
 	ResetSQL string
-	// QueryWait is the longest that a client waits for the relays of the other shards to listen to its new channels.
+	// QueryWait is the longest that a client waits for the shared sessions on the other shards to listen to its new
+	// channels.
 	QueryWait time.Duration
 }
 
@@ -58,10 +60,10 @@ type Relays struct {
 	deps Deps
 	// listeners maps each client that has channels to those channels, whose names are in the client's encoding.
 	listeners map[*Listener][]string
-	// byKey holds every relay, by its shard, user and encoding.
+	// byKey holds every relay, a session that listens for many clients, by its shard, user and encoding.
 	byKey map[relayKey]*relay
-	// waiting holds the callbacks of Follow, which are called once each relay of the other shards listens or has
-	// failed.
+	// waiting holds the callbacks of Follow, which are called once each shared listening session on the shards other
+	// than the home shard listens or has failed.
 	waiting []func()
 	// polling is true while a timer for the next periodic call of Follow is set.
 	polling bool
@@ -82,11 +84,11 @@ func (rs *Relays) later(fn func()) { rs.deps.Runner.Submit(fn) }
 
 // relayKey identifies a relay. Clients can share one only if they agree in all three fields.
 type relayKey struct {
-	// shard is the shard on which the relay listens.
+	// shard is the shard on which the relay, a session shared by many clients, listens.
 	shard string
-	// user is the role of the relay's session and of its clients.
+	// user is the role of the shared listening session and of its clients.
 	user string
-	// encoding is the client_encoding of the relay's session and of its clients.
+	// encoding is the client_encoding of the shared listening session and of its clients.
 	encoding string
 }
 
@@ -112,19 +114,22 @@ type relay struct {
 	// listens again, since they may have missed notifications.
 	missed bool
 
-	// markChannel is the name of the relay's private channel for marks. It is empty unless the relay is on the home
-	// shard, the only one where clients change their source.
+	// markChannel is the name of the relay's private channel for marks, the notifications that fix the point at which a
+	// client switches between this shared session and its own. It is empty unless the relay is on the home shard, the
+	// only one where clients switch.
 	markChannel string
-	// marked maps the payload of each expected mark to the listener that waits for it. It is nil unless the relay is on
-	// the home shard.
+	// marked maps the payload of each expected mark, the notification at which a client switches between this shared
+	// session and its own, to the listener that waits for it. It is nil unless the relay is on the home shard.
 	marked map[string]*Listener
-	// lastMark is the number of the most recent mark. A mark's payload is its number.
+	// lastMark is the number of the most recent mark, the notification at which a client switches between this shared
+	// session and its own. A mark's payload is its number.
 	lastMark int
 	// awaiting lists the listeners whose tasks are to be woken at the session's next answer.
 	awaiting []*Listener
 }
 
-// newRelay creates and registers a relay for key, with neither a session nor clients.
+// newRelay creates and registers a relay for key, which is to listen on behalf of many clients. It starts with neither
+// a session nor clients.
 func (rs *Relays) newRelay(key relayKey) *relay {
 	r := &relay{Relays: rs, relayKey: key, clients: map[string][]*Listener{}}
 	r.task = task.New(rs.deps.Runner, r)
@@ -135,8 +140,8 @@ func (rs *Relays) newRelay(key relayKey) *relay {
 // onHome reports whether the relay is on the home shard.
 func (r *relay) onHome() bool { return r.markChannel != "" }
 
-// hasOtherListener reports whether a client other than l could use the relay for key. A relay for a single client would
-// save no session.
+// hasOtherListener reports whether a client other than l could use the relay for key, a shared listening session. A
+// relay for a single client would save no session.
 func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	for other := range rs.listeners {
 		if other != l && other.User == key.user && other.encoding == key.encoding && other.listenOnly {
@@ -146,8 +151,8 @@ func (rs *Relays) hasOtherListener(l *Listener, key relayKey) bool {
 	return false
 }
 
-// adopt turns given, a client's idle session on the home shard, into the relay for key. channels are those that the
-// session already listens to.
+// adopt turns given, a client's idle session on the home shard, into the relay for key, which listens on behalf of many
+// clients. channels are those that the session already listens to.
 func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	r := rs.newRelay(key)
 	r.markChannel = "ringside_" + rand.Text()
@@ -161,8 +166,8 @@ func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	return r
 }
 
-// listen records the channels of l. If they have changed, it waits until the relays of the other shards listen to them
-// or have failed, for at most Deps.QueryWait.
+// listen records the channels of l. If they have changed, it waits until the shared sessions on the shards other than
+// the home shard listen to them or have failed, for at most Deps.QueryWait.
 func (rs *Relays) listen(l *Listener, channels []string) {
 	if slices.Equal(rs.listeners[l], channels) {
 		return
@@ -184,9 +189,9 @@ func (rs *Relays) listen(l *Listener, channels []string) {
 	}
 }
 
-// Follow starts, updates and ends the relays of the other shards, to match the clients' channels, the topology and the
-// schema. It calls done, unless that is nil, when each of those relays listens or has failed. While there are
-// listeners, it runs again every relayPoll.
+// Follow starts, updates and ends the relays, the sessions that listen for many clients, on the shards other than the
+// home shard. It does so to match the clients' channels, the topology and the schema. It calls done, unless that is
+// nil, when each of those relays listens or has failed. While there are listeners, it runs again every relayPoll.
 func (rs *Relays) Follow(done func()) {
 	if shards, known := rs.deps.Notifying(); known || len(rs.listeners) == 0 {
 		for _, r := range rs.byKey {
@@ -220,8 +225,8 @@ func (rs *Relays) Follow(done func()) {
 	}
 }
 
-// subscribeAll subscribes every listener that may use all shards to its relay on shard, and creates the relays that are
-// missing.
+// subscribeAll subscribes every listener that may use all shards to its relay, the shared listening session, on shard,
+// and creates the relays that are missing.
 func (rs *Relays) subscribeAll(shard string) {
 	for l, channels := range rs.listeners {
 		key := relayKey{shard, l.User, l.client.Encoding()}
@@ -255,8 +260,8 @@ func (r *relay) unsubscribe(l *Listener, channels []string) {
 	}
 }
 
-// wakeWaiting calls and clears the callbacks in rs.waiting, unless a relay of another shard still waits for its first
-// session or for an answer.
+// wakeWaiting calls and clears the callbacks in rs.waiting, unless a relay, which listens for many clients, on a shard
+// other than the home shard still waits for its first session or for an answer.
 func (rs *Relays) wakeWaiting() {
 	for _, r := range rs.byKey {
 		awaitsFirstSession := r.withdraw != nil && !r.missed
@@ -344,7 +349,8 @@ func (r *relay) await(l *Listener) bool {
 	return s.Answering() >= sent && r.session == s && !s.Failed() && !l.task.Gone
 }
 
-// expectMark returns the payload of a new mark, which the relay will pass to l when it arrives.
+// expectMark returns the payload of a new mark, the notification at which l switches between this shared session and
+// its own. The relay passes the mark to l when it arrives.
 func (r *relay) expectMark(l *Listener) string {
 	r.lastMark++
 	mark := strconv.Itoa(r.lastMark)
@@ -412,8 +418,8 @@ func (r *relay) close() {
 	}
 }
 
-// receive passes a notification of the relay's session to the clients of its channel, or a mark to the listener that
-// expects it. It ignores all other messages.
+// receive passes a notification of the relay's session to the clients of its channel, or one that marks a client's
+// switch of sessions to the listener that expects it. It ignores all other messages.
 func (r *relay) receive(m wire.Message) {
 	if m.Kind() != wire.Notification {
 		return

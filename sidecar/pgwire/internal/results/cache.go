@@ -25,18 +25,21 @@ type Config struct {
 
 // Services are the parts of the sidecar that cached results use. Any goroutine may call them.
 type Services struct {
-	// Shards is not used: Catalogs reads the system catalogs through the sidecar's watcher.
+	// Shards could read the shards' system catalogs, but is not used: the type Catalogs reads them through the
+	// sidecar's watcher.
 	Shards Shards
 	// Degraded reports whether direct writes on a shard may be noticed late, because its WAL reader is absent or lags.
 	Degraded func(shard string) bool
 	// Memory returns the bytes that the named cache server uses, and its memory limit, as in resultcache.Server.
 	Memory func(server string) (used, limit int64)
-	// HasOlderPeer reports whether another sidecar with the SQL port runs a release that needs the older result keys
-	// (see description.byStamps). It may be nil, which stands for false.
+	// HasOlderPeer reports whether another sidecar with the SQL port runs a release that computes the cache keys of
+	// results in the older way (see description.byStamps). It may be nil, which stands for false.
 	HasOlderPeer func() bool
-	// EndCatalog invalidates the catalog token, and with it all cached results. It blocks.
+	// EndCatalog invalidates all cached results, by invalidating the catalog token, a cache entry on which they all
+	// depend. It blocks.
 	EndCatalog func(ctx context.Context) error
-	// Usage counts each cached table's hits and misses, from which its keyed columns and its pauses are chosen.
+	// Usage counts each cached table's hits and misses, which decide when its caching is paused, and by which columns'
+	// values its results are invalidated.
 	Usage *tabletoken.Usage
 	// ReplicaReads is true if the shards' standbys may run the statements that miss.
 	ReplicaReads bool
@@ -63,7 +66,8 @@ type Deps struct {
 	NewLink func(*resultcache.Lookup, func()) resultcache.Link
 	// Budget limits how much is stored on each cache server, and for how long. All event loops share it.
 	Budget *resultcache.Budget
-	// Catalogs builds the snapshots. All event loops share it.
+	// Catalogs builds the snapshots of the system catalogs, which tell whether a statement is cacheable. All event
+	// loops share it.
 	Catalogs *Catalogs
 	// RenewSessions makes the pools replace each session as soon as no client uses it. The Cache calls it when the
 	// default settings of a role or of the database may have changed.
@@ -80,14 +84,17 @@ type Cache struct {
 	cfg  Config
 	deps Deps
 
-	// snapshots keeps this loop's current snapshot of each scope. The index is the scope.
+	// snapshots keeps this loop's current snapshot of the system catalogs for each scope: the home shard alone, or all
+	// shards. The index is the scope.
 	snapshots [scopes]*snapshots
-	// profileLoads maps each profile that a client of this loop is reading from the home shard to that load, so that
-	// the loop's other clients can wait for it.
+	// profileLoads tracks the queries in progress by which this loop's clients read a profile, a role's effective
+	// settings, from the home shard. It maps the profile's entry to its load, for which the loop's other clients can
+	// wait.
 	profileLoads map[*profileEntry]*sharedLoad
 	// verifier compares a sample of the hits with the shards' answers.
 	verifier verifier
-	// narrowed keeps the strings of Answer.Narrowed, so that a lookup need not allocate one.
+	// narrowed keeps the comma-separated lists of column names for Answer.Narrowed, so that a lookup need not allocate
+	// one.
 	narrowed joinedLists
 }
 
@@ -101,12 +108,13 @@ func New(cfg Config, deps Deps) *Cache {
 	return c
 }
 
-// EndCatalog invalidates the catalog token, and with it all cached results and statement descriptions. It blocks, so do
-// not call it on the event loop.
+// EndCatalog invalidates all cached results and statement descriptions, by invalidating the catalog token, a cache
+// entry on which they all depend. It blocks, so do not call it on the event loop.
 func (c *Cache) EndCatalog(ctx context.Context) error { return c.deps.EndCatalog(ctx) }
 
 // admitToken implements resultcache.Lookup.Admit. It asks the budget whether the named cache server may store one more
-// token of a value, and sets that token's lifetime in r.lookup. It returns the reason for a refusal, or "".
+// token of a value, the cache entry by which a write invalidates the results for one value of a column. It sets that
+// token's lifetime in r.lookup. It returns the reason for a refusal, or "".
 func (r *Read) admitToken(server string) (refusal string) {
 	c := r.cache
 	r.lookup.ValueLife, refusal = c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))

@@ -13,10 +13,11 @@ import (
 // configuration holds the shaping settings as one shard's server configuration gives them. A result's key needs those
 // that a profile's digest lacks: the settings of extensions, and those of the shards other than the home shard.
 type configuration struct {
-	// settings maps the name of each shaping setting to its configured value.
+	// settings maps the name of each setting that may change a query's answer to its configured value.
 	settings shapingSettings
 
-	// stamps are the shard's polled stamps from just before settings was read. They reveal a later restart or reload.
+	// stamps are the change markers that the sidecar had last polled from the shard before settings was read. Comparing
+	// them with later ones reveals a restart or a reload of the configuration.
 	stamps schema.Stamps
 	// definitions is the shard's pgcatalog.ResultFacts.Version from just before settings was read. It changes when an
 	// extension is installed.
@@ -41,7 +42,8 @@ func (c configuration) refreshed(
 	return next, err
 }
 
-// precedes reports whether the polls have told of a restart or a reload since c was read.
+// precedes reports whether polled, the outcome of the sidecar's periodic queries of the shard, shows that the server
+// has restarted or reloaded its configuration since c was read.
 func (c configuration) precedes(polled schema.Polled) bool {
 	return c.stamps.Started != polled.Started || c.stamps.Configured != polled.Configured
 }

@@ -24,7 +24,7 @@ var checksumStatement = wire.Own(pgcatalog.ChecksumSQL)
 //
 // A client without any such setting needs the confirmation too, since the policy may show that client all rows.
 type confirmation struct {
-	// snapshot is the snapshot under which the statement was found cacheable.
+	// snapshot is the sidecar's copy of the system catalogs under which the statement was found cacheable.
 	snapshot *snapshot
 	// session holds the search path and time zone under which the statement was found cacheable.
 	session *cacheable.Session
@@ -36,13 +36,14 @@ type confirmation struct {
 type question struct {
 	// answer receives the session's reply.
 	answer *backend.Answer
-	// want is the checksum that the snapshot predicts.
+	// want is the checksum that the session must return if its definitions match the sidecar's copy of the system
+	// catalogs.
 	want int64
 }
 
-// ask sends be a request for the checksum of the definitions that shape uses, and does not wait for the reply. Call it
-// after sending the statement. If the request came first, DDL could commit between the two, as it does when the
-// statement waits for the DDL's lock.
+// ask sends be a request for the checksum of the definitions that the SELECT shape uses, such as its tables and
+// functions, and does not wait for the reply. Call it after sending the statement. If the request came first, DDL could
+// commit between the two, as it does when the statement waits for the DDL's lock.
 func (c *confirmation) ask(be *backend.Backend, shape *cacheable.Select) {
 	shard := slices.Index(c.snapshot.shards, be.Shard())
 	if shard < 0 {
@@ -56,8 +57,8 @@ func (c *confirmation) ask(be *backend.Backend, shape *cacheable.Select) {
 	c.questions = append(c.questions, question{answer, d.Checksum})
 }
 
-// holds reports whether at least one session was asked, and each has replied with the checksum that the snapshot
-// predicts.
+// holds reports whether at least one session was asked, and each has replied with the checksum that the sidecar's copy
+// of the system catalogs predicts. The statement has then run under the expected definitions.
 func (c *confirmation) holds() bool {
 	differs := func(q question) bool {
 		return !q.answer.Done || !bytes.Equal(q.answer.Rows[0][0], wire.Int8(q.want))

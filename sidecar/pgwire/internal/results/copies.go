@@ -13,7 +13,7 @@ import (
 type catalogCopy struct {
 	// Place names the cache server, and has the epochs under which the value was fetched.
 	resultcache.Place
-	// stamp is the token's value.
+	// stamp is the random value of the catalog token, the cache entry that DDL invalidates.
 	stamp [resultcache.StampSize]byte
 }
 
@@ -26,8 +26,9 @@ func catalogCopyOf(l *resultcache.Lookup) catalogCopy {
 // snapshot was read. The map is immutable.
 type catalogCopies map[string]catalogCopy
 
-// confirm reports whether a copy that was fetched later shows that no DDL has invalidated the token in between. An
-// equal value is not enough, since the server must also have had its vnode all the time:
+// confirm reports whether later, a newly fetched value of the catalog token, shows that no DDL has invalidated that
+// cache entry since the values in all were fetched. An equal value is not enough, since the server must also have had
+// its vnode all the time:
 //
 //  1. Server A is drained, so writers stop invalidating its entries.
 //  2. DDL invalidates the other servers' copies.
@@ -51,33 +52,36 @@ func (all catalogCopies) with(fetched []catalogCopy, t *topology.Topology) catal
 
 // copyFetcher fetches the catalog token from all cache servers at once. It belongs to one event loop.
 type copyFetcher struct {
-	// newLink is Deps.NewLink, which makes the link to the cache servers for each probe.
+	// newLink is Deps.NewLink, which makes the link to the cache servers for each request of the catalog token, the
+	// cache entry that DDL invalidates.
 	newLink func(*resultcache.Lookup, func()) resultcache.Link
-	// done is called at the end of each fetch, with the copies that could be fetched. If there are none, reason says
-	// why.
+	// done is called at the end of each fetch, with the cache servers' values of the catalog token, the entry that DDL
+	// invalidates. If there are none, reason says why.
 	done func(fetched []catalogCopy, reason string)
 
-	// probes has one lookup for each vnode that a fetch asks by. Later fetches reuse them.
+	// probes holds the requests of a fetch, each of which asks the cache server of one vnode for the catalog token.
+	// Later fetches reuse them.
 	probes []*probe
-	// outstanding counts the probes of the current fetch that have not answered yet.
+	// outstanding counts the current fetch's requests to cache servers that have not been answered yet.
 	outstanding int
-	// fetched collects the copies that the current fetch has received so far.
+	// fetched collects the values of the catalog token, the cache entry that DDL invalidates, that the current fetch
+	// has received from the cache servers so far.
 	fetched []catalogCopy
-	// lastFailure is the reason why the most recently failed probe got no copy.
+	// lastFailure is the reason why the most recently failed request to a cache server got no value.
 	lastFailure string
 }
 
 // probe fetches the catalog token from one cache server.
 type probe struct {
-	// lookup holds the request for the token, and then its answer.
+	// lookup holds the request for the catalog token, the cache entry that DDL invalidates, and then its answer.
 	lookup resultcache.Lookup
 	// link sends lookup to the cache server.
 	link resultcache.Link
 }
 
-// fetch starts to fetch the catalog token from each of t's cache servers, and calls f.done when all have answered. It
-// asks by one vnode of each server, and by extraVnode, because readers use other servers too during a ring change.
-// homeOnly is as in resultcache.Lookup.
+// fetch starts to fetch the catalog token, the cache entry that DDL invalidates, from each of t's cache servers, and
+// calls f.done when all have answered. It asks by one vnode of each server, and by extraVnode, because readers use
+// other servers too during a ring change. homeOnly is as in resultcache.Lookup.
 func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint16) {
 	vnodes := append(vnodeOfEachServer(t), extraVnode)
 	for len(f.probes) < len(vnodes) {
@@ -97,7 +101,8 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint
 	}
 }
 
-// take records the answer of one probe, and calls f.done if it was the last one outstanding.
+// take records one cache server's answer l, its value of the catalog token or a failure, and calls f.done if it was the
+// last one outstanding.
 func (f *copyFetcher) take(l *resultcache.Lookup) {
 	if l.Outcome == resultcache.Bypass {
 		f.lastFailure = l.Reason

@@ -41,9 +41,9 @@ func (s scope) shardsOf(t *topology.Topology) []string {
 // description is the part of a snapshot that lasts for as long as the system catalogs and the set of cached tables stay
 // the same. Successive snapshots share it.
 type description struct {
-	// scope says which shards the description covers.
+	// scope says which shards the description covers: the home shard alone, or all shards.
 	scope scope
-	// serial numbers the descriptions of one scope. A later description has a higher number.
+	// serial numbers the descriptions of one set of shards. A later description has a higher number.
 	serial uint64
 	// format is the cluster format of the topology that the description was built for.
 	format int
@@ -57,7 +57,8 @@ type description struct {
 	// configuration.version), in the order of shards.
 	configured []string
 	// versions holds the version of each shard that goes into every result's key, in the order of shards. It is
-	// pgcatalog.ResultFacts.Version, or the catalog stamp under byStamps, followed by the shard's entry in configured.
+	// pgcatalog.ResultFacts.Version, or, if byStamps is set, a text that changes with any change of the system
+	// catalogs. That is followed by the shard's entry in configured.
 	versions []string
 	// defaults holds for each shard, in the order of shards, a text that changes with the default settings of its
 	// database and roles (pgcatalog.ResultFacts.Defaults).
@@ -68,7 +69,7 @@ type description struct {
 	// catalogs. Sidecars of both releases then share their entries during an upgrade.
 	byStamps bool
 
-	// catalog is the catalog token, on which every lookup depends.
+	// catalog is the catalog token, the cache entry that DDL invalidates. Every cached result depends on it.
 	catalog resultcache.Token
 	// tables holds the cached tables, in the order of the topology's records.
 	tables []table
@@ -76,17 +77,21 @@ type description struct {
 
 // table holds the tokens and the counters of a table whose results are cached.
 type table struct {
-	// own is the token that any write of the table invalidates. A read that is not narrowed depends on it.
+	// own is the table's own token: the cache entry that any write of the table invalidates, and with it the results
+	// that depend on it. A read depends on it unless it can use the tokens of single column values instead.
 	own resultcache.Token
-	// bulk is the token that a write invalidates if its values are not reported. Every narrowed read depends on it.
+	// bulk is the token, a cache entry, that a write invalidates if it does not report which column values it has
+	// touched. Every result that is otherwise invalidated only by writes of certain values depends on it too.
 	bulk resultcache.Token
-	// ownVersion is added to the version in the key of each result that depends on the table's own token (see
-	// cacheable.Tokens).
+	// ownVersion is a number that is added to the version in the cache key of each result that any write of the table
+	// invalidates. When the number changes, the results stored before are not found again (see cacheable.Tokens).
 	ownVersion int64
-	// keyed lists the keyed columns by which readers may narrow a read, the best first.
+	// keyed lists the columns whose values are invalidated one by one, the best first. A cached read that is restricted
+	// to some values of such a column survives the writes of rows with other values.
 	keyed []keyedColumn
-	// ownTokenRefusal is the reason why readers may not use the table's own token, so that only narrowed reads are
-	// cached. It is empty if they may.
+	// ownTokenRefusal is the reason, for the user, why reads that any write of the table would invalidate are not
+	// cached. Only reads that are restricted to values of the columns in keyed are cached then. It is empty if all
+	// reads may be cached.
 	ownTokenRefusal string
 	// usage counts the table's hits and misses.
 	usage *tabletoken.Counter
@@ -98,7 +103,8 @@ type keyedColumn struct {
 	name string
 	// qualified is the name as schema.table.column.
 	qualified string
-	// id makes the keys of the tokens of the column's values.
+	// id identifies the column in the cache. It makes the key of each value's token, the cache entry that a write of a
+	// row with that value invalidates.
 	id tabletoken.Column
 }
 
@@ -122,7 +128,7 @@ func (d *description) hasInputsOf(next *description) bool {
 }
 
 // onlyHome reports whether all tables that the statement of v reads are on the home shard and nowhere else, according
-// to t. It is always false under byStamps.
+// to t. It is always false while results get the keys of release 0.3.0 (d.byStamps).
 func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool {
 	return !d.byStamps && !v.Guarded && !slices.ContainsFunc(v.Tables, func(i int) bool {
 		record := t.Table(d.tables[i].own.Table)
@@ -130,7 +136,8 @@ func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool 
 	})
 }
 
-// derive fills in d's versions, defaults, schema, catalog token and tables, from its sources and t's records.
+// derive fills in d's versions, defaults, schema, catalog token and tables, from the system catalogs in d.sources and
+// t's list of cached tables.
 func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	var catalogs []*cacheable.Catalog
 	for i, source := range d.sources {

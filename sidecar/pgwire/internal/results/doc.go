@@ -27,7 +27,8 @@
 //   - A snapshot is what the system catalogs and the topology say about the cached tables. Package cacheable decides
 //     from it whether a statement is cacheable. A check builds a new snapshot, or renews the last one.
 //   - A scope is the set of shards that a snapshot covers: the home shard, or all shards.
-//   - A profile is what the home shard reports for one role under one set of settings, such as its search path.
+//   - A profile is what the home shard reports for one role under one set of settings: the search path, the
+//     memberships and the formats of values.
 //   - A shape is a statement without its literal values. A shaping setting is one that may change an answer.
 //   - Locals are the settings of the client's transaction, from SET LOCAL or set_config.
 //   - A bypass sends a statement to its shards without using the cache. Its reason is a text for the user.
@@ -45,17 +46,17 @@
 //     burden the shards.
 //   - A result's key covers everything besides the tokens that the answer depends on: text, values, formats, role,
 //     settings, the last flush, and the versions of the definitions that it uses. So a role is served only results of
-//     statements that have succeeded for that same role.
+//     statements that have succeeded for that same role. The text in a key has no comments.
 //   - A result is stored only if each session that has computed it confirms the snapshot's definitions. So after direct
 //     DDL a result is at most late, and was never computed under another client's settings (confirmation.go).
 //   - Any failure of the cache sends the statement to its shards.
 //
 // # Confirming a miss
 //
-// A snapshot can be seconds behind DDL that bypasses ringside, and a new policy may read a setting that the key leaves
-// out. So each session that runs a missed statement also gives a checksum of the relations, views, functions, operators
-// and casts that the statement may use. That question shares the statement's round trip, except after a statement on
-// several shards. A difference from the snapshot has the system catalogs read early. The text in a key has no comments.
+// A snapshot can be seconds behind direct DDL, and a new policy may read a setting that the key leaves out. A session
+// confirms the snapshot by a checksum of the relations, views, functions, operators and casts that the statement may
+// use. That question shares the statement's round trip, except after a statement on several shards. A difference from
+// the snapshot has the system catalogs read early.
 //
 // # Waiting for another reader
 //
@@ -64,12 +65,10 @@
 //
 // # Descriptions and profiles
 //
-// A statement's description is an entry like a result, and depends on the token of the system catalogs alone. A session
-// that runs the statement later describes it again, and the sidecar compares the two.
+// A statement's description is an entry like a result, and depends on the catalog token alone. A session that runs the
+// statement later describes it again, and the sidecar compares the two.
 //
-// A profile is what a role and its settings come to: the search path, the memberships and the formats of values. The
-// sidecar asks a session for it. It asks again when a poll tells of other system catalogs, roles or server settings,
-// and every 4 s while polls tell nothing. It gives that session the transaction's local settings too, and so learns
-// whether a server accepts them, and what set_config returns. The client's own statement then waits with its BEGIN
-// until a read misses.
+// The sidecar asks a session for a profile again when a poll tells of other system catalogs, roles or server settings,
+// and every 4 s while polls tell nothing. It gives that session the locals too, and so learns whether a server accepts
+// them, and what set_config returns. The client's own statement then waits with its BEGIN until a read misses.
 package results

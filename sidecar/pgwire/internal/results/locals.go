@@ -18,7 +18,7 @@ func needsServer(schema *cacheable.Schema, s sqlplan.Setting) bool {
 }
 
 // KnowsSetConfig reports whether the client's calls of set_config are certain to reach the built-in function. It may
-// wait for a snapshot.
+// wait for the system catalogs to be read.
 func (r *Read) KnowsSetConfig(c Client) bool {
 	if c.ResultBypassReason() != "" {
 		return false
@@ -66,7 +66,8 @@ func (r *Read) PredictSetConfig(c Client, next []sqlplan.Setting) (shown []strin
 	return nil, nil
 }
 
-// show returns what set_config returns for each of last, which are the final locals of the plan's profile.
+// show returns what set_config returns for each of last, the most recent settings of the client's transaction. It takes
+// the values that only a server can tell from p.profile, which must have been read under those settings.
 func (p plan) show(last []sqlplan.Setting) []string {
 	shown := make([]string, len(last))
 	byServer := p.profile.shown

@@ -2,8 +2,8 @@ package results
 
 import "ringside/internal/sql/cacheable"
 
-// countMiss adds a miss to the history of its shape and to the usage of its tables. It returns the table whose write
-// has caused the miss, or "" if there is none.
+// countMiss adds a miss to the history of shape, the SELECT that has missed, and to the counters of its tables. It
+// returns the table whose write has caused the miss, or "" if there is none.
 func (r *Read) countMiss(shape *cacheable.Select) (invalidatedBy string) {
 	if ended := r.lookup.Ended; ended != nil && ended.Table != "" {
 		invalidatedBy = ended.Table

@@ -17,23 +17,25 @@ const maxValueTokens = 4 * bind.MaxValues
 // needs works out the tokens on which one execution of a statement depends. It reuses its memory, so it allocates
 // nothing once it is warm.
 type needs struct {
-	// tokens lists all tokens that the execution depends on: the catalog token, those of its tables, and those of
-	// values.
+	// tokens lists all tokens, the cache entries whose invalidation makes the result stale: the one that DDL
+	// invalidates, those of the statement's tables, and those of single column values.
 	tokens []*resultcache.Token
-	// values lists the distinct tokens of keyed columns' values. The tokens of earlier executions stay beyond its
-	// length, for reuse.
+	// values lists the distinct tokens of the column values to which the statement is restricted. Each is a cache entry
+	// that a write of a row with that value invalidates. The tokens of earlier executions stay beyond its length, for
+	// reuse.
 	values []*resultcache.Token
-	// narrowed names the keyed columns whose tokens the execution uses, as schema.table.column.
+	// narrowed names the columns, as schema.table.column, that restrict the statement so that only writes of rows with
+	// the same values invalidate its result.
 	narrowed []string
 	// version goes into the result's key. It changes with the definitions that the statement uses, and with the
-	// triggers that invalidate its tokens.
+	// triggers that invalidate the result.
 	version int64
 	// tables has an entry for each table that the statement reads, for counting hits and misses.
 	tables []tableUse
 	// reads has an entry for each mention of a table in the statement, for counting which columns restrict reads.
 	reads []countedRead
 
-	// reader extracts the values of keyed columns from the statement's literals and parameters.
+	// reader extracts from the statement's literals and parameters the values to which it restricts a column.
 	reader bind.KeyReader
 	// params holds the execution's parameters for reader, only while find runs.
 	params bind.Params
@@ -45,7 +47,8 @@ type needs struct {
 type tableUse struct {
 	// usage counts the table's hits and misses.
 	usage *tabletoken.Counter
-	// wide is true if the read is not narrowed, and so depends on the table's own token.
+	// wide is true if any write of the table invalidates the result, and false if only writes of certain column values
+	// do.
 	wide bool
 }
 
@@ -53,13 +56,14 @@ type tableUse struct {
 type countedRead struct {
 	// usage is the counter of the mentioned table.
 	usage *tabletoken.Counter
-	// restrictedBy names the columns, keyed or not, that restrict the mention to a few values. It is empty if there are
-	// none, or if the values are of no use.
+	// restrictedBy names all columns that the statement's conditions restrict, for this mention of the table, to a few
+	// values. It is empty if there are none, or if the values are of no use.
 	restrictedBy enrolment.Columns
 }
 
-// find fills n with the tokens on which the request depends. It returns why the statement cannot be cached with the
-// tokens that its tables have, or "". utf8 is true if the client's encoding is UTF-8.
+// find fills n with the tokens on which the request's result depends, the cache entries by which writes and DDL
+// invalidate it. It returns why the statement cannot be cached with the tokens that its tables have, or "". utf8 is
+// true if the client's encoding is UTF-8.
 func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 	st := q.Statement
 	n.params = bind.Params{}
@@ -91,8 +95,8 @@ func (n *needs) find(p plan, q Request, utf8 bool) (bypass string) {
 	return bypass
 }
 
-// findDefinitions resets n for an answer that depends on no rows, and so only on the catalog token of s. version is
-// that of the definitions which the answer uses.
+// findDefinitions resets n for an answer that depends on no rows, and so only on the catalog token of s, the cache
+// entry that DDL invalidates. version is that of the definitions which the answer uses.
 func (n *needs) findDefinitions(s *snapshot, version int64) {
 	n.version = version
 	n.tokens = append(n.tokens[:0], &s.catalog)
@@ -102,8 +106,9 @@ func (n *needs) findDefinitions(s *snapshot, version int64) {
 	n.reads = n.reads[:0]
 }
 
-// narrow tries to make the read of t depend on tokens of values instead of t's own token, and reports whether it has.
-// It adds the tokens for all mentions of the table, or for none.
+// narrow tries to make the result depend only on writes of the column values to which the statement restricts t,
+// instead of on all writes of t, and reports whether it has. It adds the tokens of those values to n.values for all
+// mentions of the table, or for none.
 func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	if len(mentions) == 0 {
 		n.reads = append(n.reads, countedRead{t.usage, ""})
@@ -128,9 +133,9 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	return all
 }
 
-// narrowMention adds the tokens of values for one mention of t, which the conditions in by restrict. It uses the first
-// keyed column whose values it can read. keyed is true if some condition is on a keyed column, and narrowed is true if
-// tokens were added.
+// narrowMention makes one mention of t depend only on writes of the values that the conditions in by allow, by adding
+// those values' tokens to n.values. It uses the first column of t.keyed whose values it can read. keyed is true if some
+// condition is on a column of t.keyed, and narrowed is true if tokens were added.
 func (n *needs) narrowMention(t *table, by []bind.Confinement) (keyed, narrowed bool) {
 	for _, column := range t.keyed {
 		at := slices.IndexFunc(by, func(c bind.Confinement) bool { return c.Column == column.name })
@@ -153,7 +158,8 @@ func (n *needs) narrowMention(t *table, by []bind.Confinement) (keyed, narrowed 
 	return keyed, false
 }
 
-// addValue adds the token for one value of a keyed column of t to n.values, unless it is there already.
+// addValue makes the result depend on writes of t's rows that have value in column. It adds the token, the cache entry
+// that such writes invalidate, to n.values unless it is there already.
 func (n *needs) addValue(t *table, column tabletoken.Column, value []byte) {
 	known := len(n.values)
 	n.values = slices.Grow(n.values, 1)[:known+1]
@@ -175,9 +181,10 @@ func (n *needs) size() int {
 	return perKey * cap(n.keys)
 }
 
-// count adds the lookup to the tables' usage counters, from which keyed columns and pauses are chosen. hits is the
-// weight of a hit, or 0 for any other outcome. repeats is true if the statement's values repeat. Only then are its
-// restricting columns counted, since otherwise no keyed column could give it a hit.
+// count adds the lookup to the tables' usage counters, which decide when a table's caching is paused, and by which
+// columns' values its results are invalidated. hits is the weight of a hit, or 0 for any other outcome. repeats is true
+// if the statement's values repeat. Only then are its restricting columns counted, since otherwise invalidating by
+// their values could give it no hit.
 func (n *needs) count(hits uint64, repeats bool) {
 	if repeats {
 		for _, read := range n.reads {

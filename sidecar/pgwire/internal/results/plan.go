@@ -12,18 +12,20 @@ import (
 type plan struct {
 	// topology is the topology that was current when the plan was made.
 	topology *topology.Topology
-	// snapshot is the snapshot of the system catalogs under which the statement was examined.
+	// snapshot is the sidecar's copy of the system catalogs under which the statement was examined.
 	snapshot *snapshot
-	// profile is the profile of the client's role and settings.
+	// profile holds the client's effective settings, such as its search path and isolation level, as a session on the
+	// home shard has reported them for the client's role.
 	profile *profile
-	// verdict says whether the statement is cacheable, and which tables it reads. It is nil if there was no snapshot or
-	// no profile to decide by.
+	// verdict says whether the statement is cacheable, and which tables it reads. It is nil if the system catalogs or
+	// the client's settings were not available to decide by.
 	verdict *cacheable.Verdict
 	// homeOnly is true if the statement's tables are on no shard but the home shard.
 	homeOnly bool
 }
 
-// Explain tells how a statement would use the cache, without a lookup. The Answer has Bypass, Pure and Narrowed.
+// Explain tells how a statement would use the cache, without a lookup. Only the fields Bypass, Pure and Narrowed of the
+// Answer are set.
 func (r *Read) Explain(c Client, q Request) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
@@ -35,8 +37,8 @@ func (r *Read) Explain(c Client, q Request) (Answer, error) {
 	return a, err
 }
 
-// findNeeds fills r.needs with the tokens on which the request depends. For a request of rows it also sets a.Bypass or
-// a.Narrowed.
+// findNeeds fills r.needs with the tokens on which the request depends, the cache entries by which writes and DDL
+// invalidate its result. For a request of rows it also sets a.Bypass or a.Narrowed.
 func (r *Read) findNeeds(c Client, q Request, p plan, a *Answer) {
 	if q.describeOnly {
 		r.needs.findDefinitions(p.snapshot, p.verdict.Version)
@@ -72,8 +74,9 @@ func refusal(c Client, q Request) string {
 // oidTimetz is the OID of PostgreSQL's type timetz.
 const oidTimetz = 1266
 
-// makePlan decides whether the request may use the cache. The plan is complete unless a.Bypass or err is set. Only a
-// verdict tells which scope the statement needs, so the scope of the shape's last execution is tried first.
+// makePlan decides whether the request may use the cache. The plan is complete unless a.Bypass or err is set. Only the
+// analysis tells whether the statement needs the system catalogs of the home shard or of all shards, so makePlan first
+// tries what its last execution needed.
 func (r *Read) makePlan(c Client, q Request) (p plan, a Answer, err error) {
 	shape := q.Statement.Plan.Select
 	for range scopes {
@@ -98,8 +101,8 @@ func (r *Read) makePlan(c Client, q Request) (p plan, a Answer, err error) {
 	return p, Answer{Bypass: beingRead}, nil
 }
 
-// makePlanIn decides whether the request may use the cache, under the snapshot that snapshots has for t. It may wait
-// for that snapshot, and for the client's profile.
+// makePlanIn decides whether the request may use the cache, under the copy of the system catalogs that snapshots has
+// for t. It may wait for that copy, and for the client's effective settings to be read.
 func (r *Read) makePlanIn(snapshots *snapshots, t *topology.Topology, c Client, q Request) (p plan, a Answer, err error) {
 	cache := r.cache
 	st := q.Statement
@@ -123,7 +126,7 @@ func (r *Read) makePlanIn(snapshots *snapshots, t *topology.Topology, c Client, 
 	return p, a, nil
 }
 
-// bypassReason returns why this execution must go to the primary although its shape may be cacheable, or "".
+// bypassReason returns why this execution must go to the primary although the statement itself may be cacheable, or "".
 func (c *Cache) bypassReason(client Client, q Request, p plan) string {
 	var params [][]byte
 	if q.Binding != nil {

@@ -13,15 +13,17 @@ import (
 type Premises struct {
 	// shape is the analyzed SELECT.
 	shape *cacheable.Select
-	// profile is the client's profile, whose settings the standby must match.
+	// profile holds the client's effective settings on the home shard, which the standby must match.
 	profile *profile
-	// confirmation holds the snapshot, and the standby's reply on whether its definitions match that snapshot.
+	// confirmation holds the sidecar's copy of the system catalogs, and the standby's reply on whether its definitions
+	// match that copy.
 	confirmation confirmation
 }
 
-// Premises returns the premises under which a standby may run the statement, or nil if only the primary may. A standby
-// may also run a statement that has backed off, or whose table is paused. Call it after a Find that has given no hit.
-// The caller must fail the statement with an error that it returns.
+// Premises returns the definitions and settings that a standby must have to run the statement, or nil if only the
+// primary may. A standby may also run a statement that skips the cache because it rarely hits, or because its table's
+// caching is paused. Call it after a Find that has given no hit. The caller must fail the statement with an error that
+// it returns.
 func (r *Read) Premises(c Client, q Request) (*Premises, error) {
 	if r.sampledMessages != nil && r.Missed() { // A standby may order the rows differently from the result being verified.
 		return nil, nil
@@ -51,7 +53,8 @@ func (r *Read) Confirmed(p *Premises) {
 	}
 }
 
-// Covers reports whether the snapshot of the premises has the definitions of the named shard.
+// Covers reports whether the copy of the system catalogs behind p includes the named shard, so that a standby of that
+// shard can be compared with it.
 func (p *Premises) Covers(shard string) bool {
 	return slices.Contains(p.confirmation.snapshot.shards, shard)
 }
@@ -60,13 +63,13 @@ func (p *Premises) Covers(shard string) bool {
 // Call it after sending the statement to be.
 func (p *Premises) AskDefinitions(be *backend.Backend) { p.confirmation.ask(be, p.shape) }
 
-// SameDefinitions reports whether the session given to AskDefinitions has replied that its definitions are the
-// snapshot's.
+// SameDefinitions reports whether the session given to AskDefinitions has replied that its definitions match those
+// under which the statement was analyzed.
 func (p *Premises) SameDefinitions() bool { return p.confirmation.holds() }
 
-// AskSettings asks the session be for its shaping settings, and does not wait for the reply. Call difference once the
-// reply has come. It names a setting that differs from the client's on the home shard, or returns "". Rights need no
-// comparison: a standby enforces those that it has replayed.
+// AskSettings asks the session be for its settings that may change a query's answer, and does not wait for the reply.
+// Call difference once the reply has come. It names a setting that differs from the client's on the home shard, or
+// returns "". Rights need no comparison: a standby enforces those that it has replayed.
 func (p *Premises) AskSettings(be *backend.Backend) (difference func() (string, error)) {
 	answer := be.Ask(shapingStatement)
 	return func() (string, error) {

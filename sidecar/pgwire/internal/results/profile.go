@@ -35,7 +35,8 @@ var profileStatement = wire.Own(pgcatalog.StampedProfileSQL)
 type profileKey struct {
 	// user is the role that the clients have logged in as.
 	user string
-	// settings encodes those of their session settings and locals that may affect a cacheable statement.
+	// settings encodes those of their session settings and transaction-local settings that may affect a cacheable
+	// statement.
 	settings string
 }
 
@@ -65,21 +66,22 @@ type profile struct {
 	readCommitted bool
 	// maxLeaseWait is how long a statement that has missed may wait for another reader to compute the same result.
 	maxLeaseWait time.Duration
-	// digest is a hash of the profile's key, the session's report and the snapshot's versions. It goes into each
-	// result's key.
+	// digest is a hash of the role, the client's settings, the session's report of their effect, and the versions of
+	// the shards' system catalogs. It goes into each result's key.
 	digest [32]byte
 
-	// shaping holds the session's values of the shaping settings that a cacheable statement may read.
+	// shaping holds the session's values of the settings that may change the answer of a cacheable statement.
 	shaping shapingSettings
-	// shapingID is a hash of the shaping settings and of digest, which changes when an extension is installed.
+	// shapingID is a hash of the settings that may change a query's answer, and of digest, which changes when an
+	// extension is installed.
 	shapingID [32]byte
 	// statementTimeout is the session's statement_timeout, as the server shows it.
 	statementTimeout string
 
-	// shown holds what set_config returns for each of the locals in the profile's key.
+	// shown holds what set_config returns for each of the transaction-local settings under which the profile was read.
 	shown []string
-	// changesReported is true if the locals in the profile's key change a parameter that a server reports to its
-	// client. shown is then nil.
+	// changesReported is true if the transaction-local settings under which the profile was read change a parameter
+	// that a server reports to its client. shown is then nil.
 	changesReported bool
 }
 
@@ -87,17 +89,21 @@ type profile struct {
 type profiles struct {
 	// mu guards byKey.
 	mu sync.RWMutex
-	// byKey has an entry for each combination of role and settings that clients have used.
+	// byKey maps each combination of role and settings that clients have used to the entry with its profile: the
+	// effective settings, as the home shard reports them.
 	byKey map[profileKey]*profileEntry
 }
 
 // profileEntry holds the latest profile of one key, and the state of reading the next.
 type profileEntry struct {
-	// last is the most recently read profile. It is never nil, but its profile field is nil before the first reading.
+	// last is the most recently read profile: the effective settings of one role, as the home shard has reported them.
+	// It is never nil, but its profile field is nil before the first reading.
 	last atomic.Pointer[datedProfile]
-	// readers counts the clients, on all event loops, that are reading this profile from the home shard.
+	// readers counts the clients, on all event loops, that are asking the home shard for this entry's profile, the
+	// effective settings of one role.
 	readers atomic.Int32
-	// fault is set if the last reading has failed for a lasting cause, and is nil otherwise.
+	// fault is set if the last query for the role's effective settings has failed for a lasting cause, and is nil
+	// otherwise.
 	fault atomic.Pointer[profileFault]
 }
 
@@ -105,8 +111,8 @@ type profileEntry struct {
 type profileFault struct {
 	// reason tells the user why results are not cached.
 	reason string
-	// retryAt is the time before which no client asks for the profile again, so that not every statement logs an error
-	// on the server.
+	// retryAt is the time before which no client asks for the role's effective settings again, so that not every
+	// statement logs an error on the server.
 	retryAt time.Time
 }
 
@@ -116,21 +122,24 @@ const faultPause = time.Second
 // datedProfile is a profile with the facts that tell whether it is still current.
 type datedProfile struct {
 	*profile
-	// Freshness says when the profile is due to be read again and when it expires, unless the polls confirm it.
+	// Freshness says when the role's settings are due to be read again and when they expire, unless the sidecar's
+	// periodic queries show that nothing has changed.
 	schema.Freshness
-	// serial is the serial of the description under which the profile was read.
+	// serial is the sequence number (description.serial) of the version of the system catalogs under which the profile
+	// was read. The profile expires when there is a later version.
 	serial uint64
 	// logins is the home shard's schema.Polled.Logins when the profile was read. That counts the changes which may give
 	// a session other roles or settings.
 	logins uint64
-	// roles is the stamp of the roles (schema.Stamps.Roles), as seen by the session that reported the profile.
+	// roles is a text that changes when the server's roles do (schema.Stamps.Roles), as seen by the session that
+	// reported the profile.
 	roles string
 }
 
-// freshnessUnder returns how long the profile may be used with snap. The profile is never due while the polls confirm
-// it. It has expired if they have reported other roles or settings, or if the system catalogs have changed since it was
-// read. DDL that changes a grant often changes a membership too, and the old profile must not meet the new grant in one
-// key:
+// freshnessUnder returns how long the profile, a role's effective settings, may be used with snap. The profile is never
+// due while the sidecar's periodic queries of the home shard confirm it. It has expired if they have reported other
+// roles or settings, or if the system catalogs have changed since it was read. DDL that changes a grant often changes a
+// membership too, and the old profile must not meet the new grant in one key:
 //
 //  1. Direct DDL gives a group a view, and a role that group. The sidecar reads the catalogs.
 //  2. The role's result is stored under the view's new version and the profile without the group.
@@ -171,9 +180,9 @@ const longestLeaseWait = time.Minute
 // noProfile is the reason for a bypass while the client has no valid profile.
 const noProfile = "its role's settings are being read"
 
-// profileOf returns the profile of a client whose transaction has the settings locals. If there is none, it returns nil
-// and the reason for the bypass. It may ask the home shard, and then fails as the statement would if that shard is
-// overloaded.
+// profileOf returns the profile, the effective settings, of a client whose transaction has the settings locals. If
+// there is none, it returns nil and the reason for the bypass. It may ask the home shard, and then fails as the
+// statement would if that shard is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry := snap.profiles.entry(key)
@@ -200,9 +209,9 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 	return nil, noProfile, nil
 }
 
-// askProfile reads the profile for key from the home shard, in a session with the client's role and settings, and
-// stores it in entry. If the server rejects the request or is down, askProfile stores no profile and returns nil, so
-// that the statement runs without the cache.
+// askProfile reads the profile for key, the effective settings such as the search path, from the home shard, in a
+// session with the client's role and settings, and stores it in entry. If the server rejects the request or is down,
+// askProfile stores no profile and returns nil, so that the statement runs without the cache.
 func (c *Cache) askProfile(
 	client Client, snap *snapshot, key profileKey, locals []sqlplan.Setting, entry *profileEntry,
 ) error {
@@ -256,9 +265,9 @@ func (c *Cache) askProfile(
 	return nil
 }
 
-// noteRejection records that the home shard has answered the request for a profile with pg, if that error is a lasting
-// one. underLocals is true if the request ran under a transaction's settings. The error may then be the client's own
-// and may quote its values, so it is only counted.
+// noteRejection records that the home shard has answered the query for a role's effective settings with pg, if that
+// error is a lasting one. underLocals is true if the request ran under a transaction's settings. The error may then be
+// the client's own and may quote its values, so it is only counted.
 func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLocals bool) {
 	if !pgcatalog.Recurs(pg) {
 		return
@@ -272,8 +281,9 @@ func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLoca
 	}
 }
 
-// equals reports whether next, a profile that was read later, gives the same results as p. It compares the shaping
-// settings too, because the digest lacks an extension's settings that come from the server's configuration.
+// equals reports whether next, a later reading of a role's effective settings, gives the same query results as p. It
+// compares the values in shaping too, because the digest lacks an extension's settings that come from the server's
+// configuration.
 func (p *profile) equals(next *profile) bool {
 	return p.digest == next.digest && p.shaping.firstDifference(next.shaping) == ""
 }

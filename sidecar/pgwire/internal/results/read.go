@@ -72,7 +72,8 @@ type Answer struct {
 	Bypass string
 	// Pure is true if the statement is known to do nothing but read tables (see cacheable.Verdict).
 	Pure bool
-	// Narrowed names the keyed columns whose tokens the lookup has used, as in "public.a.x, public.b.y".
+	// Narrowed names the columns that restrict the statement so that only writes of rows with the same values
+	// invalidate its result, as in "public.a.x, public.b.y". It is empty if there are none.
 	Narrowed string
 	// InvalidatedBy is the table whose write has caused a miss. It is empty if the cache had no result.
 	InvalidatedBy string
@@ -83,7 +84,8 @@ type Read struct {
 	// cache is the Cache of the worker's event loop.
 	cache *Cache
 
-	// needs holds the tokens on which the current statement depends.
+	// needs holds the tokens on which the current statement depends, the cache entries by which writes and DDL
+	// invalidate its result.
 	needs needs
 	// lookup holds the current request to the cache servers, and then its outcome.
 	lookup resultcache.Lookup
@@ -105,7 +107,8 @@ type Read struct {
 	began time.Time
 	// capture receives a copy of the messages that the client is sent during a miss.
 	capture wire.Capture
-	// renewal is the timer that renews this reader's lease on the missing result. It is nil if the reader has no lease.
+	// renewal is the timer that renews this reader's lease on the missing result, which makes other readers wait for
+	// that result instead of computing it too. It is nil if the reader has no lease.
 	renewal *evloop.Timer
 	// sampledMessages holds the messages of a hit that is treated as a miss, to be compared with the shards' answer. It
 	// is nil for a real miss.
@@ -215,8 +218,9 @@ func (r *Read) Confirm(be *backend.Backend) { r.confirmation.ask(be, r.shape) }
 // fetchTries is the most lookups that one statement makes while the system catalogs or the topology keep changing.
 const fetchTries = 3
 
-// fetch makes a plan for the request, and fetches its tokens and its result into r.lookup. It tries again if the
-// catalog token does not confirm the plan's snapshot.
+// fetch decides whether the request may use the cache, and if so fetches its result, and the tokens that tell whether
+// that is current, into r.lookup. It tries again if the tokens show that DDL may have outdated the sidecar's copy of
+// the system catalogs.
 func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	for range fetchTries {
 		if p, a, err = r.makePlan(c, q); err != nil || a.Bypass != "" {
@@ -244,8 +248,9 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	return p, Answer{Bypass: beingRead}, nil
 }
 
-// lookUp fetches the tokens of r.needs, and the result of the request in r.scratch, into r.lookup. It reports whether
-// the catalog token confirms p's snapshot. If the token has changed, it marks that snapshot as stale.
+// lookUp fetches the result of the request in r.scratch into r.lookup, with the tokens of r.needs, the cache entries
+// that tell whether it is current. It reports whether the token that DDL invalidates is unchanged since p's snapshot of
+// the system catalogs was read. If it has changed, lookUp marks that snapshot as stale.
 func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	l := &r.lookup
 	r.prepareLookup(p)
@@ -260,8 +265,9 @@ func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	return true
 }
 
-// prepareLookup fills in the request fields of r.lookup from p, r.needs and r.scratch. A narrowed result is stored on
-// the vnode of its first token of a value, so that a hit asks only one server.
+// prepareLookup fills in the request fields of r.lookup from p, r.needs and r.scratch. A result that depends on single
+// column values is stored on the same vnode as the cache entry that tracks the first value's writes, so that a hit asks
+// only one server.
 func (r *Read) prepareLookup(p plan) {
 	l := &r.lookup
 	results := p.topology.Results()

@@ -19,26 +19,31 @@ import (
 // snapshot is what the shards' system catalogs said at a time when the catalog token had known values. It is immutable.
 type snapshot struct {
 	*description
-	// copies holds each cache server's value of the catalog token from before the system catalogs were read. A lookup
-	// may use the snapshot only if it finds the same value.
+	// copies holds each cache server's value of the catalog token, the entry that DDL invalidates, from before the
+	// system catalogs were read. A lookup may use the snapshot only if it finds the same value.
 	copies catalogCopies
-	// Freshness says when the snapshot is due for a check, and when it expires.
+	// Freshness says when this copy of the system catalogs is due to be checked for changes, and when it expires.
 	schema.Freshness
-	// profiles holds the profiles of the clients that use the snapshot.
+	// profiles holds the effective settings, such as the search path, of each combination of role and settings that has
+	// used this snapshot.
 	profiles *profiles
 	// seal protects stored results from being read or forged on a cache server. It is nil before cluster format 4.
 	seal *resultcache.Seal
 
-	// checked is when the check that made the snapshot began. Only what the polls report later calls for another check.
+	// checked is when the sidecar began to read, or to revalidate, this snapshot of the system catalogs. Only changes
+	// that its periodic queries of the shards report later call for another check.
 	checked time.Time
-	// home is what the polls had reported of the home shard at the time of that check.
+	// home is what the sidecar's periodic queries had reported of the home shard's catalogs, roles and configuration
+	// when the snapshot was last checked.
 	home schema.Polled
 
-	// configurations maps the name of each shard of the scope to its configured shaping settings.
+	// configurations maps the name of each shard that the snapshot covers to the server's configured values of the
+	// settings that may change a query's answer.
 	configurations map[string]configuration
 }
 
-// reconfigured reports whether the polls have told of a shard's restart or reload since s was made.
+// reconfigured reports whether watcher has seen one of the snapshot's shards restart or reload its configuration since
+// s was made.
 func (s *snapshot) reconfigured(watcher *schema.Watcher) bool {
 	return slices.ContainsFunc(s.shards, func(shard string) bool {
 		return s.configurations[shard].precedes(watcher.Polled(shard))
@@ -50,7 +55,8 @@ func (s *snapshot) reconfigured(watcher *schema.Watcher) bool {
 type Catalogs struct {
 	// watcher reads the shards' system catalogs, and has what the polls report of them.
 	watcher *schema.Watcher
-	// checkers holds the checker that makes the snapshots of each scope. The index is the scope.
+	// checkers holds the checker that makes the snapshots of the system catalogs for each scope: the home shard alone,
+	// or all shards. The index is the scope.
 	checkers [scopes]checker
 }
 
@@ -63,18 +69,21 @@ func NewCatalogs(watcher *schema.Watcher) *Catalogs {
 type checker struct {
 	// watcher reads the shards' system catalogs, and has what the polls report of them.
 	watcher *schema.Watcher
-	// scope says which shards the snapshots cover.
+	// scope says which shards the snapshots of the system catalogs cover: the home shard alone, or all shards.
 	scope scope
 
 	// mu is held for the whole of a check, and guards the fields below.
 	mu sync.Mutex
-	// last is the most recent snapshot, or nil before the first.
+	// last is the most recent snapshot of the system catalogs, or nil before the first.
 	last *snapshot
-	// early limits how often the shards are asked before the last snapshot is due.
+	// early limits how often the system catalogs are read ahead of schedule, so that frequent DDL does not burden the
+	// shards.
 	early schema.EarlyChecks
-	// secret is the secret under which results are sealed, as last read from the home shard.
+	// secret is the secret that protects stored results from being read or forged on a cache server, as last read from
+	// the home shard.
 	secret string
-	// seal is the seal that was made from secret, or nil if no secret has been read.
+	// seal protects stored results from being read or forged on a cache server. It is made from secret, and is nil if
+	// no secret has been read.
 	seal *resultcache.Seal
 	// secretVersion is the row version of the secret (schema.Stamps.Secret) that the polls had reported before secret
 	// was read. While they report the same, the secret need not be read again.
@@ -84,9 +93,10 @@ type checker struct {
 // errTooOften means that a check was refused, because too many checks have come before they were due.
 var errTooOften = errors.New(beingRead)
 
-// check returns a snapshot for t that was read after the copies in fetched. It asks the shards unless those copies and
-// the polls confirm the last snapshot. refuted is a snapshot that a session has contradicted, which the polls cannot
-// confirm, or nil. The call blocks, and may fail with errTooOften.
+// check returns a snapshot of the system catalogs for t that is no older than fetched, the cache servers' values of the
+// entry that DDL invalidates. It asks the shards unless those values and the watcher's polls confirm the last snapshot.
+// refuted is a snapshot that a session has contradicted, which the polls cannot confirm, or nil. The call blocks, and
+// may fail with errTooOften.
 func (c *checker) check(
 	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
 ) (*snapshot, error) {
@@ -145,8 +155,9 @@ func (c *checker) check(
 	return next, nil
 }
 
-// byPolls returns c.last, or a renewed copy of it, if what the polls have reported makes it unnecessary to ask a shard.
-// Otherwise it returns nil. home is their latest report of the home shard.
+// byPolls returns the last snapshot of the system catalogs, or a renewed copy of it, if the watcher's periodic queries
+// make it unnecessary to read the catalogs again. Otherwise it returns nil. home is their latest report of the home
+// shard.
 func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) *snapshot {
 	last := c.last
 	_, changed := c.watcher.ChangedSince(last.checked)
@@ -170,11 +181,13 @@ func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) 
 	return &next
 }
 
-// hasOlderPeer calls HasOlderPeer, and returns false if that is nil.
+// hasOlderPeer reports whether another sidecar runs a release that computes the cache keys of results in the older way.
+// It returns false if s.HasOlderPeer is nil.
 func (s Services) hasOlderPeer() bool { return s.HasOlderPeer != nil && s.HasOlderPeer() }
 
-// readSeal reads the secret from the home shard, and returns the seal for it. Reading it again lets all sidecars follow
-// an operator's change of the secret. The seal is nil before cluster format 4.
+// readSeal reads the secret from the home shard, and returns the seal for it, which protects stored results from being
+// read or forged. Reading it again lets all sidecars follow an operator's change of the secret. The seal is nil before
+// cluster format 4.
 func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schema.Polled) (*resultcache.Seal, error) {
 	if t.Format() < enrolment.KeyedFormat {
 		return nil, nil

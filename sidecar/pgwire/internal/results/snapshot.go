@@ -26,36 +26,40 @@ const changeGrace = 250 * time.Millisecond
 type snapshots struct {
 	// deps are the dependencies of the Cache that owns this value.
 	deps *Deps
-	// scope says which shards the snapshots cover.
+	// scope says which shards the snapshots of the system catalogs cover: the home shard alone, or all shards.
 	scope scope
 
-	// current is the latest snapshot that this loop has received, or nil before the first.
+	// current is the latest snapshot of the system catalogs that this loop has received, or nil before the first.
 	current *snapshot
-	// stale is true if a reader has found a value of the catalog token that does not confirm current. No statement uses
-	// current then.
+	// stale is true if a lookup has found signs of DDL since the snapshot in current was read: the cache entry that DDL
+	// invalidates has changed. No statement uses current then.
 	stale bool
-	// staleAt is the vnode of the last lookup that set stale. The next check also fetches the catalog token by that
-	// vnode.
+	// staleAt is the vnode of the last lookup that found signs of newer DDL, and so set stale. The next refresh of the
+	// snapshot also asks that vnode's cache server for the entry that DDL invalidates.
 	staleAt uint16
-	// refuted is true if a session has contradicted the description of current. That causes only one early check for
-	// each description.
+	// refuted is true if a session has shown other definitions than the snapshot in current has. It stays true until
+	// the system catalogs are found changed, so that a lasting difference has them read early only once.
 	refuted bool
-	// checkEarly is true while the check that a session's contradiction calls for has yet to begin.
+	// checkEarly is true if the system catalogs are to be read ahead of schedule, because a session has shown other
+	// definitions than the current snapshot has. It is cleared when that reading begins.
 	checkEarly bool
 	// sessionsFrom is when the roles' default settings were last seen to change. A session that was opened earlier may
 	// have other defaults, so its client bypasses the cache.
 	sessionsFrom time.Time
 
-	// check is the check in progress, if any, for which statements can wait.
+	// check is the refresh of the snapshot of the system catalogs that is in progress, if any, for which statements can
+	// wait.
 	check sharedLoad
-	// retryAt is the time before which no check begins, because the last one has failed.
+	// retryAt is the time before which the snapshot of the system catalogs is not refreshed, because the last attempt
+	// has failed.
 	retryAt time.Time
-	// lastFailure is the reason why the last check has failed, or "". While it is set, a statement that lacks a valid
-	// snapshot bypasses the cache instead of waiting.
+	// lastFailure is the reason why the last refresh of the snapshot of the system catalogs has failed, or "". While it
+	// is set, a statement that lacks a valid snapshot bypasses the cache instead of waiting.
 	lastFailure string
-	// copies fetches the catalog token from all cache servers, as the first step of a check.
+	// copies fetches the catalog token, the entry that DDL invalidates, from all cache servers, as the first step of
+	// refreshing the snapshot.
 	copies copyFetcher
-	// checkTopology is the topology for which the check in progress was started.
+	// checkTopology is the topology for which the running refresh of the snapshot of the system catalogs was started.
 	checkTopology *topology.Topology
 
 	// degraded is the last answer of anyDegraded: true if direct writes on some shard may be noticed late.
@@ -87,8 +91,8 @@ func (s *snapshots) anyDegraded() bool {
 // beingRead is the reason for a bypass while there is no valid snapshot.
 const beingRead = "the system catalogs are being read"
 
-// get returns a valid snapshot for t, or nil and the reason for the bypass. It starts a check if one is needed, and may
-// suspend waiter until that check ends.
+// get returns a valid snapshot of the system catalogs for t, or nil and the reason why the statement must skip the
+// cache. It starts a refresh if one is needed, and may suspend waiter until that ends.
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
 		now := s.deps.Runner.Now()
@@ -115,8 +119,8 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 	}
 }
 
-// markStale marks the current snapshot as stale, if that is still old. Call it when a lookup in vnode has found a copy
-// of the catalog token that old does not confirm.
+// markStale keeps statements from using old, a snapshot of the system catalogs, if it is still the current one. Call it
+// when a lookup in vnode has found that the cache entry which DDL invalidates may have changed since old was read.
 func (s *snapshots) markStale(old *snapshot, vnode uint16) {
 	if s.current == old {
 		s.stale = true
@@ -134,7 +138,8 @@ func (s *snapshots) refute(old *snapshot) {
 	}
 }
 
-// begin starts a check for t by fetching the catalog token. gotCopies continues the check.
+// begin starts a check, which refreshes the snapshot of the system catalogs for t. It fetches the catalog token, the
+// cache entry that DDL invalidates. gotCopies continues the check.
 func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	if now.Sub(s.retryAt) > 3*retryAfter {
 		s.lastFailure = "" // The last failure is too old to keep a statement from waiting for this check.
@@ -144,8 +149,9 @@ func (s *snapshots) begin(t *topology.Topology, now time.Time) {
 	s.copies.fetch(t, s.scope == homeShard, s.staleAt)
 }
 
-// gotCopies continues a check once the copies of the catalog token have been fetched. It runs the checker on another
-// goroutine, and then has install called on the event loop. If no copy was fetched, the check fails with reason.
+// gotCopies continues a refresh of the snapshot of the system catalogs, once the cache servers have returned their
+// copies of the entry that DDL invalidates. It runs the checker on another goroutine, and then has install called on
+// the event loop. If no copy was fetched, the check fails with reason.
 func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	if len(fetched) == 0 {
 		s.fail(reason, refetchAfter)
@@ -172,16 +178,16 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	})
 }
 
-// fail ends the check in progress without a snapshot. Statements bypass the cache with reason, and no check begins
-// during pause.
+// fail ends the running refresh of the snapshot of the system catalogs as failed. Statements bypass the cache with
+// reason, and no refresh begins during pause.
 func (s *snapshots) fail(reason string, pause time.Duration) {
 	s.retryAt = s.deps.Runner.Now().Add(pause)
 	s.lastFailure = reason
 	s.check.end()
 }
 
-// install ends the check in progress. It makes next the current snapshot, or records err as the check's failure. If the
-// default settings have changed, it has the pooled sessions replaced.
+// install ends the running refresh of the snapshot of the system catalogs. It makes next the current snapshot, or
+// records err as the failure. If the default settings have changed, it has the pooled sessions replaced.
 func (s *snapshots) install(next *snapshot, err error) {
 	if errors.Is(err, errTooOften) {
 		s.fail(beingRead, retryAfter)

@@ -10,9 +10,9 @@ import (
 
 // This file finishes a miss: it keeps the lease on the result, and stores the answer of the shards.
 
-// claimOrWait takes the lease on a missing result, or waits up to timeout for the reader that has the lease to store
-// the result. r.lookup has the outcome. A client that has a session must not call it: its locks could keep that
-// reader's statement waiting behind a migration.
+// claimOrWait takes the lease on a missing result, the right to compute it while other readers wait. Or it waits up to
+// timeout for the reader that has the lease to store the result. r.lookup has the outcome. A client that has a session
+// must not call it: its locks could keep that reader's statement waiting behind a migration.
 func (r *Read) claimOrWait(t *task.Task, timeout time.Duration) {
 	const shortestPause, longestPause = 2 * time.Millisecond, 100 * time.Millisecond
 	runner := r.cache.deps.Runner
@@ -25,14 +25,15 @@ func (r *Read) claimOrWait(t *task.Task, timeout time.Duration) {
 	}
 }
 
-// renew prolongs the lease on the result that is being computed, and schedules the next renewal.
+// renew prolongs the lease on the result that is being computed, which keeps other readers waiting for it, and
+// schedules the next renewal.
 func (r *Read) renew() {
 	r.link.Renew()
 	r.renewal.Reset(resultcache.LeaseLife / 3)
 }
 
-// End finishes a miss after its batch, and releases the lease. If succeeded is true, it stores the captured answer, or
-// returns why it does not. It does nothing outside a miss.
+// End finishes a miss after its batch, and releases the lease that keeps other readers waiting for the result. If
+// succeeded is true, it stores the captured answer, or returns why it does not. It does nothing outside a miss.
 func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 	if r.shape == nil {
 		return ""

@@ -30,12 +30,15 @@ type verifier struct {
 	// sampler chooses the hits to verify.
 	sampler sampler
 
-	// suspect holds the stamps of a cached result that has differed from the shards' answer, until conclude has decided
-	// whether it was stale. It is nil if there is no such result.
+	// suspect holds the token values stored with a cached result that has differed from the shards' answer. A write
+	// changes those values, so conclude can tell by them whether the result was stale. It is nil if there is no such
+	// result.
 	suspect []byte
-	// suspectText is the normalized statement of the suspect result, for the log.
+	// suspectText is the normalized statement of the cached result that has differed from the shards' answer, for the
+	// log.
 	suspectText []byte
-	// lookup fetches the tokens of the suspect result again, after verifyGrace.
+	// lookup fetches again, after verifyGrace, the tokens of a cached result that has differed from the shards' answer.
+	// Those cache entries show whether a write explains the difference.
 	lookup resultcache.Lookup
 	// link sends lookup to the cache servers. It is nil until a result first differs.
 	link resultcache.Link
@@ -71,8 +74,8 @@ func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
 }
 
 // compare compares a cached answer with the fresh one from the shards. If they differ, it fetches the tokens of the
-// hit's lookup again after verifyGrace. The result was stale only if they are unchanged then, since otherwise a write
-// has come in between. statement is the text for the log.
+// hit's lookup, the cache entries that writes invalidate, again after verifyGrace. The result was stale only if they
+// are unchanged then, since otherwise a write has come in between. statement is the text for the log.
 func (v *verifier) compare(cached, fresh []byte, hit *resultcache.Lookup, statement []byte) {
 	deps := &v.cache.deps
 	deps.Counts.ResultsVerified++
@@ -93,7 +96,8 @@ func (v *verifier) compare(cached, fresh []byte, hit *resultcache.Lookup, statem
 	deps.Runner.AfterFunc(verifyGrace, v.link.Find)
 }
 
-// conclude is called when the tokens of the suspect result have been fetched again. If they are unchanged, it counts
+// conclude decides whether a cached result that has differed from the shards' answer was stale. It is called when the
+// result's tokens, the cache entries that writes invalidate, have been fetched again. If they are unchanged, it counts
 // and logs a stale result.
 func (v *verifier) conclude() {
 	if deps := &v.cache.deps; v.lookup.Outcome != resultcache.Bypass && bytes.Equal(v.lookup.Stamps, v.suspect) {

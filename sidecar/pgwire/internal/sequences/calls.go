@@ -25,8 +25,8 @@ var errValueInCode = sqlerr.Refuse(sqlerr.NotSupported, lastValuesFix,
 	"currval and lastval in a function, a default, a cursor or PREPARE do not know the ids that the sidecar has drawn, "+
 		"or that the client has drawn in another pooled session")
 
-// AllInSession reports whether the sidecar holds none of the client's last values, so that a statement on the home
-// shard can call currval and lastval unchanged. Call it after Gather.
+// AllInSession reports whether the sidecar holds none of the client's values for currval and lastval, so that a
+// statement on the home shard can call currval and lastval unchanged. Call it after Gather.
 func (q *Client) AllInSession() bool { return q.values.empty() }
 
 // ReplaceCalls returns text with its calls of currval and lastval rewritten, so that they also know the last values
@@ -121,8 +121,8 @@ func evaluateCalls(home *Session, text []byte, calls []plan.SequenceCall, expres
 }
 
 // ExplainUndefined replaces the server's error that currval or lastval is not yet defined by a refusal, if the client
-// has last values that its session home lacks. That concerns the calls which the sidecar could not rewrite. It returns
-// any other error unchanged.
+// has values for them that its session home lacks. That concerns the calls which the sidecar could not rewrite. It
+// returns any other error unchanged.
 func (q *Client) ExplainUndefined(home *Session, pg *pgconn.PgError) *pgconn.PgError {
 	if pg.Routine != "lastval" && pg.Routine != "currval_oid" {
 		return pg

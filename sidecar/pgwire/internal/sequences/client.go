@@ -12,13 +12,14 @@ import (
 
 // IDs allocates ids from the home shard's sequences. *ids.Source implements it.
 type IDs interface {
-	// Begin returns as many of the requested ids as the sequence's block has. It does not wait.
+	// Begin returns as many of the requested ids as the sidecar has in stock from earlier allocations of the sequence.
+	// It does not wait.
 	Begin(ids.Request) []int64
 	// Complete appends the missing ids to values, the result of Begin, from one of the sidecar's own sessions. After an
 	// error it returns the ids so far.
 	Complete(ctx context.Context, r ids.Request, values []int64) ([]int64, error)
 	// CompleteBy appends the missing ids to values by calling draw, which returns the sequence's next n values. It
-	// keeps no block.
+	// keeps no values in stock for later requests.
 	CompleteBy(r ids.Request, values []int64, draw func(n int) ([]int64, error)) ([]int64, error)
 	// MarkDrawn keeps the sequence's values up to id, which the caller has allocated by itself, from being given out
 	// again after a failover.
@@ -34,10 +35,11 @@ type Shared struct {
 	runner *task.Runner
 	// source allocates ids from the home shard's sequences.
 	source IDs
-	// queryWait is the timeout of a client's wait for ids, or for the last values in a session that it has used before.
+	// queryWait is the timeout of a client's wait for ids, or for its values of currval and lastval in a session that
+	// it has used before.
 	queryWait time.Duration
-	// unreadable maps a user to the time until which its sessions are not asked for their last values, because one of
-	// them could not call ringside.last_values.
+	// unreadable maps a user to the time until which its sessions are not asked for their values of currval and
+	// lastval, because one of them could not call ringside.last_values.
 	unreadable map[string]time.Time
 }
 
@@ -51,17 +53,19 @@ func New(runner *task.Runner, source IDs, queryWait time.Duration) *Shared {
 type Client struct {
 	// shared is the state of the client's event loop.
 	shared *Shared
-	// task is the client's task, which waits while ids or last values are fetched.
+	// task is the client's task, which waits while ids or the values for currval and lastval are fetched.
 	task *task.Task
 
-	// values holds the client's last values that the sidecar has allocated, or has read from sessions.
+	// values holds the client's values for currval and lastval that the sidecar has allocated, or has read from
+	// sessions.
 	values lastValues
-	// pending lists the client's last values that are still in sessions, or are being read from them, and that values
-	// therefore lacks.
+	// pending lists the client's values for currval and lastval that are still in sessions, or are being read from
+	// them, and that the field values therefore lacks.
 	pending []*sessionValues
 	// statementDraws lists the sequences from which the current statement may allocate. It may be nil.
 	statementDraws *bind.Draws
-	// batchAt is the client's clock at the start of the current batch.
+	// batchAt is the client's logical clock, which orders its allocations from sequences, at the start of the current
+	// batch.
 	batchAt uint64
 
 	transaction
@@ -71,34 +75,34 @@ type Client struct {
 type transaction struct {
 	// setsSequence is true if a statement of the transaction calls setval.
 	setsSequence bool
-	// mayAllocateLate is true if the transaction may still allocate at a moment that the sidecar is not told of: in a
-	// cursor WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that
+	// mayAllocateLate is true if the transaction may still call nextval at a moment that the sidecar is not told of: in
+	// a cursor WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that
 	// the client has so far.
 	mayAllocateLate bool
 	// running is the statement most recently passed to Follow or Resume. It is nil for a cursor.
 	running *exec.Statement
-	// portalSessions lists the sessions in which the transaction has opened a portal or a cursor that may allocate when
-	// it continues.
+	// portalSessions lists the sessions in which the transaction has opened a portal or a cursor that may call nextval
+	// when it continues.
 	portalSessions []*Session
 }
 
 // Client returns the Client for a new connection, whose task is t.
 func (sh *Shared) Client(t *task.Task) Client { return Client{shared: sh, task: t} }
 
-// BeginBatch records the client's clock, so that FailBatch can tell which ids the batch has allocated. Call it before
-// each batch.
+// BeginBatch records the client's logical clock, which orders its allocations from sequences, so that FailBatch can
+// tell which ids the batch has allocated. Call it before each batch.
 func (q *Client) BeginBatch() { q.batchAt = q.values.clock }
 
-// FailBatch marks the last values that the sidecar has allocated during the batch as unknown, since a single server
-// might have failed before allocating them. Call it when the client is sent an error.
+// FailBatch marks the ids that the sidecar has allocated during the batch as unknown to currval and lastval, since a
+// single server might have failed before allocating them. Call it when the client is sent an error.
 func (q *Client) FailBatch() { q.values.markUnknownSince(q.batchAt) }
 
 // SetsSequence reports whether the current transaction has called setval.
 func (q *Client) SetsSequence() bool { return q.setsSequence }
 
-// EndTransaction forgets what the transaction has done, and keeps the client's last values. Call it after each commit
-// and rollback.
+// EndTransaction forgets what the transaction has done, and keeps the client's values for currval and lastval. Call it
+// after each commit and rollback.
 func (q *Client) EndTransaction() { q.transaction = transaction{} }
 
-// Discard forgets all of the client's last values, as DISCARD ALL does.
+// Discard forgets all of the client's values for currval and lastval, as DISCARD ALL does.
 func (q *Client) Discard() { q.discard(nil) }

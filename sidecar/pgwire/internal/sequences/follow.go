@@ -56,8 +56,8 @@ func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect
 }
 
 // Follow records which sequences st may advance, so that currval and lastval stay right. Call it before sending each
-// statement to s. It may first send s statements that read and clear outdated last values. It refuses code that might
-// catch the error for a last value that s lacks.
+// statement to s. It may first send s statements that read and clear outdated values of those functions. It refuses
+// code that might catch the error which they raise for a value that s lacks.
 func (q *Client) Follow(s *Session, st Statement) error {
 	draws := st.Draws
 	effects := st.Plan.Effects
@@ -102,9 +102,9 @@ func (q *Client) Follow(s *Session, st Statement) error {
 	return nil
 }
 
-// Resume records that a portal in s continues. If other statements have run in between, the values that the portal
-// allocates are later than theirs. st is the portal's statement, or nil for a cursor, and onHome is true if s is on the
-// home shard. Call Resume before each Execute.
+// Resume records that a portal in s continues. If other statements have run in between, the sequence values that the
+// portal allocates are later than theirs, which matters for currval and lastval. st is the portal's statement, or nil
+// for a cursor, and onHome is true if s is on the home shard. Call Resume before each Execute.
 func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
 	interrupted := st == nil || st != q.running
 	q.running = st
@@ -114,7 +114,8 @@ func (q *Client) Resume(s *Session, st *exec.Statement, onHome bool) {
 }
 
 // resumeIn records that a portal or a cursor in s may allocate from any sequence, if s has one that allocates at all.
-// onHome is true if s is on the home shard. On another shard the client's last values become unknown.
+// onHome is true if s is on the home shard. On another shard the client's values for currval and lastval become
+// unknown.
 func (q *Client) resumeIn(s *Session, onHome bool) {
 	switch unknown := (&bind.Draws{Any: true}); {
 	case !slices.Contains(q.portalSessions, s):
@@ -126,13 +127,13 @@ func (q *Client) resumeIn(s *Session, onHome bool) {
 	}
 }
 
-// isOutdated reports whether the client has last values in s, and later ones elsewhere.
+// isOutdated reports whether the client has values for currval and lastval in s, and later ones elsewhere.
 func (q *Client) isOutdated(s *Session) bool {
 	return q.inSession(s) != nil && s.values.at != q.values.clock
 }
 
-// followOnHome is the part of Follow for a statement whose session s is on the home shard. It clears outdated last
-// values from s, and records from which of the sequences in draws s itself may allocate.
+// followOnHome is the part of Follow for a statement whose session s is on the home shard. It clears outdated values of
+// currval and lastval from s, and records from which of the sequences in draws s itself may allocate.
 func (q *Client) followOnHome(s *Session, st Statement, draws *bind.Draws) {
 	inSession := *draws
 	if st.Method == plan.Insert || st.Method == plan.Copy {

@@ -26,9 +26,9 @@ func (q *Client) BeginStatement(statement *bind.Draws) {
 	q.statementDraws = statement
 }
 
-// AllocateOutside allocates the requested ids outside the client's sessions: from a block, or else in one of the
-// sidecar's own sessions. If that session is refused, it returns too few ids and no error, and the caller allocates the
-// rest in the client's session.
+// AllocateOutside allocates the requested ids outside the client's sessions: from the sidecar's stock of values
+// allocated ahead, or else in one of the sidecar's own sessions. If that session is refused, it returns too few ids and
+// no error, and the caller allocates the rest in the client's session.
 func (q *Client) AllocateOutside(r ids.Request) ([]int64, error) {
 	values := q.shared.source.Begin(r)
 	if len(values) == r.Count {
@@ -94,8 +94,8 @@ func (q *Client) Check(s *Session) (err error) {
 	return cmp.Or(err, q.task.Interrupted())
 }
 
-// noteAllocated records the last of values as the client's last value of r's sequence, if values has all ids that r
-// asks for.
+// noteAllocated records the last of values as the client's value for lastval, and for currval of r's sequence, if
+// values has all ids that r asks for.
 func (q *Client) noteAllocated(r ids.Request, values []int64) {
 	if len(values) == r.Count && r.Count > 0 {
 		q.values.putAllocated(r.Sequence, values[r.Count-1], q.statementDraws.Only(r.Sequence) && !q.mayAllocateLate)

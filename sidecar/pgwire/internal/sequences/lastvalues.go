@@ -16,7 +16,7 @@ import (
 // the state of a new connection.
 type lastValues struct {
 	// clock is the client's logical time. It advances when the sidecar records an allocation, or a session begins to
-	// hold values of the client.
+	// hold values of the client. It orders the values for currval and lastval, so that the latest counts.
 	clock uint64
 	// bySequence maps the OID of a sequence on the home shard to the value for currval.
 	bySequence map[uint32]lastValue
@@ -27,7 +27,7 @@ type lastValues struct {
 	// lostAt is the clock when the client last allocated unknown values from unknown sequences, or 0 if it never has.
 	// All earlier values count as unknown.
 	lostAt uint64
-	// setAt is the clock when the client may last have called setval, or 0 if it never has.
+	// setAt is the client's logical time when the client may last have called setval, or 0 if it never has.
 	setAt uint64
 	// written lists the tables that the client's earlier statements have written, oldest first. A trigger on them that
 	// the sidecar did not know may have allocated.
@@ -38,7 +38,8 @@ type lastValues struct {
 
 // lastValue is one value for currval or lastval.
 type lastValue struct {
-	// at is the client's clock when the value was allocated. It is 0 if there is no value.
+	// at is the client's logical time, a counter that orders its allocations from sequences, when the value was
+	// allocated. It is 0 if there is no value.
 	at uint64
 	// number is the value itself. It is meaningful only if known is true.
 	number int64
@@ -48,7 +49,7 @@ type lastValue struct {
 	bySidecar bool
 }
 
-// tick advances the client's clock, and returns the new time.
+// tick advances the client's logical clock, which orders its values for currval and lastval, and returns the new time.
 func (v *lastValues) tick() uint64 {
 	v.clock++
 	return v.clock
@@ -110,8 +111,8 @@ func (v *lastValues) markUnknown(at uint64, sequences []uint32, all bool) {
 	v.putLast(0, lastValue{at: at})
 }
 
-// markRemoteUnknown marks as unknown the values that a statement may allocate by d on a shard other than the home
-// shard. It leaves out d.Sharded, whose ids the sidecar allocates.
+// markRemoteUnknown makes currval and lastval unknown for the sequences in d, from which a statement may allocate on a
+// shard other than the home shard. It leaves out d.Sharded, whose ids the sidecar allocates.
 func (v *lastValues) markRemoteUnknown(d *bind.Draws) {
 	if d.Any || len(d.Others) > 0 {
 		v.markUnknown(v.tick(), d.Others, d.Any)

@@ -40,8 +40,8 @@ var (
 type Pooled interface {
 	// MarkDirty records that the session must be reset before it runs another client's statement.
 	MarkDirty()
-	// CollectIfIdle starts to read the session's last values, by Session.Collect or Session.ReadValues. It does nothing
-	// if a client holds the session.
+	// CollectIfIdle starts to read the session's values for currval and lastval, by Session.Collect or
+	// Session.ReadValues. It does nothing if a client holds the session.
 	CollectIfIdle()
 }
 
@@ -57,8 +57,8 @@ type Session struct {
 
 	// checked is true once Client.Check has found it safe to call nextval in this session.
 	checked bool
-	// values stands for the last values that a client has in this session. It is nil if the session has none that a
-	// client may ask for.
+	// values stands for the values for currval and lastval that a client has in this session. It is nil if the session
+	// has none that a client may ask for.
 	values *sessionValues
 	// reading is the range of messages that the last ReadValues has sent, without until itself. NoteError recognizes
 	// their errors by it.
@@ -76,22 +76,24 @@ func (s *Session) Checked() bool { return s.checked }
 // sessionValues stands for the last values that one client has allocated in one session since that session was last
 // cleared. The values themselves stay on the server until they are read.
 type sessionValues struct {
-	// owner is the client whose values these are. It is nil once the client has discarded them or has given up waiting
-	// for them.
+	// owner is the client to which these values for currval and lastval belong. It is nil once the client has discarded
+	// them or has given up waiting for them.
 	owner *Client
-	// session is the session that has the values.
+	// session is the session that has the values for currval and lastval.
 	session *Session
-	// at is the owner's clock when it began to allocate in the session. All these values count as of that time.
+	// at is the owning client's logical time when it began to allocate from sequences in the session. All the session's
+	// values for currval and lastval count as of that time.
 	at uint64
-	// sequences lists the OIDs of the sequences for which the session may have a value.
+	// sequences lists the OIDs of the sequences for which the session may have a value for currval.
 	sequences []uint32
-	// all is true if the session may also have values for sequences that are not listed.
+	// all is true if the session may also have values for currval of sequences that the field sequences does not list.
 	all bool
 
 	// cleared is the DISCARD SEQUENCES that was sent to remove the client's earlier values from the session. It is zero
 	// if there were none.
 	cleared sentStatement
-	// read is the query that reads the values from the session. It is zero until ReadValues sends it.
+	// read is the query that reads the values for currval and lastval from the session. It is zero until ReadValues
+	// sends it.
 	read sentStatement
 }
 
@@ -117,7 +119,7 @@ func (q sentStatement) failed(s *Session) bool {
 	return q.answer != nil && !q.answer.Done && s.Answering() >= q.until
 }
 
-// include adds the sequences of d to those for which the session may have a value.
+// include adds the sequences of d to those for which the session may have a value for currval.
 func (v *sessionValues) include(d *bind.Draws) {
 	v.all = v.all || d.Any
 	for _, some := range [][]uint32{d.Sharded, d.Others} {
@@ -125,10 +127,11 @@ func (v *sessionValues) include(d *bind.Draws) {
 	}
 }
 
-// wanted reports whether a client that is still connected may ask for the values. v may be nil.
+// wanted reports whether a client that is still connected may ask for these values of currval and lastval. v may be
+// nil.
 func (v *sessionValues) wanted() bool { return v != nil && v.owner != nil && !v.owner.task.Gone }
 
-// finished reports whether the values have arrived from the session, or never will.
+// finished reports whether the values for currval and lastval have arrived from the session, or never will.
 func (v *sessionValues) finished() bool {
 	if v.read.answer == nil {
 		return v.session.values != v || v.session.Lost() != nil
@@ -136,8 +139,8 @@ func (v *sessionValues) finished() bool {
 	return v.read.done() || v.read.failed(v.session)
 }
 
-// deliver merges the values that were read from the session into to. If they have not arrived, or the session's earlier
-// values were not cleared, it marks them as unknown in to.
+// deliver merges the values for currval and lastval that were read from the session into to. If they have not arrived,
+// or the session's earlier values were not cleared, it marks them as unknown in to.
 func (v *sessionValues) deliver(to *lastValues) {
 	if v.read.done() && (v.cleared.answer == nil || v.cleared.done()) {
 		to.take(v.at, v.read.answer.Rows)
@@ -146,8 +149,9 @@ func (v *sessionValues) deliver(to *lastValues) {
 	}
 }
 
-// ReadValues sends a query that reads the session's last values for the client that owns them, and does not wait for
-// the answer. It reports whether it has sent anything. Call it before anything that clears those values.
+// ReadValues sends a query that reads the session's values of currval and lastval for the client that owns them, and
+// does not wait for the answer. It reports whether it has sent anything. Call it before anything that clears those
+// values.
 func (s *Session) ReadValues() bool {
 	v := s.values
 	s.values = nil
@@ -166,7 +170,7 @@ func (s *Session) ReadValues() bool {
 }
 
 // NoteError must be given the SQLSTATE of each error of the session. If the error shows that the user cannot call
-// ringside.last_values, the user's sessions are not asked for last values during unreadableFor.
+// ringside.last_values, the user's sessions are not asked for their values of currval and lastval during unreadableFor.
 func (s *Session) NoteError(state string) {
 	const undefinedFunction = "42883"
 	if s.Answering() >= s.reading.from && s.Answering() < s.reading.until &&
@@ -175,8 +179,9 @@ func (s *Session) NoteError(state string) {
 	}
 }
 
-// Collect starts to read the last values of a session that has been taken out of the pool and has no client, and calls
-// done afterwards. It reports false, and does not call done, if there is nothing to read or the session is not idle.
+// Collect starts to read the values for currval and lastval of a session that has been taken out of the pool and has no
+// client, and calls done afterwards. It reports false, and does not call done, if there is nothing to read or the
+// session is not idle.
 func (s *Session) Collect(done func()) bool {
 	runner := s.shared.runner
 	if !s.values.wanted() || s.Lost() != nil || !s.Quiet() || s.Status() != wire.StatusIdle || runner.Abandoned() {
@@ -200,7 +205,7 @@ func (s *Session) Collect(done func()) bool {
 
 // collector acts as the client of a session while Collect reads its last values. It implements backend.Client.
 type collector struct {
-	// session is the session whose values are being read.
+	// session is the session whose values for currval and lastval are being read.
 	session *Session
 	// task is the task that backend.Client requires. It runs no code, and only passes the session's wake-ups to Wake.
 	task task.Task
@@ -242,7 +247,8 @@ func (c *collector) StatementVersion() int { return 0 }
 // RevertStatements implements backend.Client. It does nothing, since a collector has no prepared statements.
 func (c *collector) RevertStatements(int) {}
 
-// inSession returns the record of this client's last values in s, or nil if s has none of this client's.
+// inSession returns the record of this client's values for currval and lastval in s, or nil if s has none of this
+// client's.
 func (q *Client) inSession(s *Session) *sessionValues {
 	if v := s.values; v != nil && v.owner == q {
 		return v
@@ -250,9 +256,9 @@ func (q *Client) inSession(s *Session) *sessionValues {
 	return nil
 }
 
-// keepLatest reads and then clears the client's last values in s, if the client has later ones elsewhere or the last
-// clearing has failed. That keeps the package's invariant. Call it before a statement that may allocate or read a last
-// value in s.
+// keepLatest reads and then clears the client's values for currval and lastval in s, if the client has later ones
+// elsewhere or the last clearing has failed. So a function in s never sees an outdated value. Call it before a
+// statement that may allocate from a sequence, or call currval or lastval, in s.
 func (q *Client) keepLatest(s *Session) {
 	if v := q.inSession(s); v != nil && (v.at != q.values.clock || v.cleared.failed(s)) {
 		s.ReadValues()
@@ -260,8 +266,8 @@ func (q *Client) keepLatest(s *Session) {
 	}
 }
 
-// open returns the record of the client's last values in s, to which the caller adds the sequences that it is about to
-// use there. If there is none, open starts one, and marks s as needing a reset.
+// open returns the record of the client's values for currval and lastval in s, to which the caller adds the sequences
+// that it is about to use there. If there is none, open starts one, and marks s as needing a reset.
 func (q *Client) open(s *Session) *sessionValues {
 	if q.inSession(s) == nil {
 		q.takeArrived()
@@ -272,8 +278,8 @@ func (q *Client) open(s *Session) *sessionValues {
 	return s.values
 }
 
-// takeArrived moves into q.values the pending last values that have arrived from their sessions, and marks as unknown
-// those that never will.
+// takeArrived moves into q.values the pending values for currval and lastval that have arrived from their sessions, and
+// marks as unknown those that never will.
 func (q *Client) takeArrived() {
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {
 		over := v.finished()
@@ -284,8 +290,9 @@ func (q *Client) takeArrived() {
 	})
 }
 
-// Gather waits until the sidecar holds all of the client's last values that its session home lacks. Values that have
-// not arrived within the query timeout become unknown. Call it before a statement that calls currval or lastval.
+// Gather waits until the sidecar holds all of the client's values for currval and lastval that home, its session on the
+// home shard, lacks. Values that have not arrived within the query timeout become unknown. Call it before a statement
+// that calls currval or lastval.
 func (q *Client) Gather(home *Session) error {
 	now := q.shared.runner.Now
 	q.values.endWrites()
@@ -316,13 +323,14 @@ func (q *Client) Gather(home *Session) error {
 	}
 }
 
-// hasValuesElsewhere reports whether the client has last values outside s, in the sidecar or in another session.
+// hasValuesElsewhere reports whether the client has values for currval and lastval outside s, in the sidecar or in
+// another session.
 func (q *Client) hasValuesElsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 
-// discard forgets the client's last values. It keeps tracking except, whose session is about to run the client's own
-// DISCARD. except may be nil.
+// discard forgets the client's values for currval and lastval. It keeps tracking except, whose session is about to run
+// the client's own DISCARD. except may be nil.
 func (q *Client) discard(except *sessionValues) {
 	q.values = lastValues{clock: q.values.clock}
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {

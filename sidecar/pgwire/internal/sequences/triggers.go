@@ -25,7 +25,8 @@ type writtenTable struct {
 	oid uint32
 	// triggers lists the OIDs of the functions of the table's known triggers.
 	triggers []uint32
-	// at is the client's clock after the statement.
+	// at is the client's logical time after the statement that wrote the table. The table's triggers cannot have
+	// replaced sequence values that were allocated later.
 	at uint64
 }
 
@@ -43,8 +44,9 @@ func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
 	}
 }
 
-// endWrites moves the tables of the last statement from writing to written, with the current clock. Call it before the
-// next statement, and before any allocation for that statement.
+// endWrites moves the tables of the last statement from writing to written, with the client's logical time, so that
+// currval and lastval can allow for their triggers. Call it before the next statement, and before any allocation for
+// that statement.
 func (v *lastValues) endWrites() {
 	for _, table := range v.writing {
 		if v.clock == 0 {
