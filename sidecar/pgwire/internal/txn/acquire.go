@@ -238,9 +238,9 @@ func (c *Client) Release(s *Session) {
 	c.loans.Release(s)
 }
 
-// Ask has a session on shard describe the statement described without running it, and then run question, a query of the
-// sidecar's own, with argument. It returns the two answers to Describe as rows of one value, followed by the rows of
-// question. The client must hold no session.
+// Ask has a session on shard describe the statement in the parameter described without running it, and then run
+// question, a query of the sidecar's own, with argument. It returns the two answers to Describe as rows of one value,
+// followed by the rows of question. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
 	s, err := c.acquireWith(shard, c.settings, acquireOptions{shared: true})
 	if err != nil {

@@ -25,7 +25,8 @@ type allocatedIDs struct {
 	// inSession is true if the client's own session has taken ids from a sequence. Such ids come without the bounds
 	// that the sidecar reads when it allocates ids itself.
 	inSession bool
-	// asked has the queries that ask has sent, and whose answers check has yet to evaluate.
+	// asked has the queries about explicitly written ids that the method ask has sent to the shards, and whose answers
+	// the method check has yet to evaluate.
 	asked []explicitIDQuery
 }
 
@@ -47,14 +48,15 @@ func (d *allocatedIDs) note(drawn unique.Drawn) {
 	}
 }
 
-// wasGivenArguments returns the parameters of wasGivenStatement for one column. With stops, the shard raises an error
-// where it would answer yes.
+// wasGivenArguments returns the parameters of wasGivenStatement for one column. If stops is true, the shard raises an
+// error where it would answer yes.
 func wasGivenArguments(drawn unique.Drawn, stops bool) [][]byte {
 	return [][]byte{[]byte(drawn.Table), []byte(drawn.Name), wire.Int8(drawn.Lowest), wire.Bool(stops)}
 }
 
 // joinChecks sends s one check for each column, which fails if a client may have written an allocated id as an explicit
-// value. Call it behind the savepoint of a commit's checks. If a check stops the commit, ask must follow.
+// value. Call it during a commit, after the savepoint that precedes the commit's checks. If a check stops the commit,
+// ask must follow.
 func (d *allocatedIDs) joinChecks(s *Session) {
 	for _, drawn := range d.unprobed {
 		s.Post(wasGivenStatement, wire.BinaryArguments(wasGivenArguments(drawn, true)...))
@@ -72,8 +74,9 @@ func (d *allocatedIDs) ask(s *Session) {
 	}
 }
 
-// check evaluates the answers to ask. If a shard has answered yes, it searches for duplicates of the ids written there,
-// and returns a unique violation if it finds one. The sessions must have given all answers without an error.
+// check evaluates the shards' answers on whether a client may have written an allocated id as an explicit value. If a
+// shard has answered yes, it searches for duplicates of the ids written there, and returns a unique violation if it
+// finds one. The sessions must have given all answers without an error.
 func (d *allocatedIDs) check(tx *Transaction) error {
 	var shards []string
 	for _, a := range d.asked {

@@ -16,8 +16,8 @@ import (
 // validateUserCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly
 // in s, and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
 //
-// It may add to the route's effects. It returns p with the ownership check that the decision relies on, and the audit
-// that must surround the statement, or nil if none is needed.
+// It may add to what the router says that st may do. It returns p with the ownership check that the decision relies on.
+// It also returns the audit, the queries around st that find out what its code has done, or nil if none is needed.
 func (r *Router) validateUserCode(
 	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
 ) (exec.Placement, *ddl.Audit, error) {
@@ -68,8 +68,9 @@ func (r *Router) validateUserCode(
 	return p, ddl.NewAudit(st, &route.Code, p.Method, verdict, schema), nil
 }
 
-// endAudit ends the audit of st in s, if it has one. If the statement's code has run DDL, endAudit runs that DDL on the
-// other shards too. Call it after sending a statement, or an Execute of it.
+// endAudit ends the audit of st, the queries that ask s what the statement's functions, triggers or DO block have done.
+// It does nothing if st has none. If that code has run DDL, endAudit runs the DDL on the other shards too. Call it
+// after sending a statement, or an Execute of it.
 func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	found, err := tx.audits.End(s.Backend, st)
 	if err == nil && found.Defined() {
@@ -81,8 +82,8 @@ func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	return err
 }
 
-// spreadAuditedDDL runs on the other shards the DDL that an audit has found a statement's code to have run in s. It
-// also marks the transaction as one that has run DDL.
+// spreadAuditedDDL runs on the other shards the DDL that a statement's functions, triggers or DO block have run in s.
+// found is what the shard has reported of that code. It also marks the transaction as one that has run DDL.
 func (tx *Transaction) spreadAuditedDDL(s *Session, found ddl.Finding) error {
 	t := tx.m.topology()
 	tx.effects |= bind.Alters
@@ -101,8 +102,9 @@ func (tx *Transaction) spreadAuditedDDL(s *Session, found ddl.Finding) error {
 	return tx.spread(d, s, t)
 }
 
-// auditFailure returns the error that the client is to get for a batch that has failed with err. That is a refusal if
-// audited code may have failed because its shard lacks the rows of other shards, and otherwise err.
+// auditFailure returns the error that the client is to get for a batch that has failed with err. That is a refusal if a
+// user's function, trigger or DO block may have failed because its shard lacks the rows of other shards, and otherwise
+// err.
 func (c *Client) auditFailure(err error) error {
 	tx := c.tx
 	if tx == nil || tx.current == nil || c.task.Gone || !tx.audits.Suspects(err) {

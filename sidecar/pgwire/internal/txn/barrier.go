@@ -27,10 +27,10 @@ import (
 // shard meanwhile, so they cannot deadlock. Package commit implements the side of the commits.
 
 const (
-	// firstBarrierPause is a reader's pause after its first failed attempt to close the barrier. The pause doubles with
-	// each further attempt.
+	// firstBarrierPause is a reader's pause after its first failed attempt to close the barrier, the lock that keeps
+	// commits on several shards out. The pause doubles with each further attempt.
 	firstBarrierPause = 5 * time.Millisecond
-	// lastBarrierPause is the longest pause between two attempts to close the barrier.
+	// lastBarrierPause is the longest pause between a reader's attempts to keep commits on several shards out.
 	lastBarrierPause = 100 * time.Millisecond
 
 	// releaseBarrierSQL frees the barrier's locks that a session may still hold after an error.
@@ -47,21 +47,25 @@ var (
 	openBarrierStatement = wire.Own("select ringside.open_barrier()")
 )
 
-// barrierLimits bound the waits at the barrier. A commit is willing to wait longer than a reader's turn and hold
-// together.
+// barrierLimits bound the waits at the barrier, the lock by which readers and commits on several shards exclude each
+// other. A commit is willing to wait longer than a reader's turn and hold together.
 type barrierLimits struct {
-	// timeout is how long a commit or a reader waits at the barrier in all before it fails.
+	// timeout is how long a commit on several shards may wait in all for readers that take their snapshots, or such a
+	// reader for commits, before it fails.
 	timeout time.Duration
-	// turn is how long one attempt of a reader may keep commits out of some shards while it waits for other shards.
+	// turn is how long one attempt of a reader may keep commits out of some shards while it waits for the commits on
+	// other shards to end.
 	turn time.Duration
-	// hold is how long a reader may keep the barrier closed on all its shards until it has its last snapshot.
+	// hold is how long a reader may keep commits on several shards out of all its shards until it has its last
+	// snapshot.
 	hold time.Duration
-	// idle is the idle time after which a server ends a session that has closed the barrier, in case the reader's
-	// sidecar has stalled.
+	// idle is the idle time after which a server ends a session that keeps commits out for a reader, in case the
+	// reader's sidecar has stalled.
 	idle time.Duration
 }
 
-// barrierLimits derives the time limits at the barrier from LockWait.
+// barrierLimits derives from LockWait the time limits at the barrier, the lock by which a reader keeps commits on
+// several shards out while it takes its snapshots.
 func (c *Config) barrierLimits() barrierLimits {
 	timeout := max(c.LockWait, time.Second)
 	return barrierLimits{
@@ -82,28 +86,31 @@ func byShard(sessions []*Session) []*Session {
 	return slices.SortedFunc(slices.Values(sessions), func(a, b *Session) int { return cmp.Compare(a.Shard(), b.Shard()) })
 }
 
-// readBarrier closes and opens the barrier on several shards for one reader.
+// readBarrier lets one reader take consistent snapshots of several shards. It closes the barrier, a lock on each shard
+// that keeps commits on several shards out, and opens it again afterwards.
 type readBarrier struct {
 	// c is the client that reads.
 	c      *Client
 	limits barrierLimits
-	// sessions close the barrier, one on each shard. They are in transaction blocks, and sorted by shard name.
+	// sessions take the lock that keeps commits on several shards out, one session on each shard. They are in
+	// transaction blocks, and sorted by shard name.
 	sessions []*Session
-	// savepointReleases has a key for each session that has been sent the barrier's savepoint. The value is the answer
-	// to the RELEASE of that savepoint, which follows the opening of the barrier, or nil if open has not sent it yet.
+	// savepointReleases has a key for each session that was sent a savepoint before it locked commits out. The value is
+	// the answer to the RELEASE of that savepoint, which follows the unlocking, or nil if open has not sent it yet.
 	savepointReleases map[*Session]*backend.Answer
 }
 
-// newReadBarrier returns an open barrier that c can close through sessions.
+// newReadBarrier returns a barrier by which c can keep commits on several shards out of the shards of sessions. It
+// starts open, and so blocks nothing yet.
 func newReadBarrier(c *Client, sessions []*Session) *readBarrier {
 	return &readBarrier{
 		c: c, limits: c.m.cfg.barrierLimits(), sessions: byShard(sessions), savepointReleases: map[*Session]*backend.Answer{},
 	}
 }
 
-// close closes the barrier on all shards, and returns when no commit on several shards is under way there. It makes
-// attempts until the time limit. After an error the barrier is open everywhere, and failed is the session that has
-// failed, or whose shard has stayed busy.
+// close takes, on all the reader's shards, the lock that keeps commits on several shards out, and returns when none is
+// under way there. It makes attempts until the time limit. After an error no shard stays locked, and failed is the
+// session that has failed, or whose shard has stayed busy.
 func (b *readBarrier) close() (failed *Session, err error) {
 	end := b.c.m.now().Add(b.limits.timeout)
 	for pause := time.Duration(0); ; {
@@ -126,8 +133,8 @@ func (b *readBarrier) close() (failed *Session, err error) {
 	}
 }
 
-// takeTurn makes one attempt to close the barrier on all shards: first on all at once, and then shard by shard. It
-// returns nil on success, and otherwise the first session on whose shard the barrier is not closed.
+// takeTurn makes one attempt to lock commits on several shards out of all the reader's shards: first all at once, and
+// then shard by shard. It returns nil on success, and otherwise the first session that has not got the lock.
 func (b *readBarrier) takeTurn() (*Session, error) {
 	tries := each.Map(b.sessions, func(s *Session) *backend.Answer { return b.sendClose(s, commit.BarrierTry) })
 	errs := backend.SettleEach(b.sessions)
@@ -152,23 +159,24 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 	return nil, nil
 }
 
-// sendClose sends s a savepoint and the request to close the barrier, without waiting. limit bounds each wait of the
-// server for a lock. The answer is true if the barrier is closed.
+// sendClose sends s a savepoint and the request for the lock that keeps commits on several shards out, without waiting.
+// limit bounds each wait of the server for a lock. The answer is true if s has got the lock.
 func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer {
 	b.savepointReleases[s] = nil
 	s.Post(commit.BarrierSavepoint, wire.NoArguments)
 	return s.Ask(closeBarrierStatement, millisecondsOf(limit), millisecondsOf(b.limits.idle))
 }
 
-// open sends s the request to open the barrier, so that the commits on its shard go on. It does not wait.
+// open sends s the request to release the lock that keeps commits on several shards out, so that those on its shard go
+// on. It does not wait.
 func (b *readBarrier) open(s *Session) {
 	s.Post(openBarrierStatement, wire.NoArguments)
 	b.savepointReleases[s] = s.Ask(releaseBarrierSavepointStatement)
 	s.Flush()
 }
 
-// openAll opens the barrier wherever it may be closed. A transaction that has failed keeps the lock, and runs nothing
-// until it is rolled back to the savepoint. A session that cannot do that is closed.
+// openAll releases the lock that keeps commits out, in each session that may hold it. A transaction that has failed
+// keeps the lock, and runs nothing until it is rolled back to the savepoint. A session that cannot do that is closed.
 func (b *readBarrier) openAll() {
 	defer b.c.task.Restore(b.c.task.Shield())
 	var holding []*Session
@@ -197,8 +205,8 @@ func closeFailed(sessions []*Session) {
 	}
 }
 
-// errHeldTooLong returns the serialization failure of a reader that has kept the barrier closed for limit without
-// getting its snapshot on shard. fix becomes the error's hint.
+// errHeldTooLong returns the serialization failure of a reader that has kept commits on several shards out for limit
+// without getting its snapshot on shard. fix becomes the error's hint.
 func errHeldTooLong(shard string, limit time.Duration, fix string) error {
 	return sqlerr.Refuse(sqlerr.Serialization, fix,
 		"could not serialize access: commits on several shards have waited for %v, and shard %s has not taken its snapshot",

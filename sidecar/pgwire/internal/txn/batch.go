@@ -38,15 +38,16 @@ type Batch struct {
 
 	// c is the client that uses the batch, or nil after Recycle.
 	c *Client
-	// mark is the point to which a retry takes the batch back.
+	// mark is the point in the transaction to which the batch is rolled back before its messages are retried.
 	mark mark
 	// retry has the backoff between the attempts after conflicts, and the shard to which a conflict has redirected the
 	// batch.
 	retry sqlerr.Retry
-	// oldestCheckSent is when the batch sent its oldest ownership check that no later recheck has confirmed, or zero if
-	// there is none. A check that has grown old is made again before the client is answered.
+	// oldestCheckSent is when the batch sent its oldest check that a shard owns a statement's rows, among those that no
+	// later check has confirmed, or zero if there is none. A check that has grown old is made again before the client
+	// is answered.
 	oldestCheckSent time.Time
-	// router routes the batch's statements.
+	// router chooses the shard and the session for each of the batch's statements.
 	router Router
 	// watch checks across shards the unique values that the running statement writes. It stays set if that check is
 	// left to the commit, and is nil if the statement needs none.
@@ -54,8 +55,8 @@ type Batch struct {
 	// filledColumns lists the columns for which the last call of Router.WithIDs has allocated ids, each with its lowest
 	// id.
 	filledColumns []generatedColumn
-	// resetFailed is true if a session has failed a reset that the batch did not wait for. The next attempt then waits
-	// for each reset.
+	// resetFailed is true if a pooled session has failed the statements that clear it for this client, and the batch
+	// had not waited for them. The next attempt then waits for each such reset.
 	resetFailed bool
 	// outage is what the batch has learnt of unreachable shards, so that a retry can avoid them.
 	outage outage
@@ -64,11 +65,13 @@ type Batch struct {
 // mark is the point from which a batch can be retried, on another shard if need be. A retry also requires that the
 // client has seen no output since that point.
 type mark struct {
-	// valid is true while a rollback would undo everything that the batch has done since the mark.
+	// valid is true while a retry is possible: a rollback would undo everything that the batch has done since this
+	// point.
 	valid bool
-	// stepCount is the number of replayed statements that the transaction had recorded at the mark.
+	// stepCount is how many statements for replay in each session (BEGIN, SET, savepoints) the transaction had recorded
+	// at the point from which a retry starts.
 	stepCount int
-	// explicit is true if the client was inside its own transaction block at the mark.
+	// explicit is true if the client was inside its own transaction block at the point from which a retry starts.
 	explicit bool
 }
 
@@ -100,7 +103,7 @@ func (b *Batch) Recycle(large bool) {
 	b.Out.Reset(nil, nil)
 }
 
-// Router returns the router of the batch's statements.
+// Router returns the router, which chooses the shard and the session for each of the batch's statements.
 func (b *Batch) Router() *Router { return &b.router }
 
 // Mark makes the present point the one from which the batch is retried. No retry is possible if the transaction has
@@ -116,24 +119,25 @@ func (b *Batch) Mark(hasPortals bool) {
 	}
 }
 
-// Concluded ends a batch that has succeeded: it drops the check of unique values, and admits the output that was held
-// back for it. Call it after Transaction.Conclude.
+// Concluded ends a batch that has succeeded: it drops the check of unique values, and lets the client have the output
+// that was held back for that check. Call it after Transaction.Conclude.
 func (b *Batch) Concluded() {
 	b.watch = nil
 	b.Out.Admit()
 }
 
-// ForbidRetry rules out a retry of the batch from its present mark. Call it when the batch does something that a
-// rollback would not undo, or that must not happen twice.
+// ForbidRetry rules out a retry of the batch's messages, until Mark sets a new point to retry from. Call it when the
+// batch does something that a rollback would not undo, or that must not happen twice.
 func (b *Batch) ForbidRetry() { b.mark.valid = false }
 
-// Retryable reports whether the batch can still be retried from its mark: a rollback would undo all that it has done
-// since, and the client has seen none of its output.
+// Retryable reports whether the batch can still be retried from the point that Mark has set: a rollback would undo all
+// that it has done since, and the client has seen none of its output.
 func (b *Batch) Retryable() bool { return b.mark.valid && !b.Out.Seen() }
 
-// Rewind prepares a retry after err, if err is a conflict or an avoidable outage and the batch can be retried. It takes
-// the transaction and the output back to the mark, and returns how long to wait before the messages are handled again.
-// If there is to be no retry, it returns the error for the client.
+// Rewind prepares a retry after err, if err is a conflict (routing by an outdated topology or schema) or an avoidable
+// outage, and the batch can be retried. It takes the transaction and the output back to the point that Mark has set,
+// and returns how long to wait before the messages are handled again. If there is to be no retry, it returns the error
+// for the client.
 func (b *Batch) Rewind(err error) (time.Duration, error) {
 	c := b.c
 	b.watch = nil

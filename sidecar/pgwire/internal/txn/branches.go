@@ -14,8 +14,8 @@ import (
 // This file gives a transaction its sessions, and keeps their savepoints and settings alike.
 
 // Attach makes the transaction's session on shard the current one, in which the next statement runs, and returns it. It
-// takes a session if there is none. A pinned transaction keeps its former session too. Any other is rolled back there
-// and begun again on shard, unless it has a snapshot to keep.
+// takes a session if there is none. A transaction with work to lose, such as a write or a lock, keeps its former
+// session too. Any other is rolled back there and begun again on shard, unless it has a snapshot to keep.
 func (tx *Transaction) Attach(shard string) (*Session, error) {
 	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
 		return nil, err
@@ -46,8 +46,9 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 	return tx.current, err
 }
 
-// restart rolls back a transaction that is not pinned and releases its sessions, so that it can begin again on any
-// shard. It first waits for the outstanding answers, and confirms their ownership checks.
+// restart rolls back a transaction that has no work to lose, such as a write or a lock, and releases its sessions, so
+// that it can begin again on any shard. It first waits for the outstanding answers, and confirms that the shard still
+// owned the rows that were read.
 func (tx *Transaction) restart() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -61,8 +62,8 @@ func (tx *Transaction) restart() error {
 }
 
 // newSession returns a session on a shard where the transaction has none: the one that holds its snapshot there, or
-// else one from the pool. The session has been sent all replayed statements. The caller makes it the current session or
-// adds it to tx.others.
+// else one from the pool. The session has been sent the transaction's BEGIN, SET and savepoint statements. The caller
+// makes it the current session or adds it to tx.others.
 func (tx *Transaction) newSession(shard string) (*Session, error) {
 	if s := tx.snapshot.use(shard); s != nil {
 		s.claims.Reset(tx.m.topology())
@@ -78,7 +79,8 @@ func (tx *Transaction) newSession(shard string) (*Session, error) {
 }
 
 // AttachAnywhere returns a session for a statement that can run on any shard, and makes it the current one. It prefers
-// a session that the transaction already has, and otherwise takes one on the default shard.
+// a session that the transaction already has, and otherwise takes one on the home shard, or on another while that is
+// down.
 func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -117,8 +119,8 @@ func (tx *Transaction) standingOverride() exec.Override {
 	return exec.Override{Shard: tx.c.Shard}
 }
 
-// acquire takes a session on shard for the transaction, with the client's settings. It does not wait for the session's
-// reset if the batch could be retried after a failed reset.
+// acquire takes a session on shard for the transaction, with the client's settings. It does not wait for the statements
+// that clear the session of another client's state if the batch could be retried after they fail.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
 	pipelined := c.batch.canRetryOwnFailure() && !c.batch.resetFailed
@@ -150,8 +152,8 @@ func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Sessi
 	return s, err
 }
 
-// join begins the transaction in s. It clears the session's state of its last transaction, and sends BEGIN and the
-// other replayed statements without waiting.
+// join begins the transaction in s. It clears the session's state of its last transaction, and sends BEGIN and the SET
+// and savepoint statements so far, without waiting.
 func (tx *Transaction) join(s *Session) {
 	s.branch = branch{claims: s.claims}
 	s.claims.Reset(tx.m.topology())
@@ -161,8 +163,8 @@ func (tx *Transaction) join(s *Session) {
 	tx.replayed.replay(s)
 }
 
-// switchTo makes the session on shard the current one of a pinned transaction, and takes one if there is none. The
-// former current session stays in the transaction.
+// switchTo makes the session on shard the current one of a transaction that must keep all its sessions, and takes one
+// if there is none. The former current session stays in the transaction.
 func (tx *Transaction) switchTo(shard string) (*Session, error) {
 	// Without a transaction block, the Sync that settles the current session would commit.
 	tx.wrap()
@@ -178,7 +180,8 @@ func (tx *Transaction) switchTo(shard string) (*Session, error) {
 }
 
 // leaveCurrent prepares for another session to answer the client. It waits for the current session's outstanding
-// answers, confirms its ownership checks, and records the settings that its statements have changed.
+// answers, confirms that its shard still owns the rows that were used, and records the settings that its statements
+// have changed.
 func (tx *Transaction) leaveCurrent() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -188,8 +191,9 @@ func (tx *Transaction) leaveCurrent() error {
 	return tx.carrySettings()
 }
 
-// include returns the transaction's session on shard, and takes one if there is none. It sends the session the replayed
-// statements that it lacks. The transaction must have a current session, which stays the current one.
+// include returns the transaction's session on shard, and takes one if there is none. It sends the session those of the
+// transaction's BEGIN, SET and savepoint statements that it lacks. The transaction must have a current session, which
+// stays the current one.
 func (tx *Transaction) include(shard string) (*Session, error) {
 	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
 		return nil, err
@@ -218,8 +222,9 @@ func (tx *Transaction) include(shard string) (*Session, error) {
 	return s, nil
 }
 
-// catchUpOthers has the sessions other than the current one run the replayed statements that they lack, and waits for
-// them. ROLLBACK TO needs that at once, so that all shards free the locks taken after the savepoint.
+// catchUpOthers has the sessions other than the current one run those of the transaction's SET and savepoint statements
+// that they lack, and waits for them. ROLLBACK TO needs that at once, so that all shards free the locks taken after the
+// savepoint.
 func (tx *Transaction) catchUpOthers() error {
 	if len(tx.others) > 0 && tx.replayed.overflowed {
 		return errReplayOverflow
@@ -230,9 +235,9 @@ func (tx *Transaction) catchUpOthers() error {
 	return settleAll(tx.others)
 }
 
-// forgetSavepoint removes a savepoint that the client has just released from the replayed statements, if nothing else
-// was recorded since it was set. A transaction can thus set and release any number of savepoints without reaching the
-// size limit.
+// forgetSavepoint removes a savepoint that the client has just released from the statements that each session must
+// replay, if nothing else was recorded since it was set. A transaction can thus set and release any number of
+// savepoints without reaching the size limit.
 func (tx *Transaction) forgetSavepoint(name string) error {
 	first := tx.replayed.releasedFrom(name)
 	if first < 0 || tx.replayed.overflowed || tx.c.batch.Retryable() {

@@ -17,8 +17,9 @@ type calls struct {
 	mayLeaveState bool
 }
 
-// note adds a statement with the given route to the summary. unsure is true if the statement's names may mean something
-// else than in the schema, so that the schema proves nothing.
+// note adds to the summary whether a statement writes, and whether its functions may leave state in the session. route
+// is the router's analysis of the statement. unsure is true if the statement's names may mean something else than in
+// the sidecar's copy of the system catalogs, which then proves nothing.
 func (c *calls) note(route *plan.Route, unsure bool) {
 	if route.Effects.Has(bind.Writes) && (unsure || !route.LikelyReads) {
 		c.likelyWrite = true
@@ -29,23 +30,25 @@ func (c *calls) note(route *plan.Route, unsure bool) {
 }
 
 // onlyCalls reports whether the transaction has one session, and could have written only through functions that are not
-// expected to write. It supplies commit.Facts.OnlyCalls. The shard must also support fast-path writes, since the check
-// that such a commit uses is installed with theirs.
+// expected to write. It supplies commit.Facts.OnlyCalls. The shard must also have ringside's functions for fast-path
+// writes, which include the check that such a commit uses.
 func (tx *Transaction) onlyCalls() bool {
 	return !tx.calls.likelyWrite && len(tx.others) == 0 && tx.current.Server.HasPlainWrites
 }
 
-// trustsCalls reports whether the schema says that the transaction's functions leave nothing in s, so that the sidecar
-// need not query the session's settings and state on their account. confirmCalls must then confirm it. It is false for
-// a session that the client keeps, where a name in a function's source may be that of a temporary relation.
+// trustsCalls reports whether the sidecar's copy of the system catalogs says that the transaction's functions leave
+// nothing in s, so that the sidecar need not query the session's settings and state on their account. confirmCalls must
+// then confirm it. It is false for a session that the client keeps, where a name in a function's source may be that of
+// a temporary relation.
 func (tx *Transaction) trustsCalls(s *Session) bool {
 	return tx.effects.Has(bind.Opaque) && !tx.calls.mayLeaveState && len(tx.others) == 0 && !s.kept &&
 		!tx.effects.Has(bind.Alters|bind.SessionState)
 }
 
-// confirmCalls reports whether the shard of s has the same functions as the schema that trustsCalls relied on. Call it
-// once s has given its function stamp. If so, the transaction loses the effect bind.Opaque. It still counts as a write,
-// so its session is reset for the next client.
+// confirmCalls reports whether the shard of s still has the functions that the sidecar has taken for harmless to the
+// session. Call it once s has given its function stamp, a value that changes with the shard's functions. If so, the
+// transaction loses the effect bind.Opaque (unknown code). It still counts as a write, so its session is reset for the
+// next client.
 //
 // The stamp alone does not tell, so the schema must also be the one by which the transaction was routed:
 //

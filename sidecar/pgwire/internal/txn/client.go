@@ -25,7 +25,7 @@ type Frontend interface {
 	// Disconnect ends the connection, with reason as its last message unless that is nil.
 	Disconnect(reason *pgconn.PgError)
 	// Notify passes the NotificationResponse m on to the client. s is the client's session that has received it, or nil
-	// if it comes from a relay that listens for several clients.
+	// if it comes from a shared session that listens for several clients.
 	Notify(s *Session, m wire.Message)
 	// TransactionEnded tells the connection that the transaction has ended or was rolled back for a retry, so that its
 	// portals are gone.
@@ -87,8 +87,8 @@ type Client struct {
 	// afterResetAll has the settings that the client's last RESET ALL has left, or nil. While those are in force,
 	// another RESET ALL would change nothing.
 	afterResetAll *settings
-	// dialect has the settings that the scanner and the router need, such as the search path. It includes the changes
-	// of the open transaction.
+	// dialect has the settings that decide how the client's SQL is read and its names are resolved, such as the search
+	// path. It includes the changes of the open transaction.
 	dialect dialect
 	// cursors maps the name of each cursor that DECLARE has opened to its shard.
 	cursors map[string]string
@@ -108,10 +108,10 @@ type Client struct {
 	// hasPreparedInSQL is true if the client's session may have statements that the SQL command PREPARE has made.
 	hasPreparedInSQL bool
 	// preparedOnAll is true if a statement made by the SQL command PREPARE names a sharded table. Each EXECUTE is then
-	// taken to need all rows.
+	// taken to need the rows of all shards.
 	preparedOnAll bool
 	// sessionCode has the settings that the client's PREPARE statements and temporary objects may change when they run.
-	// The schema does not know that code.
+	// The sidecar's copy of the system catalogs lacks that code.
 	sessionCode bind.SettingChanges
 	// dump recognizes from the client's SET statements that it is restoring a dump.
 	dump dumpHeader
@@ -123,7 +123,8 @@ type Client struct {
 	batch *Batch
 	// tx is the client's open transaction, or nil between transactions.
 	tx *Transaction
-	// held has the sessions that the client holds. There is at most one on each shard, apart from those of borrow.
+	// held has the sessions that the client holds. There is at most one on each shard, apart from those that the method
+	// borrow has taken outside the transaction.
 	held []*Session
 	// recent has, for each shard, the session that the client has released last. The client prefers it next time, since
 	// it may need no reset.
@@ -240,8 +241,9 @@ func (c *Client) reloadSchema() (err error) {
 	return err
 }
 
-// loadSchema waits for a schema, for a caller that has found none. It ignores a failed load if there is a schema
-// afterwards: while the home shard is down, a load fails if an earlier one has just brought another shard's copy.
+// loadSchema waits for the schema, the sidecar's copy of the system catalogs, for a caller that has found none. It
+// ignores a failed load if there is a schema afterwards: while the home shard is down, a load fails if an earlier one
+// has just brought another shard's copy.
 func (c *Client) loadSchema() error {
 	if err := c.reloadSchema(); err != nil && c.m.Schemas.Current(c.m.topology()) == nil {
 		return err
@@ -264,7 +266,7 @@ func (c *Client) Leave() {
 }
 
 // Recover disconnects a client whose task has panicked. The state of its sessions is unknown, so it closes them: the
-// shards roll back, and a resolver completes what is prepared.
+// shards roll back, and ringside's recovery of two-phase commits completes what is prepared.
 func (c *Client) Recover(cause error) {
 	// The task stays shielded during a commit, so that Disconnect does not cancel the COMMIT.
 	c.task.Restore(c.tx != nil && c.tx.committing)

@@ -16,8 +16,9 @@ import (
 // sidecar reads their values from the session after the transaction. If code computes a setting's name, the sidecar
 // cannot read it, so the client keeps the session until RESET ALL or DISCARD ALL.
 
-// noteCodeSettings adds to the route the settings that the code reached by st may change, and pins the transaction if
-// there are any. It also records the names that the schema lacks, for reviewCode. s is about to run st.
+// noteCodeSettings records, as part of what st may do, the settings that its functions, triggers and views may change.
+// If there are any, the transaction must keep its session. It also records the names that the sidecar's copy of the
+// system catalogs lacks, for reviewCode. s is about to run st.
 func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	c := r.c
 	tx := c.tx
@@ -56,11 +57,11 @@ var functionStampStatement = wire.Own("select ringside.function_stamp()")
 
 // codeVersions tells whether the sidecar's schema is recent enough to know the code that a transaction has run.
 type codeVersions struct {
-	// stamps maps a shard's name to its last known function stamp. The schema was loaded after each stamp was read, so
-	// it knows those functions.
+	// stamps maps a shard's name to its last known function stamp, a value that changes when the shard's functions do.
+	// The sidecar has loaded the system catalogs after reading each stamp, so it knows those functions.
 	stamps map[string]string
-	// absent is the set of names that the schema still lacked after a reload, such as those of temporary tables. They
-	// cause no further reload.
+	// absent is the set of names that the sidecar's copy of the system catalogs still lacked after a reload, such as
+	// those of temporary tables. They cause no further reload.
 	absent map[string]bool
 	// reloadFailedAt is when a reload of the schema last failed, or zero if none has.
 	reloadFailedAt time.Time
@@ -74,8 +75,9 @@ const (
 	reloadPause = time.Second
 )
 
-// functions returns the function stamp that s has given at the end of tx, or "" if it has given none. changed is true
-// if tx may have called a function that the schema lacks, or knows in an older version.
+// functions returns the function stamp, a value that changes with a shard's functions, that s has given at the end of
+// tx, or "" if it has given none. changed is true if tx may have called a function that the sidecar's copy of the
+// system catalogs lacks, or has in an older version.
 func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, changed bool) {
 	if tx.readback.answers(s, tx.readback.functions) {
 		stamp = string(tx.readback.functions.Rows[0][0])
@@ -83,8 +85,8 @@ func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, cha
 	return stamp, tx.effects.Has(bind.Opaque) && (stamp == "" || stamp != v.stamps[s.Shard()])
 }
 
-// refresh reloads the schema if it may lack code that tx has run in s. It reports false if a reload is needed, but
-// fails or cannot be tried.
+// refresh reloads the sidecar's copy of the system catalogs if that may lack functions or triggers that tx has run in
+// s. It reports false if a reload is needed, but fails or cannot be tried.
 func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	stamp, newFunctions := v.functions(tx, s)
 	if !newFunctions && !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
@@ -107,9 +109,9 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	return true
 }
 
-// reviewCode finds the settings that the transaction's code may have changed in s unknown to the schema that routed it,
-// and has them read from the session. Call it after the commit. It reloads an outdated schema, and examines the
-// statements again by the new one. Without that:
+// reviewCode finds the settings that functions or triggers may have changed in s although the sidecar's copy of the
+// system catalogs did not say so, and has them read from the session. Call it after the commit. It reloads an outdated
+// copy, and examines the statements again by the new one. Without that:
 //
 //  1. A migration that passes no sidecar creates or replaces set_tenant.
 //  2. A client calls it. The schema knows of no setting there, so the sidecar does not read app.tenant.

@@ -20,7 +20,8 @@ import (
 // recheckAfter, since this time may pass twice: once on the sidecar, and once on the shard.
 const maxCommitAge = recheckAfter / 2
 
-// EarlyCommit commits a transaction for whose cached rows Deps.PoisonEarly has already placed write intents.
+// EarlyCommit commits a transaction for whose cached rows Deps.PoisonEarly has already placed write intents, the
+// markers that keep those rows from being cached.
 type EarlyCommit = commit.EarlyCommit
 
 // newCommitter returns the committer for the transactions of one event loop.
@@ -62,8 +63,8 @@ func (tx *Transaction) commit(chain bool) error {
 }
 
 // settleBeforeOthers waits for the current session's last statement before a commit on several shards, and does nothing
-// on one shard. The other sessions must not lock their shards' views of the topology while that statement runs. With
-// chain, beginNext is the BEGIN that starts a transaction with the same modes.
+// on one shard. The commit locks each shard's own record of the topology, which must not happen while that statement
+// runs. With chain, beginNext is the BEGIN that starts a transaction with the same modes.
 func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err error) {
 	if len(tx.others) == 0 {
 		return "", nil
@@ -84,7 +85,7 @@ func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err err
 	return string(rows[0][0]), nil
 }
 
-// describe returns the transaction as package commit needs it. The current session is its first branch.
+// describe returns the transaction as package commit needs it. It has a branch for each session, the current one first.
 func (tx *Transaction) describe() commit.Transaction {
 	t := tx.m.topology()
 	branches := []*commit.Branch{tx.current.describe(t)}
@@ -111,7 +112,7 @@ func (s *Session) describe(t *topology.Topology) *commit.Branch {
 }
 
 // takeResult applies the result of a commit to the transaction and its batch: whether a retry is still possible, and
-// what the acknowledgement must wait for. It returns err in the form that the client is to get.
+// what must happen before the client is told of the commit. It returns err in the form that the client is to get.
 func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	if result.Final {
 		tx.c.batch.ForbidRetry()
@@ -172,9 +173,10 @@ func (tx *Transaction) wroteUnwrapped() bool {
 // keptSinceStatement fails if rows may have left the shard within the last $1 milliseconds.
 var keptSinceStatement = wire.Own(origin.KeptSinceSQL)
 
-// explainRefusal turns a conflict into 0A000 if the guard in s has refused a row of another shard, although no rows
-// have left the shard since the transaction began. The transaction has then written the row in the wrong place, and a
-// retry would not help. To find that out, it rolls the transaction back. It returns any other err as it is.
+// explainRefusal turns a retryable error into 0A000 if ringside's trigger in s has refused a row that the shard does
+// not own, although no rows have left the shard since the transaction began. The transaction has then written the row
+// in the wrong place, and a retry would not help. To find that out, it rolls the transaction back. It returns any other
+// err as it is.
 func (tx *Transaction) explainRefusal(s *Session, err error) error {
 	refusal, ok := errors.AsType[*sqlerr.ConflictError](err)
 	if !ok || refusal.ByCheck || refusal.Cause.Code != sqlerr.NotOwner ||
@@ -190,8 +192,8 @@ func (tx *Transaction) explainRefusal(s *Session, err error) error {
 		"the transaction has changed a row on %s that belongs on another shard: %s", s.Shard(), refusal.Cause.Message)
 }
 
-// AskWrote asks the shard whether the transaction has written there, without waiting. Call it behind the session's part
-// of a write on several shards, so that the commit has the answer without a round trip of its own.
+// AskWrote asks the shard whether the transaction has written there, without waiting. Call it after sending the session
+// its share of a write on several shards, so that the commit has the answer without a round trip of its own.
 func (s *Session) AskWrote() {
 	s.client.batch.watch.sendTake(s)
 	s.AskWroteIn(s.Backend)
@@ -203,16 +205,16 @@ func (s *Session) likelyWriter() bool { return s.effects.Has(bind.Writes) && s.M
 // commitChecks implements commit.Checks: the conditions of a transaction that can be tested only during its commit.
 type commitChecks struct{ tx *Transaction }
 
-// OwnershipIsOld reports whether the batch's ownership check is so old that it must be made again.
+// OwnershipIsOld reports whether the batch's check that the shard owns its rows is so old that it must be made again.
 func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
 
 // DrawnIDs returns an error if an id that the sidecar has allocated for the transaction is a duplicate. It evaluates
 // the answers to commitSession.AskDrawnIDs.
 func (c commitChecks) DrawnIDs() error { return c.tx.ids.check(c.tx) }
 
-// AfterStop decides whether a commit may go on after a check on shard has stopped it. It returns a conflict if a
-// migration's fence has outdated the transaction's routing. Otherwise it checks the unique values that were left to the
-// commit.
+// AfterStop decides whether a commit may go on after a check on shard has stopped it. It returns a retryable error if a
+// migration has meanwhile changed what the transaction was routed by. Otherwise it checks the unique values that were
+// left to the commit.
 func (c commitChecks) AfterStop(shard string) error {
 	// A migration's fence does not abort a session that has been sent its COMMIT, so the test is made here.
 	if c.tx.routed.Outdated() {
@@ -221,9 +223,9 @@ func (c commitChecks) AfterStop(shard string) error {
 	return c.tx.c.batch.watch.checkLeftRows()
 }
 
-// BeforeCommit prepares for a commit of DDL on shard. It places a write intent on all cached results, and reads the
-// definitions of the shard's cached tables, to find the changed ones afterwards. It does nothing for a transaction
-// without DDL.
+// BeforeCommit prepares for a commit of DDL on shard. It suspends the caching of all query results by a write intent,
+// and reads the definitions of the shard's cached tables, to find the changed ones afterwards. It does nothing for a
+// transaction without DDL.
 func (c commitChecks) BeforeCommit(shard string) error {
 	env := c.tx.ddlEnv()
 	c.tx.ddl.SetCatalogIntent(env, shard)
@@ -239,7 +241,8 @@ func (c commitSession) CatchUp() { c.s.client.tx.replayed.replay(c.s) }
 // SendRecheck sends the checks that the shard still owns the keys on which the transaction relies. It does not wait.
 func (c commitSession) SendRecheck() { c.s.sendRecheck() }
 
-// Recheck waits for the session's outstanding answers, and checks ownership again if the last check is old.
+// Recheck waits for the session's outstanding answers, and checks again that the shard owns the transaction's keys if
+// the last check is old.
 func (c commitSession) Recheck() error { return c.s.client.tx.recheck(c.s) }
 
 // AskWrote asks the shard whether the transaction has written there. It does not wait.

@@ -73,9 +73,9 @@ func (x controller) forward() error {
 	return s.Settle()
 }
 
-// step runs the statement, and adds it to the replayed statements for the transaction's other sessions. If mayWait is
-// true and the transaction has no session yet, the sidecar answers the statement itself, and the first session runs it
-// later.
+// step runs the statement, and adds it to the statements that the transaction's other sessions must replay. If mayWait
+// is true and the transaction has no session yet, the sidecar answers the statement itself, and the first session runs
+// it later.
 func (x controller) step(mayWait bool) error {
 	if mayWait && x.current == nil && x.replayed.size+len(x.st.SQL) < maxReplayedBytes/2 {
 		x.out.WriteComplete(x.st.Plan.Tag)
@@ -86,14 +86,16 @@ func (x controller) step(mayWait bool) error {
 	return nil
 }
 
-// rerunStep adds the statement to the replayed statements, and runs it again in the current session without answering
-// the client, which already has its answer. The parameter is ignored: it gives the method the signature of step.
+// rerunStep adds the statement to those that each session of the transaction must replay, and runs it again in the
+// current session without answering the client, which already has its answer. The parameter is ignored: it gives the
+// method the signature of step.
 func (x controller) rerunStep(bool) error {
 	x.record(x.st, wire.NoArguments)
 	return x.current.Exec(string(x.st.SQL))
 }
 
-// begin serves BEGIN. It records the modes and the routing hint, and takes no session for the statement.
+// begin serves BEGIN. It records the transaction's modes and any shard or key that a comment on BEGIN names, and takes
+// no session for the statement.
 func (x controller) begin() error {
 	x.modes = x.modes.With(x.st.Plan.Modes)
 	if x.explicit {
@@ -309,8 +311,8 @@ var beginAgainStatement = wire.Own(`select 'begin isolation level ' || pg_catalo
 || case pg_catalog.current_setting('transaction_deferrable') when 'on' then ' deferrable' else ' not deferrable' end`)
 
 // chain completes AND CHAIN. It rolls back the new transaction that the server has begun in the current session, and
-// starts one with the same modes and hint that has no session yet, and so may go to any shard. The controller's
-// transaction is invalid afterwards.
+// starts one with the same modes and choice of shard that has no session yet, and so may go to any shard. The
+// controller's transaction is invalid afterwards.
 func (x controller) chain() error {
 	rows, err := x.current.Fetch(beginAgainStatement)
 	if err != nil {
@@ -341,7 +343,8 @@ func (x controller) chain() error {
 }
 
 // discardAll serves DISCARD ALL: it resets the client's settings, channels and sessions. The statement itself never
-// reaches a server, where it would free the advisory lock that is the session's connection slot.
+// reaches a server, where it would free the advisory lock by which the session counts against ringside's limit of
+// connections.
 func (x controller) discardAll() error {
 	c := x.c
 	if x.open() || c.batch.MultiStatement {

@@ -9,8 +9,9 @@ import (
 
 // This file makes statements wait for a move's cut-over. Package movepause has the rules.
 
-// PauseForMove applies the order of a move or a migration to pause transactions on this event loop. The report says
-// whether open transactions remain for which the sender must wait, and whether a paused one holds a session.
+// PauseForMove applies the order of a move of rows between shards, or of a migration, to pause transactions on this
+// event loop. The report says whether open transactions remain for which the sender must wait, and whether a paused one
+// holds a session.
 func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	m.moves.Apply(o, m.now())
 	if o.Epoch > m.topology().Epoch {
@@ -28,8 +29,9 @@ func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	return all
 }
 
-// locateAfterPause routes and places a statement that is about to run, as Locate does. While a move's cut-over pauses
-// the rows that the statement needs, it waits, and then locates the statement again.
+// locateAfterPause finds the shard and the ownership check for a statement that is about to run, as Locate does. While
+// the rows that the statement needs are paused for their switch to another shard, it waits, and then locates the
+// statement again.
 func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	m := r.c.m
 	tx := r.c.tx
@@ -54,15 +56,16 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 	}
 }
 
-// waitsForPauses reports whether the last located statement must wait while a cut-over pauses its rows. An autocommit
-// read need not: a frozen shard still answers it, and the sidecar retries it after a refusal.
+// waitsForPauses reports whether st, the statement routed last, must wait while its rows are paused for their switch to
+// another shard. An autocommit read need not: the old shard still answers reads, and the sidecar retries one after a
+// refusal.
 func (r *Router) waitsForPauses(st *exec.Statement) bool {
 	onlyReads := !r.c.tx.open() && !r.route.Effects.Has(pinning)
 	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Retryable())
 }
 
-// addRows adds to rows the vnodes that the last located statement may use under placement p, or all vnodes if they are
-// not known.
+// addRows adds to rows the vnodes (buckets of shard keys) that the statement routed last may use when it runs where p
+// says, or all vnodes if they are not known. A move of rows compares them with those that it pauses.
 func (r *Router) addRows(rows *movepause.Rows, p exec.Placement) {
 	switch {
 	case p.Method != plan.NoMethod, r.route.ParentLock.Table != "":

@@ -135,7 +135,7 @@ func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run 
 }
 
 // spread runs the DDL d on the other shards of t, after home has run it. If that leaves the copies of a reference table
-// different, it sends them the home shard's rows.
+// (one that each shard has in full) different, it sends them the home shard's rows.
 func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topology) error {
 	if err := tx.carrySettings(); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topo
 }
 
 // reviewDDL has package ddl validate and complete the transaction's DDL before the commit. An error prevents the
-// commit. Call it before any session locks its shard's view of the topology.
+// commit. Call it before any session locks its shard's own record of the topology.
 func (tx *Transaction) reviewDDL() error {
 	env := tx.ddlEnv()
 	shards := each.Map(tx.sessions(), (*Session).Shard)
@@ -180,12 +180,14 @@ func (tx *Transaction) endDDL() error {
 	return err
 }
 
-// ownSchema returns the schema as the transaction sees it, with its uncommitted DDL. It may query the home shard.
+// ownSchema returns the sidecar's description of the system catalogs as the transaction sees it, with its uncommitted
+// DDL. It may query the home shard.
 func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.Schema(tx.ddlEnv()) }
 
-// restrictUnknownNames changes the route of a statement with names that the committed schema lacks to one that needs
-// all rows, since the transaction's own DDL may have made those names refer to a sharded table. The statement is then
-// refused unless the home shard has all rows. The route stays as it is if the names are only of new home tables.
+// restrictUnknownNames makes route demand the rows of all shards if st has names that committed, the sidecar's copy of
+// the system catalogs, lacks. The transaction's own DDL may have made those names refer to a sharded table. The
+// statement is then refused unless the home shard has all rows. route stays as it is if the names are only of new
+// unsharded tables.
 func (tx *Transaction) restrictUnknownNames(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
 	return tx.ddl.RefuseUnknownNames(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
 }
@@ -220,8 +222,8 @@ type definingClient struct{ tx *Transaction }
 // ReloadSchema waits while the sidecar reads the committed schema from the system catalogs again.
 func (d definingClient) ReloadSchema() error { return d.tx.c.reloadSchema() }
 
-// RequireApart returns an error unless code c may take values from each shard's own copy of its sequences, which
-// requires that an operator has given those copies disjoint values.
+// RequireApart returns an error unless the server-side code c may take values from each shard's own copy of its
+// sequences. It may if an administrator has given those copies disjoint values.
 func (d definingClient) RequireApart(c bind.Code) error { return d.tx.requireApart([]bind.Code{c}) }
 
 // Join returns the transaction's session on shard, and takes one if there is none.

@@ -13,13 +13,12 @@ import (
 	"ringside/sidecar/topology"
 )
 
-// executor implements exec.Sessions, through which the operators of package exec run a statement on several shards of a
-// transaction.
+// executor implements exec.Sessions, through which package exec runs a statement on several shards of a transaction.
 type executor struct{ tx *Transaction }
 
-// Execution returns the object that runs st on several shards under placement p. home is the session that Router.Choose
-// has returned, and has been sent the statement's Bind. name is the prepared statement's name in home. arguments are
-// those of the Bind, or nil for a Query.
+// Execution returns the object that runs st on several shards in the way that p describes. home is the session that
+// Router.Choose has returned, and has been sent the statement's Bind. name is the prepared statement's name in home.
+// arguments are those of the Bind, or nil for a Query.
 func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
@@ -48,8 +47,8 @@ func (tx *Transaction) hasOtherStatements() bool {
 	return !isLast || wrote(tx.current) || slices.ContainsFunc(tx.others, wrote)
 }
 
-// ExplainScatter returns the plan across shards for the statement inside the EXPLAIN st. That statement must be placed
-// with the method plan.Scatter.
+// ExplainScatter returns the plan across shards for the statement inside the EXPLAIN st. That statement must be one
+// that is sent to several shards whose answers are merged (plan.Scatter).
 func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, error) {
 	home, err := tx.Attach(tx.m.topology().Home())
 	if err != nil {
@@ -86,8 +85,9 @@ func (e executor) Resume() error {
 	return e.tx.leaveCurrent()
 }
 
-// MustResume reports whether Resume must be called before requests go to other shards. If it is false, they may go at
-// once, provided that no row reaches the client before home has answered.
+// MustResume reports whether a statement on several shards must first call Resume, which waits for the current
+// session's outstanding answers, before requests go to other shards. If it is false, they may go at once, provided that
+// no row reaches the client before the session home has answered.
 func (e executor) MustResume(home exec.Session) bool {
 	tx := e.tx
 	if tx.visibility.lockPending {
@@ -102,9 +102,9 @@ func (e executor) RenewSchema(old *bind.Schema) bool {
 	return old != e.tx.ddl.OwnSchema() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
-// Layout returns the present topology and the schema for it, which includes the transaction's own DDL where plans need
-// that. It waits for a schema if there is none. It returns a conflict if rows that the transaction has changed have
-// moved.
+// Layout returns the present topology and the sidecar's copy of the system catalogs for it, which includes the
+// transaction's own DDL where plans need that. It waits for that copy if there is none. It returns a retryable error if
+// rows that the transaction has changed have moved.
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 	for tx := e.tx; ; {
 		t := tx.m.topology()
@@ -137,7 +137,8 @@ func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include
 func (e executor) Switch(shard string) (exec.Session, error) { return e.tx.Attach(shard) }
 
 // Enlist returns the transaction's sessions on shards, in that order, for a statement that has the given effects there.
-// It takes the sessions that are missing. Where needed, it has them wait for prepared commits first (visibility.go).
+// It takes the sessions that are missing. Where needed, it has them first wait for other transactions' half-done
+// two-phase commits (visibility.go).
 func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session, error) {
 	sessions := make([]exec.Session, len(shards))
 	for i, shard := range shards {
@@ -162,8 +163,8 @@ func (e executor) Yielding(on []exec.Session, run func() error) error {
 	return e.tx.c.runYielding(sessions, nil, run)
 }
 
-// GotLocks records that the present statement has locked rows. Sessions that it enlists afterwards first wait for
-// prepared commits, and so see all changes of the transactions that held those locks before.
+// GotLocks records that the present statement has locked rows. Sessions that it uses afterwards first wait for
+// half-done two-phase commits, and so see all changes of the transactions that held those locks before.
 func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }
 
 // Wait lets the transaction's sessions answer until ready returns true. It returns early if any of them fails, or if
@@ -217,11 +218,11 @@ func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([
 // InBlock reports whether the client has opened a transaction block, or has sent several statements in one Query.
 func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.MultiStatement }
 
-// Repeatable reports whether the whole batch would be retried after a conflict.
+// Repeatable reports whether the whole batch would be retried after an error that outdated routing has caused.
 func (e executor) Repeatable() bool { return e.tx.c.batch.Retryable() }
 
-// Backoff prepares the retry of one statement after conflict: it calls undo, and sleeps for the next pause of r. It
-// returns conflict if the retries have gone on for too long, or if undo fails.
+// Backoff prepares the retry of one statement after the retryable error conflict: it calls undo, and sleeps for the
+// next pause of r. It returns conflict if the retries have gone on for too long, or if undo fails.
 func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) error {
 	m := e.tx.m
 	limit := m.cfg.QueryWait
@@ -239,8 +240,8 @@ func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) er
 	return e.tx.c.task.Sleep(pause)
 }
 
-// Analyze scans and plans sql, which an operator of package exec has generated, into st. st is valid until the next
-// call.
+// Analyze scans and plans sql, which package exec has generated for a statement on several shards, into st. st is valid
+// until the next call.
 func (e executor) Analyze(sql []byte, st *exec.Statement) error {
 	_, err := e.tx.c.batch.router.Analyze(sql, st)
 	return err

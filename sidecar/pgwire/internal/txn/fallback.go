@@ -28,16 +28,16 @@ type outage struct {
 	avoidable bool
 	// unreachable is true if the batch could not get a session on the home shard because that is down or silent.
 	unreachable bool
-	// avoided is true if the batch is being retried without the home shard.
+	// avoided is true if the batch is being retried on another shard, because the home shard is unreachable.
 	avoided bool
 
-	// nearby records whether the batch has used the client's last shard in place of the home shard, and whether that
-	// has failed.
+	// nearby records whether the batch has used the shard of the client's last statement in place of the home shard,
+	// and whether that has failed.
 	nearby nearbyChoice
 }
 
-// defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down and a
-// fallback shard is up.
+// defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down and another
+// shard can take its place.
 func (c *Client) defaultShard() string {
 	t := c.m.topology()
 	shards := c.m.deps.Shards
@@ -78,7 +78,7 @@ func (c *Client) noteAcquireError(name string, err error) {
 func (b *Batch) avoidOutage(err error) bool { return b.avoidNearby(err) || b.avoidHome(err) }
 
 // avoidHome reports whether err shows an outage of the home shard that the batch can avoid. If so, it has the next
-// attempt use a fallback shard.
+// attempt use another shard in its place.
 func (b *Batch) avoidHome(err error) bool {
 	o := &b.outage
 	m := b.c.m
@@ -97,8 +97,8 @@ func (b *Batch) avoidHome(err error) bool {
 	return o.avoided
 }
 
-// attachDefault attaches the transaction to the home shard, or to a fallback shard while that is down. It returns the
-// session there.
+// attachDefault returns the transaction's session on the home shard, or on another shard while that is down, and makes
+// it the current one. It takes a session if there is none.
 func (tx *Transaction) attachDefault() (*Session, error) {
 	shard := tx.c.defaultShard()
 	s, err := tx.Attach(shard)
@@ -106,8 +106,8 @@ func (tx *Transaction) attachDefault() (*Session, error) {
 	return s, err
 }
 
-// attachUnplaced returns the session for st, the last located statement, which needs no particular shard. It attaches
-// the transaction there. It uses a fallback shard only if that gives the same answer as the home shard.
+// attachUnplaced returns the session for st, the statement routed last, which needs no particular shard, and makes it
+// the current one. It uses another shard in place of a home shard that is down only if that gives the same answer.
 func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	route := &r.route
@@ -130,9 +130,9 @@ func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	return s, err
 }
 
-// attachForHome attaches the transaction for st, the last located statement, which is placed on the home shard alone. A
-// shard with copies of the reference tables or a fallback shard may serve instead. It returns the session, and p with
-// the shard of that session.
+// attachForHome chooses the current session for st, the statement routed last, which p sends to the home shard alone.
+// Another shard may serve instead if it has copies of the tables, or while the home shard is down. It returns the
+// session, and p with the shard of that session.
 func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, exec.Placement, error) {
 	tx := r.c.tx
 	t := r.c.m.topology()
@@ -162,8 +162,8 @@ func (r *Router) attachForHome(st *exec.Statement, p exec.Placement) (*Session, 
 	return s, p, r.checkDatabase(s, st)
 }
 
-// attachHome attaches the transaction to the home shard. If that is down, the error includes why, the reason that no
-// other shard would do.
+// attachHome returns the transaction's session on the home shard, and makes it the current one. If that shard is down,
+// the error includes why, the reason that no other shard would do.
 func (r *Router) attachHome(why string) (*Session, error) {
 	t := r.c.m.topology()
 	s, err := r.c.tx.Attach(t.Home())
@@ -199,8 +199,8 @@ func (m *Manager) homeIdentifiers() *pgcatalog.Identifiers {
 // databaseStatement returns the name of the session's database.
 var databaseStatement = wire.Own("select pg_catalog.convert_to(pg_catalog.current_database(), 'UTF8')")
 
-// checkDatabase fails if st asks for the name of the database, and the fallback shard of s would give another name than
-// the home shard.
+// checkDatabase fails if st asks for the name of the database, and the shard of s, which serves while the home shard is
+// down, would give another name.
 func (r *Router) checkDatabase(s *Session, st *exec.Statement) error {
 	if !st.Plan.NamesDatabase() {
 		return nil
@@ -215,9 +215,9 @@ func (r *Router) checkDatabase(s *Session, st *exec.Statement) error {
 	return nil
 }
 
-// WithHomeRows rewrites a statement that looks up types in the system catalogs, if s is on a fallback shard. The new
-// statement reads the home shard's rows, as the sidecar has saved them, so the client gets the OIDs that it knows. Any
-// other statement is returned as it is. Call it after Choose.
+// WithHomeRows rewrites a statement that looks up types in the system catalogs, if s is on a shard that serves while
+// the home shard is down. The new statement reads the home shard's rows, as the sidecar has saved them, so the client
+// gets the OIDs that it knows. Any other statement is returned as it is. Call it after Choose.
 func (r *Router) WithHomeRows(s *Session, st *exec.Statement, p exec.Placement) (*exec.Statement, error) {
 	c := r.c
 	if r.route.Portability != plan.WithHomeRows || p.Shard != "" || s.Shard() == c.m.topology().Home() {

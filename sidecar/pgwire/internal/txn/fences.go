@@ -44,9 +44,9 @@ func Receive(managers []*Manager, encoded []byte) {
 	}
 }
 
-// applyFence sets or lifts a migration's fence on this event loop, and aborts the open transactions that have run a
-// statement which a new fence concerns. If the roles' defaults have changed, it also outdates the sessions and the
-// remembered outcomes.
+// applyFence sets or lifts, on this event loop, a migration's fence: its order to stop the statements that use what it
+// changes. It aborts the open transactions that have run such a statement. If the roles' defaults have changed, it also
+// outdates the sessions and the cached answers to SET and SHOW.
 func (m *Manager) applyFence(message ddl.FenceMessage) {
 	if message.Defaults {
 		m.Pools.OutdateDefaults()
@@ -69,8 +69,8 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 	}
 }
 
-// passFences records st among the transaction's routed statements, against which later fences of migrations are tested.
-// It returns a conflict if a fence that is in force stops st.
+// passFences records st among the transaction's statements, so that a later migration can tell whether it must abort
+// the transaction. It returns a retryable error if a migration that is committing changes what st uses.
 func (tx *Transaction) passFences(st *plan.Statement) error {
 	if !tx.m.Fences.Route(&tx.routed, st) {
 		return ddl.FencedOn(tx.m.topology().Home())
@@ -78,8 +78,9 @@ func (tx *Transaction) passFences(st *plan.Statement) error {
 	return nil
 }
 
-// awaitFences waits, at most for query_wait, until no migration's fence stops st. It waits only if the batch cannot be
-// retried. The migration has all its locks by then, so it does not in turn wait for this transaction.
+// awaitFences waits, at most for query_wait, until no committing migration blocks the objects that st uses. It waits
+// only if the batch cannot be retried. The migration has all its locks by then, so it does not in turn wait for this
+// transaction.
 func (c *Client) awaitFences(st *plan.Statement) error {
 	for began := c.m.now(); c.m.Fences.Stops(st) && !c.batch.Retryable(); {
 		if c.m.now().Sub(began) > c.m.cfg.QueryWait {

@@ -15,8 +15,8 @@ import (
 )
 
 // explainForeignKey returns the error that the client is to get for pg, a foreign key violation (23503) on shard. That
-// is a conflict if a migration has outdated the statement's route, a refusal if another shard may have the missing row,
-// and otherwise pg.
+// is a retryable error if a migration has outdated the choice of that shard, a refusal if another shard may have the
+// missing row, and otherwise pg.
 //
 // A migration's fence spares a statement that was sent with its COMMIT, which may then have run on the wrong shard:
 //

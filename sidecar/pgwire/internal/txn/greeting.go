@@ -57,8 +57,8 @@ func (c *Client) Parameters() map[string]string {
 	return c.settings.reported
 }
 
-// loginShard returns the shard whose defaults the client is told: the one that it has named at login, or else the
-// default shard.
+// loginShard returns the shard whose defaults the client is told: the one that it has named at login, or else the home
+// shard, or the shard that replaces it while it is down.
 func (c *Client) loginShard() string {
 	if c.Shard != "" {
 		return c.Shard
@@ -79,9 +79,9 @@ func (c *Client) awaitLoginCheck(shard string) {
 	}
 }
 
-// FollowDefaults reads the client's dialect and parameters again if its role's defaults have changed, and otherwise
-// does nothing. The client's next session has the new defaults, and the router must resolve names by the same search
-// path. Call it between batches. After a failure the next call tries again.
+// FollowDefaults reads the client's search path and other settings again if its role's defaults have changed, and
+// otherwise does nothing. The client's next session has the new defaults, and the router must resolve names by the same
+// search path. Call it between batches. After a failure the next call tries again.
 func (c *Client) FollowDefaults() {
 	shard := cmp.Or(c.Shard, c.m.topology().Home())
 	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(shard, c.User, c.settings.dialect.asOf) {
@@ -107,9 +107,9 @@ func (c *Client) FollowDefaults() {
 	c.ParametersChanged = true
 }
 
-// learnStartupSettings completes c.startup with the dialect, defaults and parameters that a server gives for it. It
-// tries the settings in a session, unless a recent login has left the outcome. While no session is idle, it also
-// accepts an outcome that is due for renewal, so that a login need not wait for a busy pool.
+// learnStartupSettings completes c.startup with the search path, default timeouts and parameters that a server gives
+// for it. It tries the settings in a session, unless the answer to a recent login is cached. While no session is idle,
+// it also accepts a cached answer that is due for renewal, so that a login need not wait for a busy pool.
 func (c *Client) learnStartupSettings() error {
 	m := c.m
 	key := outcomeKey{user: c.User, shard: c.Shard, before: c.startup.sql}

@@ -10,15 +10,15 @@ import (
 // This file lets a statement that looks for a row by a unique key try one shard first, before it goes to all shards.
 // exec/guess.go runs such a statement.
 
-// MayGuess reports whether a statement with this route and placement may try one shard before it goes to all. It is
-// false above READ COMMITTED, where the transaction has a session on each shard anyway, and where SERIALIZABLE needs
-// its predicate locks on each.
+// MayGuess reports whether a lookup by a unique key, which route and p describe, may try the likeliest shard before it
+// goes to all. It is false above READ COMMITTED, where the transaction has a session on each shard anyway, and where
+// SERIALIZABLE needs its predicate locks on each.
 func (tx *Transaction) MayGuess(route *plan.Route, p exec.Placement) bool {
 	return exec.MayGuess(route, p) && !tx.aboveReadCommitted() && !tx.namesAreUnsure()
 }
 
-// withGuess returns p changed to try first the shard that most likely has the row which the last located statement
-// looks for. It returns p as it is if no guess is allowed or available.
+// withGuess returns p changed to try first the shard that most likely has the row which the statement routed last looks
+// for. It returns p as it is if no guess is allowed or available.
 func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Placement) exec.Placement {
 	c := r.c
 	tx := c.tx
@@ -42,8 +42,8 @@ func (r *Router) withGuess(st *exec.Statement, params *bind.Params, p exec.Place
 	return p
 }
 
-// NoteInserted remembers the shard of the rows that an INSERT with allocated ids writes under placement p, so that a
-// later lookup by id tries that shard first. Call it after WithIDs and Choose.
+// NoteInserted remembers the shard of the rows that an INSERT with allocated ids writes where p says, so that a later
+// lookup by id tries that shard first. Call it after WithIDs and Choose.
 func (r *Router) NoteInserted(p exec.Placement) {
 	if p.Method != plan.NoMethod || len(r.route.Written) != 1 {
 		return
@@ -54,12 +54,14 @@ func (r *Router) NoteInserted(p exec.Placement) {
 	}
 }
 
-// FoundOn records that shard had all rows of the client's statement, which makes it the client's next guess.
+// FoundOn records that shard had all rows of the client's statement, so that the client's next lookup by a unique key
+// tries that shard first.
 func (e executor) FoundOn(shard string) { e.tx.c.lastShard = shard }
 
-// TurnHome returns a session on the home shard, for a statement that must go to all shards after a wrong guess. alone
-// is true if the statement is the whole transaction. TurnHome then releases the guessed shard's session first if it
-// can, since transactions that take their sessions in the order of exec.ShardsWith cannot deadlock in the pools.
+// TurnHome returns a session on the home shard, for a statement that must go to all shards since the shard that it
+// tried first lacks its row. alone is true if the statement is the whole transaction. TurnHome then releases that
+// shard's session first if it can, since transactions that take their sessions in the order of exec.ShardsWith cannot
+// deadlock in the pools.
 func (e executor) TurnHome(alone bool) (exec.Session, error) {
 	tx := e.tx
 	home := tx.m.topology().Home()

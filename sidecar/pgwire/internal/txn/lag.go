@@ -11,9 +11,10 @@ import (
 // This file routes statements while the sidecar's schema lags: some acknowledged DDL does not make the sidecars reload
 // the schema at once (schemas.Source.Defer).
 
-// correctForLag corrects the route of st for acknowledged DDL that schema still lacks. It reports false if the route
-// may be wrong nonetheless, so that the schema must be reloaded first. reloaded is true if the caller has already done
-// that, so that the schema lacks only DDL which is concurrent with the statement.
+// correctForLag corrects the routing of st for DDL that a client has been told is committed, but that schema, the
+// sidecar's copy of the system catalogs, still lacks. It reports false if the routing may be wrong nonetheless, so that
+// the schema must be reloaded first. reloaded is true if the caller has already done that, so that the schema lacks
+// only DDL which is concurrent with the statement.
 func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath
@@ -39,14 +40,14 @@ func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *pl
 	return true
 }
 
-// isNewTable reports whether name, which the schema lacks, is that of a relation which deferred DDL or the transaction
-// itself has created. Such a relation needs no reload of the schema: it is on the home shard, and its use changes no
-// setting.
+// isNewTable reports whether name, which the sidecar's copy of the system catalogs lacks, is that of a relation which
+// the transaction itself or recent DDL is known to have created. Such a relation needs no reload of that copy: it is on
+// the home shard, and its use changes no setting.
 func (r *Router) isNewTable(name string) bool {
 	return r.lag.HasCreated(name) || r.c.tx.ddl.HasCreated(name)
 }
 
-// lacksOnlyNewTables reports whether the last located statement runs as it is on the home shard, and has unknown names
+// lacksOnlyNewTables reports whether the statement routed last runs as it is on the home shard, and has unknown names
 // that are all of newly created tables. It can then run without a reload of the schema.
 func (r *Router) lacksOnlyNewTables() bool {
 	unexplained := func(name string) bool { return !r.isNewTable(name) }

@@ -30,8 +30,9 @@ type nearbyChoice struct {
 	avoided bool
 }
 
-// nearbyShard returns the shard that may parse statements and read reference tables in place of the home shard: that of
-// the current session, or else the client's last shard. It returns "" if the home shard must do that work.
+// nearbyShard returns the shard that may parse statements and read reference tables, which every shard has a copy of,
+// in place of the home shard: that of the current session, or else that of the client's last statement on a sharded
+// table. It returns "" if the home shard must do that work.
 func (tx *Transaction) nearbyShard() string {
 	c := tx.c
 	t := tx.m.topology()
@@ -55,8 +56,8 @@ func (tx *Transaction) nearbyShard() string {
 	return name
 }
 
-// attachNearby attaches the transaction to the shard that nearbyShard has just returned. If that takes a new session,
-// it records the choice, so that a retry can avoid the shard.
+// attachNearby makes the session on the shard that nearbyShard has just returned, which spares the home shard some
+// work, the current one. If that takes a new session, it records the choice, so that a retry can avoid the shard.
 func (tx *Transaction) attachNearby() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -88,8 +89,8 @@ func (b *Batch) avoidNearby(err error) bool {
 	return choice.avoided
 }
 
-// parsesNearby reports whether the shard that Transaction.nearbyShard returns can parse and describe st in place of the
-// home shard.
+// parsesNearby reports whether the shard that the client has used last (Transaction.nearbyShard) can parse and describe
+// st in place of the home shard.
 func (r *Router) parsesNearby(st *exec.Statement) bool {
 	c := r.c
 	if c.tx.standingOverride().Key != nil || c.tx.nearbyShard() == "" {
@@ -99,8 +100,9 @@ func (r *Router) parsesNearby(st *exec.Statement) bool {
 	return schema != nil && st.Plan.ParsesAnywhere(schema, &c.dialect.Session)
 }
 
-// attachCopy attaches the transaction to the nearby shard and returns the session, if the last located statement may
-// read the copies of reference tables there. It returns nil and no error if the statement must read the originals.
+// attachCopy returns a session on the shard that the client has used last, and makes it the current one, if st may read
+// that shard's copies of reference tables (tables that every shard has). It returns nil and no error if st, the
+// statement routed last, must read the originals on the home shard.
 func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	t := r.c.m.topology()
@@ -130,8 +132,9 @@ func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 	return s, nil
 }
 
-// ExplainCopy returns p with the nearby shard if the last located statement would read the copies of reference tables
-// there, and otherwise p as it is. It serves EXPLAIN (ROUTE), and takes no session.
+// ExplainCopy returns p with the shard that the client has used last, if the statement routed last would read that
+// shard's copies of reference tables (tables that every shard has). Otherwise it returns p as it is. It serves EXPLAIN
+// (ROUTE), and takes no session.
 func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 	if p.Check != exec.CheckHome || !r.route.ReadsCopies() {
 		return p
@@ -143,9 +146,9 @@ func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 	return p
 }
 
-// trustsCopies reports whether a statement that was routed under t can read the copies of reference tables on the shard
-// name. t must be current, that shard and the home shard must have confirmed it lately, and no repair or half-done
-// commit may be open.
+// trustsCopies reports whether a statement that was routed under t can read the copies of reference tables (tables that
+// every shard has) on the shard name. t must be current, that shard and the home shard must have confirmed it lately,
+// and no repair or half-done commit may be open.
 //
 // The copies of a detached table are deleted once every confirmation of the home shard's earlier views has expired. So
 // a read needs the home shard's confirmation, whichever shard it goes to.

@@ -25,8 +25,8 @@ var (
 )
 
 // takeBehindLocks takes one consistent snapshot of shards for tx, which has run nothing but LOCK so far. It borrows a
-// second session on each shard to close the barrier. It records a shard as missing if no session can be had there, or
-// if the session there already has a snapshot.
+// second session on each shard to keep commits on several shards out meanwhile. It records a shard as missing if no
+// session can be had there, or if the session there already has a snapshot.
 func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, shards []string) error {
 	c := tx.c
 	var own, closers []*Session

@@ -36,16 +36,17 @@ func (m *Manager) notifyingShards() (shards []string, known bool) {
 	return shards, true
 }
 
-// takeOverChannels has s, a session from the pool, listen on the client's channels in place of the shared relay. The
-// client keeps s from then on. A false result means that this has failed, and that the client has been disconnected.
+// takeOverChannels has s, a session from the pool, listen on the client's channels in place of the shared session that
+// listens for many clients. The client keeps s from then on. A false result means that this has failed, and that the
+// client has been disconnected.
 func (c *Client) takeOverChannels(s *Session) bool {
 	s.kept = true
 	return c.listening.TakeOver(listeningSession{s})
 }
 
-// handOverChannels passes the client's channels from s to a shared relay, if the client keeps s only to listen. Call it
-// after a transaction. adopted is true if s itself has become the relay, and so has left the client. Otherwise s.kept
-// says whether the client still needs s.
+// handOverChannels passes the client's channels from s to a relay, a shared session that listens for many clients, if
+// the client keeps s only to listen. Call it after a transaction. adopted is true if s itself has become the relay, and
+// so has left the client. Otherwise s.kept says whether the client still needs s.
 func (c *Client) handOverChannels(s *Session) (adopted bool) {
 	if !c.listening.MayHandOver() || s.Shard() != c.m.topology().Home() {
 		return false
@@ -71,7 +72,7 @@ func (l listeningClient) Disconnect(reason *pgconn.PgError) { l.c.front.Disconne
 func (l listeningClient) Encoding() string { return l.c.settings.reported[clientEncoding] }
 
 // Notify passes the NotificationResponse m on to the client. from is the client's session that has received it, or nil
-// for a relay.
+// if a shared session that listens for many clients has.
 func (l listeningClient) Notify(from *backend.Backend, m wire.Message) {
 	var s *Session
 	if i := slices.IndexFunc(l.c.held, func(held *Session) bool { return held.Backend == from }); i >= 0 {
@@ -92,8 +93,8 @@ func (l listeningSession) SetQuiet(quiet bool) { l.s.quiet = quiet }
 // ReadLastValues asks the session for the client's currval and lastval, and reports whether it has sent anything.
 func (l listeningSession) ReadLastValues() bool { return l.s.sequences.ReadValues() }
 
-// GiveAway takes the session from its client, to make it a relay. From then on receive gets the session's notifications
-// and other unsolicited messages.
+// GiveAway takes the session from its client, to make it a relay, a shared session that listens for many clients. From
+// then on receive gets the session's notifications and other unsolicited messages.
 func (l listeningSession) GiveAway(receive func(wire.Message)) {
 	s := l.s
 	c := s.client
@@ -106,8 +107,9 @@ func (l listeningSession) GiveAway(receive func(wire.Message)) {
 // relayPool implements listen.Pool, from which package listen takes the sessions for its relays.
 type relayPool struct{ m *Manager }
 
-// Acquire requests a pooled session of user on shard for a relay, and later calls done with the session or an error.
-// receive then gets the session's unsolicited messages. The returned function withdraws the request.
+// Acquire requests a pooled session of user on shard that is to LISTEN for many clients, and later calls done with the
+// session or an error. receive then gets the session's unsolicited messages. The returned function withdraws the
+// request.
 func (p relayPool) Acquire(shard, user string, receive func(wire.Message), done func(*backend.Backend, error)) func() {
 	return p.m.Pools.Acquire(shard, user, func(s *Session, err error) {
 		if err != nil {

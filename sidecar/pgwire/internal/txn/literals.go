@@ -43,10 +43,12 @@ func literalSettingsSQL(values map[string]string) string {
 
 // literalRules tracks a transaction's changes of the settings that affect how literals are read (literalSettings).
 type literalRules struct {
-	// sql is the result of literalSettingsSQL for the values that were last read from the session. It is empty if the
-	// transaction has not read them, so that the client's settings apply.
+	// sql is the statement that would set the time zone and the other settings that affect literals to the values last
+	// read from the session (see literalSettingsSQL). It is empty if the transaction has not read them, so that the
+	// client's settings apply.
 	sql string
-	// stale is true if one of the settings may have changed since then, so that they must be read from the session.
+	// stale is true if a setting that affects literals may have changed since the sidecar last read it from the
+	// session, so that it must be read again.
 	stale bool
 }
 
@@ -58,8 +60,9 @@ func (l *literalRules) note(name string) {
 // undo marks the values read from the session as stale, since a rollback to a savepoint may have undone them.
 func (l *literalRules) undo() { l.stale = l.stale || l.sql != "" }
 
-// literalRules returns the settings by which s reads literals, in the form of literalSettingsSQL. s must be the
-// transaction's current session. It queries the server only if the transaction may have changed them.
+// literalRules returns the settings by which s reads literals, such as the time zone, as the text of a statement that
+// sets them. s must be the transaction's current session. It queries the server only if the transaction may have
+// changed them.
 func (s *Session) literalRules() (string, error) {
 	c := s.client
 	l := &c.tx.settings.literals
@@ -105,8 +108,8 @@ func (c *Client) KnowsLiteralRules() bool {
 	return c.tx == nil || c.tx.settings.literals == literalRules{}
 }
 
-// Identify sets the cache keys of st as Session.Identify does, for a named statement whose Parse is answered without a
-// session. It requires KnowsLiteralRules.
+// Identify sets the cache keys of st by which clients share prepared statements and cached results, for a named
+// statement whose Parse is answered without a session. It requires KnowsLiteralRules.
 func (c *Client) Identify(st *exec.Statement) {
 	if dependsOnRules(st) {
 		st.ParsedUnder = c.settings.literals

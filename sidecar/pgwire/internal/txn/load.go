@@ -11,14 +11,15 @@ const maxCountedKeys = 64
 
 // Load counts the requests to the shards, so that hot shard keys can be found and the shards balanced.
 type Load interface {
-	// RecordShardKey counts one request for a shard key, which belongs to vnode.
+	// RecordShardKey counts one request for a shard key, which hashes to the bucket vnode.
 	RecordShardKey(key []byte, vnode uint16)
 	// RecordHome counts one request for the tables that exist only on the home shard.
 	RecordHome()
 }
 
-// countLoad counts a statement with placement p in Deps.Load: once for each of its shard keys, or once for the home
-// tables. A statement that reads every shard does not count, since no move of keys would spare a shard that statement.
+// countLoad counts a statement that runs where p says in Deps.Load: once for each of its shard keys, or once for the
+// unsharded tables. A statement that reads every shard does not count, since no move of keys would spare a shard that
+// statement.
 func (m *Manager) countLoad(p exec.Placement) {
 	switch load := m.deps.Load; {
 	case load == nil, p.Method == plan.Insert:

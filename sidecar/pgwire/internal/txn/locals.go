@@ -20,15 +20,15 @@ import (
 // they do more than shape answers.
 var untrackedSettings = []string{clientEncoding, conformingStrings, sessionAuthorization, "seed"}
 
-// isUntracked reports whether a server must run the statement that makes s: one of unfollowed, a timeout, a
+// isUntracked reports whether a server must run the statement that makes s: one of untrackedSettings, a timeout, a
 // transaction mode, or a setting of ringside's own.
 func isUntracked(s plan.Setting) bool {
 	return slices.Contains(untrackedSettings, s.Name) || slices.Contains(timeoutNames[:], s.Name) ||
 		strings.Contains(s.Name, "transaction_") || strings.HasPrefix(s.Name, "ringside.")
 }
 
-// LocalsOf returns the local settings that an execution of st with params makes in the client's transaction block. It
-// returns nil if st makes none, or if the sidecar cannot be certain of them.
+// LocalsOf returns the transaction-local settings, as of SET LOCAL, that an execution of st with params makes in the
+// client's transaction block. It returns nil if st makes none, or if the sidecar cannot be certain of them.
 func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Setting {
 	if st.Plan.Locals == nil || !c.InBlock() || c.tx.aboveReadCommitted() {
 		return nil
@@ -49,8 +49,8 @@ func (c *Client) allUTF8() bool {
 	return c.dialect.UTF8 && c.settings.reported["server_encoding"] == "UTF8"
 }
 
-// Locals returns the known local settings of the client's transaction, in the order in which they were made. The list
-// is complete whenever the transaction may use cached results.
+// Locals returns the settings that the client's transaction is known to have made by SET LOCAL or set_config, in the
+// order in which they were made. The list is complete whenever the transaction may use cached results.
 func (c *Client) Locals() (locals []plan.Setting) {
 	if c.tx != nil && c.tx.effects.Has(bind.LocalSettings) {
 		for _, step := range c.tx.replayed.steps {
@@ -70,8 +70,8 @@ func (c *Client) MayHoldBack(st *exec.Statement, arguments []byte, locals []plan
 	return len(c.held) == 0 && fits && !namesOwnSchema && !slices.ContainsFunc(locals, reported)
 }
 
-// HoldBack defers st, which makes the local settings locals: it adds st to the replayed statements without running it.
-// It requires MayHoldBack. The caller knows that a server would accept st, and answers the client.
+// HoldBack defers st, which makes the local settings locals: st runs only once the transaction takes a session. It
+// requires MayHoldBack. The caller knows that a server would accept st, and answers the client.
 func (c *Client) HoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx := c.tx
 	tx.effects |= bind.LocalSettings
@@ -87,15 +87,16 @@ func (tx *Transaction) holdsPathBack() bool {
 	return slices.ContainsFunc(tx.c.Locals(), func(s plan.Setting) bool { return changesSearchPath(s.Name) })
 }
 
-// recordLocals adds st, which changes settings, to the replayed statements. locals are the settings that it makes, or
-// nil if their values are not known.
+// recordLocals adds st, which changes settings, to the statements that each session of the transaction must replay.
+// locals are the settings that it makes, or nil if their values are not known.
 func (tx *Transaction) recordLocals(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx.record(st, arguments)
 	tx.noteLocals(locals)
 }
 
-// noteLocals attaches locals to the replayed statement that has just been recorded. If locals is nil, or the statement
-// did not fit, the transaction's settings are unknown, and it stops using cached results.
+// noteLocals attaches locals, the transaction-local settings that it makes, to the statement that has just been
+// recorded for replay. If locals is nil, or the statement did not fit, the transaction's settings are unknown, and it
+// stops using cached results.
 func (tx *Transaction) noteLocals(locals []plan.Setting) {
 	if locals == nil || tx.replayed.overflowed {
 		tx.impure = true
@@ -104,7 +105,8 @@ func (tx *Transaction) noteLocals(locals []plan.Setting) {
 	tx.replayed.steps[len(tx.replayed.steps)-1].locals = locals
 }
 
-// takeLocals returns b.Locals and clears the field, since it describes only one statement.
+// takeLocals returns b.Locals, the transaction-local settings that the next statement makes, and clears the field,
+// since it describes only one statement.
 func (b *Batch) takeLocals() (locals []plan.Setting) {
 	locals = b.Locals
 	b.Locals = nil

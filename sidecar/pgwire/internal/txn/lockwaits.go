@@ -25,20 +25,24 @@ const (
 
 // stall tracks how long a client has waited without an answer from any of its sessions.
 type stall struct {
-	// progress is the count of the sessions' answers when the stall began. Another count ends the stall.
+	// progress is the count of the sessions' answers when the client's wait began. Another count shows that a session
+	// has answered since.
 	progress uint64
-	// since is when a poll first saw that count, or zero before the first poll.
+	// since is when a poll first saw the sessions' present count of answers, and so when the wait is taken to have
+	// begun. It is zero before the first poll.
 	since time.Time
-	// suspected is when the searches began to find the client, without a break, in a cycle that they could not prove.
+	// suspected is when the searches for deadlocks began to find the client, without a break, in a cycle of lock waits
+	// that they could not prove.
 	suspected time.Time
-	// lastSuspected is when a search last found the client in a cycle that it could not prove.
+	// lastSuspected is when a search for deadlocks last found the client in a cycle of lock waits that it could not
+	// prove.
 	lastSuspected time.Time
 }
 
 // interruption records why the sidecar has cancelled a session's statement, so that the client gets that reason in
 // place of the server's "query canceled".
 type interruption struct {
-	// err is the error that replaces the server's.
+	// err is the error that the client gets in place of the server's "query canceled".
 	err *pgconn.PgError
 	// until is the position of the first message sent after the cancellation. err applies only to earlier messages.
 	until backend.Position
@@ -55,8 +59,8 @@ type LockWaits struct {
 	searched time.Time
 }
 
-// watch resets c's stall, and starts the polling if c holds several sessions. Call it whenever a client takes a
-// session.
+// watch restarts the measure of how long c has waited for an answer, and starts polling for deadlocks if c holds
+// several sessions. Call it whenever a client takes a session.
 func (w *LockWaits) watch(c *Client) {
 	c.stall = stall{}
 	if len(c.held) > 1 && !w.polling {
@@ -65,8 +69,8 @@ func (w *LockWaits) watch(c *Client) {
 	}
 }
 
-// poll updates the stall of each client that holds several sessions, and requests a search for deadlocks if one has
-// stalled for long enough. It schedules itself again while there are such clients.
+// poll measures how long each client that holds several sessions has waited for an answer, and requests a search for
+// deadlocks if one has waited long enough. It schedules itself again while there are such clients.
 func (w *LockWaits) poll() {
 	now := w.m.now()
 	due := false
@@ -177,8 +181,8 @@ func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	return nil
 }
 
-// suspect records that a search has found the client in a cycle that it could not prove. It returns for how long the
-// searches have found one without a break.
+// suspect records that a search for deadlocks has found the client in a cycle of lock waits that it could not prove. It
+// returns for how long the searches have found one without a break.
 func (s *stall) suspect(now time.Time) time.Duration {
 	if now.Sub(s.lastSuspected) > deadlock.LongestRound+searchEvery {
 		s.suspected = now

@@ -44,11 +44,12 @@ type Config struct {
 	MaxStatements int
 	// MaxMemory is the memory for all large statements together, in bytes. 0 means no limit.
 	MaxMemory int
-	// ViewTTL is how long the sidecar relies on a shard's confirmation of the topology.
+	// ViewTTL is how long the sidecar relies on a shard's answer that the sidecar's topology is still current.
 	ViewTTL time.Duration
 	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 selects a default.
 	WriteTimeout time.Duration
-	// LockWait is how long a statement waits for a commit in doubt, or in a deadlock that cannot be proved.
+	// LockWait is how long a statement waits for a half-done commit on several shards, or in a deadlock that cannot be
+	// proved.
 	LockWait time.Duration
 	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only READ ONLY
 	// transactions above READ COMMITTED have that promise.
@@ -59,7 +60,8 @@ type Config struct {
 type Deps struct {
 	// Runner has the event loop, its clock, and the goroutines for work that must not block the loop.
 	Runner *task.Runner
-	// Schemas loads and holds the schema by which statements are routed. All event loops share it.
+	// Schemas loads and holds the schema, the sidecar's copy of the system catalogs, by which statements are routed.
+	// All event loops share it.
 	Schemas *schemas.Source
 	// Memory is the budget for large statements, which all clients share.
 	Memory *memory.Budget
@@ -85,9 +87,9 @@ type Deps struct {
 	Broadcast func(ctx context.Context, message []byte)
 	// Peers finds and signals the clients of all sidecars.
 	Peers Peers
-	// PoisonEarly places write intents on the cached rows in guess, which a transaction is expected to change. That
-	// saves the commit a round trip. commit then replaces Rows.CommitSQL. lift removes the intents, and is called after
-	// commit or in its place. PoisonEarly may be nil.
+	// PoisonEarly places write intents, markers that keep a row from being cached, on the rows in guess, which a
+	// transaction is expected to change. That saves the commit a round trip. commit then replaces Rows.CommitSQL. lift
+	// removes the intents, and is called after commit or in its place. PoisonEarly may be nil.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	// EndCatalog invalidates all cached results after DDL. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
@@ -129,9 +131,10 @@ type Manager struct {
 	Pools *sqlpool.Pools[*Session]
 	// Replicas runs reads that have missed the cache of results on the shards' standbys.
 	Replicas *replicas.Reader
-	// Schemas supplies the schema by which statements are routed. Any goroutine may use it.
+	// Schemas supplies the schema, the sidecar's copy of the system catalogs, by which statements are routed. Any
+	// goroutine may use it.
 	Schemas *schemas.Source
-	// Fences has the fences of the migrations that are committing, which stop statements on the objects that they
+	// Fences has the orders of the migrations that are committing to stop the statements on the objects that they
 	// change.
 	Fences *ddl.Fences
 	// LockWaits watches for clients that may be in a deadlock across shards.
@@ -142,7 +145,8 @@ type Manager struct {
 
 	// planner turns SQL texts into plans, and caches them.
 	planner *planner
-	// moves has the pauses that make transactions wait for a move's cut-over or for a migration.
+	// moves has the pauses that make transactions wait while rows switch to another shard, or while a migration takes
+	// its locks.
 	moves movepause.Gate
 	// types translates type OIDs between the home shard and the other shards.
 	types *backend.Types
@@ -154,12 +158,13 @@ type Manager struct {
 	ddl *ddl.Deps
 	// committer commits transactions, and invalidates the cached rows that they change.
 	committer *commit.Committer
-	// plain knows what each fast-path write needs, and how the check of its table has fared.
+	// plain knows what each fast-path write needs, and how the shard's check of its table has fared. Such a write
+	// changes one table and reaches no code of a user.
 	plain plain.Writes
-	// resting knows which shards are at rest, with no move open. There one fence replaces a transaction's ownership
-	// checks.
+	// resting knows on which shards no move of rows is open. There a transaction takes one lock that keeps moves from
+	// starting, and need not check for each statement that the shard owns its rows.
 	resting *rest.Shards
-	// code tells whether the schema knows the present functions of each shard.
+	// code tells whether the sidecar's copy of the system catalogs has the present functions of each shard.
 	code codeVersions
 	// apart remembers which sequences have disjoint values on the shards, so that code may use each shard's own copy.
 	apart sequences.Apart
@@ -173,8 +178,9 @@ type Manager struct {
 	sessions map[*Session]struct{}
 	// spares keeps ended transactions, whose memory new ones reuse.
 	spares task.Spares[Transaction]
-	// renewedAt is the value of Schemas.ShadowedAt for which the pooled sessions were last replaced. A later value
-	// means that a new object may hide one that the sessions' plans use.
+	// renewedAt is the value of Schemas.ShadowedAt, the time when a new object last hid an older one of the same name,
+	// for which the pooled sessions were last replaced. A later value means that the sessions' plans may use a hidden
+	// object.
 	renewedAt time.Time
 }
 
@@ -246,8 +252,8 @@ func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
 // topology returns the sidecar's present topology.
 func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current() }
 
-// reloadSchemaInTime reloads the schema, and fails if that takes longer than schemaWait. It ignores its context, and
-// must be called off the event loop.
+// reloadSchemaInTime reads the system catalogs again, and fails if that takes longer than schemaWait. It ignores its
+// context, and must be called off the event loop.
 func (m *Manager) reloadSchemaInTime(context.Context) error { return m.loadInTime(m.Schemas.Reload) }
 
 // loadInTime runs load on a goroutine, and waits for it at most for schemaWait. It is for a transaction that may hold

@@ -25,8 +25,9 @@ func (tx *Transaction) shardNewTables() error {
 	return err
 }
 
-// routeNewTables routes st again by the transaction's own schema, if the transaction has created and sharded a table.
-// Call it after st was routed by the schema committed. It returns the schema that the route then rests on.
+// routeNewTables routes st again, this time with the transaction's uncommitted DDL, if the transaction has created and
+// sharded a table. Call it after st was routed by committed, the sidecar's copy of the committed system catalogs. It
+// returns the schema by which st is then routed.
 func (r *Router) routeNewTables(committed *bind.Schema, st *exec.Statement, params *bind.Params) (*bind.Schema, error) {
 	tx := r.c.tx
 	mayUseTable := r.route.Target != plan.Anywhere || r.route.Unknown

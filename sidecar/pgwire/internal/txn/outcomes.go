@@ -23,13 +23,14 @@ type outcomes map[outcomeKey]*outcome
 type outcomeKey struct {
 	// user is the role that the client has logged in as.
 	user string
-	// shard is the shard that was asked. For a login it is the shard that the client has named, and empty if it has
-	// named none.
+	// shard is the shard that was asked for the cached answer. For a login it is the shard that the client has named,
+	// and empty if it has named none.
 	shard string
 	// before identifies the settings that the session had before the statement, or those of a login. It is their
 	// settings.sql.
 	before string
-	// statement identifies the SET, RESET or SHOW by its settingStep.key. It is empty for a login.
+	// statement identifies the SET, RESET or SHOW whose answer is cached, by its settingStep.key. It is empty for a
+	// login.
 	statement string
 }
 
@@ -41,23 +42,23 @@ type outcome struct {
 	// shown has the values of the statement's result row, if it has one.
 	shown []string
 
-	// asked is when the server was asked. The outcome is due for renewal outcomeLife later.
+	// asked is when the server was asked. The cached answer is due for renewal outcomeLife later.
 	asked time.Time
-	// connected is when the session that answered was opened. The outcome reflects the role's defaults of that time.
+	// connected is when the session that answered was opened. Its answer reflects the role's defaults of that time.
 	connected time.Time
-	// stamp is the version of the shard's system catalogs that the sidecar knew before it asked. Another stamp makes
-	// the outcome due for renewal.
+	// stamp is the version of the shard's system catalogs that the sidecar knew before it asked. Once that version
+	// changes, the server is asked again.
 	stamp schemas.Stamp
 }
 
-// newOutcome returns an outcome without an answer, stamped with the present time, for a statement that s is about to be
-// sent.
+// newOutcome returns an empty record for the answer to a SET, SHOW or login that s is about to be sent. The record has
+// the present time, by which the cached answer expires.
 func (s *Session) newOutcome() *outcome {
 	return &outcome{asked: s.m.now(), connected: s.Connected, stamp: s.m.Schemas.Stamp(s.Shard())}
 }
 
-// put remembers learnt under key. If the map is full, it forgets the outcomes of statements before those of logins,
-// since a value such as a user's id may never be set again.
+// put remembers learnt, a server's answer to a login, SET or SHOW, under key. If the map is full, it forgets the
+// answers to statements before those to logins, since a value such as a user's id may never be set again.
 func (o outcomes) put(key outcomeKey, learnt *outcome) {
 	if len(o) >= maxOutcomes {
 		maps.DeleteFunc(o, func(key outcomeKey, _ *outcome) bool { return key.statement != "" })
@@ -68,9 +69,9 @@ func (o outcomes) put(key outcomeKey, learnt *outcome) {
 	o[key] = learnt
 }
 
-// outcomeOf returns the remembered outcome for key. known is nil if there is none, or if shard has since refused the
-// user or changed the user's defaults. due is true if the shard should be asked again, as it may have reloaded its
-// configuration, for example. due is always true if known is nil.
+// outcomeOf returns the cached answer to the login, SET or SHOW that key describes. known is nil if there is none, or
+// if shard has since refused the user or changed the user's defaults. due is true if the shard should be asked again,
+// as it may have reloaded its configuration, for example. due is always true if known is nil.
 func (m *Manager) outcomeOf(key outcomeKey, shard string) (known *outcome, due bool) {
 	known = m.outcomes[key]
 	if known == nil || m.Pools.Refused(shard, key.user) || m.Pools.Outdated(shard, key.user, known.connected) {
@@ -79,8 +80,8 @@ func (m *Manager) outcomeOf(key outcomeKey, shard string) (known *outcome, due b
 	return known, known.isDue(m.now(), m.Schemas.Stamp(shard))
 }
 
-// isDue reports whether a server should be asked again: the outcome is older than outcomeLife, or the shard's present
-// stamp differs from the outcome's.
+// isDue reports whether a server should be asked again: the cached answer is older than outcomeLife, or stamp, the
+// present version of the shard's system catalogs and configuration, differs from the answer's.
 func (o *outcome) isDue(now time.Time, stamp schemas.Stamp) bool {
 	return now.Sub(o.asked) >= outcomeLife || o.stamp != stamp
 }

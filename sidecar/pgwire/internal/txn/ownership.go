@@ -36,13 +36,14 @@ var (
 	guardPassesStatement = wire.Own(origin.GuardPassesSQL)
 )
 
-// Check sends, ahead of a statement with placement p, the check that the shard owns the statement's keys. If the check
-// fails, the server skips the statement, which would find an old row or none. The guard trigger cannot do that, since
-// it sees only rows that are changed.
+// Check sends, ahead of a statement that runs where p says, the check that the shard owns the statement's keys. If the
+// check fails, the server skips the statement, which would find an old row or none. The trigger that refuses rows of
+// other shards cannot do that, since it sees only rows that are changed.
 func (s *Session) Check(p exec.Placement) { s.check(p) }
 
-// check sends the ownership check for placement p, records the keys as claims of the transaction, and counts the load.
-// fenced is true if the shard is at rest and its fence (package rest) has replaced the check.
+// check sends the check that the shard owns the keys in p, records that the transaction relies on those keys, and
+// counts the load. fenced is true if no check was needed, since the transaction has a lock that keeps all rows from
+// leaving the shard (package rest).
 func (s *Session) check(p exec.Placement) (fenced bool) {
 	m := s.m
 	t := m.topology()
@@ -76,15 +77,16 @@ func (s *Session) check(p exec.Placement) (fenced bool) {
 	return fenced
 }
 
-// noteCheck records the present time as that of the batch's oldest unconfirmed ownership check, unless there is an
-// earlier one.
+// noteCheck records the present time as that of the batch's oldest unconfirmed check that a shard owns its rows, unless
+// there is an earlier one.
 func (b *Batch) noteCheck() {
 	if b.oldestCheckSent.IsZero() {
 		b.oldestCheckSent = b.c.m.now()
 	}
 }
 
-// Claim records that the transaction relies on the session's shard to own key, so that later rechecks cover it.
+// Claim records that the transaction relies on the session's shard to own key, so that this is checked again before the
+// commit.
 func (s *Session) Claim(key bind.Key) {
 	s.rest.Decline()
 	if !s.claims.Many {
@@ -122,8 +124,8 @@ func keysArguments(keys []bind.Key) []byte {
 	return wire.BinaryArguments(wire.Array(wire.OIDInt4, vnodes), wire.Array(wire.OIDBytea, texts))
 }
 
-// sendRecheck sends the checks that the shard still owns all keys that the transaction has claimed there. It does not
-// wait, and sends nothing if the session holds the fence of a shard at rest.
+// sendRecheck sends the checks that the shard still owns all keys that the transaction relies on there. It does not
+// wait, and sends nothing if the session holds the lock that keeps all rows from leaving the shard (package rest).
 func (s *Session) sendRecheck() {
 	claims := &s.claims
 	if claims.Many && claims.Lost(s.m.topology(), s.Shard()) {
@@ -140,8 +142,8 @@ func (s *Session) sendRecheck() {
 	}
 }
 
-// recheck waits for the outstanding answers of s, and checks ownership again if the batch's check is older than
-// recheckAfter. Without that:
+// recheck waits for the outstanding answers of s, and checks again that its shard owns the transaction's keys if the
+// batch's check is older than recheckAfter. Without that:
 //
 //  1. The check passes. The statement waits for a lock.
 //  2. The key moves, and the mover deletes its rows here.
@@ -158,14 +160,15 @@ func (tx *Transaction) recheck(s *Session) error {
 	return s.checkSince(servedSinceStatement, checked)
 }
 
-// checkIsOld reports whether the batch has an unconfirmed ownership check that was sent more than recheckAfter ago.
+// checkIsOld reports whether the batch has a check that a shard owns its rows which was sent more than recheckAfter
+// ago, and has not been repeated.
 func (tx *Transaction) checkIsOld() bool {
 	checked := tx.c.batch.oldestCheckSent
 	return !checked.IsZero() && tx.m.now().Sub(checked) > recheckAfter
 }
 
-// checkSince checks the transaction's claims again, runs st, and waits for both. st gets the milliseconds that have
-// passed since then, and is to fail if rows have moved within that time.
+// checkSince checks again that the shard owns the keys on which the transaction relies, runs st, and waits for both. st
+// gets the milliseconds that have passed since then, and is to fail if rows have moved within that time.
 func (s *Session) checkSince(st *wire.Statement, then time.Time) error {
 	// The margin covers the time until the shard runs the statement.
 	age := s.m.now().Sub(then) + recheckAfter
@@ -174,8 +177,9 @@ func (s *Session) checkSince(st *wire.Statement, then time.Time) error {
 	return s.Settle()
 }
 
-// confirmChanges returns a conflict if rows that the transaction has changed or locked have left their shard. Call it
-// after placing each statement, since the guard trigger fires only at COMMIT. Without that:
+// confirmChanges returns a retryable error if rows that the transaction has changed or locked have left their shard.
+// Call it after placing each statement, since the trigger that refuses rows of other shards fires only at COMMIT.
+// Without that:
 //
 //  1. The transaction updates a row on s1.
 //  2. The row moves to s2, which gets its committed version.
@@ -210,7 +214,7 @@ func (tx *Transaction) confirmChanges() error {
 }
 
 // lostClaims reports whether the transaction has changed or locked rows in s, and topology t gives some of the keys
-// that it has claimed there to another shard.
+// that it relies on there to another shard.
 func (s *Session) lostClaims(t *topology.Topology) bool {
 	return s.effects.Has(bind.Writes|bind.Locks) && s.claims.Lost(t, s.Shard())
 }
@@ -222,7 +226,7 @@ func rowsMoved(s *Session) error {
 
 // AbandonIfMoved rolls back an idle transaction whose rows have left their shard, or that has lost a session. The
 // client gets the error at its next statement. Such a transaction could not commit, and its row locks would keep the
-// mover from deleting the moved rows.
+// move from deleting the old copies of the rows.
 func (tx *Transaction) AbandonIfMoved() {
 	if tx.current == nil {
 		return

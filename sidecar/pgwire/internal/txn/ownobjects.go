@@ -45,7 +45,7 @@ func (tx *Transaction) refuseOwnObjects(own *plan.OwnObjects, schema *bind.Schem
 }
 
 // mayHaveOwnRelations reports whether the client may have relations that only its sessions see: temporary ones, or
-// those of uncommitted DDL. A name may then mean another relation than in the schema.
+// those of uncommitted DDL. A name may then mean another relation than in the sidecar's copy of the system catalogs.
 func (tx *Transaction) mayHaveOwnRelations() bool {
 	return tx.ddl.Ran() || tx.effects.Has(bind.SessionState) ||
 		slices.ContainsFunc(tx.c.held, func(s *Session) bool { return len(s.temporary) > 0 })

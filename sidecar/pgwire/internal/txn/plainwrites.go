@@ -15,23 +15,24 @@ import (
 // path.
 const readEffects = bind.Locks | bind.Traces | bind.LocalSettings | bind.ChangesSettings
 
-// staysPlain reports whether the last located statement runs on one shard, and either may be a fast-path write or only
-// reads tables. The triggers that an earlier fast-path write has turned off can then stay off.
+// staysPlain reports whether st, the statement routed last, runs on one shard, and either only reads tables or may be a
+// fast-path write, which changes one table and reaches no code of a user. Those of ringside's triggers that an earlier
+// such write has turned off can then stay off.
 func (r *Router) staysPlain(st *exec.Statement, p exec.Placement) bool {
 	onlyReads := r.route.Effects&^bind.Locks == 0
 	return r.isKnown(st) && p.Method == plan.NoMethod && (onlyReads || r.route.Plain != nil)
 }
 
-// isKnown reports whether the last located statement is a query that does no more than its text says: it calls no
+// isKnown reports whether st, the statement routed last, is a query that does no more than its text says: it calls no
 // function of a user, directly or through another object.
 func (r *Router) isKnown(st *exec.Statement) bool {
 	route := &r.route
 	return st.Is(plan.Query) && route.Effects == st.Plan.Effects && !route.HidesCalls && !route.CallsUsers
 }
 
-// notePlain records in the transaction whether st, which s is about to run, is a read, a fast-path write, or a
-// statement that ends the fast path. It returns the description of a fast-path write, and otherwise nil. Call it once
-// the route has the effects of the statement's code.
+// notePlain records in the transaction whether st, which s is about to run, is a read, a fast-path write (one that
+// changes one table and reaches no code of a user), or neither. It returns the description of a fast-path write, and
+// otherwise nil. Call it once the router has added what the statement's functions and triggers may do.
 func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	tx := r.c.tx
 	route := &r.route
@@ -59,9 +60,10 @@ func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	return w
 }
 
-// mayWritePlainly reports whether st meets those conditions for a fast-path write in s that do not depend on the
-// shard's system catalogs. An UPDATE that moves rows to another shard also inserts and deletes. It may pass, since it
-// then writes on several shards, and so does not commit on the fast path.
+// mayWritePlainly reports whether st may run in s as a fast-path write, which changes one table and skips ringside's
+// triggers. It tests the conditions that do not depend on the shard's system catalogs. An UPDATE that moves rows to
+// another shard also inserts and deletes. It may pass, since it then writes on several shards, and so does not commit
+// on the fast path.
 func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	tx := r.c.tx
 	route := &r.route
@@ -74,9 +76,9 @@ func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	return s.Server.HasPlainWrites && !namesShard && !namesKey
 }
 
-// checkOrSkip sends s the ownership check for placement p. If w is not nil, the statement is that fast-path write, and
-// checkOrSkip also turns off the triggers whose work the sidecar has done. If the transaction has left the fast path,
-// it turns the triggers on again.
+// checkOrSkip sends s the check that its shard owns the keys in p. If w is not nil, the statement is a fast-path write
+// of one table, and checkOrSkip also turns off those of ringside's triggers whose work the sidecar has done. If the
+// transaction has since run a statement that needs the triggers, it turns them on again.
 func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	tx := r.c.tx
 	fenced := s.check(p)
@@ -106,17 +108,17 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	}
 }
 
-// isOneWrite reports whether the present statement, a fast-path write, is the transaction's only write and ends it,
-// outside any transaction block of the client.
+// isOneWrite reports whether the present statement, a write of one table that reaches no code of a user, is the
+// transaction's only write and ends it, outside any transaction block of the client.
 func (tx *Transaction) isOneWrite() bool {
 	b := tx.c.batch
 	isLast := !tx.explicit && !b.MultiStatement && (b.Synced || tx.c.front.EndsBatch())
 	return isLast && tx.plain.HasOneWrite()
 }
 
-// endPlainWrite has all sessions turn on again, before their next statement, the triggers that a fast-path write has
-// turned off. Call it before choosing the session for any statement of the client, except for COMMIT and those that
-// Router.staysPlain accepts.
+// endPlainWrite has all sessions turn on again, before their next statement, those of ringside's triggers that a simple
+// write of one table (a fast-path write) has turned off. Call it before choosing the session for any statement of the
+// client, except for COMMIT and those that Router.staysPlain accepts.
 func (tx *Transaction) endPlainWrite() {
 	if tx.current != nil {
 		tx.current.plain.End()
@@ -127,8 +129,9 @@ func (tx *Transaction) endPlainWrite() {
 }
 
 // leavesSessionsClean reports whether the next client can use the transaction's sessions without a reset. That is so if
-// it has used no sequence, no setting or lock that outlasts it, and no code of a user. The schema tells that of reads
-// whose names it has resolved, and the shard has confirmed it of fast-path writes.
+// it has used no sequence, no setting or lock that outlasts it, and no code of a user. The sidecar's copy of the system
+// catalogs tells that of reads whose names it has resolved, and the shard has confirmed it of writes that have
+// committed on the fast path (package plain).
 func (tx *Transaction) leavesSessionsClean() bool {
 	if tx.effects == bind.LocalSettings {
 		return !tx.impure || !tx.settings.pathChanged
@@ -136,24 +139,26 @@ func (tx *Transaction) leavesSessionsClean() bool {
 	return tx.committedByFastPath && !tx.usesSequence && tx.effects&^(bind.Writes|bind.Locks|bind.LocalSettings) == 0
 }
 
-// SendPlainChecks sends the checks by which the shard confirms that the transaction's tables qualify for the fast path.
-// A failed check stops the fast commit.
+// SendPlainChecks sends the checks by which the shard confirms that the transaction's tables qualify for the fast path,
+// on which writes skip ringside's triggers. A failed check stops the fast commit.
 func (c commitSession) SendPlainChecks() {
 	c.s.client.tx.plain.SendChecks(c.s.Backend, &c.s.plain, c.s.onHome())
 }
 
-// MayStop reports whether the commit has checks to send that could stop it: those of fast-path tables, or those of
-// allocated ids.
+// MayStop reports whether the commit has checks to send that could stop it: that tables written without ringside's
+// triggers qualify for that, or that the ids which the sidecar has allocated are unique.
 func (c commitSession) MayStop() bool {
 	tx := c.s.client.tx
 	return len(tx.ids.unprobed) > 0 || tx.plain.NeedsChecks(&c.s.plain, c.s.onHome())
 }
 
-// SendTriggersOn sends the statement that turns on again the triggers that a fast-path write has turned off.
+// SendTriggersOn sends the statement that turns on again those of ringside's triggers that a simple write of one table
+// (a fast-path write) has turned off.
 func (c commitSession) SendTriggersOn() {
 	c.s.plain.End()
 	c.s.plain.SendDue(c.s.Backend)
 }
 
-// NoteStopped records which check has stopped a fast-path commit, which then goes on by the ordinary path.
+// NoteStopped records which check has stopped the commit of writes that have skipped ringside's triggers. That commit
+// then goes on by the ordinary, slower path.
 func (c commitSession) NoteStopped() { c.s.client.tx.plain.Stopped(c.s.Fault().At, c.s.m.now()) }

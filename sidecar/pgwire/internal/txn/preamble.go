@@ -19,7 +19,7 @@ import (
 // role. It returns no row if none applies.
 var firstApplyingStatement = wire.Own(pgcatalog.FirstApplyingSQL)
 
-// SendPreamble prepares session s for statement st, which the last call of Choose has placed at p. It refuses a
+// SendPreamble prepares session s for statement st, which the last call of Choose has sent where p says. It refuses a
 // statement that cannot run correctly, records what the statement may do, and sends the statements that must precede
 // it. The caller sends st itself next, unless there is an error.
 //
@@ -41,7 +41,7 @@ func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, 
 // preamble holds the state of one call of SendPreamble. It must stay on the stack, so that a statement allocates
 // nothing for it: no closure or interface may keep a pointer to it.
 type preamble struct {
-	// router has the route of the statement.
+	// router has the analysis of the statement: which rows it needs, and what it may do.
 	router *Router
 	// tx is the transaction that the statement belongs to.
 	tx *Transaction
@@ -49,7 +49,8 @@ type preamble struct {
 	session *Session
 	// statement is the client's statement.
 	statement *exec.Statement
-	// placement says where the statement runs, and behind which check. refuse may change the check and the policies.
+	// placement says on which shard the statement runs, and how that shard's ownership of its rows is checked. The
+	// method refuse may change that check, and the row security policies to test.
 	placement exec.Placement
 	// arguments are the encoded parameters of the statement's Bind.
 	arguments []byte
@@ -60,18 +61,21 @@ type preamble struct {
 	// audit describes how the shard is to observe the statement's server-side code, or is nil if it need not. refuse
 	// sets it.
 	audit *ddl.Audit
-	// fastWrite describes the statement as a fast-path write, or is nil if it is none. record sets it.
+	// fastWrite describes the statement if it is a fast-path write, which changes one table and reaches no code of a
+	// user, and is nil otherwise. record sets it.
 	fastWrite *plain.Write
 }
 
-// effects returns what the statement may do, according to its route. The result is final once refuse has succeeded.
+// effects returns what the statement may do, such as write, lock or change settings. The result is final once refuse
+// has succeeded.
 func (pre *preamble) effects() bind.Effects { return pre.router.route.Effects }
 
-// spansShards reports whether an operator of package exec runs the statement, which may then use several shards.
+// spansShards reports whether package exec runs the statement, which may then use several shards. If it is false, the
+// statement goes to one session as it is.
 func (pre *preamble) spansShards() bool { return pre.placement.Method != plan.NoMethod }
 
-// refuse is the first part of SendPreamble. It completes the statement's route, and returns an error if the statement
-// must not run. Some steps take a round trip to decide that, and some record what they learn on the way.
+// refuse is the first part of SendPreamble. It works out all that the statement may do, and returns an error if the
+// statement must not run. Some steps take a round trip to decide that, and some record what they learn on the way.
 func (pre *preamble) refuse() error {
 	// Validation comes first, so that a statement whose code is refused adds no effects to the transaction.
 	if err := pre.validateCode(); err != nil {
@@ -84,8 +88,8 @@ func (pre *preamble) refuse() error {
 	return pre.admitEffects()
 }
 
-// validateCode returns an error if the functions and triggers that the statement may run cannot work on its shards.
-// It updates the placement and sets the audit.
+// validateCode returns an error if the functions and triggers that the statement may run cannot work on its shards. It
+// may change the ownership check, and decides whether the shard must report what that code has done.
 func (pre *preamble) validateCode() (err error) {
 	r, tx := pre.router, pre.tx
 	// The transaction's own DDL may have changed that code or the policies, so the route gets those changes first.
@@ -97,8 +101,9 @@ func (pre *preamble) validateCode() (err error) {
 	return err
 }
 
-// completeRoute adds to the route what the statement's server-side code may do: commit, behave differently on another
-// shard than the home shard, or change settings. It fails only if the server cannot be asked about commits.
+// completeRoute adds to the router's analysis of the statement what its server-side code may do: commit, behave
+// differently on another shard than the home shard, or change settings. It fails only if the server cannot be asked
+// about commits.
 func (pre *preamble) completeRoute() error {
 	r, s, st := pre.router, pre.session, pre.statement
 	// Code may commit only in a transaction without effects, so this step must precede admitEffects.
@@ -113,8 +118,9 @@ func (pre *preamble) completeRoute() error {
 	return nil
 }
 
-// admitEffects records the statement's use of sequences, its effects and its settings. It belongs to refuse because
-// both of its steps can refuse the statement while they record. The second step runs even if the first one fails.
+// admitEffects records the statement's use of sequences, what else it may do, and the settings that it changes. It
+// belongs to refuse because both of its steps can refuse the statement while they record. The second step runs even if
+// the first one fails.
 func (pre *preamble) admitEffects() error {
 	// The sequences come first: their step must see the search path as it was before the statement could change it.
 	mayBeInterrupted := !pre.last
@@ -146,7 +152,8 @@ func (pre *preamble) recordLock() {
 	}
 }
 
-// recordPinning pins the transaction if it could not be restarted on another shard after the statement.
+// recordPinning makes the transaction keep its sessions until it ends, if the statement does what a restart on another
+// shard would lose, such as a write or a lock.
 func (pre *preamble) recordPinning() {
 	tx := pre.tx
 	keepsViewOfShard := (tx.explicit || tx.snapshot.takenUnder != nil) && pre.placement.Shard != ""
@@ -238,8 +245,9 @@ func (pre *preamble) needsBlock() bool {
 	return inMultiStatementQuery || operatorNeedsBlock || writeNeedsBlock || pre.audit != nil
 }
 
-// assignToSession notes that the session runs the statement, unless an operator runs it and chooses the sessions. It
-// is no step of record because Session.Affect sends a savepoint if a check of unique values is under way.
+// assignToSession notes that the session runs the statement, unless package exec runs it on several shards and chooses
+// the sessions. It is no step of record because Session.Affect sends a savepoint if a check of unique values is under
+// way.
 func (pre *preamble) assignToSession() {
 	if !pre.spansShards() {
 		pre.session.ran = true
@@ -247,7 +255,9 @@ func (pre *preamble) assignToSession() {
 	}
 }
 
-// sendSafeguards sends what DDL and a release of advisory locks need before they run.
+// sendSafeguards sends what two kinds of statements need first. Before DDL it fires ringside's deferred triggers, since
+// pending ones would fail it. Before a release of advisory locks it secures the lock by which the session counts
+// against the limit of connections.
 func (pre *preamble) sendSafeguards() {
 	s, effects := pre.session, pre.effects()
 	// PostgreSQL refuses to alter a table with pending trigger events, so the deferred ownership guard runs first.
@@ -260,8 +270,8 @@ func (pre *preamble) sendSafeguards() {
 	}
 }
 
-// refuseLate has the two refusals that cannot be part of refuse: for a row security policy that would miss rows, and
-// for a route that a migration has outdated.
+// refuseLate returns an error if a row security policy would miss the rows of other shards, or if a migration has
+// outdated the statement's routing. These two refusals cannot be made earlier, with those of the method refuse.
 func (pre *preamble) refuseLate() error {
 	// Only the server knows the session's role, so this takes a query. A query takes a snapshot, and so must follow the
 	// wait for prepared branches and BEGIN.
@@ -283,15 +293,17 @@ func (pre *preamble) sendOwnershipCheck() {
 	}
 }
 
-// BeforeExecute resumes the tracking of sequences and the audit for the portal of st, since other statements may have
-// run after its Bind. Call it before each Execute of a client's portal. st is nil for a cursor.
+// BeforeExecute resumes the tracking of the sequences that the portal of st uses, and of what its server-side code
+// does, since other statements may have run after its Bind. Call it before each Execute of a client's portal. st is nil
+// for a cursor.
 func (s *Session) BeforeExecute(st *exec.Statement) {
 	s.client.sequences.Resume(&s.sequences, st, s.onHome())
 	s.client.tx.audits.BeforeExecute(s.Backend, st)
 }
 
-// SendPostamble sends what must follow st in its session. It locks the connection slot again if st may have released
-// advisory locks, and it ends the audit of st. The audit may wait for the server and refuse st.
+// SendPostamble sends what must follow st in its session. If st may have released advisory locks, it retakes the one by
+// which the session counts against the limit of connections. Where needed, it also asks the shard what the server-side
+// code of st has done, and may then wait for the server and refuse st.
 func (s *Session) SendPostamble(st *exec.Statement) error {
 	if st.Plan.Effects.Has(bind.Unlocks) {
 		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))
@@ -299,7 +311,7 @@ func (s *Session) SendPostamble(st *exec.Statement) error {
 	return s.client.tx.endAudit(s, st)
 }
 
-// noteEffects adds what the last located statement may do to its transaction: its effects, calls, triggers and
+// noteEffects adds to the transaction what the statement routed last may do: its writes and locks, calls, triggers and
 // settings. It fails if the client would have too many settings.
 func (r *Router) noteEffects() error {
 	tx := r.c.tx

@@ -22,8 +22,8 @@ var (
 )
 
 // allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code commits. It
-// asks s about the code, and adds the effects of such commits to the route. It does nothing on a cluster with several
-// shards, or inside a transaction.
+// asks s about the code, and records what such commits may do. It does nothing on a cluster with several shards, or
+// inside a transaction.
 func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	tx := r.c.tx
 	alone := tx.Inert() && !r.c.batch.MultiStatement && len(tx.m.topology().Shards) == 1

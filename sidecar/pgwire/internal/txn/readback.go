@@ -19,8 +19,8 @@ type readback struct {
 	session *Session
 	// settings is the answer that has the session's settings, or nil if they were not asked for.
 	settings *backend.Answer
-	// dialect is the answer that has the search path, the role and the default modes of transactions, or nil if they
-	// were not asked for.
+	// dialect is the answer that has the session's search path, the role and the default modes of transactions, or nil
+	// if they were not asked for.
 	dialect *backend.Answer
 	// state is the answer that tells of state which ties the client to the session, such as temporary tables. It is nil
 	// if that was not asked for.
@@ -28,8 +28,8 @@ type readback struct {
 	// functions is the answer that has the shard's function stamp, which changes when a function is redefined. It is
 	// nil if that was not asked for.
 	functions *backend.Answer
-	// onlySetting is the name of the single setting that the field settings has the value of. It is empty if all
-	// settings were asked for.
+	// onlySetting is the name of the one setting that the session was asked for. It is empty if the session was asked
+	// for all settings.
 	onlySetting string
 	// afterEnd is true if the queries were sent after the transaction's end, so that what it has set may last.
 	afterEnd bool
@@ -52,13 +52,14 @@ func standsAlone(name string) bool {
 func (tx *Transaction) mayLeaveState(s *Session) bool { return needsInspection(s, tx.effects) }
 
 // needsInspection reports whether statements with these effects may have changed the state that ties a client to s, or
-// may have released its connection slot.
+// may have released the advisory lock by which s counts against the limit of connections.
 func needsInspection(s *Session, effects bind.Effects) bool {
 	return effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
 }
 
-// effectsToReadBack returns the effects that decide what s is asked after the transaction. They lack bind.Opaque if the
-// schema proves that the transaction's functions leave nothing in the session.
+// effectsToReadBack returns what the transaction may have done, as far as that decides which queries s gets afterwards
+// about its settings and state. The result lacks bind.Opaque (unknown code) if the system catalogs prove that the
+// transaction's functions leave nothing in the session.
 func (tx *Transaction) effectsToReadBack(s *Session) bind.Effects {
 	if tx.trustsCalls(s) {
 		return tx.effects &^ bind.Opaque
@@ -83,8 +84,8 @@ func (tx *Transaction) sendReadbackOf(s *Session, name string) {
 	tx.sendRestOfReadback(s)
 }
 
-// sendRestOfReadback sends s the queries about the search path, the session's state and the function stamp, each only
-// if the transaction's effects call for it.
+// sendRestOfReadback asks s for its search path, for state such as temporary tables, and for the version of the shard's
+// functions. It sends each query only if what the transaction may have done calls for it.
 func (tx *Transaction) sendRestOfReadback(s *Session) {
 	effects := tx.effectsToReadBack(s)
 	if effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
@@ -100,9 +101,9 @@ func (tx *Transaction) sendRestOfReadback(s *Session) {
 	}
 }
 
-// completeReadback gets the answers about what the ended transaction has left in s, unless they have come with its end.
-// If some queries were left out because the functions seemed harmless, and the shard does not confirm those functions,
-// it sends all queries.
+// completeReadback gets the answers about the settings and state that the ended transaction has left in s, unless they
+// have come with its end. If some queries were left out because the functions seemed harmless, and the shard does not
+// confirm those functions, it sends all queries.
 func (tx *Transaction) completeReadback(s *Session) {
 	if !tx.readback.answers(s, cmp.Or(tx.readback.settings, tx.readback.state, tx.readback.functions)) {
 		tx.runReadback(s)

@@ -15,9 +15,9 @@ import (
 // remembered.
 const maxOutcomeKey = 4 << 10
 
-// MayRecall reports whether Recall may answer the client's next SET or SHOW. That requires that the client holds no
-// session, and that its transaction has done nothing yet, so that its recorded settings are all that a session would
-// have.
+// MayRecall reports whether Recall may answer the client's next SET or SHOW from cached answers. That requires that the
+// client holds no session, and that its transaction has done nothing yet, so that its recorded settings are all that a
+// session would have.
 func (c *Client) MayRecall() bool {
 	if len(c.held) > 0 {
 		return false
@@ -30,9 +30,10 @@ func (c *Client) MayRecall() bool {
 	return tx.effects == 0 && !tx.wrapped && tx.Usable() == nil && !choosesShard
 }
 
-// Recall applies SET, RESET and SHOW statements to the client's recorded settings from their remembered outcomes. It
-// asks a pooled session only for outcomes that are not known. shown has the values of each statement's result row. It
-// is nil, and nothing is changed, if the statements must run in the transaction's own session.
+// Recall applies SET, RESET and SHOW statements to the client's recorded settings from their outcomes, the cached
+// answers of a server. It asks a pooled session only for outcomes that are not known. shown has the values of each
+// statement's result row. It is nil, and nothing is changed, if the statements must run in the transaction's own
+// session.
 //
 // Recall requires MayRecall. Each statement must have a plan.Statement.Session, and a text that means the same under
 // any settings. Unless the statements are SHOW, they must end their batch.
@@ -65,16 +66,16 @@ func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (sho
 	return shown, nil
 }
 
-// adoptRecalled makes s the client's settings, without telling any session.
+// adoptRecalled makes s the client's settings after a SET that was answered from the cache. It tells no session.
 func (c *Client) adoptRecalled(s *settings) {
 	c.settings = s
 	c.dialect = s.dialect
 	c.ParametersChanged = true
 }
 
-// mayRecallInBlock reports whether Recall may apply step inside this transaction block, as if the step had preceded
-// BEGIN. before has the settings ahead of the step. The block's session then gets the new settings before BEGIN, and
-// undoRecalled takes them back after a rollback.
+// mayRecallInBlock reports whether step, a SET or SHOW, may be answered from the cache inside this transaction block,
+// as if the step had preceded BEGIN. before has the settings ahead of the step. The block's session then gets the new
+// settings before BEGIN, and undoRecalled takes them back after a rollback.
 func (tx *Transaction) mayRecallInBlock(step settingStep, before *settings) bool {
 	if step.shows {
 		return true
@@ -97,17 +98,17 @@ func (tx *Transaction) mayRecallInBlock(step settingStep, before *settings) bool
 	return true
 }
 
-// undoRecalled restores the settings that the client had before Recall changed them in a block, if the block has ended
-// without a commit.
+// undoRecalled restores the settings that the client had before a SET in a transaction block was answered from the
+// cache, if the block has ended without a commit.
 func (tx *Transaction) undoRecalled() {
 	if before := tx.settings.beforeRecall; before != nil {
 		tx.c.adoptRecalled(before)
 	}
 }
 
-// outcomeOfStep returns the outcome of step under the settings before. It uses a remembered outcome, or else tries the
-// step in a pooled session and remembers the result. It returns nil if the client must get the answer from its own
-// session, as for an error.
+// outcomeOfStep returns a server's answer to step, a SET, RESET or SHOW, under the settings before. It uses a cached
+// answer, or else tries the step in a pooled session and remembers the result. It returns nil if the client must get
+// the answer from its own session, as for an error.
 func (c *Client) outcomeOfStep(step settingStep, before *settings) (*outcome, error) {
 	shard := c.loginShard()
 	key := outcomeKey{user: c.User, shard: shard, before: before.sql, statement: step.key()}

@@ -21,7 +21,7 @@ var errReplayOverflow = sqlerr.Refuse(sqlerr.NotSupported, "Release savepoints s
 // sessions must run. A session runs them only when it is next used. It does nothing meanwhile, so a savepoint that is
 // set late covers the same work.
 type replayedStatements struct {
-	// steps has the recorded statements, in the order in which sessions run them.
+	// steps has the transaction's BEGIN, SET and savepoint statements, in the order in which sessions run them.
 	steps []step
 	// size is the estimated memory of the statements in bytes, including those that did not fit.
 	size int
@@ -42,7 +42,7 @@ type step struct {
 	locals []plan.Setting
 }
 
-// size estimates the memory of the step, in bytes.
+// size estimates the memory of the recorded statement and its arguments, in bytes.
 func (s step) size() int { return 256 + len(s.statement.SQL) + len(s.arguments) }
 
 // add appends a copy of st and its Bind arguments. It reports false, and marks the list as overflowed, if there is no
@@ -57,7 +57,7 @@ func (p *replayedStatements) add(st *exec.Statement, arguments []byte) bool {
 	return true
 }
 
-// truncate drops the steps from index first on.
+// truncate drops the recorded statements from index first on, so that no further session replays them.
 func (p *replayedStatements) truncate(first int) {
 	for _, s := range p.steps[first:] {
 		p.size -= s.size()
@@ -65,7 +65,8 @@ func (p *replayedStatements) truncate(first int) {
 	p.steps = slices.Delete(p.steps, first, len(p.steps))
 }
 
-// replay sends s the steps that it has not run yet, after any statement that was deferred for it. It does not wait.
+// replay sends s those of the transaction's BEGIN, SET and savepoint statements that it has not run yet, after any
+// statement that was deferred for it. It does not wait.
 func (p *replayedStatements) replay(s *Session) {
 	// A statement that has failed in the sidecar's own portal would keep that portal until ROLLBACK TO has run.
 	if s.Status() == wire.StatusFailed {

@@ -15,7 +15,7 @@ import (
 // This file describes a client's SELECT to package replicas, which runs it on a replica.
 
 // ReplicaQuery routes a cacheable SELECT, and returns all that a replica needs to run it for this client: the shard,
-// the settings and the ownership checks. The client must be allowed to use the result cache.
+// the settings and the checks that the replica has the rows. The client must be allowed to use the result cache.
 //
 // ReplicaQuery does not wait, and leaves the transaction as it is. The error is a *replicas.Refusal, which says why a
 // primary must run the statement.
@@ -50,8 +50,8 @@ func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replica
 	}, nil
 }
 
-// placeAtOnce routes and places a statement under t as Locate does, but leaves the transaction out of it. It reports
-// false where Locate would wait or fail.
+// placeAtOnce finds the shard and the ownership check for a statement under t as Locate does, but leaves the
+// transaction out of it. It reports false where Locate would wait or fail.
 func (r *Router) placeAtOnce(t *topology.Topology, st *exec.Statement, params *bind.Params) (exec.Placement, bool) {
 	c := r.c
 	schema := c.m.Schemas.Current(t)

@@ -135,13 +135,14 @@ type messageRange struct {
 	until backend.Position
 }
 
-// resetting reports whether the server is answering the messages of the last sendReset.
+// resetting reports whether the server is still answering the statements by which sendReset has last cleared the
+// session for its client.
 func (s *Session) resetting() bool {
 	return s.Answering() >= s.reset.from && s.Answering() < s.reset.until
 }
 
-// resetFailed reports whether the server has failed one of the messages of the last sendReset, and so has run nothing
-// of the client's.
+// resetFailed reports whether the server has failed one of the statements by which sendReset has last cleared the
+// session for its client, and so has run nothing of the client's.
 func (s *Session) resetFailed() bool {
 	fault := s.Fault()
 	return fault.Told && fault.At >= s.reset.from && fault.At < s.reset.until

@@ -15,15 +15,16 @@ import (
 // restPoll is the interval at which a waiting task checks whether a shard has said if it is at rest.
 const restPoll = time.Millisecond
 
-// fencesAll reports whether the rest fence may replace the check that the home shard owns all rows (exec.CheckAll). On
-// a single database without sharded or reference tables, only statements with unknown names get that check. That is no
-// reason to create the objects of the fence there.
+// fencesAll reports whether the lock that keeps rows from leaving a shard may replace the check that the home shard
+// owns all rows (exec.CheckAll). On a single database without sharded or reference tables, only statements with unknown
+// names get that check. That is no reason to create the objects for that lock there.
 func fencesAll(t *topology.Topology) bool { return t.HomeOwnsAll() && needsSchema(t) }
 
-// learnRest waits briefly until the sidecar has heard whether the shards of p are at rest, so that no move of rows is
-// open on them. The answer may be missing after a start or a move. Call it before choosing a session.
+// learnRest waits briefly until the sidecar has heard whether a move of rows is open on the shards of p. The answer may
+// be missing after a start or a move. Call it before choosing a session.
 //
-// Only a transaction block under READ COMMITTED waits. Without the rest fence, a move that begins later would fail it.
+// Only a transaction block under READ COMMITTED waits. Where no move is open, it can take a lock that keeps rows from
+// leaving the shard. Without that lock, a move that begins later would fail it.
 func (tx *Transaction) learnRest(p exec.Placement) error {
 	spreads := p.Method != plan.NoMethod
 	needsOwner := spreads || p.Check == exec.CheckKeys || p.Check == exec.CheckAll && fencesAll(tx.m.topology())
@@ -38,8 +39,8 @@ func (tx *Transaction) learnRest(p exec.Placement) error {
 	return nil
 }
 
-// expectsRest reports whether the sidecar is about to hear if a shard is at rest, so that no move of rows is open on
-// it. With all set, it reports whether that holds for any shard. It asks the shards whose answer is due.
+// expectsRest reports whether the sidecar is about to hear from shard if a move of rows is open there. If all is true,
+// it reports whether that holds for any shard. It asks the shards whose answer is due.
 func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	t := m.topology()
 	for i := range t.Shards {
@@ -50,9 +51,9 @@ func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	return expects
 }
 
-// Fence takes the rest fence if it can: a lock that keeps rows from leaving the shard until the transaction ends. It
-// reports whether the next statement can rely on the shard to own all that t gives it, and so needs no ownership check.
-// Call it before each such statement, since it also counts them.
+// Fence takes, if it can, the lock that keeps rows from leaving the shard until the transaction ends. It reports
+// whether the next statement can rely on the shard to own all that t gives it, and so needs no check of that. Call it
+// before each such statement, since it also counts them.
 func (s *Session) Fence(t *topology.Topology) bool {
 	fenced := s.takeFence(t)
 	if fenced {
@@ -61,8 +62,9 @@ func (s *Session) Fence(t *topology.Topology) bool {
 	return fenced
 }
 
-// TakeFence takes the rest fence if it can: a lock that keeps rows from leaving the shard until the transaction ends.
-// Call it before a statement sets a savepoint or claims a key, after which the session would decline the fence.
+// TakeFence takes, if it can, the lock that keeps rows from leaving the shard until the transaction ends. Call it
+// before a statement sets a savepoint or relies on the shard to own a key, after which the session would decline the
+// lock.
 func (s *Session) TakeFence(t *topology.Topology) { s.takeFence(t) }
 
 // takeFence takes the lock that keeps rows from leaving the shard, unless the transaction has it or must do without. It
@@ -80,6 +82,6 @@ func (s *Session) takeFence(t *topology.Topology) bool {
 	return s.rest.Covers(s.m.resting, s.Backend, attempt)
 }
 
-// holdsFence reports whether the transaction holds the rest fence in this session, so that no rows can leave the shard
-// until it ends.
+// holdsFence reports whether the transaction holds, in this session, the lock that keeps rows from leaving the shard
+// until the transaction ends.
 func (s *Session) holdsFence() bool { return s.rest.Holds(s.m.resting, s.Backend) }

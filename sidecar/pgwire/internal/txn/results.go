@@ -56,7 +56,7 @@ func (c *Client) HasSessionBefore(t time.Time) bool {
 // Sessions returns all sessions of the transaction.
 func (tx *Transaction) Sessions() []*Session { return tx.sessions() }
 
-// MayAsk reports whether the client holds no session, which AskHome requires.
+// MayAsk reports whether the client holds no session, so that AskHome may run a query of the sidecar's own for it.
 func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 
 // AskHome runs question, a query of the sidecar's own, on the home shard and returns its single value. The query runs

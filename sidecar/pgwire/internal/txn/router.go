@@ -32,11 +32,13 @@ var NoParams bind.Params
 type Router struct {
 	// c is the client whose statements are routed.
 	c *Client
-	// scanner splits the text of a statement into its shape and its literals. Its buffers are reused.
+	// scanner splits the text of a statement into its literals and the rest, by which plans are cached. Its buffers are
+	// reused.
 	scanner syntax.Scanner
 	// route says where the most recently located statement must run, and what it may do.
 	route plan.Route
-	// lag describes the acknowledged DDL that was missing from the schema by which the last statement was routed.
+	// lag describes the committed DDL that the sidecar's copy of the system catalogs still lacked when the last
+	// statement was routed.
 	lag *bind.Lag
 	// scratch is a reusable buffer for the encoded arguments of an ownership check.
 	scratch []byte
@@ -45,11 +47,13 @@ type Router struct {
 // Shrink frees the buffers that a large statement has left in the router.
 func (r *Router) Shrink() { *r = Router{c: r.c} }
 
-// Route returns the route of the statement that Locate or Choose was last called for. The next call overwrites it.
+// Route returns which rows the statement needs, and what it may do, for the last call of Locate or Choose. The next
+// call overwrites the result.
 func (r *Router) Route() *plan.Route { return &r.route }
 
-// Locate routes a statement, and returns the shard and the ownership check that it needs under the present topology. It
-// may wait for the schema or for a migration. It takes a session only to read a changed search path.
+// Locate returns the shard that a statement needs under the present topology, and the check that this shard owns its
+// rows. It may wait for the system catalogs to load, or for a migration. It takes a session only to read a changed
+// search path.
 func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	c := r.c
 	m := c.m
@@ -118,8 +122,9 @@ func needsSchema(t *topology.Topology) bool {
 	return len(t.Shards) > 1 || slices.ContainsFunc(t.Tables(), placed)
 }
 
-// place turns the route of st into a placement, as exec.Place does. It adds what only the client's history tells: its
-// cursors, PREPARE statements, DDL and temporary tables, and the shard to which a retry was redirected.
+// place chooses the shard and the ownership check for the rows that st needs, as exec.Place does. It adds what only the
+// client's history tells: its cursors, PREPARE statements, DDL and temporary tables, and the shard to which a retry was
+// redirected.
 func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.Statement) (exec.Placement, error) {
 	c := r.c
 	route := &r.route
@@ -148,8 +153,8 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 	return p.WithPolicies(t, route.Policies), err
 }
 
-// Choose routes a statement, and attaches the transaction to a session on the statement's shard. It returns that
-// session and the placement. It may wait for a session.
+// Choose finds the shard for a statement, and makes the transaction's session there the current one. It returns that
+// session, and the shard with the check that it owns the statement's rows. It may wait for a session.
 func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec.Placement, error) {
 	tx := r.c.Transaction()
 	if err := tx.Usable(); err != nil {
@@ -286,7 +291,8 @@ func (r *Router) invalidOr(st *exec.Statement, err error) error {
 	return cmp.Or(home.Await(), err)
 }
 
-// behind reports whether the sidecar's topology is outdated: the named shard has reported a later epoch.
+// behind reports whether the sidecar's topology is outdated: the named shard has reported a later epoch (version) of
+// it.
 func (r *Router) behind(name string) bool {
 	view, _ := r.c.m.deps.Shards.Confirmation(name).View()
 	return view.Epoch > r.c.m.topology().Epoch

@@ -77,7 +77,7 @@ func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Stat
 	return filled, nil
 }
 
-// sequencesUsedBy returns the sequences that st, the last located statement, may advance. It returns nil if there are
+// sequencesUsedBy returns the sequences that st, the statement routed last, may advance. It returns nil if there are
 // none.
 func (r *Router) sequencesUsedBy(st *exec.Statement) *bind.Draws {
 	return sequences.DrawsOf(st, r.route.Draws, r.c.m.Schemas.Current(r.c.m.topology()), &r.c.dialect.Dialect)
@@ -122,7 +122,7 @@ func (tx *Transaction) endSequenceUse() {
 }
 
 // requireApart returns error 0A000 unless the server-side code in needs may take values from each shard's own copy of
-// its sequences. It may if an operator has set those copies apart, so that their values cannot collide.
+// its sequences. It may if an administrator has given those copies disjoint values.
 func (tx *Transaction) requireApart(needs []bind.Code) error {
 	var read sequences.ReadCatalogs
 	if tx.m.deps.ReadCatalogs != nil {
@@ -153,8 +153,9 @@ type idAllocator struct {
 // idAllocator returns the allocator of ids for the transaction's new rows.
 func (tx *Transaction) idAllocator() idAllocator { return idAllocator{tx} }
 
-// Next allocates the requested ids, from the sidecar's blocks if it can. The client's own session allocates the rest,
-// as while the sequence is locked or used up. That waits or fails as it would on a single server.
+// Next allocates the requested ids, from the blocks of ids that the sidecar has reserved if it can. The client's own
+// session allocates the rest, as while the sequence is locked or used up. That waits or fails as it would on a single
+// server.
 func (d idAllocator) Next(r ids.Request) (values []int64, err error) {
 	if !d.tx.allocatesInSession() {
 		if values, err = d.tx.allocateAside(r); err != nil || len(values) == r.Count {
@@ -188,9 +189,9 @@ func (d idAllocator) allocateInSession(r ids.Request, values []int64) ([]int64, 
 	return d.tx.c.sequences.AllocateIn(&home.sequences, r, values)
 }
 
-// Check waits until the home shard's sequences are safe to use, since they must first be raised if the server has a new
-// incarnation. Call it before a statement that may call nextval in the session. It does nothing unless the session is
-// on the home shard of a cluster with several shards.
+// Check waits until the home shard's sequences are safe to use, since they must first be raised if the server may have
+// lost values, as in a recovery or a failover. Call it before a statement that may call nextval in the session. It does
+// nothing unless the session is on the home shard of a cluster with several shards.
 func (d idAllocator) Check(session exec.Session) error {
 	s := session.(*Session)
 	if len(d.tx.m.topology().Shards) == 1 || !s.onHome() {

@@ -42,8 +42,8 @@ type Session struct {
 	m *Manager
 	// client is the client that holds the session, or nil if none does.
 	client *Client
-	// relay receives the session's asynchronous messages while a relay of LISTEN notifications holds it in place of a
-	// client. Otherwise it is nil.
+	// relay receives the session's asynchronous messages while it belongs to no client, and runs LISTEN for many at
+	// once. Otherwise it is nil.
 	relay func(wire.Message)
 	// kept is true if the client holds the session between transactions too, because it has state there or is in
 	// session mode.
@@ -59,8 +59,8 @@ type Session struct {
 	// hasUnnamed is true if the client's code may have changed a setting in the session whose name the sidecar does not
 	// know. The field settings lacks such a setting, so the client keeps the session.
 	hasUnnamed bool
-	// unread is true if a user's code has run in the session since its last reset, and so may have changed settings
-	// that the sidecar has not read (unread.go).
+	// unread is true if a user's code has run in the session since it was last cleared for a client, and so may have
+	// changed settings that the sidecar has not read (unread.go).
 	unread bool
 	// owner is the id of the client that holds the session, or that held it last.
 	owner uint32
@@ -71,33 +71,35 @@ type Session struct {
 	needsFullReset bool
 	// temporary has the names of the session's temporary relations, as of the end of its last transaction.
 	temporary []string
-	// reset is the range of the messages that sendReset has last sent to the session.
+	// reset is the range of the messages by which sendReset has last cleared the session for a client.
 	reset messageRange
 	// sequences tracks the values for currval and lastval that the session has.
 	sequences sequences.Session
 
-	// positionAtTick is the position of the session's next message at the last tick of its client's watchdog. If the
-	// position is the same at the next tick, nothing was sent in between.
+	// positionAtTick is the position of the session's next message when the timer for its client's timeouts last fired.
+	// If the position is the same the next time, nothing was sent in between.
 	positionAtTick backend.Position
 	// idleLimit is the idle_session_timeout after which the server may end the session while it is in the pool. 0 means
 	// no limit.
 	idleLimit time.Duration
 
-	// branch is the session's part of the present transaction. It is reset when the session joins one.
+	// branch has the state of the present transaction that concerns only this session. It is cleared when the session
+	// joins a transaction.
 	branch
 }
 
 // branch is the part of a transaction that is in one session.
 type branch struct {
-	// State is what package commit records of this branch.
+	// State is what the session has reported during the transaction that its commit needs to know.
 	commit.State
 	// replayed is how many of the transaction's replayed statements (BEGIN, SET, savepoints) the session has been sent.
 	replayed int
 	// claims are the shard keys that the transaction relies on this shard to own.
 	claims exec.Claims
-	// rest tracks whether the branch holds the rest fence, the lock that keeps rows from leaving the shard.
+	// rest tracks whether the transaction holds, in this session, the lock that keeps rows from leaving the shard.
 	rest rest.Branch
-	// plain is the state of the branch's fast-path writes, such as which of ringside's triggers are turned off.
+	// plain has the state of the session's fast-path writes, which change one table and reach no code of a user. It
+	// tells, for example, which of ringside's triggers they have turned off.
 	plain plain.Branch
 	// effects is the union of what the statements that were sent to this session may do.
 	effects bind.Effects
@@ -106,15 +108,16 @@ type branch struct {
 	// interruption describes the sidecar's last cancellation of a statement in this session, with the error that the
 	// client gets in place of the server's.
 	interruption interruption
-	// undone is true after a rollback to a savepoint, which may have undone all writes of the branch.
+	// undone is true after a rollback to a savepoint, which may have undone all writes of the transaction in this
+	// session.
 	undone bool
-	// setsUnnamed is true if code that has run in this branch may have changed a setting whose name the sidecar does
-	// not know.
+	// setsUnnamed is true if a function or trigger that the transaction has run in this session may have changed a
+	// setting whose name the sidecar does not know.
 	setsUnnamed bool
 	// deferred is a statement that PostLater has deferred until the session is next used, or nil.
 	deferred *wire.Statement
-	// ran is true if the session has run a whole statement of the client, and not only parts of statements on several
-	// shards.
+	// ran is true if the session has run a whole statement of the client, and not only its share of statements that
+	// span several shards.
 	ran bool
 
 	// uniqueCalls is the range of the messages of the latest calls that check unique values in this session. Their
@@ -155,14 +158,14 @@ func (s *Session) Save(st *wire.Statement) (made func() bool) {
 func (s *Session) PostLater(st *wire.Statement) { s.deferred = st }
 
 // use prepares the session for more work of the client: it sends the deferred statements, and forgets the shard's
-// answer on whether the branch has written. Call it before sending anything for the client.
+// answer on whether the transaction has written there. Call it before sending anything for the client.
 func (s *Session) use() {
 	s.postDeferred()
 	s.ForgetWrote()
 }
 
-// postDeferred sends the statement of PostLater, unless the transaction has failed in the session. It also sends what a
-// fast-path write has left to be sent.
+// postDeferred sends the statement of PostLater, unless the transaction has failed in the session. It also sends what
+// package plain has deferred after a write that skips ringside's triggers.
 func (s *Session) postDeferred() {
 	if s.deferred != nil && s.Status() != wire.StatusFailed {
 		s.Post(s.deferred, wire.NoArguments)
@@ -304,9 +307,9 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 	return ownBegin && string(state) == sqlerr.InTransaction
 }
 
-// Restate turns a server's error into the one that the sidecar acts on or gives the client. For example, a refusal by
-// ringside's guard becomes a conflict, which can be retried. byCheck is true if one of the sidecar's checks has failed,
-// and not the client's statement.
+// Restate turns a server's error into the one that the sidecar acts on or gives the client. For example, if ringside's
+// trigger refuses a row that the shard does not own, the error becomes one that can be retried. byCheck is true if one
+// of the sidecar's checks has failed, and not the client's statement.
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	l.sequences.NoteError(pg.Code)
 	if byCheck {
@@ -349,16 +352,16 @@ func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	return pg
 }
 
-// waitedForCluster reports whether a lock timeout has struck in ringside's guard or fence. Those wait only for the
-// locks of moves and ring changes, which the application knows nothing of. The error's context names the functions in
-// every language of the server.
+// waitedForCluster reports whether a lock timeout has struck in ringside's trigger that refuses rows of other shards,
+// or in its lock against moves. Those wait only for the locks of moves and ring changes, which the application knows
+// nothing of. The error's context names the functions in every language of the server.
 func waitedForCluster(timeout *pgconn.PgError) bool {
 	return strings.Contains(timeout.Where, "ringside.admit(") || strings.Contains(timeout.Where, "ringside.hold_view(")
 }
 
-// unseenReferenceWrite returns the error for a write that a reference table's guard has refused, if a retry would not
-// help. That is so if t, the transaction's topology, already has the table, since the router then cannot have seen the
-// write. Otherwise it returns nil.
+// unseenReferenceWrite returns the error for a write that ringside's trigger on a reference table has refused, if a
+// retry would not help. That is so if t, the transaction's topology, already has the table, since the router then
+// cannot have seen the write. Otherwise it returns nil.
 func unseenReferenceWrite(t *topology.Topology, refusal *pgconn.PgError) *pgconn.PgError {
 	if refusal.ConstraintName != origin.ReferenceGuard || t == nil {
 		return nil

@@ -156,12 +156,13 @@ type dialect struct {
 	modes plan.Modes
 	// asciiOnly is true if the client's encoding cannot be scanned safely beyond ASCII characters.
 	asciiOnly bool
-	// asOf is when the session was opened from which the dialect was read. The dialect reflects the role's defaults of
-	// that time.
+	// asOf is when the session was opened from which these settings were read. They reflect the role's defaults of that
+	// time.
 	asOf time.Time
 }
 
-// follow updates the dialect with a parameter that a session has reported by ParameterStatus.
+// follow updates the settings by which SQL text is read with a parameter that a session has reported by
+// ParameterStatus.
 func (d *dialect) follow(name, value string) {
 	switch name {
 	case clientEncoding:

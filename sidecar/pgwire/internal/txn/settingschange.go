@@ -63,8 +63,8 @@ type settingsChange struct {
 	// when the sidecar first answers a SET in the block without a server. It is nil before that, and after the commit.
 	beforeRecall *settings
 
-	// missing has the names that the transaction's statements use and the sidecar's schema lacks. They may stand for
-	// new code that changes settings.
+	// missing has the names that the transaction's statements use and the sidecar's copy of the system catalogs lacks.
+	// They may stand for new functions or views that change settings.
 	missing []string
 	// ranNewCode is true if a statement has run after DDL of the same transaction that may have added functions or
 	// triggers.
@@ -73,8 +73,8 @@ type settingsChange struct {
 	// several sessions have changed settings, which must then be merged.
 	final map[string]string
 
-	// unrecorded is true if a statement may have changed settings in a way that the replayed statements lack. The
-	// sidecar must then read the settings before it uses another session.
+	// unrecorded is true if a statement may have changed settings in a way that other sessions cannot replay, as by a
+	// function. The sidecar must then read the settings before it uses another session.
 	unrecorded bool
 	// carried has the names of the custom settings that statements which cannot be replayed may have set. Their values
 	// are copied to the transaction's other sessions.
@@ -124,7 +124,8 @@ func (c *settingsChange) noteUnrecorded(names []string) {
 }
 
 // carrySettings reads what a function may have set in the current session, and adds a statement that sets the same to
-// the replayed statements. Otherwise a tenant that the function has set for row security would hold on one shard only.
+// those that the other sessions replay. Otherwise a tenant that the function has set for row security would hold on one
+// shard only.
 func (tx *Transaction) carrySettings() error {
 	change := &tx.settings
 	t := tx.m.topology()
@@ -164,8 +165,8 @@ func (tx *Transaction) carrySettings() error {
 	return nil
 }
 
-// readSearchPath reads the search path from the transaction's session into the client's dialect, after the transaction
-// may have changed it. It sends no Sync, which would end an implicit transaction.
+// readSearchPath reads the search path from the transaction's session and stores it in the client, after the
+// transaction may have changed it. It sends no Sync, which would end an implicit transaction.
 func (tx *Transaction) readSearchPath() error {
 	if tx.current == nil { // No session has run the change yet.
 		if _, err := tx.AttachAnywhere(); err != nil {
@@ -212,8 +213,8 @@ func (tx *Transaction) hiddenSettings() []byte {
 	return wire.Array(wire.OIDBytea, hidden)
 }
 
-// adoptSettings makes the settings that s has after the transaction the client's own, together with the dialect that
-// follows from them.
+// adoptSettings makes the settings that s has after the transaction the client's own, together with the search path and
+// the string syntax that follow from them.
 func (c *Client) adoptSettings(s *Session) error {
 	values, err := c.settingsIn(s)
 	if err != nil {
@@ -287,8 +288,8 @@ func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 	return values
 }
 
-// fetchDefaults asks the session for its dialect, and for its role's default timeouts. It finds no timeouts if an
-// operator has revoked the right to read the system catalogs.
+// fetchDefaults asks the session for the settings by which SQL is read, such as the search path, and for its role's
+// default timeouts. It finds no timeouts if an administrator has revoked the right to read the system catalogs.
 func (s *Session) fetchDefaults() (dialect, timeouts, error) {
 	path := s.Ask(searchPathStatement)
 	limits := s.Ask(defaultTimeoutsStatement, []byte(s.User))
@@ -298,14 +299,15 @@ func (s *Session) fetchDefaults() (dialect, timeouts, error) {
 	return s.dialectOf(path.Rows[0]), defaultTimeouts(limits.Rows, &s.m.cfg), nil
 }
 
-// dialectOf returns the session's dialect, given the row that searchPathStatement has returned in it.
+// dialectOf returns the settings by which the session reads SQL and resolves names, given the row that
+// searchPathStatement has returned in it.
 func (s *Session) dialectOf(row [][]byte) dialect {
 	modes := plan.Modes{Isolation: plan.IsolationOf(string(row[2])), Access: plan.AccessOf(string(row[3]))}
 	return s.dialectWith(searchPathOf(row), modes, s.Connected)
 }
 
-// dialectWith returns a dialect with the given search path, modes and time, and with the encoding and the string syntax
-// that the session has reported.
+// dialectWith returns the settings by which SQL is read, with the given search path, modes and time, and with the
+// encoding and the string syntax that the session has reported.
 func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (d dialect) {
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)

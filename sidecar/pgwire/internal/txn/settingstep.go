@@ -52,7 +52,7 @@ type settingStep struct {
 }
 
 // stepOf describes the execution of st with params, where st sets or shows settings of the session. It reports false if
-// the statement's values are not certain, or if the statement has a routing hint.
+// the statement's values are not certain, or if the statement has a comment that names a shard or key.
 func (c *Client) stepOf(st *exec.Statement, params *bind.Params) (settingStep, bool) {
 	form := st.Plan.Session
 	hint := st.Scanned.Hint
@@ -115,9 +115,9 @@ var (
 		"select 'NO_SHOW_ALL' operator(pg_catalog.=) any (pg_catalog.pg_settings_get_flags($1))")
 )
 
-// try runs the statement in s, which has the settings before, and returns the outcome. That is nil if the server has
-// sent an error or a notice, which the client must get from its own statement. general is true if the outcome may be
-// cached for other clients.
+// try runs the statement in s, which has the settings before, and returns the server's answer and the resulting
+// settings. That is nil if the server has sent an error or a notice, which the client must get from its own statement.
+// general is true if the result may be cached for other clients.
 func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general bool) {
 	learnt = s.newOutcome()
 	s.noticed = false

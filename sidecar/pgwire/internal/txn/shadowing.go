@@ -25,15 +25,16 @@ func (m *Manager) noteParse(st *exec.Statement) {
 }
 
 // noteRun marks a statement that is about to run so that it uses no plan from before the last time that a new object
-// shadowed an old one. Such a plan may disagree with the statement's route and with the key of its result.
+// shadowed an old one. Such a plan may disagree with the shard chosen for the statement, and with the key of its
+// result.
 func (m *Manager) noteRun(st *exec.Statement) {
 	if at := m.Schemas.ShadowedAt(); at.After(st.NotBefore) {
 		st.NotBefore = at
 	}
 }
 
-// renewShadowed has the pooled sessions replaced if a new object has shadowed an old one since they were last replaced.
-// Functions and triggers keep plans in the sessions too.
+// renewShadowed has the pooled sessions replaced if a new object has hidden an old one of the same name in the search
+// path since they were last replaced. Functions and triggers keep plans in the sessions too.
 func (m *Manager) renewShadowed() {
 	if at := m.Schemas.ShadowedAt(); at.After(m.renewedAt) {
 		m.renewedAt = at

@@ -59,7 +59,8 @@ type commonSnapshot struct {
 	// fixed is true if the snapshot was taken on all shards together, and each statement of the transaction is known to
 	// use it.
 	fixed bool
-	// unused has the sessions that hold the snapshot, but are not among the transaction's sessions yet.
+	// unused has the sessions that hold the transaction's snapshot on their shards, but that no statement has needed
+	// yet.
 	unused []*Session
 	// missing maps each shard that owns rows and lacks the snapshot to the error for a statement that needs that shard.
 	missing map[string]error
@@ -81,8 +82,8 @@ func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
 }
 
 // shareSnapshot gives a transaction above READ COMMITTED one snapshot of all shards, unless it has or needs none. If
-// that is impossible, it restricts the transaction to one shard. Call it before each statement st, whose placement is
-// p.
+// that is impossible, it restricts the transaction to one shard. Call it before each statement st, which runs where p
+// says.
 func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
 	if tx.snapshot.takenUnder != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return nil
@@ -149,7 +150,7 @@ func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, sh
 }
 
 // keepTo restricts the transaction to one shard: a statement that needs another of shards gets the error refusal. It is
-// for a transaction that takes its snapshot without the barrier.
+// for a transaction that takes its snapshot without keeping commits on several shards out.
 func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
 	*v = commonSnapshot{takenUnder: t, missing: map[string]error{}}
 	for _, name := range shards {
@@ -159,8 +160,9 @@ func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []str
 	}
 }
 
-// take acquires a session on each of the shards, and takes the snapshot in all of them while the barrier keeps commits
-// out. It leaves out a shard that cannot take part, so that only a statement which needs that shard fails.
+// take acquires a session on each of the shards, and takes the snapshot in all of them while a lock keeps commits on
+// several shards out. It leaves out a shard that cannot take part, so that only a statement which needs that shard
+// fails.
 func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []string) (err error) {
 	c := tx.c
 	*v = commonSnapshot{takenUnder: t, fixed: true, missing: map[string]error{}}
@@ -196,8 +198,9 @@ func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []st
 	return nil
 }
 
-// begin acquires a session on each of the shards that is not missing, and begins the transaction there in which the
-// barrier is closed. A shard that gives no session becomes missing. It fails only if the client's task is interrupted.
+// begin acquires a session on each of the shards that is not in v.missing, and begins a transaction there, in which the
+// caller then locks commits on several shards out. A shard that gives no session is added to v.missing. begin fails
+// only if the client's task is interrupted.
 func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	for _, name := range shards {
 		if v.missing[name] != nil {
@@ -217,8 +220,8 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	return nil
 }
 
-// takeBehindBarrier begins the client's transaction in the unused sessions, takes its snapshot in each, and opens the
-// barrier. All those sessions must have closed the barrier.
+// takeBehindBarrier begins the client's transaction in the sessions of v.unused, takes its snapshot in each, and lets
+// commits go on. All those sessions must hold the barrier, the lock that keeps commits on several shards out.
 func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 	taken := make([]*backend.Answer, len(v.unused))
 	for i, s := range v.unused {
@@ -267,14 +270,15 @@ func (v *commonSnapshot) admit(shard string, t *topology.Topology) error {
 	return nil
 }
 
-// use removes the session on a shard from the unused ones, and returns it. It returns nil if there is none.
+// use returns the session that holds the snapshot on shard and that no statement has needed yet, and removes it from
+// v.unused. It returns nil if there is none.
 func (v *commonSnapshot) use(shard string) *Session {
 	s := onShard(v.unused, shard)
 	v.unused = slices.DeleteFunc(v.unused, func(other *Session) bool { return other == s })
 	return s
 }
 
-// drop gives the unused sessions back, and forgets the snapshot.
+// drop forgets the transaction's snapshot, and gives back the sessions that held it without running a statement.
 func (v *commonSnapshot) drop(tx *Transaction) {
 	tx.releaseUnused(v.unused)
 	*v = commonSnapshot{}

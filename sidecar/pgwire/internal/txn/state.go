@@ -52,7 +52,8 @@ or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid =
 	from pg_catalog.pg_listening_channels() c)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
 
-// slot returns the number of the session's connection slot, encoded as an int4 parameter.
+// slot returns the number of the session's connection slot, encoded as an int4 parameter. The slot is the advisory lock
+// by which the session counts against ringside's limit of connections.
 func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
 
 // mark returns the session's mark, encoded as an int4 parameter. The mark is the key of an advisory lock by which other
@@ -60,7 +61,8 @@ func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
 func (s *Session) mark() []byte { return wire.Int4(uint32(s.Server.Owner)) }
 
 // inspect finds out whether the client has left state in the session, and so must keep it after the transaction. A
-// session that does not answer, or has lost its connection slot, is closed.
+// session that does not answer, or has lost the advisory lock by which it counts against the limit of connections, is
+// closed.
 func (s *Session) inspect() {
 	c := s.client
 	defer c.task.Restore(c.task.Shield())
@@ -112,9 +114,9 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 	return true
 }
 
-// discardState does to a session that the client has kept what DISCARD ALL does. The connection slot stays, and so do
-// the shared prepared statements unless the client may have added its own. A session that fails to be cleaned is
-// closed.
+// discardState does to a session that the client has kept what DISCARD ALL does. Ringside's own advisory locks stay,
+// and so do the shared prepared statements unless the client may have added its own. A session that fails to be cleaned
+// is closed.
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept = false

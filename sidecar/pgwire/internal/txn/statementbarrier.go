@@ -12,12 +12,12 @@ import (
 // statementBarrier keeps commits on several shards out while one statement under READ COMMITTED takes its snapshots. It
 // implements exec.Barrier.
 type statementBarrier struct {
-	// readBarrier closes and opens the barrier in the statement's sessions.
+	// readBarrier takes and releases, in the statement's sessions, the lock that keeps commits on several shards out.
 	*readBarrier
 	// bound maps each session that has been sent the statement's Bind to the position after that Bind. The session has
 	// its snapshot once the answers have reached that position.
 	bound map[*Session]backend.Position
-	// timer calls expire when the barrier has been closed for too long.
+	// timer fails the statement, by expire, when it has kept commits on several shards out for too long.
 	timer *evloop.Timer
 }
 
@@ -51,7 +51,8 @@ func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	return b, nil
 }
 
-// Bound records that a session has just been sent the statement's Bind, and has the server answer it.
+// Bound records that a session has just been sent the statement's Bind, at which it takes its snapshot, and has the
+// server answer it.
 func (b *statementBarrier) Bound(on exec.Session) {
 	s := on.(*Session)
 	b.bound[s] = s.Next()
@@ -61,7 +62,7 @@ func (b *statementBarrier) Bound(on exec.Session) {
 // Open lets the commits on a session's shard go on, once the server has run what it was sent. It does not wait.
 func (b *statementBarrier) Open(on exec.Session) { b.open(on.(*Session)) }
 
-// End stops the timer, and opens the barrier wherever it is still closed. It may wait for the servers.
+// End stops the timer, and lets commits go on wherever the statement still keeps them out. It may wait for the servers.
 func (b *statementBarrier) End() {
 	b.timer.Stop()
 	b.openAll()

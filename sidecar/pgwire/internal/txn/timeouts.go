@@ -183,8 +183,8 @@ func (w *watchdog) note(settings []string) {
 	}
 }
 
-// knows reports whether the field current has the right value for the timeout with the index limit. A new value is
-// unknown until a session is asked, and a SET may be held back until the transaction has a session.
+// knows reports whether the sidecar has the transaction's present value for the timeout with the index limit. A new
+// value is unknown until a session is asked, and a SET may be held back until the transaction has a session.
 func (w *watchdog) knows(limit int) bool { return !w.stale || !w.named[limit] }
 
 // ask sends s a SHOW for each timeout whose value is unknown, after the last statement of a batch. The caller passes

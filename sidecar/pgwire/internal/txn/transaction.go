@@ -50,21 +50,21 @@ type Transaction struct {
 	// client gets this error at its next statement.
 	abandoned error
 
-	// current is the session of the last statement, or nil if the transaction has no session yet. It has been sent all
-	// replayed statements.
+	// current is the session of the last statement, or nil if the transaction has no session yet. It has been sent the
+	// transaction's BEGIN, SET and savepoint statements.
 	current *Session
 	// others are the transaction's sessions on the other shards. They owe no answer between statements.
 	others []*Session
-	// onFallback is true if the current session is on another shard only in place of the home shard, and no statement
-	// has needed that shard.
+	// onFallback is true if the current session is on another shard only in place of the home shard, which has the
+	// unsharded tables, and no statement has needed that shard.
 	onFallback bool
 	// pinned is true if the transaction has done something that a restart on another shard would lose, such as a write.
 	// It then keeps its sessions until it ends.
 	pinned bool
 	// replayed has the statements that each session of the transaction must replay, such as BEGIN, SET and SAVEPOINT.
 	replayed replayedStatements
-	// override is the shard or shard key that a routing hint on BEGIN has named for all statements. It is zero without
-	// a hint.
+	// override is the shard or shard key that a comment on BEGIN has named for all statements. It is zero without such
+	// a comment.
 	override exec.Override
 	// oneShard is true if BEGIN had the hint "one shard", so that the transaction needs no snapshot of other shards.
 	oneShard bool
@@ -72,19 +72,22 @@ type Transaction struct {
 	// confirmed is the latest topology under which the rows that the transaction has changed were known to be still on
 	// their shards. It is nil before the first statement.
 	confirmed *topology.Topology
-	// schema is the schema by which the transaction's first statement was routed, or nil before that.
+	// schema is the sidecar's copy of the system catalogs by which the transaction's first statement was routed, or nil
+	// before that.
 	schema *bind.Schema
 
 	// moves records which rows the transaction uses, so that a move of rows can tell whether to pause it or wait for
 	// it.
 	moves movepause.Transaction
 
-	// effects is the union of what the transaction's statements so far may have done.
+	// effects is the union of what the transaction's statements so far may have done, such as write, lock or change
+	// settings.
 	effects bind.Effects
 	// lastPlan is the plan of the most recent statement that SendPreamble has prepared a session for, or nil.
 	lastPlan *plan.Statement
-	// likelyTokens has the tokens of cached results that the last statement is expected to invalidate. It is empty
-	// unless that statement is a fast-path write in autocommit.
+	// likelyTokens names the tokens that the last statement is expected to invalidate. A token is a version in the
+	// cache on which cached query results depend. The field is empty unless that statement is an autocommit write of
+	// one table that reaches no code of a user.
 	likelyTokens string
 	// runsTriggers is true if a statement may have fired one of the application's triggers.
 	runsTriggers bool
@@ -100,29 +103,32 @@ type Transaction struct {
 	// snapshot is the common snapshot of all shards, for a transaction above READ COMMITTED.
 	snapshot commonSnapshot
 	// visibility tracks where the transaction may have taken locks, and so which statements must first wait for other
-	// transactions' prepared branches.
+	// transactions' half-done two-phase commits.
 	visibility visibility
 	// ids has the allocated ids that the transaction has inserted without a check on the other shards. The commit
 	// confirms that they are unique.
 	ids allocatedIDs
-	// readback has the queries that ask what the transaction has left in its session, with their answers.
+	// readback has the queries that ask which settings and state the transaction has left in its session, with their
+	// answers.
 	readback readback
-	// calls sums up what the schema says of the functions that the transaction calls.
+	// calls sums up whether the functions that the transaction calls are expected to write, or may leave state in the
+	// session.
 	calls calls
-	// plain tracks whether the transaction has only reads and fast-path writes, and what its commit must then check.
+	// plain tracks whether the transaction has only reads and fast-path writes, which change one table and reach no
+	// code of a user, and what its commit must then check.
 	plain plain.Transaction
-	// usesSequence is true if one of the transaction's fast-path writes may advance a sequence, which leaves a value in
-	// the session.
+	// usesSequence is true if a write that skips ringside's triggers (a fast-path write) may advance a sequence, which
+	// leaves a value in the session.
 	usesSequence bool
-	// committedByFastPath is true if the transaction has committed by the fast path, in which the shard confirms that
-	// its writes have run no code of a user.
+	// committedByFastPath is true if the transaction has committed by the cheaper path for simple writes, on which the
+	// shard confirms that its writes have run no code of a user.
 	committedByFastPath bool
 	// settings records what the transaction's statements do to the client's settings.
 	settings settingsChange
 	// ddl records the DDL that the transaction has run or may have run.
 	ddl ddl.Change
-	// routed records the statements that were routed so far, so that a migration's fence can tell whether it affects
-	// the transaction.
+	// routed records the statements that were routed so far, so that a migration can tell whether they use what it
+	// changes, and so whether to abort the transaction.
 	routed ddl.Routed
 	// audits has the audits of the transaction's statements, which ask a shard afterwards what server-side code has
 	// used.
@@ -135,8 +141,8 @@ type Transaction struct {
 // sessions has been sent a BEGIN, or will get one first.
 func (tx *Transaction) open() bool { return tx.explicit || tx.wrapped }
 
-// Inert reports whether the transaction has no transaction block and no effects, so that ending it would change
-// nothing.
+// Inert reports whether the transaction has no transaction block and has not written, locked or changed anything, so
+// that ending it would change nothing.
 func (tx *Transaction) Inert() bool { return !tx.open() && tx.effects == 0 }
 
 // Usable returns nil if the transaction can run statements. If it has failed or was abandoned, Usable returns the error
@@ -152,7 +158,7 @@ func (tx *Transaction) Usable() error {
 }
 
 // Pin makes the transaction keep its session until it ends, as a named portal needs. Such a portal may run between any
-// two messages, so Pin also rules out fast-path writes, which turn triggers off.
+// two messages, so Pin also rules out the fast path for writes, which turns ringside's triggers off.
 func (tx *Transaction) Pin() {
 	tx.pinned = true
 	tx.plain.NoteOther()
@@ -160,7 +166,8 @@ func (tx *Transaction) Pin() {
 }
 
 // record adds st to the statements that each session of the transaction must replay. The current session, if there is
-// one, must have been sent st, or be sent it next. If there is no room for st, the transaction is pinned instead.
+// one, must have been sent st, or be sent it next. If there is no room for st, the transaction keeps its sessions until
+// it ends instead.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
 	if !tx.replayed.add(st, arguments) {
 		tx.pinned = true
@@ -271,7 +278,8 @@ func (tx *Transaction) detach() {
 }
 
 // giveBack records what the ended transaction may have left in s, and returns s to the pool. If the client has state in
-// s, the client keeps it instead, or a relay takes it over for its channels.
+// s, the client keeps it instead, unless that state is only LISTEN channels which a session that listens for many
+// clients can take over.
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.UseTypes(nil)

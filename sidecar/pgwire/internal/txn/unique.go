@@ -54,8 +54,8 @@ type UniqueWatch struct {
 	st *plan.Statement
 	// caller makes the check's calls to the shards.
 	caller uniqueCaller
-	// leftToCommit is true if the statement's rows are checked only if the commit reports that they need it. The
-	// statement then has no savepoint.
+	// leftToCommit is true if the statement's unique values are checked on other shards only if the commit reports that
+	// they need it. The statement then has no savepoint.
 	leftToCommit bool
 	// maySkip is true if the statement may have an ON CONFLICT DO NOTHING that covers an index which is newer than the
 	// schema that it was routed by.
@@ -63,15 +63,16 @@ type UniqueWatch struct {
 
 	// The remaining fields describe the present attempt.
 
-	// check is the check of the present attempt's rows.
+	// check compares the unique values that the statement's present attempt has written with the rows of other shards.
 	check unique.Check
-	// armed has the sessions whose shards note the rows of the present attempt.
+	// armed has the sessions whose shards note the rows that the statement's present attempt writes, for the check of
+	// their unique values.
 	armed []armedSession
-	// spreads is true if an operator runs the statement on several shards and writes its answer. It is false if one
+	// spreads is true if package exec runs the statement on several shards and writes its answer. It is false if one
 	// session runs it.
 	spreads bool
-	// withheld is true once the withholding of the present attempt's answer has begun. If the output withholds nothing
-	// after that, the client has already got a part of the answer.
+	// withheld is true once the statement's answer has begun to be held back from the client, until its unique values
+	// are checked. If the output holds nothing back after that, the client has already got a part of the answer.
 	withheld bool
 	// proposed has the rows that the statement's ON CONFLICT proposes to insert, once their shards were looked up.
 	// Otherwise it is nil.
@@ -82,9 +83,10 @@ type UniqueWatch struct {
 type armedSession struct {
 	// Session is the session that runs the statement, or a part of it.
 	*Session
-	// take is the call that fetches the noted rows from the shard.
+	// take is the call that fetches from the shard the rows with new unique values that the statement has written.
 	take unique.Call
-	// taken is the pending answer with the noted rows. It is nil until the call that fetches them is sent.
+	// taken is the pending answer with the rows to which the statement has given new unique values. It is nil until the
+	// call that fetches them is sent.
 	taken *backend.Answer
 }
 
@@ -174,8 +176,8 @@ func (w *UniqueWatch) Run(s *Session, last bool, run func(again bool) error) err
 	}
 }
 
-// begin resets the watch for a new attempt under the present topology, and makes it the batch's watch. final is true if
-// deferred constraints are due too, as before the commit.
+// begin prepares the check of unique values for a new attempt of the statement, under the present topology, and
+// registers it with the batch. final is true if deferred constraints are due too, as before the commit.
 func (w *UniqueWatch) begin(final bool) {
 	tx := w.tx
 	w.scope = cmp.Or(tx.m.uniques().Scope(tx.m.topology()), w.scope)
@@ -222,13 +224,14 @@ func (w *UniqueWatch) armedOf(s *Session) *armedSession {
 	return nil
 }
 
-// sessions returns the sessions whose shards note the rows of the present attempt.
+// sessions returns the sessions whose shards note the rows that the statement's present attempt writes, for the check
+// of unique values.
 func (w *UniqueWatch) sessions() []*Session {
 	return each.Map(w.armed, func(a armedSession) *Session { return a.Session })
 }
 
-// sendTake sends s the call that fetches the rows which its shard has noted. Call it after sending the statement. It
-// does nothing if w is nil, or if the shard notes no rows.
+// sendTake sends s the call that fetches the rows with new unique values which its shard has noted. Call it after
+// sending the statement. It does nothing if w is nil, or if the shard notes no rows.
 func (w *UniqueWatch) sendTake(s *Session) {
 	if w == nil {
 		return
@@ -239,8 +242,8 @@ func (w *UniqueWatch) sendTake(s *Session) {
 	}
 }
 
-// checkRows waits for the statement, and checks the rows that it has written on the other shards. It returns the
-// statement's error, or else that of unique.Check.Run.
+// checkRows waits for the statement, and checks the unique values that it has written against the other shards. It
+// returns the statement's error, or else that of unique.Check.Run.
 func (w *UniqueWatch) checkRows() error {
 	if w.st != nil && !w.any() { // The ids of a COPY have turned out to be new, so its rows need no check.
 		for _, a := range w.armed {
@@ -277,8 +280,9 @@ func (w *UniqueWatch) retryable() bool {
 // copies reports whether the statement is a COPY FROM STDIN, whose data the client cannot be asked for again.
 func (w *UniqueWatch) copies() bool { return w.st != nil && w.st.Effects.Has(bind.CopyIn) }
 
-// keep accepts an attempt that has passed its check: the client gets the withheld answer, and the savepoints are
-// released at the sessions' next use. last is true if the transaction commits next, which makes the release needless.
+// keep accepts an attempt of the statement whose unique values have passed their check: the client gets the withheld
+// answer, and the savepoints are released at the sessions' next use. last is true if the transaction commits next,
+// which makes the release needless.
 func (w *UniqueWatch) keep(last bool) {
 	w.tx.c.batch.Out.Admit()
 	for _, a := range w.armed {
@@ -389,12 +393,12 @@ func (w *UniqueWatch) refuse(v *unique.Violation) error {
 	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 
-// isLeftToCommit reports whether the commit has to tell if the statement's rows need a check on other shards. It
-// reports false if w is nil.
+// isLeftToCommit reports whether the commit has to tell if the statement's unique values need a check on other shards.
+// It reports false if w is nil.
 func (w *UniqueWatch) isLeftToCommit() bool { return w != nil && w.leftToCommit }
 
-// checkLeftRows checks the rows of a statement whose check was left to the commit, and releases its answer if they
-// pass. It does nothing for another statement, or if w is nil.
+// checkLeftRows checks a statement's unique values on the other shards, if that was put off until the commit, and gives
+// the client the answer if they pass. It does nothing for another statement, or if w is nil.
 func (w *UniqueWatch) checkLeftRows() error {
 	if !w.isLeftToCommit() {
 		return nil
@@ -407,9 +411,9 @@ func (w *UniqueWatch) checkLeftRows() error {
 	return nil
 }
 
-// watchedClient is the client as an operator of package exec sees it. It implements exec.Client, and withholds the
-// answer of a statement whose unique values must be checked first. An operator writes only when the sessions owe the
-// client nothing, so its first message begins the answer to the statement.
+// watchedClient is the client as package exec sees it. It implements exec.Client, and withholds the answer of a
+// statement whose unique values must be checked first. Package exec writes only when the sessions owe the client
+// nothing, so its first message begins the answer to the statement.
 type watchedClient struct {
 	// c is the client that gets the answer.
 	c *Client

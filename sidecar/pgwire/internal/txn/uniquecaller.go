@@ -30,8 +30,8 @@ var (
 	operator(pg_catalog.*) 1000)::pg_catalog.int4 from (values ('lock_timeout'), ('statement_timeout')) v(name)`)
 )
 
-// uniques returns the sidecar's checker of unique constraints across shards, which the SQL port shares with the row
-// service. It returns nil if the row service has none.
+// uniques returns the sidecar's checker of unique constraints across shards, which the SQL port shares with the service
+// for cached rows (Deps.Rows). It returns nil if that has none.
 func (m *Manager) uniques() *unique.Cluster {
 	if rows, ok := m.deps.Rows.(interface{ Unique() *unique.Cluster }); ok {
 		return rows.Unique()

@@ -158,8 +158,9 @@ func (n *newIndexes) markCompared(indexes []unique.Index) error {
 	return nil
 }
 
-// adopt returns the indexes that ringside enforces across shards, and gives their tables the trigger that notes written
-// rows. If recent is true, it takes only the indexes that the transaction has made.
+// adopt returns the unique and exclusion indexes that ringside enforces across shards, and gives their tables the
+// trigger that notes written rows for that check. If recent is true, it takes only the indexes that the transaction has
+// made.
 func (n *newIndexes) adopt(recent bool) ([]unique.Index, error) {
 	var shards []string
 	for _, s := range n.tx.sessions() {
@@ -170,8 +171,8 @@ func (n *newIndexes) adopt(recent bool) ([]unique.Index, error) {
 	return slices.DeleteFunc(indexes, func(index unique.Index) bool { return !index.Enforced }), err
 }
 
-// known reports whether the schema had the index before the transaction. For the index of a partition, the parent index
-// counts.
+// known reports whether the sidecar's copy of the system catalogs had the index before the transaction. For the index
+// of a partition, the parent index counts.
 func (n *newIndexes) known(index unique.Index) bool {
 	schema, name, _ := strings.Cut(index.Index, ".")
 	_, known := n.tx.schema.Lookup(nil, schema, name)
@@ -206,8 +207,8 @@ func (n *newIndexes) compare(index unique.Index) error {
 	}
 }
 
-// fence has all sidecars stop the statements that would write the indexes' tables unchecked, and returns when none
-// runs. The end of the transaction lifts the fence.
+// fence has all sidecars stop the statements that would write the indexes' tables without checking their unique values
+// across shards, and returns when none runs. The end of the transaction lets them go on.
 func (n *newIndexes) fence(indexes []unique.Index) {
 	tx := n.tx
 	var words []string

@@ -61,7 +61,8 @@ func (n *uniqueNeed) mayBeCaught(v *unique.Violation) bool {
 	return n.catches && !slices.ContainsFunc(n.writes.Inserted, violated) && !n.changes(v.Index)
 }
 
-// enforced reports whether ringside enforces the index across shards. It does unless an operator has made an exception.
+// enforced reports whether ringside enforces the index across shards. It does unless an administrator has made an
+// exception.
 func (n *uniqueNeed) enforced(index bind.UniqueIndex) bool { return !n.scope.Excepts(index.Root) }
 
 // fresh reports whether the inserted rows have values in the index that no other row can have, because they are random
@@ -157,8 +158,8 @@ func (e executor) Filled(column string, sequence uint32, values []int64) {
 	}
 }
 
-// Locates reports whether the running statement's unique values are checked across shards, so that Locate may be
-// called.
+// Locates reports whether the running statement's unique values are checked across shards, so that Locate can find the
+// shards of the rows that an upsert will conflict with.
 func (e executor) Locates() bool { return e.tx.c.batch.watch != nil }
 
 // Inserts reports whether a new row of the running statement can still conflict with a row of another shard.

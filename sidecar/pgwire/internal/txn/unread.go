@@ -14,8 +14,8 @@ import (
 //  3. A's next statement misses the result cache, and runs in that session.
 //  4. Its result is stored under A's former role, and B gets it.
 
-// mayCallUnseen reports whether st, the last located statement, may call a function whose effects its route does not
-// cover. That includes a function that the schema takes for harmless.
+// mayCallUnseen reports whether st, the statement routed last, may call a function that does more than the router has
+// recorded. That includes a function that the sidecar's copy of the system catalogs shows as harmless.
 func (r *Router) mayCallUnseen(st *exec.Statement) bool {
 	return r.route.Effects != st.Plan.Effects || r.route.HidesCalls || r.route.CallsIndirectly
 }

@@ -11,9 +11,9 @@ import (
 // This file handles shards whose functions differ from the home shard's. The schema of such a shard is a variant
 // (schemas.Source.Variant). What a statement's code may do depends on the variants of the shards that run it.
 
-// applyVariants adds to the route what the functions of st do on a shard that defines them differently from the home
-// shard. It considers the shard of s, or all shards if st may run on several. It may wait for a shard's functions to be
-// compared.
+// applyVariants adds to the router's analysis of st what its functions do on a shard that defines them differently from
+// the home shard. It considers the shard of s, or all shards if st may run on several. It may wait for a shard's
+// functions to be compared.
 func (r *Router) applyVariants(s *Session, st *exec.Statement, p exec.Placement) {
 	t := r.c.m.topology()
 	route := &r.route
@@ -32,8 +32,8 @@ func (r *Router) applyVariants(s *Session, st *exec.Statement, p exec.Placement)
 	}
 }
 
-// variantOf returns the schema of a shard whose functions differ from the home shard's, or nil if they do not differ.
-// It waits for a new comparison if one is due. If that fails, it returns the last result.
+// variantOf returns the sidecar's copy of the system catalogs for a shard whose functions differ from the home shard's,
+// or nil if they do not differ. It waits for a new comparison if one is due. If that fails, it returns the last result.
 func (c *Client) variantOf(shard string) *bind.Schema {
 	m := c.m
 	variant, current := m.Schemas.Variant(shard)

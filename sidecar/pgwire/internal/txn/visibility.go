@@ -40,8 +40,8 @@ func (l lockedShards) hasOtherThan(shard string) bool {
 	return l.several || (l.first != "" && l.first != shard)
 }
 
-// visibility decides which statements of a transaction must first wait for the prepared branches of other transactions
-// on their shard.
+// visibility decides which statements of a transaction must first wait for the half-done two-phase commits of other
+// transactions on their shard.
 type visibility struct {
 	// locked has the shards on which any statement of the transaction, including the last one, may have taken locks.
 	locked lockedShards
@@ -51,16 +51,16 @@ type visibility struct {
 	inBatch bool
 	// chosen is the session that Router.Choose has returned for the last statement.
 	chosen *Session
-	// awaited is the session that has already been sent the wait for prepared branches, if no other session has run a
-	// statement since. Otherwise it is nil.
+	// awaited is the session that has already been sent the statement that waits for half-done two-phase commits on its
+	// shard, if no other session has run a statement since. Otherwise it is nil.
 	awaited *Session
 	// lockPending is true if the last statement follows one in a pipeline that may still wait for its lock. No other
-	// shard may be sent the wait for prepared branches before that one has ended.
+	// shard may be sent the wait for half-done two-phase commits before that one has ended.
 	lockPending bool
 }
 
-// place records that a new statement with this route goes to s, and where it may take locks. spreads is true if the
-// statement runs on several shards.
+// place records that a new statement, whose rows and effects route describes, goes to s, and where it may take locks.
+// spreads is true if the statement runs on several shards.
 func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 	v.earlier = v.locked
 	v.chosen = s
@@ -74,8 +74,8 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 // spread records that the last statement goes to all shards after all, and so may take its locks on several.
 func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
 
-// mustWait reports whether the last statement must first wait for the prepared branches on the shard of s. It must if
-// an earlier statement may have locked on another shard, and s has not waited since.
+// mustWait reports whether the last statement must first wait for other transactions' half-done two-phase commits on
+// the shard of s. It must if an earlier statement may have locked on another shard, and s has not waited since.
 func (v *visibility) mustWait(s *Session) bool {
 	return s != v.awaited && v.earlier.hasOtherThan(s.Shard())
 }
@@ -98,8 +98,9 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 	}
 }
 
-// awaitPrepared sends s a statement that waits for the branches that are prepared on its shard, if the next statement
-// needs that. It reports whether it has sent one. routed is false if the client has named the shard.
+// awaitPrepared sends s a statement that waits for the prepared transactions (half-done two-phase commits) on its
+// shard, if the next statement needs that. It reports whether it has sent one. routed is false if the client has named
+// the shard.
 func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
 	consistent := tx.m.cfg.ConsistentReads && routed && len(tx.m.topology().Shards) > 1
 	if !consistent && !tx.visibility.mustWait(s) {

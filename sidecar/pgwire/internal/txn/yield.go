@@ -52,7 +52,8 @@ type yielder struct {
 	// locks are the table locks that each attempt takes before the statement: those that it is known to need, and then
 	// those that it has waited for.
 	locks []deadlock.TableLock
-	// asked is true if the search for deadlocks has asked the present attempt to yield.
+	// asked is true if the search for deadlocks has asked that the statement's present attempt be undone, to break a
+	// cycle of lock waits.
 	asked bool
 	// pause holds back the new transactions of all sidecars while the statement is retried.
 	pause movepause.Pause
@@ -98,7 +99,7 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 }
 
 // attempt takes the known table locks in all sessions, and then calls run. Meanwhile the search for deadlocks may ask
-// the client to yield.
+// that the attempt be undone.
 func (y *yielder) attempt(run func() error) error {
 	y.c.yielder = y
 	y.asked = false
@@ -142,9 +143,9 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 	return false, err
 }
 
-// acceptCycle reports whether undoing the statement may break the lock cycle, and if so records that the statement
-// yields. A wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a cycle is a deadlock
-// on a single server too.
+// acceptCycle reports whether undoing the statement may break the lock cycle, and if so records that the statement is
+// to be undone and retried. A wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a
+// cycle is a deadlock on a single server too.
 func (y *yielder) acceptCycle(cycle *deadlock.Cycle) bool {
 	own := cycle.Waits[0]
 	other := cycle.Waits[len(cycle.Waits)-1]
@@ -179,8 +180,8 @@ func (y *yielder) drain(limit time.Duration) {
 	c.draining = false
 }
 
-// endPause lets all sidecars begin new transactions again, if the statement has yielded. It does not wait, since the
-// transaction may hold the table's locks.
+// endPause lets all sidecars begin new transactions again, if the statement has had them paused for its retry. It does
+// not wait, since the transaction may hold the table's locks.
 func (y *yielder) endPause() {
 	if len(y.yielded) > 0 {
 		y.c.m.deps.Runner.Go(func(ctx context.Context) { y.pause.Resume(ctx) })
