@@ -29,8 +29,8 @@
 //
 // Gossip sets each sidecar's share of the sessions for rows. A sidecar with no session signals that it needs a slot,
 // and the others release one. A pool opens one session at a time, so that a brief delay does not start dozens of
-// backends. Requests are admitted in the order of their arrival, and one that would not be served in time is refused at
-// once.
+// backends. For the same reason, statements on rows end by the server's timeouts, not by cancel requests. Requests are
+// admitted in the order of their arrival, and one that would not be served in time is refused at once.
 //
 // A session that is still connecting has no slot yet, so part of the budget is reserved for the connect permits. They
 // are advisory locks in ringside's catalog. They expire through idle_session_timeout, so a paused sidecar cannot lock
