@@ -176,7 +176,7 @@ func TestInitForADatabase(t *testing.T) {
 		"payment: key column paid is timestamp with time zone", "audit: it has no primary key",
 		"optional: key column id: it is part of the key and must be NOT NULL", "order items: the names of a table",
 		"private: the role of the dsn may not select", "has no replica identity", "is unlogged", "row security may hide rows",
-		`only the table's owner can publish it: grant "postgres" to`, "plain_keys: keep")
+		`only the table's owner can publish it: alter table `, "plain_keys: keep")
 	wantSaid(t, got.stderr, "keyspace customer is commented out", "keeps its database number", "ringside doctor -c",
 		"4 keys (3 in database 0)", "Save the output as ringside.yaml")
 	if unlisted := regexp.MustCompile(`event_rest|films|of_extension`).FindString(got.stdout); unlisted != "" {

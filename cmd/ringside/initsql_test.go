@@ -59,7 +59,7 @@ func TestInitForASQLApplication(t *testing.T) {
 		if strings.Count(list.stdout, "  cached") != len(want) {
 			t.Errorf("%v", list)
 		}
-		if refused := ringside(t, env, "table", "cache", "lent", "--admin", s.admin); !strings.Contains(refused.stderr, `run "grant `) {
+		if refused := ringside(t, env, "table", "cache", "lent", "--admin", s.admin); !strings.Contains(refused.stderr, `run "alter table public.lent owner to `) {
 			t.Errorf("%v", refused)
 		}
 	})

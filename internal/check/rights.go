@@ -2,6 +2,7 @@ package check
 
 import (
 	"slices"
+	"strings"
 
 	"ringside/internal/pgcatalog"
 )
@@ -59,9 +60,10 @@ func (j *judge) ownership(t *pgcatalog.Table, work string) {
 		return
 	}
 	owner, role := others[0].Access.Owner, j.db.Role.Quoted
+	statements := TakeOver(t, role)
 	f := j.add(NotOwned, Immovable, t, "", "table %s belongs to role %s, and only its owner may %s",
-		others[0].Quoted, owner, work).cure(`run "grant %s to %s", or make %[2]s the owner`, owner, role)
-	for _, statement := range TakeOver(t, role) {
+		others[0].Quoted, owner, work).cure(`run "%s" as an administrator`, strings.Join(statements, "; "))
+	for _, statement := range statements {
 		f.sql("%s", statement)
 	}
 }

@@ -226,7 +226,8 @@ func judge(err error, following bool) (s sort, advice string) {
 			return broken, ""
 		}
 	case codePrivilege:
-		return setting, "give the role of the dsn what it lacks: alter role ... replication, or ownership of the tables"
+		return setting, "give the role of the dsn what the error names: the right to replicate (alter role ... replication), " +
+			"or ownership of the tables"
 	case codeConfigLimit:
 		return setting, "raise max_replication_slots, or drop an unused slot"
 	case codeTooMany:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"ringside/internal/pgcatalog"
 	"ringside/shard/keyspace"
 )
 
@@ -71,8 +72,8 @@ func (s *site) unfollowable(ctx context.Context, keyspaces []*keyspace.Keyspace)
 	if err != nil {
 		return nil, err
 	}
-	const ownedSQL = `select pg_catalog.pg_has_role(relowner, 'usage'), pg_catalog.pg_get_userbyid(relowner)::text
-from pg_catalog.pg_class where oid = $1::bigint::oid`
+	const ownedSQL = `select pg_catalog.pg_has_role(p.relowner, 'usage'), ` + pgcatalog.TakeOverSQL + `
+from pg_catalog.pg_class p where p.oid = $1::bigint::oid`
 	left := map[string]string{}
 	for _, ks := range keyspaces {
 		r := v.relations[ks.Table]
@@ -84,13 +85,12 @@ from pg_catalog.pg_class where oid = $1::bigint::oid`
 			continue
 		}
 		var owned bool
-		var owner string
-		if err := s.conn.QueryRow(ctx, ownedSQL, int64(r.oid)).Scan(&owned, &owner); err != nil {
+		var takeOver string
+		if err := s.conn.QueryRow(ctx, ownedSQL, int64(r.oid)).Scan(&owned, &takeOver); err != nil {
 			return nil, err
 		}
 		if !owned {
-			left[ks.Name] = fmt.Sprintf("only the table's owner can publish it: grant %s to %s",
-				pgx.Identifier{owner}.Sanitize(), pgx.Identifier{s.conn.Config().User}.Sanitize())
+			left[ks.Name] = "only the table's owner can publish it: " + takeOver
 		}
 	}
 	return left, nil

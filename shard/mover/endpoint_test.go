@@ -250,7 +250,7 @@ revoke usage on schema ringside from %[2]s`, countersTable, db.Other, db.Owner))
 	}
 	if want := []string{
 		fmt.Sprintf(`run "grant usage on schema ringside to %s" there, as the owner of that schema`, db.Other),
-		fmt.Sprintf(`run "grant %s to %s" there, or make %[2]s the owner of the table`, db.Other, db.Owner),
+		fmt.Sprintf(`run "grant %s to %s" there as an administrator`, db.Other, db.Owner),
 	}; !slices.Equal(cures, want) {
 		t.Errorf("the cures are %q, want %q", cures, want)
 	}

@@ -182,7 +182,7 @@ where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1`, t.oid).Scan(&tab
 		return err
 	}
 	return &TableError{Reason: fmt.Sprintf("table %s belongs to role %s, and only its owner may change its indexes "+
-		"and triggers: run \"grant %[2]s to %s\", or make %[3]s the owner", table, owner, role)}
+		"and triggers: make %s the owner or, unless %[2]s is a superuser, run \"grant %[2]s to %[3]s\"", table, owner, role)}
 }
 
 // asTableError turns what the functions of the schema ringside raise about a table into a *TableError.

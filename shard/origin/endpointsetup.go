@@ -73,10 +73,9 @@ where g.roles is not null and pg_catalog.has_schema_privilege('ringside', 'usage
 	and pg_catalog.has_table_privilege('%[3]s', 'select with grant option')
 union all
 select l.what || ' on table ' || t.name, l.without, l.sql, l.tbl, t.name, coalesce((
-	select pg_catalog.format('run "grant %%s to %%I" there, or make %%2$I the owner of the table',
-		c.relowner::regrole, current_user)
-	from ringside.table_tree(l.tbl) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
-	where not pg_catalog.pg_has_role(c.relowner, 'usage') limit 1), ''), false
+	select pg_catalog.format('run "%%s" there as an administrator', %[4]s)
+	from ringside.table_tree(l.tbl) part(rel) join pg_catalog.pg_class p on p.oid = part.rel
+	where not pg_catalog.pg_has_role(p.relowner, 'usage') limit 1), ''), false
 from locking l, lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, l.tbl, 0)).identity) t(name)
 where t.name is not null
 union all
@@ -89,7 +88,7 @@ where d.tgname = 'ringside_guard_deferred' and d.tgparentid = 0 and t.name is no
 		ringside.at_rest() and exists (select from ringside.sharded_table s where s.tbl = d.tgrelid and s.guarded)
 		and not exists (select from ringside.table_tree(d.tgrelid) p(rel) join pg_catalog.pg_class c on c.oid = p.rel
 			where not pg_catalog.pg_has_role(c.relowner, 'usage')) end`,
-	shard.ResolveTableSQL("k.tbl"), LockSchema, pgcatalog.UsageMarker)
+	shard.ResolveTableSQL("k.tbl"), LockSchema, pgcatalog.UsageMarker, pgcatalog.TakeOverSQL)
 
 // EndpointNeeds lists what a shard lacks for an SQL endpoint with these users and keyspaces, the most urgent first. It
 // also has the summary of owners made anew if that is void, since ServesAllSQL is slow without it, and renews the

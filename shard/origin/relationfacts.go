@@ -56,7 +56,7 @@ from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamesp
 	)
 	select bool_or(p.relkind = 'f'), bool_or(p.relpersistence = 'u'), bool_or(p.relpersistence = 't'),
 		bool_or(p.relrowsecurity), bool_or(p.oid in (select srrelid from pg_catalog.pg_subscription_rel)),
-		coalesce(min(pg_catalog.format('grant %s to %I', p.relowner::pg_catalog.regrole, current_user))
+		coalesce(min(` + pgcatalog.TakeOverSQL + `)
 			filter (where not pg_catalog.pg_has_role(p.relowner, 'usage')), ''),
 		bool_and(g.tgenabled is not distinct from 'A' and not ` + pgcatalog.LacksReplicaTriggerSQL + `),
 		bool_or(g.oid is not null or exists (
@@ -139,7 +139,7 @@ func (f RelationFacts) Uncacheable() (reason, cure string) {
 	case strings.Contains(f.Schema+f.Table, "."):
 		return "its name or that of its schema has a dot", "rename it"
 	case f.Grant != "":
-		return "ringside's role may not put a trigger on it", `run "` + f.Grant + `", or make that role its owner`
+		return "ringside's role may not put a trigger on it", `run "` + f.Grant + `" as an administrator`
 	}
 	return "", ""
 }

@@ -100,7 +100,7 @@ with recursive member (root, oid, id, arguments) as (
 )
 select d.what || ' on table ' || t.name, d.without, d.sql, d.tbl, t.name,
 	case when pg_catalog.pg_has_role(c.relowner, 'usage') then '' else pg_catalog.format(
-		'run "grant %s to %I" there, or make %2$I the owner of the table', c.relowner::regrole, current_user) end,
+		'run "%s" there as an administrator', (select ` + pgcatalog.TakeOverSQL + ` from (select c.oid, c.relowner) p)) end,
 	d.exclusive
 from need d join pg_catalog.pg_class c on c.oid = d.tbl and c.relpersistence <> 't',
 	lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, d.tbl, 0)).identity) t(name)

@@ -262,7 +262,8 @@ begin
 		and has_schema_privilege(c.relnamespace, 'usage')
 		and (not trial or has_table_privilege(tbl, 'insert') and has_table_privilege(tbl, 'delete'))) then
 		what := format('the role %I lacks rights on %s', current_user, tbl);
-		cure := format('run "grant %s to %I" on every shard', c.relowner::regrole, current_user);
+		cure := format('run "grant %s to %I" on every shard; if %1$s is a superuser, make %2$I the owner instead',
+			c.relowner::regrole, current_user);
 	elsif row_security_active(tbl) then
 		what := format('row security hides rows of %s from the role %I', tbl, current_user);
 		cure := format('run "alter role %I bypassrls" on every shard', current_user);
@@ -300,7 +301,8 @@ begin
 		cross join lateral (select * from ringside.unique_obstacle(p.rel, not i.can_defer) where i.enforced offset 0) o
 		where g.tgname = 'ringside_guard' and g.tgparentid = 0
 	)
-	select f.root, string_agg(distinct f.index_name, ', '), '', coalesce(min(format('run "grant %s to %I" on every shard',
+	select f.root, string_agg(distinct f.index_name, ', '), '', coalesce(min(format(
+		'run "grant %s to %I" on every shard; if %1$s is a superuser, make %2$I the owner instead',
 		f.relowner::regrole, current_user)) filter (where not f.owns), '')
 	from found f where f.lacks group by f.root
 	union all

@@ -40,7 +40,8 @@ func unresolvedProblem(u rows.Unresolved) admin.Problem {
 	role, forbidden := errors.AsType[*origin.RoleError](u.Err)
 	switch {
 	case forbidden && role.Owner != "":
-		p.Cure = fmt.Sprintf(`run "grant %s to %s" on shard %s`, role.Owner, role.Role, u.Shard)
+		p.Cure = fmt.Sprintf(`run "grant %s to %s" on shard %s; if %[1]s is a superuser, do not, but as one: %[4]s`,
+			role.Owner, role.Role, u.Shard, byHand)
 	case forbidden, errors.Is(u.Err, rows.ErrDeciderGone):
 		p.Cure = "as a superuser: " + byHand
 	case errors.Is(u.Err, origin.ErrUndecided):

@@ -214,7 +214,11 @@ func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) (err error) {
 		db.sessions = sqlBudget(min(limit, s.Connections-s.Reserved))
 	}
 	grant := fmt.Sprintf("grant create on database %s to %s", s.Database, s.Role)
-	if s.Schema != nil {
+	switch {
+	case s.Schema == nil:
+	case s.Schema.OwnerIsSuperuser: // a member of a superuser can become one
+		grant = "alter schema ringside owner to " + s.Role
+	default:
 		grant = fmt.Sprintf("grant %s to %s", s.Schema.Owner, s.Role)
 	}
 	if s.Schema == nil && !s.CreatesSchemas || s.Schema != nil && !(s.Schema.ServesShard && s.Schema.ServesCatalog) {

@@ -32,7 +32,7 @@ func judge(from home, to target) error {
 	}
 	if !slices.Contains(to.SidecarRights, from.Installer) {
 		refuse("ringside's own tables would belong to role %s, as on shard %s, and the sidecars would log in as %s: "+
-			"name %[1]s in the DSN, or run grant %[1]s to %[3]s on the new server",
+			"name %[1]s in the DSN or, unless that is a superuser, run grant %[1]s to %[3]s on the new server",
 			from.Installer, from.Shard, to.SidecarRole)
 	}
 	if len(reasons) == 0 {

@@ -84,7 +84,8 @@ func (s *survey) refuseWithoutRights(db *database, objects []object) {
 		case o.Table == "":
 			what = "ringside's objects"
 		}
-		s.plan.refuse(`%v: the role may not alter %s: let the dsn name the owner, %s, or run "grant %[3]s to ROLE"`,
+		s.plan.refuse(`%v: the role may not alter %s: let the dsn name the owner, %s, or, unless that is a superuser, `+
+			`run "grant %[3]s to ROLE"`,
 			db, what, o.Owner)
 	}
 }
