@@ -107,7 +107,8 @@ func healthProblem(
 		return problem(admin.CacheRefused, "is not used", refusal.Cause, fix)
 	case now.Refuses == "READONLY":
 		return problem(admin.CacheReadOnly, "is a read-only replica", "it refuses all writes",
-			"let "+c.Addr+" lead to the primary, or promote the server with REPLICAOF NO ONE")
+			"promote it with REPLICAOF NO ONE, or give ringside its primary's address with `ringside cache set "+c.Name+
+				" --addr HOST:PORT`")
 	case s.Well && t.InUse(c) && now.RunID != c.RunID:
 		return problem(admin.CacheRefused, "answers as a process that is not taken in yet",
 			"its plain keys give errors meanwhile", "if that lasts, let "+c.Addr+" lead to the right server, and "+
@@ -124,7 +125,10 @@ func healthProblem(
 		return problem(admin.CacheBusy, "is busy", fault,
 			"wait while it loads its data; end a script with SCRIPT KILL, and a pause with CLIENT UNPAUSE")
 	case now.Failures >= downFailures && fault != "":
-		return problem(admin.CacheRefused, "refuses the sidecars", fault, "check its user, its password and its ACL")
+		// The server runs and has its keys, so the advice for a lost one would mislead.
+		return cacheProblem(admin.CacheRefused, c.Name, "refuses the sidecars", fault,
+			"set its `username` and `password` under `caches` in each sidecar's configuration file, and send SIGHUP; "+
+				"or restore the password or the ACL on the server"), true
 	case s.Lacks != "":
 		return problem(admin.CacheLacks, "lacks something that ringside needs", s.Lacks, "allow that, or upgrade the server")
 	}

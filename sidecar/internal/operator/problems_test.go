@@ -47,6 +47,9 @@ func TestEachFaultOfAPoolIsReportedOnce(t *testing.T) {
 		"frozen": {silent: true, want: "shard s1 is down: it does not answer"},
 		"down because of its set-up": {pool: origin.PoolStats{DownSince: since, LastError: "no role", SetupError: "no role"},
 			want: "shard s1 is down: no role; correct"},
+		"down because of its password": {
+			pool: origin.PoolStats{DownSince: since, LastError: "(SQLSTATE 28P01)", SetupError: "(SQLSTATE 28P01)"},
+			want: "shard s1 is down: (SQLSTATE 28P01); put the role's password into the shard's dsn"},
 		"down, with a deeper cause": {
 			pool: origin.PoolStats{DownSince: since, LastError: "not set up", SetupError: "no right"},
 			want: "the set-up of shard s1 fails: no right"},

@@ -43,7 +43,11 @@ func poolProblems(p origin.PoolStats, shortage finding.Finding, silent bool, now
 			Detail: strings.TrimPrefix(detail, "shard "+p.Name+": "), Cure: cure,
 		}
 	}
-	const mendSetUp = "correct its database, its role or its dsn"
+	mendSetUp := "correct its database, its role or its dsn"
+	if strings.Contains(p.SetupError, "SQLSTATE 28P01") { // invalid_password
+		mendSetUp = "put the role's password into the shard's dsn, and into catalog.dsn and postgres.users if they " +
+			"name that role, and send SIGHUP; if it comes from the environment, restart the sidecars with the new one"
+	}
 	switch down := !p.DownSince.IsZero(); {
 	case down && p.SetupError != "" && p.SetupError == p.LastError:
 		return []admin.Problem{problem(admin.ShardDown, "shard %s is down", p.LastError, mendSetUp)}

@@ -159,7 +159,8 @@ func (f *facts) judgeTopology(all *findings) {
 			"the cluster's topology cannot be read; a newer ringside may have written it",
 			display.OneLine(f.topologyErr.Error())).shell("", "ringside version")
 	}
-	const ignored = "the file lists servers that the cluster does not have, and the cluster counts; that is harmless for a removed one"
+	const ignored = "the file lists servers that the cluster does not have, and they are not used; " +
+		"delete one that you have removed from the file, and add a new one to the cluster"
 	for _, c := range f.cfg.Caches {
 		switch i := f.topology.CacheIndex(c.Name); {
 		case i < 0 && c.Sentinel != nil:
