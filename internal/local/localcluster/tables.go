@@ -63,6 +63,9 @@ func (c *Cluster) createTables(ctx context.Context) error {
 
 // makeTablesMovable prepares the tables of a new cluster for several shards. first is the only sidecar that runs.
 func (c *Cluster) makeTablesMovable(ctx context.Context, first *Sidecar) error {
+	if c.o.CachesOnly {
+		return nil
+	}
 	if c.o.Attached {
 		return c.attach(ctx, first)
 	}
