@@ -48,7 +48,7 @@ func newCheckout(t *testing.T) checkout {
 	}
 	for _, file := range []string{
 		"Makefile", "README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "go.mod", "go.sum", ".gitignore",
-		"cmd/ringside/VERSION",
+		"CONTRIBUTING.md", "cmd/ringside/VERSION",
 	} {
 		rig.Must(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, file)), 0o755))
 		write(t, filepath.Join(dir, file), read(t, "..", file), 0o644)

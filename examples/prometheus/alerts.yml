@@ -10,7 +10,7 @@ groups:
         annotations:
           summary: Cached rows are older than what their shards have.
           action: >-
-            Unless a write bypassed ringside while no sidecar read the WAL, this is a bug. Keep the logs, run `ringside
+            Unless an exception in docs/design/consistency.md explains it, this is a bug. Keep the logs, run `ringside
             verify cache`, and report it. Then run `ringside flush KEYSPACE`.
           runbook: docs/operate/runbook.md#a-cached-row-is-stale
       - alert: RingsideErrors

@@ -39,8 +39,9 @@ func (tx *Transaction) learnRest(p exec.Placement) error {
 	return nil
 }
 
-// expectsRest reports whether the sidecar is about to hear from shard if a move of rows is open there. If all is true,
-// it reports whether that holds for any shard. It asks the shards whose answer is due.
+// expectsRest reports whether the sidecar is waiting for shard's answer to the question whether it is at rest, that is,
+// takes part in no move of rows. If all is true, it reports whether the sidecar waits for that answer from any shard.
+// It also sends the question to each of those shards whose last answer is too old.
 func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	t := m.topology()
 	for i := range t.Shards {
