@@ -61,6 +61,7 @@ type recorder struct {
 // entry is the record of a statement that has not been added to the statistics yet. A statement that is only parsed or
 // bound is counted only if that fails.
 type entry struct {
+	// Record is what the statistics get of the statement, such as its duration, its row count and its error.
 	sqlstats.Record
 	// statement is the recorded statement, by which the recorder recognizes that a later Bind or Execute belongs to
 	// this entry.
@@ -171,8 +172,9 @@ func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 	}
 }
 
-// run runs x for at most limit rows, or with 0 for all, and records how the present statement has run: on one shard,
-// gathered, streamed or split. It returns the error of x.Run.
+// run runs x for at most limit rows, or with 0 for all, and returns the error of x.Run. It records how the present
+// statement has run: on one shard, with the rows of several shards collected on the home shard (gathered) or passed on
+// as they came (streamed), or as a write or LOCK on several shards (split).
 func (r *recorder) run(x *exec.Execution, limit int) error {
 	err := x.Run(limit)
 	switch e := r.last(); {
@@ -284,15 +286,16 @@ func (r *recorder) Answered(kind byte, rows uint64) {
 	}
 }
 
-// mark notes that a retry goes back no further than here, and so keeps the statements recorded so far. All of them are
-// answered by then. mark adds them to the statistics, except for the last one, which may still get the time or the
-// error of the commit.
+// mark notes that a retry of the client's messages would start after the statements recorded so far, so that their
+// records survive it. All of them are answered by then. mark adds them to the statistics, except for the last one,
+// which may still get the time or the error of the commit.
 func (r *recorder) mark() {
 	r.count(min(r.answered, max(len(r.entries)-1, 0)))
 	r.marked = len(r.entries)
 }
 
-// rewind drops the records that were begun since the last call of mark, because their statements are retried.
+// rewind drops the records of the statements that are about to be retried, which are those begun since the last call of
+// mark. It keeps the start time of the first, so that the failed attempt counts toward the retry's duration.
 func (r *recorder) rewind() {
 	if len(r.entries) > r.marked {
 		r.retryBegan = r.entries[r.marked].began

@@ -67,8 +67,9 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 	return resultcache.Result{Messages: answer.Messages, Rows: answer.Rows}, true, nil
 }
 
-// run routes q and runs it on a replica of its shard. premises are the definitions and settings that the replica must
-// share. The error is a *replicas.Refusal if the primary must run the statement instead.
+// run routes q and runs it on a replica of its shard. premises are the definitions of the tables and functions that q
+// uses, and the settings, which must be the same on the replica as the sidecar has assumed. The error is a
+// *replicas.Refusal if the primary must run the statement instead.
 func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
 	e := r.w.e
 	cost := &q.Statement.Plan.Select.Cost

@@ -25,12 +25,13 @@ type restoreFilter struct {
 	// largeObjects is the set of the OIDs of ringside's large objects, in decimal. It is nil until the dump names any
 	// large object.
 	largeObjects map[string]bool
-	// open is the OID of ringside's large object whose contents are arriving and being discarded. It is empty if there
-	// is none.
+	// open is the OID of the large object that the dump is writing at present, if that is one of ringside's own, whose
+	// contents are discarded. Otherwise it is empty.
 	open string
-	// size is how many bytes of the open large object have been discarded so far.
+	// size is how many bytes have been discarded so far of the large object of ringside's that the dump is writing.
 	size int
-	// endsWithLineFeed is true if the last discarded byte is a line feed, with which ringside's own large objects end.
+	// endsWithLineFeed is true if the last byte discarded from a large object of the dump is a line feed. ringside's
+	// own large objects end with one, which helps to tell them from an application's.
 	endsWithLineFeed bool
 }
 
@@ -56,8 +57,8 @@ func headOf(sql []byte) string {
 	return syntax.LowerASCII(strings.Join(head, " "))
 }
 
-// restoreFilter returns the client's filter, and makes it at the first call. It returns nil unless the client is
-// loading a dump, in a transaction that has not failed.
+// restoreFilter returns the filter that leaves ringside's own objects out of a dump that the client loads, and makes it
+// at the first call. It returns nil if the client is not loading a dump, or its transaction has failed.
 func (c *client) restoreFilter() *restoreFilter {
 	if !c.IsRestoringDump() {
 		return nil
@@ -100,8 +101,9 @@ func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err 
 	return true, nil
 }
 
-// skips reports whether st concerns ringside's own objects, and so must be left out. head has the first tokens of st,
-// as headOf returns them. skips also keeps track of the large object that the statements open, write and close.
+// skips reports whether st, a statement of a dump, concerns ringside's own objects, and so must be left out of the
+// restore. head has the first tokens of st, in lower case and separated by spaces. skips also keeps track of the large
+// object that the statements open, write and close.
 func (f *restoreFilter) skips(w *worker, st *exec.Statement, head string) (bool, error) {
 	if st.Plan.Own.IsAsInDump() {
 		return true, nil
@@ -171,8 +173,8 @@ func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own b
 	return f.largeObjects[oid], err
 }
 
-// discard notes that size more bytes of the open large object were dropped. endsWithLineFeed is true if the last of
-// them is a line feed.
+// discard notes that size more bytes were left out of the restore, from the large object of ringside's that the dump is
+// writing. endsWithLineFeed is true if the last of them is a line feed.
 func (f *restoreFilter) discard(size int, endsWithLineFeed bool) {
 	if size > 0 {
 		f.size += size
@@ -180,9 +182,10 @@ func (f *restoreFilter) discard(size int, endsWithLineFeed bool) {
 	}
 }
 
-// closeLargeObject ends the discarding of the open large object. It fails unless the contents had the form of
-// ringside's: two bytes for each vnode, and then lines. In a dump of another database the same OID may be the
-// application's, which must not be lost silently.
+// closeLargeObject stops discarding the dump's writes to a large object that has one of ringside's OIDs. It fails
+// unless the contents looked like ringside's own: two bytes for each of the 65,536 vnodes (hash buckets of shard keys),
+// and then lines of text. In a dump of another database the same OID may be the application's, whose data must not be
+// lost silently.
 func (f *restoreFilter) closeLargeObject() error {
 	const vnodeBytes = 2 << 16
 	oid := f.open

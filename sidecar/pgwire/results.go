@@ -33,8 +33,8 @@ func (r *resultRead) applies(st *exec.Statement) bool {
 	return !r.lookedUp && st.Plan != nil && st.Plan.Select != nil && settingFormOf(st) == nil && r.ready()
 }
 
-// ready reports whether this sidecar serves cached results and the cluster caches any. If so, it makes sure that r.read
-// is set.
+// ready reports whether the result cache is in use: this sidecar serves cached results, and the cluster caches any. If
+// so, it creates r.read, which makes the lookups, unless that exists.
 func (r *resultRead) ready() bool {
 	e := r.w.e
 	if e.results == nil || !e.deps.Topology.Current().CachesResults() {
@@ -116,6 +116,7 @@ func (r *resultRead) obtain(q results.Request) (result sourcedResult, served boo
 // sourcedResult is an answer from the result cache or from a replica, which no session of the client's transaction has
 // given.
 type sourcedResult struct {
+	// Result has the answer's messages as the client gets them, and its row count.
 	resultcache.Result
 	// fromReplica is true if a replica has run the statement, and false for a cache hit.
 	fromReplica bool
@@ -210,8 +211,8 @@ func (r *resultRead) shrink(large bool) {
 	}
 }
 
-// explain returns the text that EXPLAIN (ROUTE) appends to its reason, which says whether the result of st would be
-// cached. It returns "" if the result cache does not apply. b is nil for a Query.
+// explain returns a clause for the output of EXPLAIN (ROUTE), which says whether the result of st would be cached, and
+// if not, why. It returns "" if the result cache does not apply. b is the Bind of st, or nil for a Query.
 func (r *resultRead) explain(st *exec.Statement, b *wire.Binding) (string, error) {
 	if !r.applies(st) {
 		return "", nil

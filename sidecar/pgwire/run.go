@@ -14,10 +14,10 @@ import (
 	"ringside/sidecar/pgwire/internal/txn"
 )
 
-// start routes the query st, and sends it to its session, behind whatever must come before it. b is its Bind, or nil if
-// it is a statement of a Query. The returned portal says where the query runs: in a session, or as an execution on
-// several shards. If it runs on several shards, or its rows need a check of unique keys on other shards, the caller
-// must still run it.
+// start routes the query st, and sends it to its session, behind the sidecar's own checks, such as that the shard owns
+// the rows. b is its Bind, or nil if it is a statement of a Query. The returned portal says where the query runs: in a
+// session, or as an execution on several shards. If it runs on several shards, or its rows need a check of unique keys
+// on other shards, the caller must still run it.
 //
 // start does not wait for the answer, which is relayed as it arrives. txn.Transaction.Conclude waits for it at the end
 // of the batch, and commits.
@@ -25,9 +25,9 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 	return w.startWith(st, b, backend.Relay)
 }
 
-// startWith routes and sends the query st, whose Bind is b or nil, without waiting for the answer. Like start, it
-// returns the portal that says where st runs. use says whether the server's BindComplete is relayed to the client or
-// discarded.
+// startWith routes and sends the query st, without waiting for the answer. b is its Bind, or nil for a Query. use says
+// whether the server's BindComplete is relayed to the client or discarded. The returned portal says where st runs. If
+// that is on several shards, or its rows need a check of unique keys on other shards, the caller must still run it.
 func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use) (portal, error) {
 	router := w.Router()
 	st, err := router.WithLastValues(st, b)
@@ -114,7 +114,8 @@ func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 }
 
 // validate returns the execution, not yet started, for st: a statement of a Query that runs on the several shards that
-// p names. It first has the session home check st and the client's rights, without running it.
+// p names. It first has the server check st and the client's rights without running it, in the session that is passed
+// as home.
 func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placement) (*exec.Execution, error) {
 	if st.Plan.Parameters > 0 {
 		return nil, sqlerr.Refuse(sqlerr.UndefinedParameter, "", "there is no parameter $%d", st.Plan.Parameters)
@@ -129,8 +130,9 @@ func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placemen
 	return w.c.Current().Execution(home, own, "", nil, p), nil
 }
 
-// afterStatement does what must follow once the statement of p has been sent to s. It forwards the data of a COPY FROM
-// STDIN, and then sends the sidecar's own checks.
+// afterStatement forwards the data of a COPY FROM STDIN, and then sends the sidecar's own queries that must follow the
+// statement of p, which has just been sent to s. Where needed, these retake the session's advisory lock, ask what the
+// statement's functions have done, and confirm that the shard still owns all rows, or that an answer may be cached.
 func (w *worker) afterStatement(s *txn.Session, p portal) error {
 	st := p.statement
 	if st.Plan.Effects.Has(bind.CopyIn) {
@@ -195,8 +197,9 @@ func (w *worker) control(st *exec.Statement, b *wire.Binding) error {
 	return err
 }
 
-// deallocate serves DEALLOCATE and DEALLOCATE ALL. It frees the client's own names only: the worker has those that
-// Parse has given, and those of SQL's PREPARE are in the session that the client has kept.
+// deallocate serves DEALLOCATE and DEALLOCATE ALL. Statements that the client has named in a Parse message are freed in
+// the sidecar. Those made by the SQL command PREPARE are freed in the session that the client has kept for them. No
+// statement of another client is freed.
 func (w *worker) deallocate(st *exec.Statement) error {
 	c := w.c
 	name := st.Plan.Name

@@ -17,7 +17,8 @@ import (
 type Server struct {
 	// cfg is the configuration as New was given it. The present values of what Reload changes are in access.
 	cfg Config
-	// deps are the components that New was given, with User filled in.
+	// deps are the other components of the sidecar that the server uses, such as the topology and the log. They are as
+	// New was given them, except that New has set User, the function that looks a user up.
 	deps Deps
 	// access holds the present users, certificate and limit of clients. Reload replaces it.
 	access atomic.Pointer[access]
@@ -44,7 +45,8 @@ type Server struct {
 
 	// clients is the number of connections that count against MaxClients at present.
 	clients atomic.Int64
-	// surplus is the number of connections beyond MaxClients that are being read at present. maxSurplus bounds it.
+	// surplus is the number of connections beyond MaxClients whose start-up messages are being read at present, at most
+	// maxSurplus. They are not refused unread, because they may be cancel requests.
 	surplus atomic.Int64
 	// refusedClients counts the connections that were refused because there was no room for another client.
 	refusedClients atomic.Uint64
@@ -95,13 +97,15 @@ func (s *Server) Reload(cfg Config) {
 // RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine may call it.
 func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.RenewSessions() }) }
 
-// Receive acts on a message that a sidecar has sent by Deps.Broadcast, and returns when it is in force on all event
-// loops.
+// Receive applies a message that a sidecar has sent by Deps.Broadcast about a schema migration, such as to block or
+// unblock the statements that the migration affects, or to read the system catalogs again. It returns when all event
+// loops have acted on it, or after a time limit.
 func (s *Server) Receive(message []byte) { s.engines.receive(message) }
 
-// Answer returns this sidecar's reply to a question that was sent by Deps.AskAll or by a move of rows. The question
-// finds or signals a client, lists the clients that hold sessions, or pauses transactions. Answer waits for the event
-// loops, and any other goroutine may call it.
+// Answer returns this sidecar's JSON reply to a request that another process, or this one, has sent to all sidecars.
+// The request is to find a client, to cancel its statement or disconnect it, to list the clients that hold sessions, or
+// to pause transactions, as for a move of rows between shards. Answer waits for the event loops, and any other
+// goroutine may call it.
 func (s *Server) Answer(question []byte) []byte { return s.engines.answer(question) }
 
 // user returns the user of that name as of the last Reload, and reports whether there is one.

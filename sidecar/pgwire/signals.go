@@ -70,8 +70,9 @@ func (a allClients) Signal(ctx context.Context, p txn.Peer, terminate bool) (boo
 	return found != nil, err
 }
 
-// ask gives q to all sidecars, and returns the client that one of them has found, or nil. It fails if two have found
-// one, or if none has and some sidecar has not answered.
+// ask has all sidecars look for the client that q names, and cancel its statement or disconnect it if q says so. It
+// returns the client that one of them has found, or nil. It fails if two have found one, or if none has and some
+// sidecar has not answered.
 func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer, _ error) {
 	question, _ := json.Marshal(q) // Marshal cannot fail for this type.
 	answers, complete := a.askAll(ctx, question)
@@ -97,9 +98,9 @@ func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer,
 	return found, nil
 }
 
-// answer returns the JSON reply to a question of a sidecar: holdersQuestion, an order to pause transactions, or a
-// clientQuestion. It returns nil if it cannot decode the question. It waits for the event loops, so it must not run on
-// one.
+// answer returns the JSON reply to a request that was sent to all sidecars: to list the clients that hold sessions, to
+// pause transactions, or to find a client and perhaps cancel its statement or disconnect it. It returns nil if it
+// cannot decode the request. It waits for the event loops, so it must not run on one.
 func (all *engines) answer(question []byte) []byte {
 	if string(question) == holdersQuestion {
 		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // Marshal cannot fail for this type.
@@ -126,9 +127,9 @@ func (all *engines) answer(question []byte) []byte {
 	return encoded
 }
 
-// answerOn looks for the client of q in e, and signals it if q says so. It sends that client to answered, or nil if
-// there is none. For a cancellation it does so only when the shards have taken the request. It must run on the event
-// loop of e.
+// answerOn looks in e for the client that q names, and cancels its statement or disconnects it if q says so. It sends
+// that client to answered, or nil if there is none. After a cancellation it sends only when the shards have taken the
+// cancel request. It must run on the event loop of e.
 func (q clientQuestion) answerOn(e *engine, answered chan<- *txn.Peer) {
 	c := e.clients[q.ID]
 	if c == nil || c.gone() {

@@ -32,15 +32,15 @@ func endsTransaction(st *exec.Statement) bool {
 type statements struct {
 	// unnamed is the statement with the empty name, or nil if there is none.
 	unnamed *exec.Statement
-	// named has all other statements, by name.
+	// named has the client's prepared statements that have a name, by that name.
 	named map[string]*exec.Statement
 	// size is the bytes of the names and texts of the named statements.
 	size int
 
-	// journal has the changes that can still be reverted, oldest first.
+	// journal has the changes to the client's prepared statements that can still be undone, oldest first.
 	journal []change
-	// committedChanges is how many changes commit has removed from the journal in all. It keeps versions from starting
-	// over when the journal is emptied.
+	// committedChanges counts the changes to the prepared statements that have become final, and so were removed from
+	// the journal, the list of those that can be undone. Its sum with the journal's length is the present version.
 	committedChanges int
 }
 
@@ -69,15 +69,16 @@ func (s *statements) get(name []byte) *exec.Statement {
 	return s.named[string(name)]
 }
 
-// set gives name to st, or frees name if st is nil. It notes the change in the journal.
+// set stores the prepared statement st under name, or frees name if st is nil. It notes the change in the journal, so
+// that revert can undo it.
 func (s *statements) set(name string, st *exec.Statement) {
 	if was := s.exchange(name, st); was != st {
 		s.journal = append(s.journal, change{name, was})
 	}
 }
 
-// exchange gives name to st, or frees name if st is nil, and returns the statement that had the name. Unlike set, it
-// does not write the journal.
+// exchange stores the prepared statement st under name, or frees name if st is nil, and returns the statement that had
+// the name. It keeps no record by which the change could be undone.
 func (s *statements) exchange(name string, st *exec.Statement) (was *exec.Statement) {
 	if name == "" {
 		was = s.unnamed
@@ -105,7 +106,8 @@ func (s *statements) freeNamed() {
 	}
 }
 
-// version returns a number that identifies the present state, to which revert can go back.
+// version returns a number that identifies the present state of the client's prepared statements. Passing it to revert
+// undoes the changes made since.
 func (s *statements) version() int { return s.committedChanges + len(s.journal) }
 
 // checkNewName returns an error if the client may not prepare a statement of size bytes under name: the name is taken,
@@ -136,7 +138,8 @@ func (s *statements) lookUp(name []byte) (*exec.Statement, error) {
 	return nil, sqlerr.Refuse(sqlerr.NoStatement, "", "prepared statement %q does not exist", name)
 }
 
-// revert undoes the changes since version, except for those that commit has made final.
+// revert takes the client's prepared statements back to version, an earlier result of the method version. Changes that
+// the method commit has made final stay.
 func (s *statements) revert(version int) {
 	kept := min(max(version-s.committedChanges, 0), len(s.journal))
 	for _, c := range slices.Backward(s.journal[kept:]) {
@@ -145,7 +148,8 @@ func (s *statements) revert(version int) {
 	s.journal = slices.Delete(s.journal, kept, len(s.journal))
 }
 
-// commit makes all changes so far final, by emptying the journal.
+// commit makes all changes so far to the client's prepared statements final, by emptying the journal from which revert
+// would undo them. It has nothing to do with a transaction's COMMIT.
 func (s *statements) commit() {
 	const maxSpareJournal = 4
 	s.committedChanges += len(s.journal)

@@ -35,8 +35,8 @@ type worker struct {
 
 	// in buffers the client's messages.
 	in input
-	// mark is the position in the client's messages to which a retry would go back: the beginning of the present
-	// request, or its last Flush.
+	// mark is the position in the client's messages from which a retry would handle them again: the first message after
+	// the last ReadyForQuery, or the last Flush since then.
 	mark mark
 	// record makes the record of each statement, for the statistics.
 	record recorder

@@ -41,7 +41,8 @@ func (tx *Transaction) freeLocks() bool {
 	return settleAll(sessions) == nil
 }
 
-// lastSavepoint returns the index of the step that set the client's innermost open savepoint, or -1 if none is open.
+// lastSavepoint returns the index in p.steps, the transaction's recorded BEGIN, SET and savepoint statements, of the
+// SAVEPOINT that set the client's innermost open savepoint. It returns -1 if none is open.
 func (p *replayedStatements) lastSavepoint() int {
 	open := []int{-1}
 	for i, step := range p.steps {

@@ -110,7 +110,8 @@ func (c *Client) takeFirst(shard string, wanted *settings) (*Session, error) {
 }
 
 // take returns an idle session of shard's pool, or else waits for one. It prefers a session that has the wanted
-// settings and needs no reset. The caller passes the session to hold or sets it aside.
+// settings and needs no reset. The caller must then call c.hold to use the session, or c.loans.SetAside to keep it for
+// a later request.
 func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 	recent := onShard(c.recent, shard)
 	s, ok := c.takeIdle(shard, recent, func(s *Session) bool {
@@ -122,16 +123,17 @@ func (c *Client) take(shard string, wanted *settings) (*Session, error) {
 	return c.queue(shard)
 }
 
-// tryAcquire returns an idle session of shard's pool without waiting, or false if the client would have to wait. It
-// prefers a session for which fits is true, and among equals prefer. Both may be nil. The caller passes the session to
-// hold.
+// tryAcquire tells the pools what kind of work the client needs a session for, and returns an idle session of shard's
+// pool, or false if the client would have to wait. It prefers a session for which fits is true, and among equals
+// prefer. Both may be nil. The caller must then call c.hold, which makes the session the client's.
 func (c *Client) tryAcquire(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	c.announceLoan()
 	return c.takeIdle(shard, prefer, fits)
 }
 
-// takeIdle takes an idle session as sqlpool.Borrower.TryAcquire does. It closes and skips each session that has idled
-// so long that idle_session_timeout might end it under the next statement.
+// takeIdle returns an idle session of shard's pool without waiting, or false if the client would have to wait. It
+// prefers a session for which fits is true, and among equals prefer. It closes and skips each session that has idled so
+// long that idle_session_timeout might end it under the next statement.
 func (c *Client) takeIdle(shard string, prefer *Session, fits func(*Session) bool) (*Session, bool) {
 	for {
 		s, ok := c.loans.TryAcquire(shard, prefer, fits)
@@ -160,8 +162,8 @@ func (c *Client) announceLoan() {
 	}
 }
 
-// hold makes the client the holder of a session that it has taken from the pool, and adds it to c.held. It notes
-// whether the session has leftovers that the client must not see.
+// hold makes the client the holder of a session that it has taken from the pool, and adds it to c.held. It marks the
+// session for a full reset if functions may have left state in it that is another client's, or is out of date.
 func (c *Client) hold(s *Session) {
 	// The client's own leftovers are wrong too once it has worked in another session: lastval would give an older
 	// value.
@@ -238,9 +240,10 @@ func (c *Client) Release(s *Session) {
 	c.loans.Release(s)
 }
 
-// Ask has a session on shard describe the statement in the parameter described without running it, and then run
-// question, a query of the sidecar's own, with argument. It returns the two answers to Describe as rows of one value,
-// followed by the rows of question. The client must hold no session.
+// Ask takes a session on shard, has it describe one statement and run another, and releases it. described is only
+// parsed and described. question, a query of the sidecar's own, is run with argument as its parameter. The first two
+// rows of the result have one value each, the server's descriptions of the parameters and of the columns of described.
+// The rows of question follow. The client must hold no session.
 func (c *Client) Ask(shard string, described, question *wire.Statement, argument []byte) ([][][]byte, error) {
 	s, err := c.acquireWith(shard, c.settings, acquireOptions{shared: true})
 	if err != nil {

@@ -20,25 +20,29 @@ var wasGivenStatement = wire.Own(origin.WasGivenSQL)
 // for duplicates on other shards. In a round trip that the commit takes anyway, each shard tells whether a client may
 // have written one of them as an explicit value since its allocation. unique.IDs describes the protocol.
 type allocatedIDs struct {
-	// unprobed has, for each column, the lowest allocated id that was written without a search for duplicates.
+	// unprobed has, for each column, the lowest id that the sidecar has allocated for the transaction, and that was
+	// written without a search for duplicates on other shards.
 	unprobed []unique.Drawn
-	// inSession is true if the client's own session has taken ids from a sequence. Such ids come without the bounds
-	// that the sidecar reads when it allocates ids itself.
+	// inSession is true if the sidecar has taken ids from a sequence through the client's own session. It then does not
+	// know that they are above all ids in the table, so the transaction's further writes cannot skip the search for
+	// duplicates on other shards.
 	inSession bool
-	// asked has the queries about explicitly written ids that the method ask has sent to the shards, and whose answers
-	// the method check has yet to evaluate.
+	// asked has the queries that were sent to the shards and whose answers are not evaluated yet. Each asks whether a
+	// client may have written, as an explicit value, an id that the sidecar has allocated for the transaction.
 	asked []explicitIDQuery
 }
 
 // explicitIDQuery is one query to a shard about whether a client may have written an allocated id as an explicit value.
 type explicitIDQuery struct {
-	// session is the session that was sent the query.
+	// session is the session that was asked whether a client may have written an allocated id as an explicit value.
 	session *Session
-	// given is the shard's answer: true if a client may have written such an id.
+	// given is the shard's answer: true if a client may have written, as an explicit value, an id that the sidecar has
+	// allocated for the transaction.
 	given *backend.Answer
 }
 
-// note records ids that were written without a search for duplicates. It keeps the lowest id of each column.
+// note records ids that the sidecar has allocated, and that were written without a search for duplicates on other
+// shards, so that the commit can check them. It keeps the lowest id of each column.
 func (d *allocatedIDs) note(drawn unique.Drawn) {
 	i := slices.IndexFunc(d.unprobed, func(u unique.Drawn) bool { return u.Column == drawn.Column })
 	if i < 0 {
@@ -54,17 +58,19 @@ func wasGivenArguments(drawn unique.Drawn, stops bool) [][]byte {
 	return [][]byte{[]byte(drawn.Table), []byte(drawn.Name), wire.Int8(drawn.Lowest), wire.Bool(stops)}
 }
 
-// joinChecks sends s one check for each column, which fails if a client may have written an allocated id as an explicit
-// value. Call it during a commit, after the savepoint that precedes the commit's checks. If a check stops the commit,
-// ask must follow.
+// joinChecks sends s one query for each column for which the sidecar has allocated ids. The query raises an error,
+// which stops the commit, if a client may have written one of those ids as an explicit value. Call it during a commit,
+// after the savepoint that precedes the commit's checks. After such an error, call the method ask, which puts the same
+// question without raising one.
 func (d *allocatedIDs) joinChecks(s *Session) {
 	for _, drawn := range d.unprobed {
 		s.Post(wasGivenStatement, wire.BinaryArguments(wasGivenArguments(drawn, true)...))
 	}
 }
 
-// ask asks s, for each column, whether a client may have written an allocated id as an explicit value. It does not
-// wait, and skips a session that was sent no write. Call it after the transaction's last write in s.
+// ask asks s, for each column, whether a client may have written, as an explicit value, an id that the sidecar has
+// allocated for the transaction. It does not wait, and keeps the queries in d.asked. It skips a session that was sent
+// no write. Call it after the transaction's last write in s.
 func (d *allocatedIDs) ask(s *Session) {
 	if !s.effects.Has(bind.Writes) {
 		return

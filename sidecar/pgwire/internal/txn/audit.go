@@ -16,8 +16,9 @@ import (
 // validateUserCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly
 // in s, and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
 //
-// It may add to what the router says that st may do. It returns p with the ownership check that the decision relies on.
-// It also returns the audit, the queries around st that find out what its code has done, or nil if none is needed.
+// It adds what that code may do, such as lock rows or run DDL, to r.route, the router's analysis of st. It returns p,
+// changed to check that the shard owns all rows if the decision relies on that. It also returns the audit, the queries
+// around st that find out what its code has done, or nil if none is needed.
 func (r *Router) validateUserCode(
 	s *Session, st *exec.Statement, p exec.Placement, arguments []byte,
 ) (exec.Placement, *ddl.Audit, error) {

@@ -27,10 +27,11 @@ import (
 // shard meanwhile, so they cannot deadlock. Package commit implements the side of the commits.
 
 const (
-	// firstBarrierPause is a reader's pause after its first failed attempt to close the barrier, the lock that keeps
-	// commits on several shards out. The pause doubles with each further attempt.
+	// firstBarrierPause is a reader's pause after its first failed attempt to close the barrier, the lock that blocks
+	// multi-shard commits. The pause doubles with each further attempt.
 	firstBarrierPause = 5 * time.Millisecond
-	// lastBarrierPause is the longest pause between a reader's attempts to keep commits on several shards out.
+	// lastBarrierPause is the longest pause between a reader's attempts to take the lock that blocks multi-shard
+	// commits.
 	lastBarrierPause = 100 * time.Millisecond
 
 	// releaseBarrierSQL frees the barrier's locks that a session may still hold after an error.
@@ -40,8 +41,8 @@ const (
 var (
 	// releaseBarrierSavepointStatement releases the savepoint that a reader sets before it closes the barrier.
 	releaseBarrierSavepointStatement = wire.Own("release savepoint ringside_barrier")
-	// closeBarrierStatement keeps further commits out of a shard, and waits for those under way. It returns false if
-	// that takes too long. $1 limits each wait, and $2 the idle time of the session, both in milliseconds.
+	// closeBarrierStatement blocks further multi-shard commits on a shard, and waits for those under way. It returns
+	// false if that takes too long. $1 limits each wait, and $2 the idle time of the session, both in milliseconds.
 	closeBarrierStatement = wire.Own("select ringside.close_barrier($1, $2)")
 	// openBarrierStatement lets the commits on a shard go on.
 	openBarrierStatement = wire.Own("select ringside.open_barrier()")
@@ -50,22 +51,22 @@ var (
 // barrierLimits bound the waits at the barrier, the lock by which readers and commits on several shards exclude each
 // other. A commit is willing to wait longer than a reader's turn and hold together.
 type barrierLimits struct {
-	// timeout is how long a commit on several shards may wait in all for readers that take their snapshots, or such a
-	// reader for commits, before it fails.
+	// timeout is the total time for which a multi-shard commit may wait for readers that are taking consistent
+	// snapshots of several shards, or such a reader for multi-shard commits, before it fails.
 	timeout time.Duration
-	// turn is how long one attempt of a reader may keep commits out of some shards while it waits for the commits on
-	// other shards to end.
+	// turn limits one attempt of a reader to lock its shards against multi-shard commits, shard by shard. It is how
+	// long the reader may block such commits on some shards while it waits for those on other shards to end.
 	turn time.Duration
-	// hold is how long a reader may keep commits on several shards out of all its shards until it has its last
-	// snapshot.
+	// hold is how long a reader may block multi-shard commits once it has locked all its shards against them. The
+	// reader fails if it has not taken its snapshot on each shard by then.
 	hold time.Duration
-	// idle is the idle time after which a server ends a session that keeps commits out for a reader, in case the
-	// reader's sidecar has stalled.
+	// idle is the idle time after which a server ends a reader's session that holds the lock which blocks multi-shard
+	// commits. It frees the lock if the reader's sidecar has stalled.
 	idle time.Duration
 }
 
-// barrierLimits derives from LockWait the time limits at the barrier, the lock by which a reader keeps commits on
-// several shards out while it takes its snapshots.
+// barrierLimits derives from LockWait the time limits for the barrier, the lock by which a reader blocks multi-shard
+// commits while it takes consistent snapshots of several shards.
 func (c *Config) barrierLimits() barrierLimits {
 	timeout := max(c.LockWait, time.Second)
 	return barrierLimits{
@@ -87,28 +88,30 @@ func byShard(sessions []*Session) []*Session {
 }
 
 // readBarrier lets one reader take consistent snapshots of several shards. It closes the barrier, a lock on each shard
-// that keeps commits on several shards out, and opens it again afterwards.
+// that blocks multi-shard commits, and opens it again afterwards.
 type readBarrier struct {
-	// c is the client that reads.
-	c      *Client
+	// c is the client that needs consistent snapshots of several shards.
+	c *Client
+	// limits bound how long the reader waits for multi-shard commits to end, and how long it blocks them.
 	limits barrierLimits
-	// sessions take the lock that keeps commits on several shards out, one session on each shard. They are in
-	// transaction blocks, and sorted by shard name.
+	// sessions are the reader's sessions, one on each shard, which take the lock that blocks multi-shard commits there.
+	// They are in transaction blocks, and sorted by shard name.
 	sessions []*Session
-	// savepointReleases has a key for each session that was sent a savepoint before it locked commits out. The value is
-	// the answer to the RELEASE of that savepoint, which follows the unlocking, or nil if open has not sent it yet.
+	// savepointReleases has a key for each session that was sent a savepoint and the request for the lock that blocks
+	// multi-shard commits. The value is the answer to the RELEASE of that savepoint, which follows the unlocking, and
+	// so shows that the lock is free. It is nil if the unlocking has not been sent yet.
 	savepointReleases map[*Session]*backend.Answer
 }
 
-// newReadBarrier returns a barrier by which c can keep commits on several shards out of the shards of sessions. It
-// starts open, and so blocks nothing yet.
+// newReadBarrier returns a barrier by which c can block multi-shard commits on the shards of sessions. It starts open,
+// and so blocks nothing yet.
 func newReadBarrier(c *Client, sessions []*Session) *readBarrier {
 	return &readBarrier{
 		c: c, limits: c.m.cfg.barrierLimits(), sessions: byShard(sessions), savepointReleases: map[*Session]*backend.Answer{},
 	}
 }
 
-// close takes, on all the reader's shards, the lock that keeps commits on several shards out, and returns when none is
+// close takes, on all the reader's shards, the lock that blocks multi-shard commits, and returns when no such commit is
 // under way there. It makes attempts until the time limit. After an error no shard stays locked, and failed is the
 // session that has failed, or whose shard has stayed busy.
 func (b *readBarrier) close() (failed *Session, err error) {
@@ -133,8 +136,9 @@ func (b *readBarrier) close() (failed *Session, err error) {
 	}
 }
 
-// takeTurn makes one attempt to lock commits on several shards out of all the reader's shards: first all at once, and
-// then shard by shard. It returns nil on success, and otherwise the first session that has not got the lock.
+// takeTurn makes one attempt to take the lock that blocks multi-shard commits on all the reader's shards: first on all
+// at once, and then shard by shard. It returns nil on success, and otherwise the first session that has not got the
+// lock.
 func (b *readBarrier) takeTurn() (*Session, error) {
 	tries := each.Map(b.sessions, func(s *Session) *backend.Answer { return b.sendClose(s, commit.BarrierTry) })
 	errs := backend.SettleEach(b.sessions)
@@ -159,24 +163,25 @@ func (b *readBarrier) takeTurn() (*Session, error) {
 	return nil, nil
 }
 
-// sendClose sends s a savepoint and the request for the lock that keeps commits on several shards out, without waiting.
-// limit bounds each wait of the server for a lock. The answer is true if s has got the lock.
+// sendClose sends s a savepoint and the request for the lock that blocks multi-shard commits on its shard, without
+// waiting. limit bounds each wait of the server for a lock. The answer is true if s has got the lock.
 func (b *readBarrier) sendClose(s *Session, limit time.Duration) *backend.Answer {
 	b.savepointReleases[s] = nil
 	s.Post(commit.BarrierSavepoint, wire.NoArguments)
 	return s.Ask(closeBarrierStatement, millisecondsOf(limit), millisecondsOf(b.limits.idle))
 }
 
-// open sends s the request to release the lock that keeps commits on several shards out, so that those on its shard go
-// on. It does not wait.
+// open sends s the requests to release the lock that blocks multi-shard commits on its shard, and the savepoint that
+// was set before the lock. It does not wait.
 func (b *readBarrier) open(s *Session) {
 	s.Post(openBarrierStatement, wire.NoArguments)
 	b.savepointReleases[s] = s.Ask(releaseBarrierSavepointStatement)
 	s.Flush()
 }
 
-// openAll releases the lock that keeps commits out, in each session that may hold it. A transaction that has failed
-// keeps the lock, and runs nothing until it is rolled back to the savepoint. A session that cannot do that is closed.
+// openAll releases the lock that blocks multi-shard commits, in each session that may hold it, and waits for that. It
+// first rolls the session back to the savepoint that was set before the lock, since a failed transaction keeps the lock
+// and runs nothing until then. A session that cannot do that is closed.
 func (b *readBarrier) openAll() {
 	defer b.c.task.Restore(b.c.task.Shield())
 	var holding []*Session
@@ -205,8 +210,8 @@ func closeFailed(sessions []*Session) {
 	}
 }
 
-// errHeldTooLong returns the serialization failure of a reader that has kept commits on several shards out for limit
-// without getting its snapshot on shard. fix becomes the error's hint.
+// errHeldTooLong returns the serialization failure of a reader that has blocked multi-shard commits for limit without
+// getting its snapshot on shard. fix becomes the error's hint.
 func errHeldTooLong(shard string, limit time.Duration, fix string) error {
 	return sqlerr.Refuse(sqlerr.Serialization, fix,
 		"could not serialize access: commits on several shards have waited for %v, and shard %s has not taken its snapshot",

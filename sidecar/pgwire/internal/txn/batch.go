@@ -40,12 +40,12 @@ type Batch struct {
 	c *Client
 	// mark is the point in the transaction to which the batch is rolled back before its messages are retried.
 	mark mark
-	// retry has the backoff between the attempts after conflicts, and the shard to which a conflict has redirected the
-	// batch.
+	// retry has the backoff between the batch's attempts after conflicts, the errors of routing by an outdated topology
+	// or schema. It also has the shard to which such an error has redirected the batch.
 	retry sqlerr.Retry
-	// oldestCheckSent is when the batch sent its oldest check that a shard owns a statement's rows, among those that no
-	// later check has confirmed, or zero if there is none. A check that has grown old is made again before the client
-	// is answered.
+	// oldestCheckSent is when the batch first sent a check that a shard owns a statement's rows, or zero if it has sent
+	// none since the last repetition of that check. Rows can move to another shard meanwhile, so a check that is older
+	// than recheckAfter is repeated before the client is answered.
 	oldestCheckSent time.Time
 	// router chooses the shard and the session for each of the batch's statements.
 	router Router
@@ -65,8 +65,8 @@ type Batch struct {
 // mark is the point from which a batch can be retried, on another shard if need be. A retry also requires that the
 // client has seen no output since that point.
 type mark struct {
-	// valid is true while a retry is possible: a rollback would undo everything that the batch has done since this
-	// point.
+	// valid is true while the batch can be retried: a rollback would undo everything that it has done since the point
+	// from which the retry would start.
 	valid bool
 	// stepCount is how many statements for replay in each session (BEGIN, SET, savepoints) the transaction had recorded
 	// at the point from which a retry starts.
@@ -91,7 +91,7 @@ func (b *Batch) Begin() {
 }
 
 // Recycle detaches b from its client, so that any client can use it next. large is true if b has handled a large
-// message, in which case the router's memory is dropped too.
+// message, in which case the buffers for analyzing and routing statements are freed too.
 func (b *Batch) Recycle(large bool) {
 	if large {
 		b.router = Router{}
@@ -106,9 +106,10 @@ func (b *Batch) Recycle(large bool) {
 // Router returns the router, which chooses the shard and the session for each of the batch's statements.
 func (b *Batch) Router() *Router { return &b.router }
 
-// Mark makes the present point the one from which the batch is retried. No retry is possible if the transaction has
-// failed, or is already bound to its sessions. hasPortals is true if the client has used portals in the transaction,
-// which rules out a retry outside a transaction block.
+// Mark makes the present point in the transaction and in the output the one to which a retry of the batch goes back. No
+// retry is possible if the transaction has failed, or has done work that a rollback would lose, such as a write or a
+// lock. hasPortals is true if the client has used portals in the transaction, which rules out a retry outside a
+// transaction block.
 func (b *Batch) Mark(hasPortals bool) {
 	b.mark = mark{valid: true}
 	b.Out.Mark()
@@ -119,8 +120,8 @@ func (b *Batch) Mark(hasPortals bool) {
 	}
 }
 
-// Concluded ends a batch that has succeeded: it drops the check of unique values, and lets the client have the output
-// that was held back for that check. Call it after Transaction.Conclude.
+// Concluded ends a batch that has succeeded. It forgets the finished search for duplicates of the written unique values
+// on other shards, and lets the client have the output that was held back for it. Call it after Transaction.Conclude.
 func (b *Batch) Concluded() {
 	b.watch = nil
 	b.Out.Admit()

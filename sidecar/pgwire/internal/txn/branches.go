@@ -92,8 +92,9 @@ func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	return tx.attachFor(plan.Anywhere)
 }
 
-// attachFor attaches the transaction for a statement that names no table. target says whether the statement needs the
-// home shard or can run anywhere. A shard or key that the client has chosen is respected.
+// attachFor returns the transaction's session for a statement that names no table, and makes it the current one. It
+// takes a session if there is none on the shard. target says whether the statement needs the home shard or can run
+// anywhere. A shard or shard key that the client has chosen for the transaction is respected.
 func (tx *Transaction) attachFor(target plan.Target) (*Session, error) {
 	t := tx.m.topology()
 	p, err := exec.Place(t, &plan.Route{Target: target}, exec.Override{}, tx.standingOverride())
@@ -135,8 +136,8 @@ func (b *Batch) canRetryOwnFailure() bool {
 }
 
 // acquireForTransaction waits for a session on shard that has the client's settings and listens on its channels. It
-// first waits while a migration holds new transactions back. It refuses if the client has settings on another shard
-// that cannot be copied.
+// first waits while a migration holds new transactions back. It refuses if the client's session on another shard may
+// have a setting whose name was computed at run time, since the sidecar cannot copy that setting.
 func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Session, error) {
 	if err := c.awaitQuiescence(); err != nil {
 		return nil, err
@@ -152,8 +153,8 @@ func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Sessi
 	return s, err
 }
 
-// join begins the transaction in s. It clears the session's state of its last transaction, and sends BEGIN and the SET
-// and savepoint statements so far, without waiting.
+// join begins the transaction in s. It clears what the sidecar has recorded about the last transaction in s, and sends
+// s the BEGIN, SET and savepoint statements so far, without waiting.
 func (tx *Transaction) join(s *Session) {
 	s.branch = branch{claims: s.claims}
 	s.claims.Reset(tx.m.topology())
@@ -237,7 +238,7 @@ func (tx *Transaction) catchUpOthers() error {
 
 // forgetSavepoint removes a savepoint that the client has just released from the statements that each session must
 // replay, if nothing else was recorded since it was set. A transaction can thus set and release any number of
-// savepoints without reaching the size limit.
+// savepoints without reaching the limit on the size of those statements.
 func (tx *Transaction) forgetSavepoint(name string) error {
 	first := tx.replayed.releasedFrom(name)
 	if first < 0 || tx.replayed.overflowed || tx.c.batch.Retryable() {

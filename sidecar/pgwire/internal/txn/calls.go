@@ -17,9 +17,10 @@ type calls struct {
 	mayLeaveState bool
 }
 
-// note adds to the summary whether a statement writes, and whether its functions may leave state in the session. route
-// is the router's analysis of the statement. unsure is true if the statement's names may mean something else than in
-// the sidecar's copy of the system catalogs, which then proves nothing.
+// note records in c whether a statement is likely to write, and whether its functions may leave settings or other state
+// in the session. route is the router's analysis of the statement. unsure is true if the statement's names may mean
+// something else than in the sidecar's copy of the system catalogs. What that copy says of the functions is then not
+// trusted.
 func (c *calls) note(route *plan.Route, unsure bool) {
 	if route.Effects.Has(bind.Writes) && (unsure || !route.LikelyReads) {
 		c.likelyWrite = true
@@ -30,27 +31,28 @@ func (c *calls) note(route *plan.Route, unsure bool) {
 }
 
 // onlyCalls reports whether the transaction has one session, and could have written only through functions that are not
-// expected to write. It supplies commit.Facts.OnlyCalls. The shard must also have ringside's functions for fast-path
-// writes, which include the check that such a commit uses.
+// expected to write. Its commit can then take a shortcut, which merely checks that nothing was written. The result is
+// false if the shard lacks ringside's SQL function for that check.
 func (tx *Transaction) onlyCalls() bool {
 	return !tx.calls.likelyWrite && len(tx.others) == 0 && tx.current.Server.HasPlainWrites
 }
 
-// trustsCalls reports whether the sidecar's copy of the system catalogs says that the transaction's functions leave
-// nothing in s, so that the sidecar need not query the session's settings and state on their account. confirmCalls must
-// then confirm it. It is false for a session that the client keeps, where a name in a function's source may be that of
-// a temporary relation.
+// trustsCalls reports whether the sidecar may skip asking s what settings and state the transaction's function calls
+// have left there, because its copy of the system catalogs says that they leave none. That copy may be outdated, so the
+// caller must then check it against the shard with confirmCalls. The result is false for a session that the client
+// keeps, where a name in a function's source may be that of a temporary relation.
 func (tx *Transaction) trustsCalls(s *Session) bool {
 	return tx.effects.Has(bind.Opaque) && !tx.calls.mayLeaveState && len(tx.others) == 0 && !s.kept &&
 		!tx.effects.Has(bind.Alters|bind.SessionState)
 }
 
-// confirmCalls reports whether the shard of s still has the functions that the sidecar has taken for harmless to the
-// session. Call it once s has given its function stamp, a value that changes with the shard's functions. If so, the
-// transaction loses the effect bind.Opaque (unknown code). It still counts as a write, so its session is reset for the
-// next client.
+// confirmCalls reports whether the functions on the shard of s are still defined as when the sidecar judged that the
+// transaction's calls leave nothing in the session. If they are, the transaction no longer counts as having run unknown
+// code (bind.Opaque). It still counts as a write, so its session is reset for the next client. Call it once s has given
+// its function stamp, a value that changes with the shard's functions.
 //
-// The stamp alone does not tell, so the schema must also be the one by which the transaction was routed:
+// The stamp alone does not tell, so the sidecar's copy of the system catalogs must also be the one by which the
+// transaction was routed. Otherwise this could happen to two clients, A and B:
 //
 //  1. A's statement is routed. The function is replaced, and A calls it.
 //  2. B's session gives the new stamp. The sidecar loads the schema, and records that stamp.

@@ -20,7 +20,9 @@ import (
 
 // Frontend is a client's connection, as this package needs it. Package pgwire implements it.
 type Frontend interface {
+	// Waker resumes the coroutine that serves the client, when what it waits for has happened.
 	task.Waker
+	// Client takes the answer of a statement that runs on several shards, and supplies the data of a COPY FROM STDIN.
 	exec.Client
 	// Disconnect ends the connection, with reason as its last message unless that is nil.
 	Disconnect(reason *pgconn.PgError)
@@ -64,6 +66,7 @@ type Login struct {
 // Client is the state of one SQL client that lasts from transaction to transaction: its settings, the sessions that it
 // holds, and what it has left in them.
 type Client struct {
+	// Login has the client's process id, its role, and the shard and the pooling mode that it has logged in with.
 	Login
 	// WaitingSince is when the client began to wait for a pooled session, or zero if it is not waiting.
 	WaitingSince time.Time
@@ -98,12 +101,14 @@ type Client struct {
 	listening listen.Listener
 	// watchdog enforces the client's idle and transaction timeouts across all its sessions.
 	watchdog watchdog
-	// stall records since when the client's sessions have given no answer, for the search for deadlocks.
+	// stall records since when the client has waited without an answer from any of its sessions. A long wait makes the
+	// sidecar search for a deadlock across shards.
 	stall stall
-	// yielder is set while the client runs DDL or LOCK on several shards, which is undone and retried if it meets a
-	// cycle of lock waits. Otherwise it is nil.
+	// yielder runs the client's DDL or LOCK on several shards, and undoes and retries that statement if it is part of a
+	// cycle of lock waits. It is nil while no such statement runs.
 	yielder *yielder
-	// draining is true while the client's migration waits for all other transactions to end.
+	// draining is true while the client's DDL or LOCK on several shards waits for all other transactions to end before
+	// it is retried. The client's own transaction then does not count among those that are waited for.
 	draining bool
 	// hasPreparedInSQL is true if the client's session may have statements that the SQL command PREPARE has made.
 	hasPreparedInSQL bool
@@ -129,7 +134,8 @@ type Client struct {
 	// recent has, for each shard, the session that the client has released last. The client prefers it next time, since
 	// it may need no reset.
 	recent []*Session
-	// loans takes sessions from the pools for the client, and has those that are reserved or set aside for it.
+	// loans takes sessions from the pools for the client, and gives them back. It also has those that the client has
+	// taken in advance and not used yet, which prevents deadlocks between clients that need several shards.
 	loans sqlpool.Borrower[*Session]
 }
 
@@ -157,8 +163,8 @@ func (c *Client) Remove() {
 // Task returns the task by which the code that serves the client waits, and is woken or interrupted.
 func (c *Client) Task() *task.Task { return &c.task }
 
-// Employ gives the client a coroutine to run on and a batch to work with, for as long as it has something to do. Call
-// it with nil for both when the client becomes idle.
+// Employ gives the client the coroutine on which its messages are handled, and the Batch that holds their state and
+// output until ReadyForQuery. Call it when the client has something to do, and with nil for both when it becomes idle.
 func (c *Client) Employ(co *task.Coroutine, b *Batch) {
 	c.task.RunOn(co)
 	if c.batch = b; b != nil {
@@ -221,8 +227,9 @@ func (c *Client) noteCursor(name, shard string) {
 	c.cursors[name] = shard
 }
 
-// forgetSessionState forgets the client's cursors, its PREPARE statements, and the settings that its temporary code may
-// change. Call it when the client has released its sessions or discarded their state.
+// forgetSessionState clears the sidecar's record of the client's cursors, of its PREPARE statements, and of the
+// settings that those statements and its temporary objects may change when they run. Call it when the client has
+// released its sessions or discarded their state.
 func (c *Client) forgetSessionState() {
 	c.cursors = nil
 	c.hasPreparedInSQL = false
@@ -241,9 +248,9 @@ func (c *Client) reloadSchema() (err error) {
 	return err
 }
 
-// loadSchema waits for the schema, the sidecar's copy of the system catalogs, for a caller that has found none. It
-// ignores a failed load if there is a schema afterwards: while the home shard is down, a load fails if an earlier one
-// has just brought another shard's copy.
+// loadSchema waits while the sidecar loads the schema, its copy of the system catalogs. Call it when there is no schema
+// yet. It returns the load's error only if there is still none afterwards. While the home shard is down, a load can
+// fail although an earlier one has just fetched the schema from another shard.
 func (c *Client) loadSchema() error {
 	if err := c.reloadSchema(); err != nil && c.m.Schemas.Current(c.m.topology()) == nil {
 		return err
