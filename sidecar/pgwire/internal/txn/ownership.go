@@ -41,9 +41,9 @@ var (
 // other shards cannot do that, since it sees only rows that are changed.
 func (s *Session) Check(p exec.Placement) { s.check(p) }
 
-// check sends the check that the shard owns the keys in p, records that the transaction relies on those keys, and
-// counts the load. fenced is true if no check was needed, since the transaction has a lock that keeps all rows from
-// leaving the shard (package rest).
+// check sends the check that the session's shard owns the keys in p, records that the transaction relies on those keys,
+// and counts the statement in the statistics of load. fenced is true if no check was needed, since the transaction has
+// a lock that keeps all rows from leaving the shard (package rest).
 func (s *Session) check(p exec.Placement) (fenced bool) {
 	m := s.m
 	t := m.topology()
@@ -77,8 +77,8 @@ func (s *Session) check(p exec.Placement) (fenced bool) {
 	return fenced
 }
 
-// noteCheck records the present time as that of the batch's oldest unconfirmed check that a shard owns its rows, unless
-// there is an earlier one.
+// noteCheck records that the batch has just had a shard check that it owns a statement's rows. Only the time of the
+// oldest such check is kept, so that the check can be repeated if the statement takes long.
 func (b *Batch) noteCheck() {
 	if b.oldestCheckSent.IsZero() {
 		b.oldestCheckSent = b.c.m.now()
@@ -160,15 +160,16 @@ func (tx *Transaction) recheck(s *Session) error {
 	return s.checkSince(servedSinceStatement, checked)
 }
 
-// checkIsOld reports whether the batch has a check that a shard owns its rows which was sent more than recheckAfter
-// ago, and has not been repeated.
+// checkIsOld reports whether the batch must check again that a shard owns a statement's rows. That is so if its oldest
+// such check was sent more than recheckAfter ago, since the rows may have moved meanwhile.
 func (tx *Transaction) checkIsOld() bool {
 	checked := tx.c.batch.oldestCheckSent
 	return !checked.IsZero() && tx.m.now().Sub(checked) > recheckAfter
 }
 
-// checkSince checks again that the shard owns the keys on which the transaction relies, runs st, and waits for both. st
-// gets the milliseconds that have passed since then, and is to fail if rows have moved within that time.
+// checkSince checks again that the shard owns the keys on which the transaction relies, runs st, and waits for both.
+// The parameter of st is the number of milliseconds since the time then, plus a margin. st must be a statement that
+// fails if rows have moved within that period.
 func (s *Session) checkSince(st *wire.Statement, then time.Time) error {
 	// The margin covers the time until the shard runs the statement.
 	age := s.m.now().Sub(then) + recheckAfter

@@ -80,13 +80,14 @@ func (tx *Transaction) fetchAtHome(question *wire.Statement, values ...[]byte) (
 // dumpHeader recognizes a client that restores a dump. Every dump of pg_dump begins by making two settings that
 // applications do not make.
 type dumpHeader struct {
-	// functionBodies is true once the client has set check_function_bodies.
+	// functionBodies is true once the client has set check_function_bodies, as every dump of pg_dump does at its start.
 	functionBodies bool
-	// xmlOption is true once the client has set xmloption.
+	// xmlOption is true once the client has set xmloption, as every dump of pg_dump does at its start.
 	xmlOption bool
 }
 
-// note records which of the two settings of a dump are among the names that a SET has changed.
+// note records whether check_function_bodies and xmloption, which every dump of pg_dump sets at its start, are among
+// settings, the names that a SET has changed.
 func (h *dumpHeader) note(settings []string) {
 	h.functionBodies = h.functionBodies || slices.Contains(settings, "check_function_bodies")
 	h.xmlOption = h.xmlOption || slices.Contains(settings, "xmloption")

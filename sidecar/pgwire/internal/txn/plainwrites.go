@@ -129,9 +129,9 @@ func (tx *Transaction) endPlainWrite() {
 }
 
 // leavesSessionsClean reports whether the next client can use the transaction's sessions without a reset. That is so if
-// it has used no sequence, no setting or lock that outlasts it, and no code of a user. The sidecar's copy of the system
-// catalogs tells that of reads whose names it has resolved, and the shard has confirmed it of writes that have
-// committed on the fast path (package plain).
+// the transaction has used no sequence, no setting or lock that outlasts it, and no code of a user. For reads, the
+// sidecar goes by its copy of the system catalogs. Writes qualify only if they have committed on the fast path (package
+// plain), where the shard confirms that they reach no code of a user.
 func (tx *Transaction) leavesSessionsClean() bool {
 	if tx.effects == bind.LocalSettings {
 		return !tx.impure || !tx.settings.pathChanged
@@ -139,8 +139,9 @@ func (tx *Transaction) leavesSessionsClean() bool {
 	return tx.committedByFastPath && !tx.usesSequence && tx.effects&^(bind.Writes|bind.Locks|bind.LocalSettings) == 0
 }
 
-// SendPlainChecks sends the checks by which the shard confirms that the transaction's tables qualify for the fast path,
-// on which writes skip ringside's triggers. A failed check stops the fast commit.
+// SendPlainChecks sends the checks by which the shard confirms that the transaction's writes were right to skip
+// ringside's triggers, as simple writes of one table do (package plain). If a check fails, the server skips the COMMIT
+// behind it, and the transaction must commit by the ordinary, slower path.
 func (c commitSession) SendPlainChecks() {
 	c.s.client.tx.plain.SendChecks(c.s.Backend, &c.s.plain, c.s.onHome())
 }
@@ -159,6 +160,6 @@ func (c commitSession) SendTriggersOn() {
 	c.s.plain.SendDue(c.s.Backend)
 }
 
-// NoteStopped records which check has stopped the commit of writes that have skipped ringside's triggers. That commit
-// then goes on by the ordinary, slower path.
+// NoteStopped records that a check before COMMIT has failed, so that the transaction commits by the ordinary, slower
+// path. If the check was whether writes of a table may skip ringside's triggers, they do not skip them for a while.
 func (c commitSession) NoteStopped() { c.s.client.tx.plain.Stopped(c.s.Fault().At, c.s.m.now()) }

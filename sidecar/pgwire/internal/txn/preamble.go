@@ -49,8 +49,9 @@ type preamble struct {
 	session *Session
 	// statement is the client's statement.
 	statement *exec.Statement
-	// placement says on which shard the statement runs, and how that shard's ownership of its rows is checked. The
-	// method refuse may change that check, and the row security policies to test.
+	// placement says on which shard the statement runs, how that shard's ownership of its rows is checked, and which
+	// row security policies must not apply to it. The analysis of the statement's functions and triggers may still
+	// change the check and the policies.
 	placement exec.Placement
 	// arguments are the encoded parameters of the statement's Bind.
 	arguments []byte
@@ -58,20 +59,20 @@ type preamble struct {
 	last bool
 	// locals are the settings that the statement gives its transaction. They are nil unless their values are certain.
 	locals []plan.Setting
-	// audit describes how the shard is to observe the statement's server-side code, or is nil if it need not. refuse
-	// sets it.
+	// audit describes the queries before and after the statement by which the shard finds out what its functions and
+	// triggers have done, such as run DDL or use a table whose rows are on other shards. It is nil if none are needed.
 	audit *ddl.Audit
 	// fastWrite describes the statement if it is a fast-path write, which changes one table and reaches no code of a
 	// user, and is nil otherwise. record sets it.
 	fastWrite *plain.Write
 }
 
-// effects returns what the statement may do, such as write, lock or change settings. The result is final once refuse
-// has succeeded.
+// effects returns what the statement may do, such as write, lock or change settings. The result is final only after
+// preamble.refuse has added what the statement's functions and triggers may do.
 func (pre *preamble) effects() bind.Effects { return pre.router.route.Effects }
 
-// spansShards reports whether package exec runs the statement, which may then use several shards. If it is false, the
-// statement goes to one session as it is.
+// spansShards reports whether the sidecar itself executes the statement (package exec), by sending statements to one or
+// more shards and combining their results. If it is false, the statement goes to one session as it is.
 func (pre *preamble) spansShards() bool { return pre.placement.Method != plan.NoMethod }
 
 // refuse is the first part of SendPreamble. It works out all that the statement may do, and returns an error if the
@@ -101,9 +102,9 @@ func (pre *preamble) validateCode() (err error) {
 	return err
 }
 
-// completeRoute adds to the router's analysis of the statement what its server-side code may do: commit, behave
-// differently on another shard than the home shard, or change settings. It fails only if the server cannot be asked
-// about commits.
+// completeRoute adds to the router's analysis of the statement what its functions, procedures and triggers may do:
+// commit, change settings, and whatever they do on a shard that defines them differently from the home shard. It fails
+// only if the query that asks the server whether they commit fails.
 func (pre *preamble) completeRoute() error {
 	r, s, st := pre.router, pre.session, pre.statement
 	// Code may commit only in a transaction without effects, so this step must precede admitEffects.
@@ -118,9 +119,9 @@ func (pre *preamble) completeRoute() error {
 	return nil
 }
 
-// admitEffects records the statement's use of sequences, what else it may do, and the settings that it changes. It
-// belongs to refuse because both of its steps can refuse the statement while they record. The second step runs even if
-// the first one fails.
+// admitEffects records in the transaction and the client which sequences the statement may advance, what else it may
+// do, and which settings it changes. It fails if that use of sequences cannot be supported, or if the client would have
+// too many settings. The effects and the settings are recorded even if the use of sequences is refused.
 func (pre *preamble) admitEffects() error {
 	// The sequences come first: their step must see the search path as it was before the statement could change it.
 	mayBeInterrupted := !pre.last
@@ -129,8 +130,9 @@ func (pre *preamble) admitEffects() error {
 	return cmp.Or(sequencesErr, effectsErr)
 }
 
-// record is the second part of SendPreamble. It stores in the transaction, the batch and the client what the statement
-// may do. It sends nothing, does not wait and cannot fail. No step reads what another one writes.
+// record stores in the transaction, the batch and the client what the statement may do, such as write, lock, change
+// settings or leave state in its session. It sends nothing, does not wait and cannot fail. The order of its calls does
+// not matter. It is the second of the three parts of SendPreamble.
 func (pre *preamble) record() {
 	pre.fastWrite = pre.router.notePlain(pre.session, pre.statement)
 	pre.tx.lastPlan = pre.statement.Plan
@@ -162,8 +164,9 @@ func (pre *preamble) recordPinning() {
 	}
 }
 
-// recordSettings notes how the transaction's other sessions get the settings that the statement may change. It also
-// notes whether the transaction has still done nothing but read tables under known settings.
+// recordSettings notes how the transaction's other sessions get the settings that the statement may change: they replay
+// the statement, or are given values read from this session. It also bars the transaction from the result cache
+// (tx.impure), unless the statement only reads tables or sets local settings to known values.
 func (pre *preamble) recordSettings() {
 	tx, route := pre.tx, &pre.router.route
 	valuesKnown := pre.locals != nil
@@ -181,7 +184,9 @@ func (pre *preamble) recordSettings() {
 	}
 }
 
-// recordCode notes that the statement may run a user's functions.
+// recordCode notes in the transaction whether the statement may run a user's function that could leave settings or
+// state in the session. If the statement may run unknown code and is no DDL, it also requests the sidecar's copy of the
+// system catalogs, which tells which functions leave nothing.
 func (pre *preamble) recordCode() {
 	r, tx := pre.router, pre.tx
 	runsUnseenCode := pre.effects().Has(bind.Opaque) || r.route.HidesCalls
@@ -208,8 +213,9 @@ func (pre *preamble) recordSessionState() {
 	}
 }
 
-// send is the third part of SendPreamble. It sends the statements that must precede the client's. The server runs them
-// in this order, so the order of the steps is behaviour. The error is that of refuseLate.
+// send sends what must precede the client's statement, such as BEGIN and the check that the shard owns its rows. The
+// server runs these in the order of sending, so that order matters. It fails if a row security policy or a migration
+// rules the statement out. It is the last of the three parts of SendPreamble.
 func (pre *preamble) send() error {
 	tx, s := pre.tx, pre.session
 	// The wait for prepared branches precedes BEGIN. Above READ COMMITTED it needs a transaction of its own, since the
@@ -245,9 +251,9 @@ func (pre *preamble) needsBlock() bool {
 	return inMultiStatementQuery || operatorNeedsBlock || writeNeedsBlock || pre.audit != nil
 }
 
-// assignToSession notes that the session runs the statement, unless package exec runs it on several shards and chooses
-// the sessions. It is no step of record because Session.Affect sends a savepoint if a check of unique values is under
-// way.
+// assignToSession records in the session that it runs the statement, and what the statement may do. It does nothing if
+// the sidecar itself executes the statement (package exec), and so chooses the sessions later. Before a write whose
+// unique values must be checked across shards, it may also send a SAVEPOINT.
 func (pre *preamble) assignToSession() {
 	if !pre.spansShards() {
 		pre.session.ran = true
@@ -271,7 +277,8 @@ func (pre *preamble) sendSafeguards() {
 }
 
 // refuseLate returns an error if a row security policy would miss the rows of other shards, or if a migration has
-// outdated the statement's routing. These two refusals cannot be made earlier, with those of the method refuse.
+// outdated the statement's routing. Call it after BEGIN has been sent, since its query about the policies takes a
+// snapshot, and after all other waits, during which a migration may begin.
 func (pre *preamble) refuseLate() error {
 	// Only the server knows the session's role, so this takes a query. A query takes a snapshot, and so must follow the
 	// wait for prepared branches and BEGIN.
@@ -293,9 +300,9 @@ func (pre *preamble) sendOwnershipCheck() {
 	}
 }
 
-// BeforeExecute resumes the tracking of the sequences that the portal of st uses, and of what its server-side code
-// does, since other statements may have run after its Bind. Call it before each Execute of a client's portal. st is nil
-// for a cursor.
+// BeforeExecute records that the portal of st is about to run, perhaps after other statements have run since its Bind.
+// That keeps currval and lastval right, and keeps the tables that those statements have used from being attributed to
+// the functions of st. Call it before each Execute of a client's portal. st is nil for a cursor.
 func (s *Session) BeforeExecute(st *exec.Statement) {
 	s.client.sequences.Resume(&s.sequences, st, s.onHome())
 	s.client.tx.audits.BeforeExecute(s.Backend, st)

@@ -21,9 +21,9 @@ var (
 	mayLeadToCommit = regexp.MustCompile(`(?i)commit|rollback|\bcall\b`)
 )
 
-// allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code commits. It
-// asks s about the code, and records what such commits may do. It does nothing on a cluster with several shards, or
-// inside a transaction.
+// allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code commits,
+// which it asks the server of s. It then records that st may commit DDL or send notifications, since the sidecar cannot
+// inspect those commits. It does nothing on a cluster with several shards, or inside a transaction.
 func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	tx := r.c.tx
 	alone := tx.Inert() && !r.c.batch.MultiStatement && len(tx.m.topology().Shards) == 1
@@ -43,8 +43,8 @@ func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
 	return nil
 }
 
-// mayCommit reports whether the CALL or DO st could commit, as far as its text and the schema tell. A false result
-// saves the round trip of asking the server.
+// mayCommit reports whether the CALL or DO st could commit, as far as its text and the sidecar's copy of the system
+// catalogs tell. A false result saves the round trip of asking the server.
 func (r *Router) mayCommit(st *exec.Statement) bool {
 	if st.Plan.IsBlock() {
 		return mayLeadToCommit.Match(st.SQL)
@@ -52,9 +52,10 @@ func (r *Router) mayCommit(st *exec.Statement) bool {
 	return len(r.route.Missing) > 0 || r.c.tx.schema.MayCommit()
 }
 
-// BeforeStatement ends the implicit transaction of the sidecar's own statements if the client's statement is code that
-// commits, and otherwise does nothing. From version 18 on, a server would take the pipeline for a transaction block.
-// Call it after all that the sidecar sends ahead of a client's Query or Bind.
+// BeforeStatement prepares the session for a client's CALL or DO whose code commits, and does nothing for any other
+// statement. It ends the implicit transaction of the statements that the sidecar has sent ahead, since PostgreSQL 18
+// and later would take that for a transaction block, in which code cannot commit. Call it just before sending a
+// client's Query or Bind.
 func (s *Session) BeforeStatement() error {
 	tx := s.client.tx
 	if !tx.ownCommits {

@@ -15,7 +15,8 @@ import (
 // together, if possible in the round trip of the transaction's last statement. A query that has no answer at the end is
 // sent again.
 type readback struct {
-	// session is the session that the queries were sent to, or nil if none were sent.
+	// session is the session that was asked what settings and state the transaction has left in it, or nil if none was
+	// asked.
 	session *Session
 	// settings is the answer that has the session's settings, or nil if they were not asked for.
 	settings *backend.Answer
@@ -28,10 +29,11 @@ type readback struct {
 	// functions is the answer that has the shard's function stamp, which changes when a function is redefined. It is
 	// nil if that was not asked for.
 	functions *backend.Answer
-	// onlySetting is the name of the one setting that the session was asked for. It is empty if the session was asked
-	// for all settings.
+	// onlySetting is the name of the one setting whose value the session was asked for after the transaction. It is
+	// empty if the session was asked for all settings, or for none.
 	onlySetting string
-	// afterEnd is true if the queries were sent after the transaction's end, so that what it has set may last.
+	// afterEnd is true if the queries about the session's settings and state were sent after the transaction had ended.
+	// Its changes of settings may then be committed, even if the session is lost before it answers.
 	afterEnd bool
 }
 
@@ -47,8 +49,8 @@ func standsAlone(name string) bool {
 		[]string{plan.AnySetting, role, sessionAuthorization, "seed", "sort_mem", "vacuum_mem", "ssl_ecdh_curve"}, name)
 }
 
-// mayLeaveState reports whether the transaction may have changed the state that ties its client to s. The sidecar must
-// then inspect s before it can go back to the pool.
+// mayLeaveState reports whether the transaction may have changed state in s that cannot move to another session, such
+// as temporary tables or advisory locks. The sidecar must then query that state before s can go back to the pool.
 func (tx *Transaction) mayLeaveState(s *Session) bool { return needsInspection(s, tx.effects) }
 
 // needsInspection reports whether statements with these effects may have changed the state that ties a client to s, or
@@ -67,8 +69,8 @@ func (tx *Transaction) effectsToReadBack(s *Session) bind.Effects {
 	return tx.effects
 }
 
-// sendReadback sends the queries that ask what the transaction has left in s, and does not wait. Call it after the
-// message that ends the transaction there.
+// sendReadback sends the queries that ask what settings and state, such as temporary tables, the transaction has left
+// in s. It does not wait. Call it after the message that ends the transaction in s.
 func (tx *Transaction) sendReadback(s *Session) {
 	tx.readback = readback{session: s}
 	if tx.effectsToReadBack(s).Has(maySet) {
@@ -77,8 +79,9 @@ func (tx *Transaction) sendReadback(s *Session) {
 	tx.sendRestOfReadback(s)
 }
 
-// sendReadbackOf sends the queries that ask what the transaction has left in s, but reads only the named setting. It is
-// for a transaction that consists of one SET, whose name standsAlone accepts.
+// sendReadbackOf sends the queries that ask what the transaction has left in s: the value of just the named setting,
+// and the search path and other state if those may have changed. It does not wait. It is for a transaction that
+// consists of one SET, which changes no other setting and whose value current_setting can read.
 func (tx *Transaction) sendReadbackOf(s *Session, name string) {
 	tx.readback = readback{session: s, onlySetting: strings.Clone(name), settings: s.Ask(settingStatement, []byte(name))}
 	tx.sendRestOfReadback(s)
@@ -101,9 +104,9 @@ func (tx *Transaction) sendRestOfReadback(s *Session) {
 	}
 }
 
-// completeReadback gets the answers about the settings and state that the ended transaction has left in s, unless they
-// have come with its end. If some queries were left out because the functions seemed harmless, and the shard does not
-// confirm those functions, it sends all queries.
+// completeReadback asks s what settings and state the ended transaction has left there, and waits, unless the answers
+// have already arrived. Some queries may have been skipped because the transaction's functions seemed to leave nothing.
+// If those functions may have been redefined since, it asks again, and skips none for that reason.
 func (tx *Transaction) completeReadback(s *Session) {
 	if !tx.readback.answers(s, cmp.Or(tx.readback.settings, tx.readback.state, tx.readback.functions)) {
 		tx.runReadback(s)
@@ -113,8 +116,8 @@ func (tx *Transaction) completeReadback(s *Session) {
 	}
 }
 
-// runReadback sends the queries that ask what the transaction has left in s, and waits for the answers. It does nothing
-// if none is needed, or if the session or the client is gone.
+// runReadback asks s what settings and state, such as temporary tables, the ended transaction has left there, and waits
+// for the answers. It does nothing if the transaction can have left none, or if the session or the client is gone.
 func (tx *Transaction) runReadback(s *Session) {
 	if s.Lost() != nil || tx.c.task.Gone || !tx.effects.Has(maySet) && !tx.mayLeaveState(s) {
 		return
@@ -134,7 +137,8 @@ func (v *readback) rows(s *Session, a *backend.Answer, question *wire.Statement,
 	return s.Fetch(question, values...)
 }
 
-// answers reports whether the queries were sent to s, and a, one of their answers, has arrived. a may be nil.
+// answers reports whether a, the answer to a query about what a transaction has left in a session, is complete and has
+// come from s. It reports false if a is nil.
 func (v *readback) answers(s *Session, a *backend.Answer) bool {
 	return v.session == s && a != nil && a.Done
 }

@@ -30,13 +30,14 @@ func (c *Client) MayRecall() bool {
 	return tx.effects == 0 && !tx.wrapped && tx.Usable() == nil && !choosesShard
 }
 
-// Recall applies SET, RESET and SHOW statements to the client's recorded settings from their outcomes, the cached
-// answers of a server. It asks a pooled session only for outcomes that are not known. shown has the values of each
+// Recall answers SET, RESET and SHOW statements from a server's cached answers, and applies them to the client's
+// recorded settings. It asks a pooled session only for answers that are not cached. shown has the values of each
 // statement's result row. It is nil, and nothing is changed, if the statements must run in the transaction's own
 // session.
 //
-// Recall requires MayRecall. Each statement must have a plan.Statement.Session, and a text that means the same under
-// any settings. Unless the statements are SHOW, they must end their batch.
+// Call it only if MayRecall is true. Each statement must only set or show settings of the session (its Plan.Session is
+// not nil), and have a text that means the same under any settings. Unless the statements are SHOW, they must end their
+// batch.
 func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (shown [][]string, err error) {
 	now := c.settings
 	alone := len(statements) == 1 && !c.InBlock()
@@ -66,7 +67,8 @@ func (c *Client) Recall(params *bind.Params, statements ...*exec.Statement) (sho
 	return shown, nil
 }
 
-// adoptRecalled makes s the client's settings after a SET that was answered from the cache. It tells no session.
+// adoptRecalled makes s the client's recorded settings, when a SET is answered from a server's cached answer or such a
+// SET is rolled back. It sends nothing, since the client's next session is given the settings anyway.
 func (c *Client) adoptRecalled(s *settings) {
 	c.settings = s
 	c.dialect = s.dialect

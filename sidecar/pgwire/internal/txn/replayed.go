@@ -38,7 +38,8 @@ type step struct {
 	arguments []byte
 	// plan is the plan of a client's statement, or nil for a statement of the sidecar's own.
 	plan *plan.Statement
-	// locals are the local settings that the statement is known to make, or nil.
+	// locals are the settings that the statement is known to set until the transaction ends, as SET LOCAL does, with
+	// their values. It is nil if none are known.
 	locals []plan.Setting
 }
 
@@ -100,8 +101,8 @@ func (p *replayedStatements) releasedFrom(name string) int {
 	return -1
 }
 
-// endsWithResetAll reports whether the client's last recorded statement is RESET ALL. It ignores the sidecar's own
-// steps.
+// endsWithResetAll reports whether the last of the client's recorded BEGIN, SET and savepoint statements is RESET ALL.
+// It ignores the statements that the sidecar has added.
 func (p *replayedStatements) endsWithResetAll() bool {
 	for _, s := range slices.Backward(p.steps) {
 		if s.plan != nil {

@@ -50,8 +50,9 @@ func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replica
 	}, nil
 }
 
-// placeAtOnce finds the shard and the ownership check for a statement under t as Locate does, but leaves the
-// transaction out of it. It reports false where Locate would wait or fail.
+// placeAtOnce returns the shard that a statement needs under topology t, and the check that this shard owns its rows.
+// It neither waits nor uses the client's transaction. It reports false if the statement cannot be routed, or only after
+// waiting for the system catalogs or a migration.
 func (r *Router) placeAtOnce(t *topology.Topology, st *exec.Statement, params *bind.Params) (exec.Placement, bool) {
 	c := r.c
 	schema := c.m.Schemas.Current(t)

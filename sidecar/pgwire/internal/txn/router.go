@@ -40,7 +40,7 @@ type Router struct {
 	// lag describes the committed DDL that the sidecar's copy of the system catalogs still lacked when the last
 	// statement was routed.
 	lag *bind.Lag
-	// scratch is a reusable buffer for the encoded arguments of an ownership check.
+	// scratch is a reusable buffer for the encoded arguments of the query that checks that a shard owns a key.
 	scratch []byte
 }
 
@@ -205,8 +205,8 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 	return s, p, err
 }
 
-// ChooseToParse returns a session that can parse a statement whose parameter values are not known yet. The
-// transaction's present session may not do, since temporary tables and those of CREATE TABLE AS exist on one shard
+// ChooseToParse returns a session that can parse a statement whose parameter values are not known yet. That is not
+// always the transaction's present session, since temporary tables and those of CREATE TABLE AS exist on one shard
 // only. hasPortal is true if the client's unnamed portal is in the present session.
 func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
 	t := r.c.m.topology()
@@ -251,8 +251,9 @@ func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, er
 // objects.
 var functionCall = &exec.Statement{Plan: &plan.Statement{Kind: plan.Query, Effects: bind.Writes | bind.Opaque}}
 
-// ChooseForFunctionCall returns a session that is ready to be sent a FunctionCall message. It does for that message
-// what Choose and SendPreamble do for a statement.
+// ChooseForFunctionCall returns the transaction's session for a FunctionCall message, by which libpq reads and writes
+// large objects. The session is on the home shard unless the client has chosen another. It has been sent what must
+// precede a write by unknown code, such as BEGIN. The caller sends the message itself next.
 func (r *Router) ChooseForFunctionCall() (*Session, error) {
 	tx := r.c.Transaction()
 	if err := tx.Usable(); err != nil {
@@ -298,8 +299,8 @@ func (r *Router) behind(name string) bool {
 	return view.Epoch > r.c.m.topology().Epoch
 }
 
-// catchUp waits until the sidecar has the topology that the named shard is at, since a home table may be sharded there.
-// It returns a conflict after query_wait.
+// catchUp waits until the sidecar's topology is as new as the one that the named shard has reported, in which a table
+// that the sidecar takes for unsharded may be sharded. It returns a conflict error after the time query_wait.
 func (r *Router) catchUp(name string) error {
 	m := r.c.m
 	m.deps.Suspect()

@@ -110,9 +110,9 @@ func (tx *Transaction) allocatesInSession() bool {
 	return tx.c.sequences.SetsSequence() || tx.effects.Has(bind.Alters)
 }
 
-// endSequenceUse ends the transaction's tracking of sequences. If the transaction may have changed a sequence, the
-// sidecar drops its blocks of ids and what it knows of the highest ids. Call it after the transaction has ended, before
-// the client is told.
+// endSequenceUse clears the record of how the transaction has used sequences. If the transaction may have set or
+// altered one, the sidecar also discards the ids that it has reserved in advance, and what it knows of the highest ids
+// in use. Call it after the transaction has ended, before the client is told.
 func (tx *Transaction) endSequenceUse() {
 	if tx.allocatesInSession() {
 		tx.m.deps.IDs.Drop()
@@ -121,8 +121,9 @@ func (tx *Transaction) endSequenceUse() {
 	tx.c.sequences.EndTransaction()
 }
 
-// requireApart returns error 0A000 unless the server-side code in needs may take values from each shard's own copy of
-// its sequences. It may if an administrator has given those copies disjoint values.
+// requireApart returns error 0A000 if a function or trigger in needs takes values from a sequence that could give the
+// same value on two shards. Each shard has its own copy of a sequence, so an administrator must have given the copies
+// disjoint values.
 func (tx *Transaction) requireApart(needs []bind.Code) error {
 	var read sequences.ReadCatalogs
 	if tx.m.deps.ReadCatalogs != nil {
@@ -170,8 +171,8 @@ func (d idAllocator) NextInSession(r ids.Request) ([]int64, error) {
 	return d.allocateInSession(r, nil)
 }
 
-// allocateInSession completes values to the number of ids that r requests. It allocates the missing ones in the
-// client's own session on the home shard, which joins the transaction.
+// allocateInSession appends new ids to values, the ids allocated so far, until there are as many as r requests. It
+// takes them from the sequence in the client's own session on the home shard, which joins the transaction.
 func (d idAllocator) allocateInSession(r ids.Request, values []int64) ([]int64, error) {
 	d.tx.ids.inSession = true
 	home, err := d.tx.include(d.tx.m.topology().Home())
@@ -219,11 +220,12 @@ func (s *Session) collectValues(done func()) bool {
 
 // pooledSession is a session as package sequences sees it. It implements sequences.Pooled.
 type pooledSession struct {
-	// s is the session that is wrapped.
+	// s is the connection to a shard whose values for currval and lastval are tracked.
 	s *Session
 }
 
-// MarkDirty notes that the session has something of its client, so that it is reset before another client uses it.
+// MarkDirty notes that the session may hold its client's values for currval and lastval, so that it is reset before
+// another client uses it.
 func (p pooledSession) MarkDirty() { p.s.dirty = true }
 
 // CollectIfIdle starts to read the values of currval and lastval from the session, unless a client holds it. It does

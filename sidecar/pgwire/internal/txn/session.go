@@ -42,22 +42,23 @@ type Session struct {
 	m *Manager
 	// client is the client that holds the session, or nil if none does.
 	client *Client
-	// relay receives the session's asynchronous messages while it belongs to no client, and runs LISTEN for many at
-	// once. Otherwise it is nil.
+	// relay receives the session's notifications and other asynchronous messages while the session is a shared one,
+	// which belongs to no client and runs LISTEN on behalf of many. It is nil for any other session.
 	relay func(wire.Message)
 	// kept is true if the client holds the session between transactions too, because it has state there or is in
 	// session mode.
 	kept bool
 	// quiet is true while the session's notices and changes of parameters must not be passed to the client.
 	quiet bool
-	// noticed is true if a notice has been hidden from the client since the flag was last cleared.
+	// noticed is true if the server has sent a notice that was not passed to the client. It is cleared before a SET or
+	// SHOW is tried in the session, since an answer that comes with a notice must not be cached.
 	noticed bool
 
 	// settings are the settings that the session has. nil means those of its start, and unknownSettings that it may
 	// have any.
 	settings *settings
-	// hasUnnamed is true if the client's code may have changed a setting in the session whose name the sidecar does not
-	// know. The field settings lacks such a setting, so the client keeps the session.
+	// hasUnnamed is true if a function or trigger of the client may have changed a setting in the session whose name
+	// the sidecar does not know. Such a setting cannot be copied to another session, so the client keeps this one.
 	hasUnnamed bool
 	// unread is true if a user's code has run in the session since it was last cleared for a client, and so may have
 	// changed settings that the sidecar has not read (unread.go).
@@ -66,8 +67,8 @@ type Session struct {
 	owner uint32
 	// dirty is true if a client may have left state in the session besides settings, such as sequence values.
 	dirty bool
-	// needsFullReset is true if the session has leftover state that its present client must not see, and so needs a
-	// full reset first.
+	// needsFullReset is true if the session has leftover state besides settings, such as sequence values, that its
+	// present client must not see. Resetting just its settings is then not enough before the client's next statement.
 	needsFullReset bool
 	// temporary has the names of the session's temporary relations, as of the end of its last transaction.
 	temporary []string
@@ -90,7 +91,8 @@ type Session struct {
 
 // branch is the part of a transaction that is in one session.
 type branch struct {
-	// State is what the session has reported during the transaction that its commit needs to know.
+	// State has what the commit needs to know of this session, such as the keys of the changed rows that ringside's
+	// triggers have reported, and whether the transaction has written here.
 	commit.State
 	// replayed is how many of the transaction's replayed statements (BEGIN, SET, savepoints) the session has been sent.
 	replayed int
@@ -114,7 +116,8 @@ type branch struct {
 	// setsUnnamed is true if a function or trigger that the transaction has run in this session may have changed a
 	// setting whose name the sidecar does not know.
 	setsUnnamed bool
-	// deferred is a statement that PostLater has deferred until the session is next used, or nil.
+	// deferred is a statement of the sidecar's own, such as the release of a savepoint, that is sent only when the
+	// transaction next uses the session. It is nil if there is none.
 	deferred *wire.Statement
 	// ran is true if the session has run a whole statement of the client, and not only its share of statements that
 	// span several shards.
@@ -123,8 +126,8 @@ type branch struct {
 	// uniqueCalls is the range of the messages of the latest calls that check unique values in this session. Their
 	// notices are hidden from the client.
 	uniqueCalls messageRange
-	// keepsRows is true if the shard keeps written rows whose deferrable unique constraints must still be checked on
-	// the other shards.
+	// keepsRows is true if the shard holds a record of rows that the transaction has written under deferrable unique
+	// constraints. Their values must still be checked for duplicates on the other shards.
 	keepsRows bool
 	// compared has the OIDs of the transaction's new indexes that have already been searched for duplicates across
 	// shards.
@@ -164,8 +167,9 @@ func (s *Session) use() {
 	s.ForgetWrote()
 }
 
-// postDeferred sends the statement of PostLater, unless the transaction has failed in the session. It also sends what
-// package plain has deferred after a write that skips ringside's triggers.
+// postDeferred sends, without waiting, the statements that were put off until the session's next use: s.deferred, and
+// the one that turns ringside's triggers on again after a write has skipped them. If the transaction has failed in the
+// session, it drops them instead.
 func (s *Session) postDeferred() {
 	if s.deferred != nil && s.Status() != wire.StatusFailed {
 		s.Post(s.deferred, wire.NoArguments)
@@ -174,8 +178,9 @@ func (s *Session) postDeferred() {
 	s.plain.SendDue(s.Backend)
 }
 
-// Affect records what the session's next statement may do. If that may write while a check of unique values is under
-// way, Affect also has the shard note the written rows.
+// Affect adds effects, what the session's next statement may do, to those recorded for the session. If the statement
+// may write values that must be checked for duplicates on other shards, Affect also has the shard record the written
+// rows, usually behind a savepoint.
 func (s *Session) Affect(effects bind.Effects) {
 	if s.effects |= effects; effects.Has(bind.Writes) {
 		s.client.batch.watch.arm(s)

@@ -57,7 +57,8 @@ type settingsChange struct {
 	undone bool
 	// literals tracks the transaction's changes to the settings that decide how a server reads literals.
 	literals literalRules
-	// namesOwnSchema is true if the transaction may have put the schema ringside into the search path.
+	// namesOwnSchema is true if the transaction may have put the SQL schema "ringside", which has ringside's own
+	// objects, into the search path. An unqualified name may then mean one of those objects.
 	namesOwnSchema bool
 	// beforeRecall has the settings that the client gets back if its transaction block does not commit. They are saved
 	// when the sidecar first answers a SET in the block without a server. It is nil before that, and after the commit.
@@ -273,8 +274,8 @@ func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 	return values, s.Exec(newSettings(values).sql)
 }
 
-// valuesOf turns the rows of settingsStatement into a map from name to value. It leaves out ringside's own settings,
-// and a role or session authorization that has its default.
+// valuesOf turns rows, each with the name and the value of a session's setting, into a map from name to value. It
+// leaves out ringside's own settings, and a role or session authorization that has its default.
 func (c *Client) valuesOf(rows [][][]byte) map[string]string {
 	values := map[string]string{}
 	for _, row := range rows {
@@ -299,15 +300,16 @@ func (s *Session) fetchDefaults() (dialect, timeouts, error) {
 	return s.dialectOf(path.Rows[0]), defaultTimeouts(limits.Rows, &s.m.cfg), nil
 }
 
-// dialectOf returns the settings by which the session reads SQL and resolves names, given the row that
-// searchPathStatement has returned in it.
+// dialectOf returns the settings by which the session reads SQL and resolves names. row is the session's result of
+// searchPathStatement: its search path, its role, and its default isolation level and access mode.
 func (s *Session) dialectOf(row [][]byte) dialect {
 	modes := plan.Modes{Isolation: plan.IsolationOf(string(row[2])), Access: plan.AccessOf(string(row[3]))}
 	return s.dialectWith(searchPathOf(row), modes, s.Connected)
 }
 
-// dialectWith returns the settings by which SQL is read, with the given search path, modes and time, and with the
-// encoding and the string syntax that the session has reported.
+// dialectWith returns the settings by which SQL is read. The encoding and the string syntax are those that the session
+// has reported. path is the search path, modes are the default isolation level and access mode, and asOf is when the
+// session was opened from which those two were read.
 func (s *Session) dialectWith(path []string, modes plan.Modes, asOf time.Time) (d dialect) {
 	for name, value := range s.Server.Parameters {
 		d.follow(name, value)

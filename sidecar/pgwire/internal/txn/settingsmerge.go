@@ -15,8 +15,8 @@ import (
 // in s.
 func (s *Session) setsSettings() bool { return s.effects.Has(bind.ChangesSettings) }
 
-// preferSetter makes a session whose code may have changed settings the current one, since the client's settings are
-// read from that session. Call it after the transaction has ended.
+// preferSetter makes one of the transaction's sessions in which a statement may have changed settings tx.current, the
+// session from which the client's settings are then read. Call it after the transaction has ended.
 func (tx *Transaction) preferSetter() {
 	if len(tx.others) == 0 {
 		return
@@ -32,8 +32,9 @@ func (tx *Transaction) preferSetter() {
 	}
 }
 
-// noteFinalSettings saves the transaction's latest settings if several sessions have changed some, so that the merge
-// after the commit knows which values came last. Call it before the commit.
+// noteFinalSettings reads and saves the values of the transaction's settings, if its statements may have changed
+// settings in several sessions. After the commit those sessions may disagree on a setting, and the saved value tells
+// which one was set last. Call it before the commit.
 func (tx *Transaction) noteFinalSettings() error {
 	setters := slices.DeleteFunc(tx.sessions(), func(s *Session) bool { return !s.setsSettings() })
 	if len(setters) < 2 {

@@ -115,9 +115,9 @@ var (
 		"select 'NO_SHOW_ALL' operator(pg_catalog.=) any (pg_catalog.pg_settings_get_flags($1))")
 )
 
-// try runs the statement in s, which has the settings before, and returns the server's answer and the resulting
-// settings. That is nil if the server has sent an error or a notice, which the client must get from its own statement.
-// general is true if the result may be cached for other clients.
+// try runs the statement in s, whose present settings are before. learnt has the server's answer and the resulting
+// settings. It is nil if the server has sent an error or a notice, which the client must get by running its own
+// statement. general is true if learnt may be cached for other clients.
 func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general bool) {
 	learnt = s.newOutcome()
 	s.noticed = false
@@ -173,8 +173,9 @@ type readings struct {
 	dialect *backend.Answer
 }
 
-// askReadings sends the queries that read back what the statement has set in s, whose settings were before. After a
-// reset it first gives the session the client's start-up values again. Call it after send.
+// askReadings sends, without waiting, the queries that read the values which the statement has set in s. before has the
+// settings that s had ahead of the statement. If the statement is a RESET, it first sets the client's start-up values
+// of those settings again. Call it once the statement has been sent.
 func (p settingStep) askReadings(s *Session, before *settings) readings {
 	names := p.names(before)
 	restore := setSQL(p.startup.values, false, func(name string) bool { return p.resets && slices.Contains(names, name) })

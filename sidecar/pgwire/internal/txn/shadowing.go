@@ -15,26 +15,28 @@ import (
 //  3. A runs its statement, and stores the rows of public.t as the result of a query of app.t.
 //  4. B prepares the same query. It gets that result, or the session with A's plan.
 
-// noteParse marks a newly parsed statement so that it uses no plan that a session has made earlier. That is needless on
-// several shards, where all sidecars read the system catalogs before DDL is acknowledged. There it would also cost a
-// round trip to each shard but the one that has parsed the statement.
+// noteParse sets st.NotBefore to now, so that sessions parse the client's newly prepared statement again instead of
+// reusing an older prepared one, whose names may since have come to mean other objects. It does nothing on a cluster
+// with several shards. There all sidecars read the system catalogs before DDL is acknowledged, and parsing again would
+// cost a round trip to each further shard.
 func (m *Manager) noteParse(st *exec.Statement) {
 	if len(m.topology().Shards) == 1 {
 		st.NotBefore = time.Now() // The event loop's clock does not advance during one of its turns.
 	}
 }
 
-// noteRun marks a statement that is about to run so that it uses no plan from before the last time that a new object
-// shadowed an old one. Such a plan may disagree with the shard chosen for the statement, and with the key of its
-// result.
+// noteRun raises st.NotBefore to the last time that a new database object hid one of the same name in the search path.
+// A session that prepared st before then parses it again. Its old plan might read another table than the one by which
+// the shard was chosen and the result is cached. Call it before running st.
 func (m *Manager) noteRun(st *exec.Statement) {
 	if at := m.Schemas.ShadowedAt(); at.After(st.NotBefore) {
 		st.NotBefore = at
 	}
 }
 
-// renewShadowed has the pooled sessions replaced if a new object has hidden an old one of the same name in the search
-// path since they were last replaced. Functions and triggers keep plans in the sessions too.
+// renewShadowed has the pooled sessions replaced with new connections if, since the last such replacement, a new
+// database object has hidden one of the same name in the search path. Otherwise the plans that functions and triggers
+// have cached in those sessions would go on using the hidden object.
 func (m *Manager) renewShadowed() {
 	if at := m.Schemas.ShadowedAt(); at.After(m.renewedAt) {
 		m.renewedAt = at

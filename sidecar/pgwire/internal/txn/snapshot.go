@@ -149,8 +149,9 @@ func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, sh
 	return nil
 }
 
-// keepTo restricts the transaction to one shard: a statement that needs another of shards gets the error refusal. It is
-// for a transaction that takes its snapshot without keeping commits on several shards out.
+// keepTo restricts the transaction to shard: a statement that needs another of shards gets the error refusal. It is for
+// a transaction whose snapshot is taken on that shard alone, and so would not be consistent with a later snapshot of
+// another.
 func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
 	*v = commonSnapshot{takenUnder: t, missing: map[string]error{}}
 	for _, name := range shards {
@@ -160,9 +161,9 @@ func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []str
 	}
 }
 
-// take acquires a session on each of the shards, and takes the snapshot in all of them while a lock keeps commits on
-// several shards out. It leaves out a shard that cannot take part, so that only a statement which needs that shard
-// fails.
+// take acquires a session on each of the shards, and takes the snapshot in all of them. Meanwhile a lock makes
+// transactions that have written on several shards wait to commit, so that the snapshots agree. It leaves out a shard
+// that cannot take part, so that only a statement which needs that shard fails.
 func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []string) (err error) {
 	c := tx.c
 	*v = commonSnapshot{takenUnder: t, fixed: true, missing: map[string]error{}}
@@ -198,9 +199,9 @@ func (v *commonSnapshot) take(tx *Transaction, t *topology.Topology, shards []st
 	return nil
 }
 
-// begin acquires a session on each of the shards that is not in v.missing, and begins a transaction there, in which the
-// caller then locks commits on several shards out. A shard that gives no session is added to v.missing. begin fails
-// only if the client's task is interrupted.
+// begin acquires a session on each of the shards that is not in v.missing, adds it to v.unused, and begins a
+// transaction there. In that transaction the caller takes the lock that makes commits across several shards wait. A
+// shard that gives no session is added to v.missing. begin fails only if the client's task is interrupted.
 func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	for _, name := range shards {
 		if v.missing[name] != nil {
@@ -220,8 +221,9 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 	return nil
 }
 
-// takeBehindBarrier begins the client's transaction in the sessions of v.unused, takes its snapshot in each, and lets
-// commits go on. All those sessions must hold the barrier, the lock that keeps commits on several shards out.
+// takeBehindBarrier begins the client's transaction in the sessions of v.unused, takes its snapshot in each, and
+// releases the barrier there. The barrier is the lock that makes commits across several shards wait, and all those
+// sessions must hold it.
 func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 	taken := make([]*backend.Answer, len(v.unused))
 	for i, s := range v.unused {
