@@ -108,8 +108,9 @@ type loginConn struct {
 	server *Server
 	// conn is the connection in blocking form. It is nil until the login begins.
 	conn net.Conn
-	// admitted is true if the connection counts against MaxClients, and false if it is beyond that limit and counts
-	// against maxSurplus.
+	// admitted is true if the connection counts against MaxClients. If it is false, the connection is one of at most
+	// maxSurplus beyond that limit, which are read only to serve a cancel request or to be refused, unless a place
+	// becomes free.
 	admitted bool
 }
 
@@ -129,8 +130,8 @@ func (v *loginConn) admit() *login.Error {
 	return nil
 }
 
-// leave stops counting the connection against MaxClients or maxSurplus, whichever it counts against. It is called when
-// the connection ends, unless an event loop has taken the client over.
+// leave frees the connection's place among the MaxClients clients, or among the maxSurplus connections that are
+// accepted beyond that limit. It is called when the connection ends, unless an event loop has taken the client over.
 func (v *loginConn) leave() {
 	if v.admitted {
 		v.server.release()
@@ -171,8 +172,9 @@ func (v *loginConn) serve(a *evloop.Accepted) (adopted bool) {
 	return false
 }
 
-// logIn negotiates TLS, reads the start-up message and authenticates the client, all within loginTimeout or
-// surplusTimeout. The connection of the returned request has no deadline.
+// logIn negotiates TLS, reads the start-up message and authenticates the client. All that must end within loginTimeout,
+// or within the shorter surplusTimeout for a connection beyond MaxClients. The connection of the returned request has
+// no deadline.
 func (v *loginConn) logIn(a *evloop.Accepted) (*login.Request, error) {
 	conn, err := a.NetConn()
 	if err != nil {
@@ -260,9 +262,10 @@ func (s *Server) fairSlots() int {
 	return least
 }
 
-// relays reports whether the clients of a database just have their bytes copied to and from the home shard's server,
-// instead of having their statements routed. That holds for any database but Config.Database, if Config.MaxOtherClients
-// allows such clients and the cluster has a shard.
+// relays reports whether the clients of a database just have their bytes copied to and from one server, instead of
+// having their statements routed. The server is that of the home shard, which has the unsharded tables. It reports true
+// for any database but Config.Database, if Config.MaxOtherClients allows such clients and the cluster has a shard. A
+// suffix /shard of the name is ignored.
 func (s *Server) relays(database string) bool {
 	name, _, _ := strings.Cut(database, "/")
 	return name != s.cfg.Database && s.cfg.MaxOtherClients > 0 && len(s.deps.Topology.Current().Shards) > 0

@@ -12,7 +12,8 @@ import (
 type mark struct {
 	// input is the offset in input.buf of the first message to handle again.
 	input int
-	// version is the version of the client's prepared statements that a retry reverts to.
+	// version identifies the state of the client's prepared statements before the first message to handle again. A
+	// retry undoes the Parse and Close messages since then.
 	version int
 }
 
@@ -141,8 +142,8 @@ func (w *worker) flush() error {
 	return nil
 }
 
-// setMark makes the present position the one to which a retry of the client's messages goes back, for the input, the
-// prepared statements, the transaction and the statistics.
+// setMark makes the present point the one from which the client's messages are handled again after a conflict. It
+// records the position in the input, and the state of the prepared statements, the transaction and the statistics.
 func (w *worker) setMark() {
 	w.mark = mark{input: w.in.read, version: w.c.statements.version()}
 	w.Mark(w.c.portals.used)

@@ -73,15 +73,16 @@ func (w *worker) cachedRead() *cachedRead {
 	return w.cached
 }
 
-// optedIn reports whether st may be a SELECT by the key of a keyspace that is configured with sql_reads: cached. It is
-// a cheap first test, and cachedRead.decide makes the full one.
+// optedIn reports whether st may be a SELECT of one row by its key, from a table whose cached rows are configured to
+// answer SQL (sql_reads: cached). It is a cheap first test, and cachedRead.decide makes the full one.
 func (e *engine) optedIn(st *exec.Statement) bool {
 	return st.Plan != nil && st.Plan.Point != nil && slices.ContainsFunc(e.deps.Keyspaces.Keyspaces(),
 		func(ks *keyspace.Keyspace) bool { return point.Candidate(ks, st.Plan.Point) })
 }
 
-// cachedReadFor returns the worker's cachedRead if the row cache might answer st: st may be a SELECT by the key of a
-// keyspace with sql_reads: cached, and no transaction is under way. Otherwise it returns nil.
+// cachedReadFor returns the worker's helper for answering from the row cache, if that might answer st, and otherwise
+// nil. No transaction may be under way, and st must look like a SELECT of one row by its key, from a table that is
+// configured with sql_reads: cached.
 func (w *worker) cachedReadFor(st *exec.Statement) *cachedRead {
 	if w.c.Current() != nil || !st.Is(plan.Query) || !w.e.optedIn(st) {
 		return nil
@@ -217,8 +218,9 @@ func (r *cachedRead) writeColumns(d *point.Description) {
 	r.w.Out.Write(r.columns)
 }
 
-// writeRow gives the client r.dataRow and the message that ends the answer, and counts the statement. limit is the row
-// limit of the Execute, or 0 for none. At that limit a server sends PortalSuspended without looking for more rows.
+// writeRow gives the client the cached row in r.dataRow, if there is one, ends the answer, and counts the statement.
+// limit is the row limit of the Execute, or 0 for none. If the row reaches that limit, the answer ends with
+// PortalSuspended instead of CommandComplete, as a server's would.
 func (r *cachedRead) writeRow(limit uint32) {
 	w := r.w
 	counts := &w.e.counts
@@ -245,8 +247,9 @@ func (r *cachedRead) writeRow(limit uint32) {
 // cachedRowReason begins the reason that EXPLAIN (ROUTE) gives for a statement that a cached row answers.
 const cachedRowReason = "served from the cache, as "
 
-// explainCached returns the reason column of EXPLAIN (ROUTE), given the router's reason. For a SELECT by the key of a
-// keyspace with sql_reads: cached, the result names the cached row that would answer, or says why none would.
+// explainCached returns the text of the reason column of EXPLAIN (ROUTE), which tells why st runs where it does. That
+// is reason, the router's text, unless st selects one row by its key from a table that is configured with sql_reads:
+// cached. Then the text names the cached row that would answer, or adds why none would.
 func (w *worker) explainCached(st *exec.Statement, params *bind.Params, reason string) (string, error) {
 	if !w.e.optedIn(st) {
 		return reason, nil

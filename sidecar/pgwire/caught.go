@@ -25,6 +25,8 @@ const (
 type caughtInsert struct {
 	// w is the worker that serves the Query: the coroutine that reads the client's messages and answers them.
 	w *worker
+	// CaughtInsert has the SQL that was extracted from the client's Query: the INSERT to run, and a query that has the
+	// columns of the answer.
 	syntax.CaughtInsert
 }
 

@@ -48,15 +48,17 @@ type client struct {
 	statements statements
 	// portals are the portals that the client has bound in its present transaction.
 	portals portals
-	// restore filters ringside's own objects out of a dump. It is nil until the client begins to load one.
+	// restore skips the statements of a pg_dump script that would overwrite ringside's own objects in the database, and
+	// answers them as successful. It is nil until the client begins to load a dump.
 	restore *restoreFilter
 	// notifications has the NotificationResponse messages that wait until the client reads, or ends its transaction.
 	notifications []byte
 	// worker is the coroutine that is serving the client's messages. It is nil while the client is idle.
 	worker *worker
 
-	// timer disconnects the client when it has idled too long. After EOF it measures eofGrace instead, and after a
-	// refused message skipGrace. It is nil until it is first needed.
+	// timer disconnects the client when it has idled too long. After EOF it limits how long the client's last
+	// statements may run instead, and after a message that was refused as too large, how long the client may pause in
+	// sending the rest. It is nil until it is first needed.
 	timer *evloop.Timer
 	// ownLimitError is the error to disconnect with when the running idle timer fires, if the limit is one of the
 	// client's own settings, such as idle_session_timeout. It is nil if the limit is Config.IdleTransaction.
@@ -67,8 +69,8 @@ type client struct {
 	// Sync.
 	requested time.Time
 
-	// bytesToSkip is how many bytes of a refused message are still to arrive. They are discarded, and then the
-	// connection is closed.
+	// bytesToSkip is how many bytes are still to arrive of a message that was refused as too large. They are discarded,
+	// and then the connection is closed.
 	bytesToSkip int
 	// idleTimerRuns is true while timer is measuring an idle limit.
 	idleTimerRuns bool
@@ -282,9 +284,9 @@ func (c *client) limitIdlenessAfterReady() {
 	}
 }
 
-// startTimer has idleTooLong called after limit. ownLimitError is the error to disconnect with if limit is a setting of
-// the client, and otherwise nil. startTimer does nothing if limit is 0, the idle timer is already running, or the
-// client is leaving.
+// startTimer starts the idle timer, which disconnects the client after limit. If limit is one of the client's own
+// settings, such as idle_session_timeout, ownLimit is the error to disconnect with. Otherwise it is nil. startTimer
+// does nothing if limit is 0, the idle timer is already running, or the client is leaving.
 func (c *client) startTimer(limit time.Duration, ownLimit *pgconn.PgError) {
 	switch {
 	case limit == 0 || c.idleTimerRuns || c.eof || c.gone():
@@ -306,8 +308,8 @@ func (c *client) stopTimer() {
 	}
 }
 
-// idleTooLong disconnects the client when its idle timer fires, unless the limit is the sidecar's and the client has no
-// session any more.
+// idleTooLong disconnects the client when its idle timer fires. It does nothing if the timer has measured
+// Config.IdleTransaction and the client's transaction has no session any more.
 func (c *client) idleTooLong() {
 	if c.idleTimerRuns = false; c.ownLimitError != nil {
 		c.Disconnect(c.ownLimitError)

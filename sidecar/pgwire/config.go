@@ -63,17 +63,18 @@ type Config struct {
 	// QueryWait is how long a statement may wait for a session or for memory, and how long it is retried after
 	// conflicts.
 	QueryWait time.Duration
-	// LockWait is how long a statement may wait for a lock that a commit in doubt holds, or in a deadlock that cannot
-	// be proved. 0 means QueryWait.
+	// LockWait is how long a statement may wait for a lock before it fails, in two cases: the lock is held by a commit
+	// on several shards that was left half done, or the wait looks like a deadlock across shards but cannot be proved
+	// to be one. 0 means QueryWait.
 	LockWait time.Duration
 	// IdleTransaction is how long a client may idle while its transaction holds a session, before it is disconnected. 0
 	// means no limit.
 	IdleTransaction time.Duration
-	// ViewTTL is the length of a view lease: how long the sidecar may rely on a shard's last confirmation of its view,
-	// which is its record of the cluster.
+	// ViewTTL is how long the sidecar may rely on a shard's answer about which version of the topology is in force
+	// there. After that, a statement that depends on the answer has to go to the shard or check with it.
 	ViewTTL time.Duration
-	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 means a default of some
-	// seconds.
+	// WriteTimeout limits each statement and each pause of a writing transaction, between the sidecar's last checks and
+	// its COMMIT. The shard enforces it by aborting the transaction. 0 means a default of some seconds.
 	WriteTimeout time.Duration
 	// ConsistentReads keeps every read from seeing only a part of a transaction that commits on several shards. Without
 	// it, only READ ONLY transactions have that protection.
@@ -89,47 +90,52 @@ type Config struct {
 
 // Deps are the components that the SQL port uses.
 type Deps struct {
-	// Topology holds the cluster's present topology: its shards, its tables and who owns each vnode.
+	// Topology holds the cluster's present topology: its shards, its tables, and who owns each vnode, which is a hash
+	// bucket of keys.
 	Topology *topology.Holder
-	// Shards gives access to the shards' servers: sessions, system catalogs, and each shard's last confirmation of its
-	// record of the cluster.
+	// Shards gives access to the shards' servers: their sessions, their system catalogs, and the version of the
+	// topology that each has last confirmed.
 	Shards Shards
 	// Rows commits transactions so that the cached rows that they change are invalidated.
 	Rows Rows
-	// IDs allocates the ids of new rows from the home shard's sequences.
+	// IDs allocates the ids of new rows of sharded tables. It draws them all from the sequences of the home shard, the
+	// shard that has the unsharded tables, so that they are unique across shards.
 	IDs *ids.Source
-	// Keyspaces are the configured keyspaces, which say which tables have cached rows.
+	// Keyspaces are the configured keyspaces. Each maps a pattern of Redis keys, such as user:{id:int}, to a table
+	// whose rows are cached under those keys.
 	Keyspaces *keyspace.Set
 	// NewReader returns the Reader by which one event loop reads the cache. New calls it once for each loop, before
 	// that loop runs.
 	NewReader func(*evloop.Loop) Reader
-	// Results has what cached results need, besides a Reader that is also a ResultReader. If it is nil, no cached
-	// result is served.
+	// Results has the parts of the sidecar that the cache of SELECT results uses. No cached result is served if it is
+	// nil, or if NewReader does not return a ResultReader.
 	Results *ResultServices
-	// EndCatalog invalidates all cached results. It is called after DDL has committed, and notes in r what the caller
-	// must still wait for. It is nil if no results are cached.
+	// EndCatalog invalidates all cached results of SELECTs, after DDL has committed. The caller must then wait for
+	// r.NotBefore() and run r.Waits() before it acknowledges the DDL, since a sidecar may serve an old result until
+	// then. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
 	// GateSQL is ignored. It remains so that code which sets it still compiles.
 	GateSQL func(shard string) string
-	// PoisonEarly puts write intents, which announce a coming write in the cache, on the rows in guess. Those are the
-	// rows that a transaction on shard is likely to report as changed. The caller then calls commit in place of
-	// Rows.CommitSQL. It calls lift afterwards, or instead, to remove the intents that no commit has taken over. If
-	// PoisonEarly is nil, a commit of cached rows takes one more round trip.
+	// PoisonEarly flags cache entries as about to be written, which a commit must otherwise do in a round trip of its
+	// own. guess names the rows that a transaction on shard is likely to change. The caller then calls commit in place
+	// of Rows.CommitSQL. It calls lift afterwards, or instead, to remove the flags that no commit has taken over.
+	// PoisonEarly may be nil.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit txn.EarlyCommit, lift func())
-	// ReadCatalogs runs a query of a shard's system catalogs, and returns its one bytea value, as
-	// origin.Fleet.ReadCatalogs does. If it is nil, migrations are not reviewed, the shards' lock waits are not read,
-	// and no sequence counts as having separate values on each shard.
+	// ReadCatalogs runs a query of a shard's system catalogs in a session of the sidecar's own, and returns its one
+	// bytea value. If it is nil, DDL is not validated before its commit, and the detector of deadlocks across shards
+	// cannot see lock waits. Statements that need a sequence to give different values on each shard are then refused,
+	// since that cannot be checked.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	// FollowTables updates ringside's catalog for the tables that a migration has dropped or renamed. vacated maps
-	// their former names to their OIDs on the home shard. If FollowTables is nil, an administrator must update the
-	// catalog.
+	// FollowTables updates the topology's records of the tables that a migration has dropped or renamed. vacated maps
+	// their former names to their OIDs on the home shard, the shard that has the unsharded tables. If FollowTables is
+	// nil, an administrator must update the records.
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
-	// Fingerprints returns a text for each keyspace's table on a shard, by the table's name, which changes whenever a
-	// migration may change how its rows read (origin.Fleet.Fingerprints). If it is nil, DDL flushes the cached rows
-	// only of the tables that it locks in a transaction.
+	// Fingerprints returns, by table name, a fingerprint of the definition on a shard of each table whose rows are
+	// cached. The sidecar compares them before and after DDL, and flushes the cached rows of the tables that differ. If
+	// it is nil, DDL flushes the cached rows only of the tables that it locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
-	// Broadcast gives a message to Server.Receive on all sidecars, this one included, and waits for those that answer.
-	// Nil means that there is no other sidecar.
+	// Broadcast gives a message about a migration to Server.Receive on all sidecars, this one included, and waits for
+	// those that answer. Nil means that there is no other sidecar.
 	Broadcast func(ctx context.Context, message []byte)
 	// AskAll gives a question to Server.Answer on all sidecars, this one included, and returns their answers. complete
 	// is true if all have answered. Nil means that there is no other sidecar.
@@ -137,27 +143,31 @@ type Deps struct {
 	// Down returns an error while a shard is known to be down, and otherwise nil. It never blocks. If Down is nil, only
 	// a statement's own failure tells of an outage.
 	Down func(shard string) error
-	// HomeCatalog is where one sidecar publishes the home shard's schema, so that the others learn of migrations. If it
-	// and Rank are nil, each sidecar polls the home shard itself.
+	// HomeCatalog is where one sidecar publishes the database schema, so that the others learn of migrations. The
+	// schema is read from the home shard, the shard that has the unsharded tables. If HomeCatalog and Rank are nil,
+	// each sidecar polls that shard itself.
 	HomeCatalog schemas.Board
-	// Rank returns this sidecar's position, from 0, among the sidecars that have a SQL port. That decides which of them
-	// publishes to HomeCatalog.
+	// Rank returns this sidecar's position, from 0, among the sidecars that have a SQL port. The first ones poll the
+	// database schema most often, and publish it for the others in HomeCatalog.
 	Rank func() int
 	// User looks up a user by name as of the last Reload, and reports whether there is one. New sets it, so callers
 	// need not. Any goroutine may call it.
 	User func(name string) (User, bool)
-	// Load counts the requests that statements make of the shards, by shard key. It may be nil.
+	// Load counts statements by the shard keys that they use, so that hot keys can be found and the shards balanced. It
+	// may be nil.
 	Load Load
 	// SlowLog takes the records of slow statements. It may be nil.
 	SlowLog SlowLog
 	// Descriptors is the budget from which clients borrow their file descriptors. If it is nil, only MaxClients limits
 	// the clients.
 	Descriptors Descriptors
-	// Suspect asks for ringside's catalog to be read again. It is called when a shard has contradicted the topology.
+	// Suspect asks the sidecar to reload the topology, its copy of the cluster's shards and tables. It is called when a
+	// shard's answer suggests that the copy is out of date.
 	Suspect func()
 	// Registerer takes the metrics of the SQL port. It may be nil.
 	Registerer prometheus.Registerer
-	Log        *slog.Logger
+	// Log takes the SQL port's log messages, such as those about failed logins and recovered panics.
+	Log *slog.Logger
 }
 
 // User is a role that clients log in as. The SQL port logs in to the shards as the same role.
@@ -185,17 +195,19 @@ type SlowLog interface {
 
 // Rows is what the SQL port needs of the row service, to invalidate the cached rows that a transaction changes.
 type Rows interface {
-	// PrepareSQL returns the statements to send to a shard before the COMMIT of a transaction that may have written.
-	// Their answers complete the report of the changed rows. altered says that the transaction has run DDL or DO.
+	// PrepareSQL returns the SQL to send to a shard just before the COMMIT of a transaction that may have written. That
+	// SQL fires the deferred triggers, limits the time until COMMIT, and names the tables whose changed rows the
+	// triggers may not have reported. altered says that the transaction has run DDL or DO.
 	PrepareSQL(shard string, altered bool) string
-	// CommitSQL commits tx on one shard, after the statements of PrepareSQL, and invalidates the cached rows that r
-	// reports. After an error that wraps shard.ErrOutcomeUnknown, tx may be committed.
+	// CommitSQL commits tx on one shard, and invalidates the cached copies of the rows that it has changed, which r
+	// lists. The statements of PrepareSQL must have run in tx. After an error that wraps shard.ErrOutcomeUnknown, tx
+	// may be committed.
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
 	// CommitBranches commits a transaction on several shards in two phases, and invalidates the cached rows that its
 	// branches, which are its parts on each shard, report as changed. each runs statements in the branches' sessions.
 	CommitBranches(ctx context.Context, branches []origin.Branch, each origin.ExecEach) error
-	// CommittedSQL invalidates the cached rows that r reports, for a transaction that has already committed on a shard
-	// without the statements of PrepareSQL.
+	// CommittedSQL invalidates the cached copies of the changed rows that r lists, and commits nothing. It is for a
+	// transaction that has already committed on shard, without the statements of PrepareSQL.
 	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
@@ -208,8 +220,9 @@ type Reader interface {
 
 // ResultReader is a Reader that can look up cached results too.
 type ResultReader interface {
-	// NewResultLink returns the link by which results are found and stored on the cache servers, one statement at a
-	// time. The link takes its question from lookup, puts the outcome there, and then calls done on the event loop.
+	// NewResultLink returns a Link, which finds and stores the results of SELECTs on the cache servers, one statement
+	// at a time. The Link reads from lookup which result is wanted, puts the outcome there, and then calls done on the
+	// event loop.
 	NewResultLink(lookup *resultcache.Lookup, done func()) resultcache.Link
 }
 
@@ -218,10 +231,12 @@ type ResultServices = results.Services
 
 // Shards is what the SQL port needs of *origin.Fleet.
 type Shards interface {
+	// Shards of package sqlpool has the method Clients, which gives access to the sessions for SQL clients on a shard.
 	sqlpool.Shards
+	// Shards of package schema has the methods that read a shard's system catalogs, and tell whether they have changed.
 	schema.Shards
-	// Confirmation returns the view lease of the named shard: the record of the cluster that the shard has last
-	// confirmed, and when it did so.
+	// Confirmation returns the named shard's latest answer about which version of the topology is in force there, with
+	// the time at which it was asked.
 	Confirmation(name string) *shard.Confirmation
 	// UserTypes lists the types of a shard's database that are not built in. Each shard has its own OIDs for them.
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
@@ -230,8 +245,9 @@ type Shards interface {
 // watchedShards adds the methods Down and InDoubt to Shards, as package txn needs. Shards is a released interface, so
 // it cannot gain them.
 type watchedShards struct {
+	// Shards is Deps.Shards, which supplies the shards' sessions and system catalogs.
 	Shards
-	// down is Deps.Down, and may be nil.
+	// down returns an error while a shard is known to be down, and otherwise nil. It is Deps.Down, and may be nil.
 	down func(shard string) error
 }
 

@@ -6,9 +6,9 @@ import (
 	"ringside/internal/movepause"
 )
 
-// pauseForMove puts in force on all event loops an order to pause transactions, which a move of rows or a migration has
-// sent. It returns the loops' combined report on their open transactions, as JSON. It waits for the loops, so it must
-// not run on one.
+// pauseForMove has all event loops hold back the transactions that o names, for a move of rows between shards or for a
+// migration. It returns a movepause.Envelope in JSON, which says whether any loop still has an open transaction that
+// the sender should wait for, or a paused one that may hold locks. It waits for the loops, so it must not run on one.
 func (all *engines) pauseForMove(o *movepause.Order) []byte {
 	reports, complete := gather(all, func(e *engine) movepause.Report { return e.txns.PauseForMove(o) })
 	answer := movepause.Envelope{Report: movepause.Report{Busy: !complete}}

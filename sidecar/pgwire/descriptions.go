@@ -44,13 +44,14 @@ var factsStatement = wire.Own(pgcatalog.PointFactsSQL)
 type descriptionKey struct {
 	// plan is the plan of the SELECT, which stands for its text without the literals.
 	plan *plan.Statement
-	// keyspace is the keyspace whose cached rows would answer the SELECT.
+	// keyspace is the configured mapping of Redis keys to a table, whose cached rows would answer the SELECT.
 	keyspace *keyspace.Keyspace
 	// shard is the name of the shard that is asked to describe the SELECT.
 	shard string
 	// user is the role that the client has logged in as.
 	user string
-	// settings stands for the client's settings that affect how a server parses the SELECT.
+	// settings is a cache key for the client's settings. It is equal for clients whose statements a server parses
+	// alike.
 	settings string
 	// declared is how many parameter types the client has declared in its Parse.
 	declared int
@@ -68,8 +69,8 @@ type description struct {
 	signature wire.Signature
 	// asked is when the shard was asked to describe the SELECT. The description's age counts from then.
 	asked time.Time
-	// epoch is the version of the shard's record of the cluster, as last confirmed when the shard was asked. The
-	// description is valid only while that version is current.
+	// epoch is the version of the topology that the shard had last confirmed when it was asked to describe the SELECT.
+	// The description is invalid once the shard confirms another version.
 	epoch uint64
 }
 
@@ -84,11 +85,11 @@ type descriptionEntry struct {
 }
 
 // freshness reports whether d, a shard's cached answer about a SELECT, may be used at the time now (valid), and whether
-// the shard should be asked again (due). epoch is the present version of the shard's view, which is its record of the
-// cluster.
+// the shard should be asked again (due). epoch is the version of the topology that the shard has last confirmed.
 //
-// A commit that alters a keyspace's table is acknowledged only when each sidecar has heard of a new view, or its view
-// lease has expired. So a description from before that commit is never used after the acknowledgement.
+// A commit that alters a table with cached rows is acknowledged only when each sidecar has heard of a new version, or
+// no longer relies on the old one (Config.ViewTTL). So a description from before that commit is never used after the
+// acknowledgement.
 func (d *description) freshness(epoch uint64, now time.Time) (valid, due bool) {
 	age := now.Sub(d.asked)
 	valid = d.Description != nil && d.epoch == epoch && age < descriptionLife
@@ -161,8 +162,9 @@ func (r *cachedRead) description(
 }
 
 // askDescription has a session on shard, with the client's role and settings, describe st without running it. by is st
-// parsed as a SELECT by the key of ks. If the shard rejects st, the result is a refusal and not an error, so that the
-// client gets the error from running the statement.
+// parsed as a SELECT of one row by its key, and ks says how the table's rows are cached. If the shard rejects st, there
+// is no error, and the description says that no cached row may answer. The client then gets the error from running the
+// statement.
 func (c *client) askDescription(
 	st *wire.Statement, by *syntax.Point, ks *keyspace.Keyspace, shard string,
 ) (description, error) {

@@ -46,9 +46,11 @@ type engine struct {
 	// observer adds each finished statement to the statistics, and passes the slow ones to the slow log.
 	observer *observer
 
-	// reader reads cached rows on this event loop. It is nil if Deps.NewReader is.
+	// reader reads rows by key on this event loop, from the cache or else from their shard. It is nil if Deps.NewReader
+	// is nil.
 	reader Reader
-	// hasher hashes the keys of cached rows to their vnodes.
+	// hasher hashes the key of a cached row to its vnode, the hash bucket that decides the row's cache server and
+	// shard.
 	hasher *ring.Hasher
 	// descriptions caches what the shards have said of the SELECTs that cached rows may answer: their columns, and
 	// whether the client's role may read them.

@@ -211,8 +211,8 @@ func (in *input) arrivedEnd(b *wire.Binding) (batchEnd, bool) {
 
 // peekBatchEnd reports whether the messages up to Sync just bind the unnamed portal and execute it once. If so, it has
 // decoded the Bind into b, and end describes what follows. If parsed is true, the present message m is the Parse of the
-// unnamed statement. Otherwise m is the Bind. peekBatchEnd consumes nothing. It may wait, which is safe for the reason
-// given at peekBind.
+// unnamed statement. Otherwise m is the Bind. peekBatchEnd consumes nothing. It may wait for the messages, which is
+// safe since a client can expect no answer before its Flush or Sync.
 func (in *input) peekBatchEnd(m wire.Message, parsed bool, b *wire.Binding) (end batchEnd, ok bool, err error) {
 	offset := 0
 	if parsed {

@@ -23,7 +23,10 @@ const maxRecalledStatements = 64
 
 // localSetter answers SET, RESET, SHOW and set_config for the worker w without taking a session, so that a request
 // whose reads all hit the cache needs none. It consumes no message and writes none until it has the answer.
-type localSetter struct{ w *worker }
+type localSetter struct {
+	// w is the worker whose statements are answered: the coroutine that reads the client's messages and answers them.
+	w *worker
+}
 
 // settingFormOf returns which settings st sets or shows, and the columns of its result. It returns nil if st does
 // anything else.
@@ -34,8 +37,9 @@ func settingFormOf(st *exec.Statement) *plan.SettingForm {
 	return cmp.Or(st.Plan.Locals, st.Plan.Session)
 }
 
-// applies reports whether st only sets or shows settings, and the client's state may allow an answer without a session.
-// It reports false unless the cluster caches results.
+// applies reports whether it is worth trying to answer st without a session. st must only set or show settings, and the
+// result cache must be in use. A setting for the transaction also needs a transaction block. Any other such statement
+// needs a client that has no session, and whose transaction has done nothing yet.
 func (l localSetter) applies(st *exec.Statement) bool {
 	c := l.w.c
 	switch {
@@ -62,9 +66,9 @@ func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, argumen
 	return all[0], nil
 }
 
-// recall applies statements that set or show the session's settings, by what a server has answered to them before
-// (txn.Client.Recall). It returns the result values of each statement. It returns nil if a server has to run them, as
-// when set_config may be a user's function.
+// recall applies statements that set or show the session's settings to the sidecar's record of those settings, by the
+// cached answers that a server has given to such statements. It returns the result values of each statement. It returns
+// nil if they have to run in the transaction's own session, as when set_config may be a user's function.
 func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) ([][]string, error) {
 	calls := func(st *exec.Statement) bool { return st.Plan.Calls("set_config") }
 	if slices.ContainsFunc(statements, calls) && !l.w.results.read.KnowsSetConfig(l.w.c.Client) {
@@ -73,9 +77,9 @@ func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) 
 	return l.w.c.Recall(params, statements...)
 }
 
-// holdBack defers st, which makes settings for the transaction only, until the transaction takes a session. It returns
-// the values that a server would give those settings. If st cannot be deferred, holdBack returns nil, and notes in
-// w.Locals which settings st will make when it is sent.
+// holdBack queues st, a SET LOCAL or its equivalent by set_config, to be sent when the transaction takes a session. It
+// returns the values that a server would give those settings. If st cannot be queued, holdBack returns nil, and notes
+// in the worker's Locals which settings st will make when the caller sends it.
 func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	w := l.w
 	locals := w.c.LocalsOf(st, params)

@@ -43,8 +43,8 @@ type observer struct {
 		hash uint64
 		// shape has the statistics of the statements whose text has that hash. It is nil while this element is unused.
 		shape *sqlstats.Shape
-		// form is the entry of table that keeps the query's text in a way that can be routed again, with the search
-		// path that the query last had. It may be nil.
+		// form counts the query under its whole text, with stand-ins for the values, and under the search path that it
+		// last had. That is enough to work out later which shards the query needs. form may be nil.
 		form *sqlstats.Form
 	}
 	// seed is the seed of the hashes in recent.
@@ -67,9 +67,10 @@ func newObserver(loop *evloop.Loop, counts *sqlstats.Statements, slowLog SlowLog
 	return o
 }
 
-// shapeOf returns the entries of the table under which st is counted. The shape stands for its text without the
-// literals, and is nil for an empty statement. The form keeps that text in a way that can be routed again, and is nil
-// unless st is routed to shards. A nil st stands for the Execute of a cursor. path is the client's search path.
+// shapeOf returns the two entries of the statistics under which st is counted. The Shape is for its text without the
+// literals, and is nil for an empty statement. The Form is for its whole text with stand-ins for the values, under the
+// client's search path, which is path. That is enough to work out later which shards st needs. The Form is nil unless
+// st is routed to shards. A nil st stands for the Execute of a cursor.
 func (o *observer) shapeOf(st *exec.Statement, path []string) (*sqlstats.Shape, *sqlstats.Form) {
 	switch {
 	case st == nil:

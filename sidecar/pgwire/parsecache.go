@@ -40,8 +40,8 @@ func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement
 }
 
 // knownDescription returns the ParameterDescription and RowDescription of st, if they are known without a session, and
-// otherwise nil. keeps is true if the result cache lacks them and is waiting to store them. The caller must then call
-// parseAndKeep.
+// otherwise nil. name is the client's name for st. keeps is true if the result cache lacks them and expects the caller
+// to supply them. The caller must then call parseAndKeep, which gets them from a session and stores them.
 func (w *worker) knownDescription(name []byte, st *exec.Statement) (description []byte, keeps bool, err error) {
 	if !st.Is(plan.Query) || !w.c.KnowsLiteralRules() {
 		return nil, false, nil

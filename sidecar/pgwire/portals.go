@@ -12,8 +12,9 @@ type portals struct {
 	unnamed portal
 	// named has all other portals, by name.
 	named map[string]portal
-	// used is true once any message of the transaction has looked up or changed a portal. A retry from a later point
-	// could not restore such a portal.
+	// used is true once any message of the transaction has looked up or changed a portal. Outside a transaction block,
+	// a Flush then does not end the transaction, and the messages after it cannot be retried, since that would lose the
+	// portal.
 	used bool
 }
 
@@ -33,8 +34,9 @@ type portal struct {
 	// of unique keys on other shards requires that. They are nil unless the query needs that check and runs in one
 	// session.
 	arguments []byte
-	// homeOwnsAll is true if the query's rows need no unique check on other shards only because the home shard owns all
-	// rows. The shard must confirm that after the statement.
+	// homeOwnsAll is true if the rows that the query writes are not checked for duplicate unique keys on other shards,
+	// only because the sidecar's topology has all rows on one shard, the home shard. That shard must confirm after the
+	// statement that this still holds.
 	homeOwnsAll bool
 	// shard is the name of the shard whose session has the portal. It is empty if no session has it.
 	shard string
@@ -50,8 +52,9 @@ type portal struct {
 	// the transaction's sessions, as from the cache. No session has such a portal, so one must bind it with these if it
 	// is needed. They are nil for any other portal.
 	servedArguments []byte
-	// firstRows identifies the rows that the sidecar has given without a session, if a row limit made them only the
-	// first ones. Otherwise it is nil.
+	// firstRows has the count and the hash of the rows that the client was given from the cache, if the row limit of
+	// its Execute has suspended the portal. Otherwise it is nil. If the client asks for more, a session runs the
+	// statement, and its first rows must match these.
 	firstRows *servedRows
 	// localsCount is how many settings the transaction had made for itself, as with SET LOCAL, when the portal's first
 	// rows were given without a session. The remaining rows can be fetched only if it has made none since.
@@ -85,8 +88,8 @@ func (p *portals) set(name []byte, to portal) {
 	}
 }
 
-// dropUnnamed deletes the unnamed portal, and ends its run on several shards if it has one. Unlike set, it leaves
-// p.used as it is.
+// dropUnnamed deletes the unnamed portal, and ends its run on several shards if it has one. That does not count as a
+// use of portals (p.used), so it does not rule out a retry.
 func (p *portals) dropUnnamed() {
 	if x := p.unnamed.execution; x != nil {
 		x.Close()
