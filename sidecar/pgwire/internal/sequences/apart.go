@@ -27,9 +27,10 @@ type Apart map[string]apartness
 type apartness struct {
 	// apart is true if the shards' copies of the sequence give different values.
 	apart bool
-	// shards is the number of shards that were asked. The answer is void once the topology has another number.
+	// shards is the number of shards that were asked whether their copies of the sequence give different values. They
+	// are asked again once the topology has another number of shards.
 	shards int
-	// until is when the answer expires.
+	// until is when the shards must be asked again whether their copies of the sequence give different values.
 	until time.Time
 }
 
@@ -37,7 +38,8 @@ type apartness struct {
 // nil, no sequence counts as set apart.
 type ReadCatalogs func(shard, sql string) ([]byte, error)
 
-// Require returns a refusal with SQLSTATE 0A000 unless the sequence that each of needs uses is set apart. It asks the
+// Require returns an error with SQLSTATE 0A000 unless the shards' copies of each needed sequence give different values.
+// Each of needs is a trigger, default or function that may call nextval on its own shard's copy. Require asks the
 // shards of t through read if it has no recent answer.
 func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Time, read ReadCatalogs) error {
 	for _, need := range needs {

@@ -38,8 +38,9 @@ func (q *Client) ReplaceCalls(text []byte, backslashes bool) []byte {
 }
 
 // EvaluateCalls returns text with its calls of currval and lastval replaced by constants, so that the statement can run
-// on any shard. It computes them in the session home, which takes a round trip. It refuses a call whose value the
-// statement itself may change, according to draws. backslashes is as for ReplaceCalls. Call EvaluateCalls after Gather.
+// on any shard. It computes them in home, the client's session on the home shard, which takes a round trip. It refuses
+// a call whose value the statement itself may change, by allocating from the sequences in draws. backslashes is true if
+// backslashes are escapes in string literals. Call EvaluateCalls after Gather.
 func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, draws *bind.Draws) ([]byte, error) {
 	calls, expressions := q.callsOf(text, backslashes)
 	if err := evaluateCalls(home, text, calls, expressions, draws); err != nil {

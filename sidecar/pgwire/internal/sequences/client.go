@@ -15,8 +15,8 @@ type IDs interface {
 	// Begin returns as many of the requested ids as the sidecar has in stock from earlier allocations of the sequence.
 	// It does not wait.
 	Begin(ids.Request) []int64
-	// Complete appends the missing ids to values, the result of Begin, from one of the sidecar's own sessions. After an
-	// error it returns the ids so far.
+	// Complete appends to values the ids that they still lack for r, and allocates those in one of the sidecar's own
+	// sessions. values is the result of Begin. After an error it returns the ids so far.
 	Complete(ctx context.Context, r ids.Request, values []int64) ([]int64, error)
 	// CompleteBy appends the missing ids to values by calling draw, which returns the sequence's next n values. It
 	// keeps no values in stock for later requests.
@@ -24,8 +24,8 @@ type IDs interface {
 	// MarkDrawn keeps the sequence's values up to id, which the caller has allocated by itself, from being given out
 	// again after a failover.
 	MarkDrawn(ctx context.Context, sequence uint32, id int64) error
-	// Check returns nil if the caller may call nextval by itself, in a session on the home shard that it has already
-	// opened.
+	// Check returns an error if the home shard's sequences could repeat ids, as after a failover until they have been
+	// advanced. After nil the caller may call nextval in a session that it had opened there before the check.
 	Check(context.Context) error
 }
 
@@ -51,7 +51,7 @@ func New(runner *task.Runner, source IDs, queryWait time.Duration) *Shared {
 // Client is the state of one client's use of sequences. Only the client's task calls its methods. It must not be copied
 // once it is in use.
 type Client struct {
-	// shared is the state of the client's event loop.
+	// shared holds the source of ids, the timeout and the task runner that all clients of the event loop use.
 	shared *Shared
 	// task is the client's task, which waits while ids or the values for currval and lastval are fetched.
 	task *task.Task
@@ -68,6 +68,7 @@ type Client struct {
 	// batch.
 	batchAt uint64
 
+	// transaction records what the client's current transaction has done with sequences.
 	transaction
 }
 
@@ -79,7 +80,8 @@ type transaction struct {
 	// a cursor WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that
 	// the client has so far.
 	mayAllocateLate bool
-	// running is the statement most recently passed to Follow or Resume. It is nil for a cursor.
+	// running is the client's statement that was most recently sent or continued, or nil for a cursor. Resume tells by
+	// it whether another statement has run between two executions of a portal.
 	running *exec.Statement
 	// portalSessions lists the sessions in which the transaction has opened a portal or a cursor that may call nextval
 	// when it continues.

@@ -13,22 +13,24 @@ import (
 
 // Statement describes a statement that is about to be sent, for Client.Follow.
 type Statement struct {
+	// Statement is the client's statement, with its text and its plan.
 	*exec.Statement
-	// Method is how the sidecar executes the statement. plan.NoMethod means that one session runs it as it is.
+	// Method is how the statement runs on several shards, such as split by the shard keys of its rows. plan.NoMethod
+	// means that one session runs it as it is.
 	Method plan.Method
 	// Draws lists the sequences from which the statement may allocate, as DrawsOf returns them. It may be nil.
 	Draws *bind.Draws
 	// OnHome is true if the statement's session is on the home shard.
 	OnHome bool
-	// Unbound is true if the schema may not tell what the statement's names refer to, after DDL or a change of the
-	// search path.
+	// Unbound is true if the sidecar's copy of the system catalogs may be wrong about what the statement's names refer
+	// to, because the transaction has run DDL or changed the search path.
 	Unbound bool
 	// Portal is true if the statement is bound to a portal, between whose executions other statements may run.
 	Portal bool
 	// Written names the tables that the statement writes, as schema.table (see plan.Reach).
 	Written []string
-	// Schema is the schema that tells which triggers the written tables have. It is no newer than the one by which the
-	// statement was routed, and may be nil.
+	// Schema is the sidecar's copy of the system catalogs, which tells the triggers of the written tables. It is no
+	// newer than the copy by which the statement was routed, and may be nil.
 	Schema *bind.Schema
 }
 
@@ -56,8 +58,10 @@ func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect
 }
 
 // Follow records which sequences st may advance, so that currval and lastval stay right. Call it before sending each
-// statement to s. It may first send s statements that read and clear outdated values of those functions. It refuses
-// code that might catch the error which they raise for a value that s lacks.
+// statement to s. It may first send s statements that read and clear outdated values of those functions.
+//
+// If s lacks the client's latest values, currval and lastval fail inside functions and triggers. Follow refuses a
+// statement whose functions or triggers might catch that error, and so hide it.
 func (q *Client) Follow(s *Session, st Statement) error {
 	draws := st.Draws
 	effects := st.Plan.Effects

@@ -18,9 +18,9 @@ import (
 var nextValuesStatement = wire.Own(`select pg_catalog.nextval($1::pg_catalog.oid)
 from pg_catalog.generate_series(1, $2::pg_catalog.int4)`)
 
-// BeginStatement starts a new statement, and records all sequences from which it may allocate. They decide whether an
-// id from the sidecar is certain to be the client's lastval. Follow calls it. Call it directly to allocate a
-// statement's ids before Follow.
+// BeginStatement starts a new statement, and records all sequences from which it may allocate. An id that the sidecar
+// allocates is certain to be the client's lastval only if the statement uses no other sequence. Follow calls
+// BeginStatement. Call it directly to allocate a statement's ids before Follow.
 func (q *Client) BeginStatement(statement *bind.Draws) {
 	q.values.endWrites()
 	q.statementDraws = statement
@@ -78,9 +78,9 @@ func (q *Client) AllocateIn(home *Session, r ids.Request, values []int64) ([]int
 	return values, err
 }
 
-// Check waits until it is safe to call nextval in s, a client's session on the home shard of a cluster with several
-// shards. If the server has a new incarnation, as after a failover, its sequences must be raised first. One check for
-// each session is enough, since the next incarnation ends the session.
+// Check returns nil if it is safe to call nextval in s, a client's session on the home shard of a cluster with several
+// shards. After a failover it fails until the server's sequences have been advanced past the ids already given out. It
+// asks the server only until the first success for each session, since the next failover ends the session.
 func (q *Client) Check(s *Session) (err error) {
 	if s.checked {
 		return nil

@@ -24,13 +24,13 @@ type lastValues struct {
 	last lastValue
 	// lastSequence is the OID of the sequence that the value for lastval came from, or 0 if that is not known.
 	lastSequence uint32
-	// lostAt is the clock when the client last allocated unknown values from unknown sequences, or 0 if it never has.
-	// All earlier values count as unknown.
+	// lostAt is the client's logical time when it may last have allocated from sequences that the sidecar cannot name,
+	// or 0 if it never has. All earlier values for currval and lastval count as unknown.
 	lostAt uint64
 	// setAt is the client's logical time when the client may last have called setval, or 0 if it never has.
 	setAt uint64
-	// written lists the tables that the client's earlier statements have written, oldest first. A trigger on them that
-	// the sidecar did not know may have allocated.
+	// written lists the tables that the client's earlier statements have written, oldest first. currval and lastval
+	// check them for triggers that the sidecar did not know, since those may have called nextval unnoticed.
 	written []writtenTable
 	// writing lists the tables that the current statement writes. endWrites moves them to written.
 	writing []writtenTable

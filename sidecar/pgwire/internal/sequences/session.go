@@ -47,10 +47,13 @@ type Pooled interface {
 
 // Session tracks which client has last values in one pooled session. It must not be copied once it is in use.
 type Session struct {
+	// Backend is the session's connection to its shard.
 	*backend.Backend
-	// shared is the state of the session's event loop.
+	// shared holds what all sessions of the event loop use: the task runner, and the users whose values for currval and
+	// lastval cannot be read.
 	shared *Shared
-	// pooled is the pool's record of this session.
+	// pooled lets this package mark the session as needing a reset, and have its values for currval and lastval read
+	// while it is idle in the pool.
 	pooled Pooled
 	// user is the role that the session has logged in as.
 	user string
@@ -60,8 +63,8 @@ type Session struct {
 	// values stands for the values for currval and lastval that a client has in this session. It is nil if the session
 	// has none that a client may ask for.
 	values *sessionValues
-	// reading is the range of messages that the last ReadValues has sent, without until itself. NoteError recognizes
-	// their errors by it.
+	// reading is the range of message numbers, without until itself, of the last query that reads the session's values
+	// for currval and lastval. NoteError recognizes that query's errors by it.
 	reading struct{ from, until backend.Position }
 }
 
@@ -102,7 +105,8 @@ type sessionValues struct {
 type sentStatement struct {
 	// answer receives the statement's rows. It is nil if no statement was sent.
 	answer *backend.Answer
-	// until is the position that follows the statement's last message in the session.
+	// until is the sequence number of the session's first message after the statement. The statement has ended once the
+	// server has answered all messages before that number.
 	until backend.Position
 }
 
@@ -217,8 +221,9 @@ type collector struct {
 	done func()
 }
 
-// Wake is called after each answer of the session, and when the session ends. Once no answer is outstanding, it gives
-// the session up and calls done.
+// Wake ends the reading of the session's values for currval and lastval, if no answer is outstanding: it detaches the
+// collector from the session, closes the session if it cannot be reused, and calls done. It is called after each answer
+// of the session, and when the session ends.
 func (c *collector) Wake() {
 	if s := c.session; !s.Busy() {
 		c.timer.Stop()
@@ -329,8 +334,8 @@ func (q *Client) hasValuesElsewhere(s *Session) bool {
 	return !q.values.empty() || slices.ContainsFunc(q.pending, func(v *sessionValues) bool { return v != s.values })
 }
 
-// discard forgets the client's values for currval and lastval. It keeps tracking except, whose session is about to run
-// the client's own DISCARD. except may be nil.
+// discard forgets the client's values for currval and lastval, in the sidecar and in all sessions but one. except is
+// the record of the values in that session, which is about to run the client's own DISCARD. It may be nil.
 func (q *Client) discard(except *sessionValues) {
 	q.values = lastValues{clock: q.values.clock}
 	q.pending = slices.DeleteFunc(q.pending, func(v *sessionValues) bool {

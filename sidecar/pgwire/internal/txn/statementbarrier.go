@@ -9,24 +9,25 @@ import (
 	"ringside/sidecar/pgwire/internal/backend"
 )
 
-// statementBarrier keeps commits on several shards out while one statement under READ COMMITTED takes its snapshots. It
-// implements exec.Barrier.
+// statementBarrier blocks other transactions' multi-shard commits while one statement under READ COMMITTED takes its
+// snapshots on several shards. It implements exec.Barrier.
 type statementBarrier struct {
-	// readBarrier takes and releases, in the statement's sessions, the lock that keeps commits on several shards out.
+	// readBarrier takes and releases, in the statement's sessions, the lock that blocks multi-shard commits.
 	*readBarrier
-	// bound maps each session that has been sent the statement's Bind to the position after that Bind. The session has
-	// its snapshot once the answers have reached that position.
+	// bound maps each session that has been sent the statement's Bind to the sequence number of its next message. The
+	// session has its snapshot once the server has answered all messages before that number.
 	bound map[*Session]backend.Position
-	// timer fails the statement, by expire, when it has kept commits on several shards out for too long.
+	// timer calls expire, which fails a statement that has blocked multi-shard commits for too long.
 	timer *evloop.Timer
 }
 
-// NeedsBarrier reports whether a statement that reads several shards must keep commits out while it takes its
-// snapshots. It must if consistent reads are on, and the transaction has no common snapshot.
+// NeedsBarrier reports whether a statement that reads several shards must block multi-shard commits while it takes its
+// snapshots, so that it sees each such commit on all shards or on none. It must if ConsistentReads is on, unless the
+// transaction already uses snapshots that were taken on all shards together.
 func (e executor) NeedsBarrier() bool { return e.tx.m.cfg.ConsistentReads && !e.tx.snapshot.fixed }
 
-// CloseBarrier waits until no commit on several shards is under way on the shards of the sessions, and keeps further
-// ones out. The caller must call End on the result.
+// CloseBarrier takes, in each of the sessions, the lock that blocks multi-shard commits on its shard, and returns when
+// no such commit is under way there. The caller must call End on the result, which releases the locks.
 func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	tx := e.tx
 	if err := needsFormat3(tx.m.topology()); err != nil {
@@ -59,17 +60,19 @@ func (b *statementBarrier) Bound(on exec.Session) {
 	s.Flush()
 }
 
-// Open lets the commits on a session's shard go on, once the server has run what it was sent. It does not wait.
+// Open sends a session the request to release the lock that blocks multi-shard commits on its shard. Call it after
+// sending the messages that take the statement's snapshot there. It does not wait.
 func (b *statementBarrier) Open(on exec.Session) { b.open(on.(*Session)) }
 
-// End stops the timer, and lets commits go on wherever the statement still keeps them out. It may wait for the servers.
+// End releases the lock that blocks multi-shard commits, in each session that still holds it, and stops the timer that
+// limits how long it is held. It may wait for the servers.
 func (b *statementBarrier) End() {
 	b.timer.Stop()
 	b.openAll()
 }
 
-// expire fails the statement if a session has still not answered its Bind, so that commits are kept out no longer. The
-// event loop calls it when the timer fires.
+// expire fails the statement if a session has still not answered its Bind, and so may lack its snapshot. The event loop
+// calls it once the statement has blocked multi-shard commits for the longest time allowed.
 func (b *statementBarrier) expire() {
 	for _, s := range b.sessions {
 		if after, bound := b.bound[s]; s.client == b.c && s.Lost() == nil && (!bound || s.Answering() < after) {

@@ -119,16 +119,18 @@ type watchdog struct {
 
 	// current are the timeouts in the present transaction, as last read. They are zero between transactions.
 	current timeouts
-	// named is true for each timeout that a statement of the present transaction has set.
+	// named is true for each of the idle and transaction timeouts in timeoutNames that a statement of the present
+	// transaction has set.
 	named [len(timeoutNames)]bool
 	// stale is true if the transaction may have changed a timeout since the field current was last read from a session.
 	stale bool
 	// deadline is when the present transaction exceeds its transaction_timeout. It is zero if there is no limit.
 	deadline time.Time
 
-	// timer is the pending call of tick, or nil if there is none.
+	// timer is the pending call of tick, which enforces transaction_timeout and keeps the servers from ending the
+	// client's sessions as idle. It is nil if no call is pending.
 	timer *evloop.Timer
-	// due is when the timer fires.
+	// due is when the timer next fires, to check transaction_timeout and to restart the servers' idle timers.
 	due time.Time
 }
 
@@ -198,8 +200,8 @@ func (w *watchdog) ask(s *Session) (answers [len(timeoutNames)]*backend.Answer) 
 	return answers
 }
 
-// take stores the transaction's timeouts from the answers that ask has returned, and adjusts the deadline and the
-// timer.
+// take stores the transaction's idle and transaction timeouts from answers, the results of the SHOW statements that ask
+// has sent. It then adjusts the deadline for transaction_timeout, and the timer.
 func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 	if !w.stale {
 		return
@@ -256,8 +258,8 @@ func (w *watchdog) arm() {
 	}
 }
 
-// tick disconnects a client whose transaction has passed its deadline, and restarts the servers' idle timers in those
-// of its sessions that were not used since the last tick. The event loop calls it when the timer fires.
+// tick disconnects a client whose transaction has exceeded transaction_timeout. It also restarts the servers' idle
+// timers in the client's sessions that were not used since the last tick. The event loop calls it when the timer fires.
 func (w *watchdog) tick() {
 	c := w.c
 	w.timer = nil
@@ -277,7 +279,8 @@ func (w *watchdog) tick() {
 	}
 }
 
-// stop cancels the timer, when the client is removed.
+// stop cancels the timer that enforces the client's transaction_timeout and keeps its sessions from timing out as idle.
+// Call it when the client is removed.
 func (w *watchdog) stop() {
 	if w.timer != nil {
 		w.timer.Stop()

@@ -27,7 +27,7 @@ var beginStatement = wire.Own("begin")
 // would not do again, so it can be rolled back and restarted on another shard. Once it is pinned, it takes a further
 // session for each further shard.
 type Transaction struct {
-	// m is the manager of the client's event loop.
+	// m holds what the clients of this event loop share, such as the session pools, the configuration and the plans.
 	m *Manager
 	// c is the client that runs the transaction.
 	c *Client
@@ -55,8 +55,8 @@ type Transaction struct {
 	current *Session
 	// others are the transaction's sessions on the other shards. They owe no answer between statements.
 	others []*Session
-	// onFallback is true if the current session is on another shard only in place of the home shard, which has the
-	// unsharded tables, and no statement has needed that shard.
+	// onFallback is true if the current session is on a substitute for the home shard (the one with the unsharded
+	// tables), as when that is down. It becomes false once a statement is routed to a particular shard.
 	onFallback bool
 	// pinned is true if the transaction has done something that a restart on another shard would lose, such as a write.
 	// It then keeps its sessions until it ends.
@@ -83,7 +83,8 @@ type Transaction struct {
 	// effects is the union of what the transaction's statements so far may have done, such as write, lock or change
 	// settings.
 	effects bind.Effects
-	// lastPlan is the plan of the most recent statement that SendPreamble has prepared a session for, or nil.
+	// lastPlan is the plan of the client's most recent statement that has passed Router.SendPreamble, the last step
+	// before it is sent to a shard. It is nil before the first such statement.
 	lastPlan *plan.Statement
 	// likelyTokens names the tokens that the last statement is expected to invalidate. A token is a version in the
 	// cache on which cached query results depend. The field is empty unless that statement is an autocommit write of
@@ -91,22 +92,24 @@ type Transaction struct {
 	likelyTokens string
 	// runsTriggers is true if a statement may have fired one of the application's triggers.
 	runsTriggers bool
-	// mayLeaveTraces is true if a statement may have called a function that leaves state in its session, although the
-	// field effects does not say so.
+	// mayLeaveTraces is true if a statement may have called a function whose effects the sidecar does not fully know.
+	// Such a function may change settings or other session state, so the sessions are reset before another client uses
+	// them.
 	mayLeaveTraces bool
-	// impure is true if some statement is not known to have only read tables or set known values. The transaction's
-	// later reads then bypass the result cache.
+	// impure is true if a statement may have done more than read tables and give settings values that the sidecar
+	// knows. The transaction's later reads then bypass the result cache.
 	impure bool
 	// modes are the isolation level and the access mode that the client has named for this transaction, by BEGIN or SET
 	// TRANSACTION.
 	modes plan.Modes
-	// snapshot is the common snapshot of all shards, for a transaction above READ COMMITTED.
+	// snapshot describes the snapshots that a REPEATABLE READ or SERIALIZABLE transaction has of its shards, and holds
+	// the sessions that have one but that no statement has needed yet. It is zero if there are none.
 	snapshot commonSnapshot
 	// visibility tracks where the transaction may have taken locks, and so which statements must first wait for other
 	// transactions' half-done two-phase commits.
 	visibility visibility
-	// ids has the allocated ids that the transaction has inserted without a check on the other shards. The commit
-	// confirms that they are unique.
+	// ids records the values from sequences that the transaction has inserted into unique columns without looking for
+	// duplicates on the other shards. The commit confirms that they are unique.
 	ids allocatedIDs
 	// readback has the queries that ask which settings and state the transaction has left in its session, with their
 	// answers.
@@ -130,10 +133,11 @@ type Transaction struct {
 	// routed records the statements that were routed so far, so that a migration can tell whether they use what it
 	// changes, and so whether to abort the transaction.
 	routed ddl.Routed
-	// audits has the audits of the transaction's statements, which ask a shard afterwards what server-side code has
-	// used.
+	// audits holds the checks that ask a shard, after a statement, which tables the statement's functions and triggers
+	// have used and whether they have run DDL.
 	audits ddl.Audits
-	// ack collects what the transaction's end must wait for before the client is told of the commit.
+	// ack collects the waits that must pass before the client is told of the commit. They last until no sidecar can
+	// serve an outdated cached copy of the changed rows.
 	ack commit.Acknowledgement
 }
 
@@ -165,9 +169,9 @@ func (tx *Transaction) Pin() {
 	tx.endPlainWrite()
 }
 
-// record adds st to the statements that each session of the transaction must replay. The current session, if there is
-// one, must have been sent st, or be sent it next. If there is no room for st, the transaction keeps its sessions until
-// it ends instead.
+// record adds st, such as a BEGIN, SET or SAVEPOINT, to the statements that each session of the transaction must
+// replay. The current session, if there is one, must have been sent st, or be sent it next. If that list has reached
+// its size limit, the transaction keeps its sessions until it ends instead.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
 	if !tx.replayed.add(st, arguments) {
 		tx.pinned = true
@@ -239,7 +243,8 @@ func (tx *Transaction) rollback() {
 }
 
 // Abort marks the client's transaction block as failed after an error, and frees the locks that were taken since its
-// last savepoint. The sessions stay for ROLLBACK TO SAVEPOINT, unless one of them could not serve that.
+// last savepoint. The transaction keeps its sessions, so that ROLLBACK TO SAVEPOINT can recover it. If a session is
+// lost or has left the block, or the locks cannot be freed, the whole transaction is rolled back instead.
 func (tx *Transaction) Abort() {
 	if tx.failed = true; tx.current == nil {
 		return
@@ -304,9 +309,9 @@ func (tx *Transaction) giveBack(s *Session) {
 	}
 }
 
-// end cleans up after the commit or rollback. It learns what the transaction has left in its sessions, gives them back,
-// and recycles tx, which is invalid afterwards. An error means that the client must not take the transaction for
-// acknowledged.
+// end cleans up after the commit or rollback. It reads the settings and other state that the transaction has left in
+// its sessions, gives the sessions back, and recycles tx, which is invalid afterwards. After an error the client must
+// not be told that the transaction has succeeded.
 func (tx *Transaction) end() (err error) {
 	m := tx.m
 	c := tx.c

@@ -52,7 +52,7 @@ type UniqueWatch struct {
 	// st is the statement whose rows are checked. It is nil if the check is of the rows that earlier statements have
 	// kept for deferrable constraints.
 	st *plan.Statement
-	// caller makes the check's calls to the shards.
+	// caller sends the shards the queries that look for conflicts with the statement's unique values.
 	caller uniqueCaller
 	// leftToCommit is true if the statement's unique values are checked on other shards only if the commit reports that
 	// they need it. The statement then has no savepoint.
@@ -90,11 +90,11 @@ type armedSession struct {
 	taken *backend.Answer
 }
 
-// Watch returns the watch that runs st and checks its rows against unique constraints on other shards. It returns nil
-// if the rows need no such check. Call it after SendPreamble.
+// Watch returns the UniqueWatch that runs st and checks its rows against unique constraints on other shards. It returns
+// nil if the rows need no such check. Call it after SendPreamble.
 //
-// alone is true if they need none only because the home shard owns all rows. ConfirmAlone must then follow the
-// statement.
+// alone is true if they need none only because the home shard owns all rows. The caller must then call
+// Session.ConfirmAlone after the statement, which makes the shard confirm that.
 func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, alone bool) {
 	c := r.c
 	tx := c.tx
@@ -131,12 +131,13 @@ func (r *Router) Watch(st *exec.Statement, p exec.Placement) (w *UniqueWatch, al
 	return &UniqueWatch{uniqueNeed: need, st: st.Plan, maySkip: tx.routed.Watched() && hasWord(st, "nothing")}, false
 }
 
-// ConfirmAlone sends a check that fails unless the shard still owns all rows. It follows a write that has skipped the
-// check of unique values on other shards for that reason. See unique.Scope.Alone.
+// ConfirmAlone sends a query that fails unless the session's shard still owns all rows of the cluster. Call it after a
+// write that has skipped the check of unique values on other shards because they own no rows. It does not wait.
 func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) }
 
-// Run runs the statement and checks its rows on the other shards. It withholds the answer until they have passed. If
-// another writer goes first, it undoes the statement and retries it.
+// Run runs the statement, and checks the unique values that it writes against the other shards. It withholds the answer
+// until they have passed. If a concurrent writer of a conflicting value has precedence, it undoes the statement, waits
+// for that writer, and retries.
 //
 // run sends the statement to s, or runs it on several shards if s is nil. Its argument is true for a retry. last is
 // true if the batch ends with the statement.
@@ -191,8 +192,9 @@ func (w *UniqueWatch) begin(final bool) {
 	}
 }
 
-// arm prepares s for the statement: it sets a savepoint, and has the shard note the written rows. It does nothing if w
-// is nil, if s is prepared already, or if no row needs a check.
+// arm prepares s for the check of the statement's unique values: it sets a savepoint for undoing the statement, unless
+// the check is put off until the commit, and has the shard record the rows that the statement writes. It does nothing
+// if w is nil, if s is prepared already, or if no row needs a check.
 func (w *UniqueWatch) arm(s *Session) {
 	if w == nil || w.armedOf(s) != nil || w.st != nil && !w.any() {
 		return
@@ -310,10 +312,11 @@ func (w *UniqueWatch) undo() error {
 	return settleAll(w.sessions())
 }
 
-// prepareRetry handles err, the error of an attempt. It returns nil if it has undone the statement for a retry, and
-// otherwise the error that ends the statement.
+// prepareRetry handles err, the error from one attempt to run the statement and check its unique values. It returns nil
+// if it has undone the statement for a retry, and otherwise the error that ends the statement.
 //
-// moves paces the retries after rows have moved. misdirected counts those of an upsert that went to the wrong shard.
+// moves paces the retries after rows have moved between shards. misdirected counts the retries of an upsert that went
+// to another shard than that of its conflicting row.
 func (w *UniqueWatch) prepareRetry(err error, moves *sqlerr.Retry, misdirected *int) error {
 	repeatable := w.retryable() && !w.leftToCommit
 	violation, _ := errors.AsType[*unique.Violation](err)
@@ -363,8 +366,9 @@ func (w *UniqueWatch) prepareRetry(err error, moves *sqlerr.Retry, misdirected *
 	return cmp.Or(w.undo(), err)
 }
 
-// restateWait turns err, the result of a wait for another writer, into the error for the client. If repeats is true the
-// statement is retried anyway, so a move of rows is no error.
+// restateWait turns err, the result of waiting for a concurrent writer of a conflicting unique value, into the error
+// for the client. A violation becomes PostgreSQL's error for it, and a move of rows between shards becomes a
+// serialization failure. If repeats is true the statement is retried anyway, so such a move gives nil.
 func (w *UniqueWatch) restateWait(err error, repeats bool) error {
 	if moved, ok := errors.AsType[*unique.MovedError](err); ok {
 		if repeats {
@@ -393,8 +397,8 @@ func (w *UniqueWatch) refuse(v *unique.Violation) error {
 	return cmp.Or[error](w.undo(), writeError(v, w.armed[0].maySee(v)))
 }
 
-// isLeftToCommit reports whether the commit has to tell if the statement's unique values need a check on other shards.
-// It reports false if w is nil.
+// isLeftToCommit reports whether the check of the statement's unique values on other shards is put off until the
+// commit, and runs only if the commit finds that the statement has written any. It reports false if w is nil.
 func (w *UniqueWatch) isLeftToCommit() bool { return w != nil && w.leftToCommit }
 
 // checkLeftRows checks a statement's unique values on the other shards, if that was put off until the commit, and gives
@@ -437,7 +441,8 @@ func (c watchedClient) Relay(s exec.Session, st *exec.Statement) error {
 	return c.c.front.Relay(s, st)
 }
 
-// AwaitRoom waits while the client does not read what it is sent.
+// AwaitRoom waits until the buffer of output for the client is no longer full. It fails if the client's request is
+// cancelled or the client disconnects.
 func (c watchedClient) AwaitRoom() error { return c.c.front.AwaitRoom() }
 
 // PollCopy returns the client's next message of a COPY, or nil if none has arrived yet.

@@ -47,15 +47,17 @@ func (m *Manager) uniques() *unique.Cluster {
 type uniqueCaller struct {
 	// tx is the transaction whose rows are checked.
 	tx *Transaction
-	// began is when the statement began. Its statement_timeout counts from then.
+	// began is when the statement whose unique values are checked began. Its statement_timeout counts from then.
 	began time.Time
 
-	// waitingSince is when the statement first waited for another writer. It is zero if it has not waited.
+	// waitingSince is when the statement first waited for a concurrent writer of a conflicting unique value. It is zero
+	// if it has not waited.
 	waitingSince time.Time
 	// deadline is when the client's lock_timeout or statement_timeout ends the wait for another writer. It is zero
 	// before the first wait, and if there is no limit.
 	deadline time.Time
-	// timeout is the error that the statement gets once the deadline has passed.
+	// timeout is the lock_timeout or statement_timeout error that the statement gets if it still waits for a
+	// conflicting writer at the deadline.
 	timeout error
 }
 
@@ -68,8 +70,8 @@ const (
 	probeWait = 5 * time.Second
 )
 
-// session returns the session of the transaction in which call must run, or nil if it runs in one of the sidecar's own
-// sessions.
+// session returns the client's session in which call, a query of the check of unique values across shards, must run. It
+// returns nil if the call is to run outside the transaction, in one of the sidecar's own sessions.
 func (c *uniqueCaller) session(call unique.Call) *Session {
 	s := c.tx.Other(call.Shard)
 	if current := c.tx.current; current != nil && current.Shard() == call.Shard {
@@ -82,7 +84,8 @@ func (c *uniqueCaller) session(call unique.Call) *Session {
 	return s
 }
 
-// Call runs all calls on their shards at the same time, and returns their encoded answers in the same order.
+// Call runs calls, the queries that check unique values across shards, on their shards at the same time. It returns
+// their encoded answers in the same order.
 func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 	inside := make([]*backend.Answer, len(calls))
 	var sessions []*Session
@@ -124,8 +127,10 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 	return answers, nil
 }
 
-// awaitAside waits for the lock that has blocked one of the calls in one of the sidecar's own sessions. Those are too
-// few for long waits. So it makes that call in a session that it borrows from the clients' pool, and rolls it back.
+// awaitAside waits for a conflicting writer's lock that has blocked one of the calls for too long to go on polling, if
+// that call runs outside the client's transaction. It waits by making the call in a session borrowed from the clients'
+// pool, which it then rolls back. The sidecar's own sessions, in which such calls usually run, are too few for long
+// waits.
 func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
 	i := slices.IndexFunc(calls, func(call unique.Call) bool { return c.lockLimit(call) > 0 && c.session(call) == nil })
 	if i < 0 {
@@ -140,8 +145,8 @@ func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
 	return withoutParameters(s.Settle())
 }
 
-// lockLimit returns how long call is to wait on the server for another writer's lock. It returns 0 if the call is only
-// to poll.
+// lockLimit returns how long call, a query of the check of unique values, may wait on the server for a conflicting
+// writer's lock. It returns 0 unless that lock has already blocked the call and the sidecar has polled for pollFor.
 func (c *uniqueCaller) lockLimit(call unique.Call) time.Duration {
 	now := c.tx.m.now()
 	switch {

@@ -29,12 +29,12 @@ type newIndexes struct {
 	tx *Transaction
 	// scope describes the shards, and the topology, across which the indexes must hold.
 	scope *unique.Scope
-	// caller makes the calls to the shards.
+	// caller sends the shards the queries that list the new indexes and search them for duplicates.
 	caller uniqueCaller
 }
 
-// newIndexes returns a checker for the transaction's new unique and exclusion indexes. It returns nil if no constraint
-// can cross shards.
+// newIndexes returns a checker that searches the transaction's new unique and exclusion indexes for rows that conflict
+// across shards. It returns nil if no constraint can cross shards.
 func (tx *Transaction) newIndexes() *newIndexes {
 	scope := tx.m.uniques().Scope(tx.m.topology())
 	if scope == nil || tx.current == nil || tx.schema == nil || !tx.schema.Sharded() {

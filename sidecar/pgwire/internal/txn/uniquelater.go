@@ -15,8 +15,9 @@ import (
 // setConstraintsTag is the command tag of SET CONSTRAINTS.
 const setConstraintsTag = "SET CONSTRAINTS"
 
-// ControlChecked runs a statement that is no query, as Control does. Around DDL and after SET CONSTRAINTS, it also runs
-// the checks of unique values across shards that the statement makes due.
+// ControlChecked runs a statement that is no query, such as BEGIN, COMMIT, SET or DDL, by Control. It also checks
+// unique values across shards: the pending ones before DDL, those of new indexes after DDL, and those that become due
+// after SET CONSTRAINTS.
 func (c *Client) ControlChecked(st *exec.Statement) error {
 	tx := c.Transaction()
 	defines := st.Is(plan.DDL)
@@ -59,9 +60,9 @@ func (tx *Transaction) checkUniqueAtCommit() error {
 	return tx.announceIndexes()
 }
 
-// checkKept checks, on the other shards, the rows that earlier statements have kept for deferrable unique constraints.
-// If final is true, all constraints are due. Otherwise only the immediate ones are, and the shards keep the rows for a
-// later check.
+// checkKept checks against the other shards the rows that earlier statements have written under deferrable unique
+// constraints, and that their shards have recorded for that purpose. If final is true, it checks all constraints.
+// Otherwise it checks only those that are now immediate, and the shards keep their records for a later check.
 func (tx *Transaction) checkKept(final bool) error {
 	keeps := func(s *Session) bool { return s.keepsRows }
 	if tx.current == nil || !keeps(tx.current) && !slices.ContainsFunc(tx.others, keeps) {

@@ -19,8 +19,8 @@ type uniqueNeed struct {
 	writes bind.UniqueWrites
 	// triggers is true if the statement may fire one of the application's triggers.
 	triggers bool
-	// hidden is true if the statement may write unique values that its text does not show, as by server-side code or
-	// the action of a foreign key.
+	// hidden is true if the statement may write unique values that its text does not show, as by a trigger, a function
+	// or the action of a foreign key.
 	hidden bool
 	// catches is true if the statement's server-side code may handle a violation in an EXCEPTION block.
 	catches bool
@@ -118,8 +118,9 @@ func (n *uniqueNeed) onlyAllocatedIDs() (all []unique.Drawn) {
 	return all
 }
 
-// argument returns the encoded argument of origin.WatchUniqueSQL. It names the indexes that the statement writes, and
-// those in which its new rows cannot conflict.
+// argument returns the encoded argument of origin.WatchUniqueSQL, which has a shard record the rows to which the
+// statement gives new unique values. It names the indexes that the statement writes, and those in which its new rows
+// cannot conflict.
 func (n *uniqueNeed) argument() []byte {
 	var written, fresh []string
 	for _, index := range slices.Concat(n.writes.Inserted, n.writes.Changed) {
@@ -140,8 +141,9 @@ func (n *uniqueNeed) argument() []byte {
 
 // The remaining methods implement exec.Uniques.
 
-// Filled records that all new rows of the running statement get the column's values from the sequence, or at random if
-// sequence is 0. values are some of the allocated ids. Such a column may spare the check on other shards.
+// Filled records that all new rows of the running statement get the column's values from the sequence with the given
+// OID, or at random if sequence is 0. values are ids that were allocated for the column, of which it keeps the lowest.
+// A unique index on such a column may need no search for duplicates on other shards.
 func (e executor) Filled(column string, sequence uint32, values []int64) {
 	w := e.tx.c.batch.watch
 	if w == nil {

@@ -14,8 +14,9 @@ import (
 //  3. A's next statement misses the result cache, and runs in that session.
 //  4. Its result is stored under A's former role, and B gets it.
 
-// mayCallUnseen reports whether st, the statement routed last, may call a function that does more than the router has
-// recorded. That includes a function that the sidecar's copy of the system catalogs shows as harmless.
+// mayCallUnseen reports whether st, the statement routed last, may call a function whose effects, such as a changed
+// setting, the sidecar does not fully know. That includes a function that the sidecar's copy of the system catalogs
+// shows as harmless, since it may have been replaced.
 func (r *Router) mayCallUnseen(st *exec.Statement) bool {
 	return r.route.Effects != st.Plan.Effects || r.route.HidesCalls || r.route.CallsIndirectly
 }

@@ -47,15 +47,17 @@ type visibility struct {
 	locked lockedShards
 	// earlier has the shards on which the statements before the last one may have taken locks.
 	earlier lockedShards
-	// inBatch is true if a statement of the present batch may take locks.
+	// inBatch is true if a statement of the present batch, the messages that one ReadyForQuery answers, may take locks.
 	inBatch bool
-	// chosen is the session that Router.Choose has returned for the last statement.
+	// chosen is the session to which the last statement was routed, or the first one if it runs on several shards.
+	// Whether that session must wait for half-done two-phase commits has already been decided for the statement.
 	chosen *Session
 	// awaited is the session that has already been sent the statement that waits for half-done two-phase commits on its
 	// shard, if no other session has run a statement since. Otherwise it is nil.
 	awaited *Session
-	// lockPending is true if the last statement follows one in a pipeline that may still wait for its lock. No other
-	// shard may be sent the wait for half-done two-phase commits before that one has ended.
+	// lockPending is true if an earlier statement of the pipeline was unanswered, and perhaps waiting for a lock, when
+	// the last statement was routed. Nothing may go to other shards until it has ended, or their wait for the lock
+	// holder's half-done two-phase commit could come too early.
 	lockPending bool
 }
 
@@ -71,7 +73,8 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 	}
 }
 
-// spread records that the last statement goes to all shards after all, and so may take its locks on several.
+// spread records that the last statement, which has missed its row on the shard that it tried first, now goes to all
+// shards. If the transaction may hold any lock, it then counts as holding locks on several shards.
 func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
 
 // mustWait reports whether the last statement must first wait for other transactions' half-done two-phase commits on

@@ -72,8 +72,9 @@ func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, 
 	return &filled, nil
 }
 
-// directInsert analyzes an INSERT whose rows may go to one shard and lack only their ids, for WithIDs. The result says
-// which ids the rows lack, and builds the statement that has them. It is nil if st is no such INSERT.
+// directInsert analyzes, for WithIDs, an INSERT whose rows may all go to one shard once they have their ids, the values
+// of their columns that come from sequences. The result says which ids the rows lack, and builds the statement that has
+// them. It is nil if st is no such INSERT.
 func (r *Router) directInsert(st *exec.Statement, b *wire.Binding) (*insert.Direct, error) {
 	c := r.c
 	t := c.m.topology()

@@ -47,7 +47,8 @@ type yielder struct {
 	c *Client
 	// sessions are the sessions in which the statement takes its locks.
 	sessions []*Session
-	// yielded has the other transactions' waits for the statement that it has already been undone for.
+	// yielded lists the lock waits of other transactions for whose sake the statement has already been undone. It is
+	// not undone twice for the same wait.
 	yielded []deadlock.Edge
 	// locks are the table locks that each attempt takes before the statement: those that it is known to need, and then
 	// those that it has waited for.
@@ -57,16 +58,17 @@ type yielder struct {
 	asked bool
 	// pause holds back the new transactions of all sidecars while the statement is retried.
 	pause movepause.Pause
-	// planned is how many of the locks, counted from the first, were known in advance. These must precede the
-	// statement, since it may rewrite a table (ddl/locks.go).
+	// planned is how many entries at the start of the field locks were known before the first attempt. They must be
+	// held on all shards before the statement runs, since it may rewrite a table (ddl/locks.go).
 	planned int
-	// final is true if the statement has begun without a lock that had to precede it, and so is not retried.
+	// final is true if the statement must not be undone and retried, because the role was not allowed to take one of
+	// the table locks that had to be held on all shards before the statement began.
 	final bool
 }
 
-// runYielding runs a statement that locks tables on several shards. Whenever a lock cycle interrupts the statement, it
-// undoes and retries it. run sends the statement to the sessions and settles them. Each attempt first takes the locks
-// in all sessions.
+// runYielding runs a statement that locks tables on several shards. Whenever a cycle of lock waits across shards
+// interrupts the statement, it undoes and retries it. Each attempt takes the locks in all sessions, and then calls run,
+// which sends the statement to the sessions and waits for their answers.
 func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
 	y := &yielder{c: c, sessions: sessions, locks: locks, planned: len(locks)}
 	defer y.endPause()
@@ -143,9 +145,9 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 	return false, err
 }
 
-// acceptCycle reports whether undoing the statement may break the lock cycle, and if so records that the statement is
-// to be undone and retried. A wait that has outlasted an earlier undo is for a lock of an earlier statement. Such a
-// cycle is a deadlock on a single server too.
+// acceptCycle reports whether undoing the statement may break a cycle of lock waits, and if so records that the
+// statement is to be undone and retried. It reports false if the other transaction's wait has outlasted an earlier
+// undo. That wait is for a lock of an earlier statement, so the cycle would be a deadlock on a single server too.
 func (y *yielder) acceptCycle(cycle *deadlock.Cycle) bool {
 	own := cycle.Waits[0]
 	other := cycle.Waits[len(cycle.Waits)-1]
