@@ -18,8 +18,9 @@ type Config struct {
 	// VerifyRate is the most hits per second that a Cache also runs on the shards, to compare the answers. Zero turns
 	// that off.
 	VerifyRate int
-	// ConsistentReads is true if this sidecar's statements never see half of a transaction. Its results then get other
-	// keys than those of sidecars whose statements may.
+	// ConsistentReads is true if a statement that this sidecar runs on several shards never sees a transaction as
+	// committed on only some of them. Its results then get other cache keys than those of sidecars without that
+	// guarantee.
 	ConsistentReads bool
 }
 
@@ -28,12 +29,14 @@ type Services struct {
 	// Shards could read the shards' system catalogs, but is not used: the type Catalogs reads them through the
 	// sidecar's watcher.
 	Shards Shards
-	// Degraded reports whether direct writes on a shard may be noticed late, because its WAL reader is absent or lags.
+	// Degraded reports whether writes that reach the shard without passing through a sidecar may be noticed late,
+	// because the shard's WAL reader is absent or lags.
 	Degraded func(shard string) bool
-	// Memory returns the bytes that the named cache server uses, and its memory limit, as in resultcache.Server.
+	// Memory returns the bytes that the named cache server uses, or 0 if that is not known yet, and its memory limit.
+	// The limit is its maxmemory in bytes, 0 if it has none, or resultcache.EvictsFreely.
 	Memory func(server string) (used, limit int64)
-	// HasOlderPeer reports whether another sidecar with the SQL port runs a release that computes the cache keys of
-	// results in the older way (see description.byStamps). It may be nil, which stands for false.
+	// HasOlderPeer reports whether another sidecar with the SQL port computes the cache keys of results as release
+	// 0.3.0 does, so that this sidecar must do the same to share its results. It may be nil, which stands for false.
 	HasOlderPeer func() bool
 	// EndCatalog invalidates all cached results, by invalidating the catalog token, a cache entry on which they all
 	// depend. It blocks.
@@ -49,20 +52,22 @@ type Services struct {
 type Shards interface {
 	// CatalogStamp returns a short text that changes whenever the shard's system catalogs do.
 	CatalogStamp(ctx context.Context, shard string) (string, error)
-	// ResultCatalog returns the encoded description of the shard's system catalogs that cached results need, and the
-	// stamp that goes with it.
+	// ResultCatalog returns, in encoded form, the parts of the shard's system catalogs that cached results need. stamp
+	// is a short text that identifies this state of the catalogs, and changes whenever they do.
 	ResultCatalog(ctx context.Context, shard string) (stamp string, catalog []byte, err error)
 }
 
 // Deps are the parts of the SQL port that a Cache uses.
 type Deps struct {
+	// Services are the dependencies that any goroutine may call, such as the function that invalidates all results.
 	Services
 	// Runner runs the tasks and timers of the Cache's event loop.
 	Runner *task.Runner
 	// Topology holds the cluster's current topology.
 	Topology *topology.Holder
-	// NewLink returns a link that serves the given Lookup on the cache servers. The link calls the given function each
-	// time a Find, Claim or Poll has ended.
+	// NewLink returns a link, which sends the requests for the given Lookup to the cache servers and writes their
+	// outcome into it. The link calls the given function each time one of its methods Find, Claim and Poll has its
+	// outcome.
 	NewLink func(*resultcache.Lookup, func()) resultcache.Link
 	// Budget limits how much is stored on each cache server, and for how long. All event loops share it.
 	Budget *resultcache.Budget
@@ -121,7 +126,8 @@ func (r *Read) admitToken(server string) (refusal string) {
 	return refusal
 }
 
-// server returns what the budget needs to know of the named cache server: its memory, and the number of servers.
+// server returns the named cache server's memory use and limit, and the number of cache servers. Deps.Budget decides
+// from these how much may be stored on that server.
 func (c *Cache) server(name string) resultcache.Server {
 	s := resultcache.Server{Name: name, Among: len(c.deps.Topology.Current().Caches)}
 	s.Used, s.Limit = c.deps.Memory(name)
@@ -133,17 +139,19 @@ const shareWait = time.Second
 
 // sharedLoad is a load that is carried out once, while other tasks of the same event loop wait for it to end.
 type sharedLoad struct {
-	// began is when the load in progress started. It is zero if no load is in progress.
+	// began is when the read in progress, of the system catalogs or of a role's settings, started. It is zero if none
+	// is in progress.
 	began time.Time
-	// waiters are the tasks to wake when the load ends.
+	// waiters are the suspended tasks to wake when the read in progress, of the system catalogs or of a role's
+	// settings, ends.
 	waiters []*task.Task
 }
 
-// running reports whether a load is in progress.
+// running reports whether the read that s tracks, of the system catalogs or of a role's settings, is in progress.
 func (s *sharedLoad) running() bool { return !s.began.IsZero() }
 
-// await suspends t until the load has ended or has run for shareWait, or until t is interrupted. It returns at once if
-// no load is in progress.
+// await suspends t until the read in progress, of the system catalogs or of a role's settings, has ended or has run for
+// shareWait, or until t is interrupted. It returns at once if no read is in progress.
 func (s *sharedLoad) await(t *task.Task, now time.Time) {
 	began := s.began
 	if left := shareWait - now.Sub(began); s.running() && left > 0 {
@@ -152,7 +160,8 @@ func (s *sharedLoad) await(t *task.Task, now time.Time) {
 	}
 }
 
-// end marks the load as finished, and wakes the tasks that wait for it.
+// end marks the read in progress, of the system catalogs or of a role's settings, as finished, and wakes the tasks that
+// wait for it.
 func (s *sharedLoad) end() {
 	waiters := s.waiters
 	*s = sharedLoad{}

@@ -19,13 +19,14 @@ type configuration struct {
 	// stamps are the change markers that the sidecar had last polled from the shard before settings was read. Comparing
 	// them with later ones reveals a restart or a reload of the configuration.
 	stamps schema.Stamps
-	// definitions is the shard's pgcatalog.ResultFacts.Version from just before settings was read. It changes when an
-	// extension is installed.
+	// definitions is a text that changes with the shard's database-wide definitions and rights, as when an extension is
+	// installed (pgcatalog.ResultFacts.Version). It was taken just before settings was read.
 	definitions string
 }
 
-// refreshed returns the shard's current configuration. It asks the shard only if c may be outdated: the server may have
-// reread its configuration files, or source has other definitions than c was read under.
+// refreshed returns the shard's current server configuration. It returns c itself, without asking the shard, unless the
+// server may have reread its configuration files, or source, the latest copy of the shard's system catalogs, has other
+// definitions than c was read under.
 func (c configuration) refreshed(
 	ctx context.Context, watcher *schema.Watcher, shard string, source *schema.Snapshot,
 ) (configuration, error) {

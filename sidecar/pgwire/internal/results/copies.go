@@ -11,7 +11,8 @@ import (
 
 // catalogCopy is the value of the catalog token as it was fetched from one cache server.
 type catalogCopy struct {
-	// Place names the cache server, and has the epochs under which the value was fetched.
+	// Place names the cache server that the value came from. It also has the topology epoch (version) under which the
+	// value was fetched, and the one since which that server has owned the vnode that was asked.
 	resultcache.Place
 	// stamp is the random value of the catalog token, the cache entry that DDL invalidates.
 	stamp [resultcache.StampSize]byte
@@ -38,8 +39,8 @@ func (all catalogCopies) confirm(later catalogCopy) bool {
 	return found && seen.stamp == later.stamp && later.Generation <= seen.Epoch
 }
 
-// with returns a new map in which the fetched copies replace the earlier ones. It drops the earlier copies of servers
-// that t does not have.
+// with returns a copy of all, each cache server's value of the entry that DDL invalidates, in which the values in
+// fetched replace the earlier ones. It drops the earlier values of servers that t does not have.
 func (all catalogCopies) with(fetched []catalogCopy, t *topology.Topology) catalogCopies {
 	next := catalogCopies{}
 	maps.Copy(next, all)
@@ -59,8 +60,8 @@ type copyFetcher struct {
 	// invalidates. If there are none, reason says why.
 	done func(fetched []catalogCopy, reason string)
 
-	// probes holds the requests of a fetch, each of which asks the cache server of one vnode for the catalog token.
-	// Later fetches reuse them.
+	// probes holds the requests of a fetch, each of which asks the cache server of one vnode for the catalog token, the
+	// cache entry that DDL invalidates. Later fetches reuse them.
 	probes []*probe
 	// outstanding counts the current fetch's requests to cache servers that have not been answered yet.
 	outstanding int
@@ -81,7 +82,8 @@ type probe struct {
 
 // fetch starts to fetch the catalog token, the cache entry that DDL invalidates, from each of t's cache servers, and
 // calls f.done when all have answered. It asks by one vnode of each server, and by extraVnode, because readers use
-// other servers too during a ring change. homeOnly is as in resultcache.Lookup.
+// other servers too during a ring change. homeOnly is true if the values are for statements on the home shard alone, so
+// that it does not matter which topology the other shards have reached.
 func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint16) {
 	vnodes := append(vnodeOfEachServer(t), extraVnode)
 	for len(f.probes) < len(vnodes) {
@@ -101,8 +103,8 @@ func (f *copyFetcher) fetch(t *topology.Topology, homeOnly bool, extraVnode uint
 	}
 }
 
-// take records one cache server's answer l, its value of the catalog token or a failure, and calls f.done if it was the
-// last one outstanding.
+// take records l, one cache server's answer to the request for the cache entry that DDL invalidates: its value, or a
+// failure. It calls f.done if no other answer is outstanding.
 func (f *copyFetcher) take(l *resultcache.Lookup) {
 	if l.Outcome == resultcache.Bypass {
 		f.lastFailure = l.Reason

@@ -27,7 +27,7 @@ const (
 	scopes
 )
 
-// shardsOf returns the names of the scope's shards, the home shard first.
+// shardsOf returns the name of t's home shard, followed by the names of all its other shards if s is allShards.
 func (s scope) shardsOf(t *topology.Topology) []string {
 	names := []string{t.Home()}
 	for _, sh := range t.Shards {
@@ -43,27 +43,31 @@ func (s scope) shardsOf(t *topology.Topology) []string {
 type description struct {
 	// scope says which shards the description covers: the home shard alone, or all shards.
 	scope scope
-	// serial numbers the descriptions of one set of shards. A later description has a higher number.
+	// serial is the sequence number of this version of the system catalogs, server configurations and cached tables. It
+	// rises by one with each new version for the same scope (the home shard alone, or all shards).
 	serial uint64
-	// format is the cluster format of the topology that the description was built for.
+	// format is the cluster format, the version of the shared data layout that the sidecars have agreed to use, when
+	// the description was built.
 	format int
-	// since is the epoch in which that topology's cached tables last changed (topology.Results.Since).
+	// since is the topology epoch (version) in which the list of cached tables had last changed when the description
+	// was built.
 	since uint64
-	// shards names the shards of the scope, the home shard first.
+	// shards names the shards whose system catalogs the description covers, the home shard first.
 	shards []string
 	// sources holds the system catalogs of each shard, in the order of shards.
 	sources []*schema.Snapshot
-	// configured holds what each shard's server configuration contributes to a result's key (see
-	// configuration.version), in the order of shards.
+	// configured holds for each shard, in the order of shards, a text of the configured server settings that go into a
+	// result's cache key: those of extensions, and the built-in ones that differ from the home shard's.
 	configured []string
-	// versions holds the version of each shard that goes into every result's key, in the order of shards. It is
-	// pgcatalog.ResultFacts.Version, or, if byStamps is set, a text that changes with any change of the system
-	// catalogs. That is followed by the shard's entry in configured.
+	// versions holds for each shard, in the order of shards, a text that goes into every result's cache key. It changes
+	// with the shard's entry in configured, and with each definition or right on which the results of any table may
+	// depend. If byStamps is set, it changes with any other change of the system catalogs too.
 	versions []string
 	// defaults holds for each shard, in the order of shards, a text that changes with the default settings of its
 	// database and roles (pgcatalog.ResultFacts.Defaults).
 	defaults []string
-	// schema is the view of sources from which package cacheable decides whether a statement is cacheable.
+	// schema holds the shards' system catalogs and the list of cached tables, in the form from which package cacheable
+	// decides whether a statement is cacheable.
 	schema *cacheable.Schema
 	// byStamps is true if results get the keys of release 0.3.0, all of which change with any change of the system
 	// catalogs. Sidecars of both releases then share their entries during an upgrade.
@@ -83,8 +87,8 @@ type table struct {
 	// bulk is the token, a cache entry, that a write invalidates if it does not report which column values it has
 	// touched. Every result that is otherwise invalidated only by writes of certain values depends on it too.
 	bulk resultcache.Token
-	// ownVersion is a number that is added to the version in the cache key of each result that any write of the table
-	// invalidates. When the number changes, the results stored before are not found again (see cacheable.Tokens).
+	// ownVersion is a number that goes into the cache key of each result that any write of the table invalidates. When
+	// the number changes, such results that were stored before are not found again.
 	ownVersion int64
 	// keyed lists the columns whose values are invalidated one by one, the best first. A cached read that is restricted
 	// to some values of such a column survives the writes of rows with other values.
@@ -99,7 +103,7 @@ type table struct {
 
 // keyedColumn is a column of a cached table that has a token for each of its values.
 type keyedColumn struct {
-	// name is the column's name alone.
+	// name is the column's name, without its schema and table.
 	name string
 	// qualified is the name as schema.table.column.
 	qualified string
@@ -120,8 +124,8 @@ func (d *description) describes(t *topology.Topology) bool {
 	return len(d.shards) == len(t.Shards) && !slices.ContainsFunc(t.Shards, lacks)
 }
 
-// hasInputsOf reports whether d and next have the same inputs, so that derive would make next equal to d under the same
-// topology.
+// hasInputsOf reports whether d and next have the same copies of the system catalogs, the same server configurations
+// and the same way of computing cache keys. Under the same topology, d can then be used in place of next.
 func (d *description) hasInputsOf(next *description) bool {
 	return d.byStamps == next.byStamps && slices.Equal(d.sources, next.sources) &&
 		slices.Equal(d.configured, next.configured)
@@ -136,8 +140,8 @@ func (d *description) onlyHome(t *topology.Topology, v *cacheable.Verdict) bool 
 	})
 }
 
-// derive fills in d's versions, defaults, schema, catalog token and tables, from the system catalogs in d.sources and
-// t's list of cached tables.
+// derive computes the fields versions, defaults, schema, catalog and tables of d, from the system catalogs in d.sources
+// and t's list of cached tables. usage supplies each table's counters of hits and misses.
 func (d *description) derive(t *topology.Topology, usage *tabletoken.Usage) {
 	var catalogs []*cacheable.Catalog
 	for i, source := range d.sources {

@@ -66,8 +66,9 @@ func (r *Read) PredictSetConfig(c Client, next []sqlplan.Setting) (shown []strin
 	return nil, nil
 }
 
-// show returns what set_config returns for each of last, the most recent settings of the client's transaction. It takes
-// the values that only a server can tell from p.profile, which must have been read under those settings.
+// show returns what set_config returns for each setting in last, the final entries in the list of the client's
+// transaction-local settings. It takes the values that only a server can tell from p.profile, a session's report, which
+// must have been read under that list.
 func (p plan) show(last []sqlplan.Setting) []string {
 	shown := make([]string, len(last))
 	byServer := p.profile.shown

@@ -2,8 +2,9 @@ package results
 
 import "ringside/internal/sql/cacheable"
 
-// countMiss adds a miss to the history of shape, the SELECT that has missed, and to the counters of its tables. It
-// returns the table whose write has caused the miss, or "" if there is none.
+// countMiss records a miss of shape, a SELECT, in its own history, by which a statement that rarely hits comes to skip
+// the cache, and in the hit and miss counters of its tables. It returns the table whose write has caused the miss, or
+// "" if there is none.
 func (r *Read) countMiss(shape *cacheable.Select) (invalidatedBy string) {
 	if ended := r.lookup.Ended; ended != nil && ended.Table != "" {
 		invalidatedBy = ended.Table

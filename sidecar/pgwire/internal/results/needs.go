@@ -27,8 +27,8 @@ type needs struct {
 	// narrowed names the columns, as schema.table.column, that restrict the statement so that only writes of rows with
 	// the same values invalidate its result.
 	narrowed []string
-	// version goes into the result's key. It changes with the definitions that the statement uses, and with the
-	// triggers that invalidate the result.
+	// version is a number that goes into the result's cache key. It changes with the definitions that the statement
+	// uses, and with the triggers that invalidate the result.
 	version int64
 	// tables has an entry for each table that the statement reads, for counting hits and misses.
 	tables []tableUse
@@ -37,9 +37,10 @@ type needs struct {
 
 	// reader extracts from the statement's literals and parameters the values to which it restricts a column.
 	reader bind.KeyReader
-	// params holds the execution's parameters for reader, only while find runs.
+	// params holds the values, formats and types of the statement's bound parameters, from which n.reader extracts
+	// column values. It is set only while find runs.
 	params bind.Params
-	// keys is scratch space for the values that reader returns.
+	// keys is a reused buffer for the values to which one condition of the statement restricts a column.
 	keys []bind.Key
 }
 
@@ -54,10 +55,11 @@ type tableUse struct {
 
 // countedRead is one mention of a table in a statement, as tabletoken.Reads counts it.
 type countedRead struct {
-	// usage is the counter of the mentioned table.
+	// usage counts the mentioned table's hits and misses, and how often its reads are restricted by each column.
 	usage *tabletoken.Counter
 	// restrictedBy names all columns that the statement's conditions restrict, for this mention of the table, to a few
-	// values. It is empty if there are none, or if the values are of no use.
+	// values. It is empty if there are none. It is also empty if the table's results are already invalidated by the
+	// values of such a column, but the statement's values are too many or cannot be parsed.
 	restrictedBy enrolment.Columns
 }
 
@@ -107,8 +109,8 @@ func (n *needs) findDefinitions(s *snapshot, version int64) {
 }
 
 // narrow tries to make the result depend only on writes of the column values to which the statement restricts t,
-// instead of on all writes of t, and reports whether it has. It adds the tokens of those values to n.values for all
-// mentions of the table, or for none.
+// instead of on all writes of t, and reports whether it has. It adds to n.values the cache entries that writes of those
+// values invalidate, but only if it can do so for every mention of the table in the statement.
 func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	if len(mentions) == 0 {
 		n.reads = append(n.reads, countedRead{t.usage, ""})
@@ -133,9 +135,10 @@ func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	return all
 }
 
-// narrowMention makes one mention of t depend only on writes of the values that the conditions in by allow, by adding
-// those values' tokens to n.values. It uses the first column of t.keyed whose values it can read. keyed is true if some
-// condition is on a column of t.keyed, and narrowed is true if tokens were added.
+// narrowMention makes one mention of t in the statement depend only on writes of the values that the conditions in by
+// allow. It adds to n.values the cache entries that such writes invalidate. Of the columns whose values are invalidated
+// one by one (t.keyed), it uses the first whose values it can parse and that are not too many. keyed is true if some
+// condition is on one of those columns, and narrowed is true if one was used.
 func (n *needs) narrowMention(t *table, by []bind.Confinement) (keyed, narrowed bool) {
 	for _, column := range t.keyed {
 		at := slices.IndexFunc(by, func(c bind.Confinement) bool { return c.Column == column.name })
@@ -181,10 +184,10 @@ func (n *needs) size() int {
 	return perKey * cap(n.keys)
 }
 
-// count adds the lookup to the tables' usage counters, which decide when a table's caching is paused, and by which
-// columns' values its results are invalidated. hits is the weight of a hit, or 0 for any other outcome. repeats is true
-// if the statement's values repeat. Only then are its restricting columns counted, since otherwise invalidating by
-// their values could give it no hit.
+// count adds the lookup to its tables' counters of hits and misses, which decide when a table's caching is paused, and
+// by which columns' values its results are invalidated. hits is 0 unless the lookup has hit, and is then 1, or more for
+// a slow statement. repeats is true if the statement is run again with the same values. Only then are the columns in
+// its conditions counted, since otherwise invalidating by their values could give it no hit.
 func (n *needs) count(hits uint64, repeats bool) {
 	if repeats {
 		for _, read := range n.reads {
@@ -208,7 +211,8 @@ const maxLists = 1024
 
 // joinedLists joins names with commas, and keeps each joined string so that only a new list allocates.
 type joinedLists struct {
-	// known maps each joined string to itself.
+	// known maps each comma-separated list that join has returned to itself, so that join can return the same string
+	// again without allocating.
 	known map[string]string
 	// text is the buffer in which join builds a list.
 	text []byte

@@ -9,9 +9,9 @@ import (
 // This file keeps a server's description of a cacheable statement beside its results, so that a driver's Parse needs no
 // session. A description depends on the definitions and the profile, and on no table's token.
 
-// Describe looks up the cached ParameterDescription and RowDescription of st. The messages are valid until the task
-// waits. If there are none, keeps may be true: Describe has then begun to capture out, and the caller must call
-// KeepDescription after asking a server.
+// Describe looks up the cached ParameterDescription and RowDescription messages of st. They are valid until the
+// client's task is next suspended. If there are none, keeps is true if the server's description may be cached. Describe
+// has then begun to record what is written to out, and the caller must ask a server and call KeepDescription.
 func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (messages []byte, keeps bool, err error) {
 	q := Request{Statement: st, describeOnly: true}
 	if refusal(c, q) != "" || st.Plan.Select.History.BackedOff() {
@@ -30,8 +30,9 @@ func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (message
 	return nil, true, nil
 }
 
-// KeepDescription ends the capture that Describe has begun, and stores messages, the server's description of the
-// statement. It stores nothing if messages is nil or too large, or if the server has sent a notice too.
+// KeepDescription caches messages, a server's ParameterDescription and RowDescription of the statement that Describe
+// did not find, and stops recording what is written to out. It stores nothing if messages is nil or too large, or if
+// the server has sent a notice too.
 func (r *Read) KeepDescription(out *wire.Output, messages []byte) {
 	out.EndCapture()
 	if messages == nil || r.capture.Spoiled || len(messages) > resultcache.MaxSize {

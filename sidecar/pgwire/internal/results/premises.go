@@ -11,7 +11,7 @@ import (
 // Premises are the definitions and settings under which a statement was found to do nothing but read its tables, with
 // the same answer on any server that has the same rows. They let a standby's session confirm that it has the same.
 type Premises struct {
-	// shape is the analyzed SELECT.
+	// shape is the analysis of the SELECT that the standby is to run, which tells what tables and functions it uses.
 	shape *cacheable.Select
 	// profile holds the client's effective settings on the home shard, which the standby must match.
 	profile *profile
@@ -46,7 +46,8 @@ func (r *Read) Premises(c Client, q Request) (*Premises, error) {
 	return &Premises{shape: q.Statement.Plan.Select, profile: p.profile, confirmation: judged}, nil
 }
 
-// Confirmed records that a standby has run the statement of a miss under p, so that End may store its answer.
+// Confirmed records that a standby has run the statement that has missed the cache, and has replied that its
+// definitions match those in p. End may then store the standby's answer.
 func (r *Read) Confirmed(p *Premises) {
 	if r.Missed() {
 		r.confirmation = p.confirmation
@@ -78,15 +79,15 @@ func (p *Premises) AskSettings(be *backend.Backend) (difference func() (string, 
 	}
 }
 
-// Comparable reports whether AskSettings covers all settings that the statement may read. It does not if a function
-// computes the name of a setting.
+// Comparable reports whether all settings that the statement may read are known by name, so that AskSettings can
+// compare a standby's values with the client's. It is false if a function computes the name of a setting.
 func (p *Premises) Comparable() bool {
 	_, computed := p.profile.shaping[pgcatalog.ComputedSetting]
 	return !computed
 }
 
-// SettingsID returns a digest of the client's settings with which AskSettings compares. Equal digests mean the same
-// comparison.
+// SettingsID returns a hash of the client's role and of its settings that may change a query's answer. A standby's
+// session whose settings have been found equal to the client's need not be compared again for the same hash.
 func (p *Premises) SettingsID() [32]byte { return p.profile.shapingID }
 
 // StatementTimeout returns the client's statement_timeout.

@@ -33,10 +33,10 @@ var profileStatement = wire.Own(pgcatalog.StampedProfileSQL)
 
 // profileKey identifies the clients that have the same profile.
 type profileKey struct {
-	// user is the role that the clients have logged in as.
+	// user is the PostgreSQL role that a client has logged in as.
 	user string
-	// settings encodes those of their session settings and transaction-local settings that may affect a cacheable
-	// statement.
+	// settings encodes the names and values of a client's session settings and transaction-local settings, leaving out
+	// those that cannot affect a cacheable statement.
 	settings string
 }
 
@@ -60,7 +60,7 @@ func keyOf(client Client, schema *cacheable.Schema, locals []sqlplan.Setting) (p
 
 // profile is what a session on the home shard reports for the role and the settings of one profileKey. It is immutable.
 type profile struct {
-	// session holds the search path and the kind of time zone, on which the meaning of a statement depends.
+	// session holds the search path, and whether the time zone is UTC. The meaning of a statement depends on both.
 	session cacheable.Session
 	// readCommitted is true if the default isolation level is READ COMMITTED, or the equivalent READ UNCOMMITTED.
 	readCommitted bool
@@ -72,16 +72,18 @@ type profile struct {
 
 	// shaping holds the session's values of the settings that may change the answer of a cacheable statement.
 	shaping shapingSettings
-	// shapingID is a hash of the settings that may change a query's answer, and of digest, which changes when an
-	// extension is installed.
+	// shapingID is a hash of the session's settings that may change a query's answer, and of the field digest, which
+	// covers the role and the versions of the system catalogs. A standby's session is compared with the client's
+	// settings only once for each value of it.
 	shapingID [32]byte
 	// statementTimeout is the session's statement_timeout, as the server shows it.
 	statementTimeout string
 
-	// shown holds what set_config returns for each of the transaction-local settings under which the profile was read.
+	// shown holds what set_config has returned for each transaction-local setting that the session was given before it
+	// reported these effective settings. It is given only those that may change an answer or may be refused.
 	shown []string
-	// changesReported is true if the transaction-local settings under which the profile was read change a parameter
-	// that a server reports to its client. shown is then nil.
+	// changesReported is true if the client's transaction-local settings change a parameter, such as TimeZone, that a
+	// server reports to its client in a ParameterStatus message. The field shown is then nil.
 	changesReported bool
 }
 
@@ -109,7 +111,8 @@ type profileEntry struct {
 
 // profileFault is a server's refusal to give a profile.
 type profileFault struct {
-	// reason tells the user why results are not cached.
+	// reason tells the user that a statement skips the cache because its role's settings cannot be read, and quotes the
+	// server's error.
 	reason string
 	// retryAt is the time before which no client asks for the role's effective settings again, so that not every
 	// statement logs an error on the server.
@@ -121,6 +124,8 @@ const faultPause = time.Second
 
 // datedProfile is a profile with the facts that tell whether it is still current.
 type datedProfile struct {
+	// profile holds a role's effective settings, as the home shard has reported them. It is nil before the first
+	// reading.
 	*profile
 	// Freshness says when the role's settings are due to be read again and when they expire, unless the sidecar's
 	// periodic queries show that nothing has changed.
@@ -128,18 +133,19 @@ type datedProfile struct {
 	// serial is the sequence number (description.serial) of the version of the system catalogs under which the profile
 	// was read. The profile expires when there is a later version.
 	serial uint64
-	// logins is the home shard's schema.Polled.Logins when the profile was read. That counts the changes which may give
-	// a session other roles or settings.
+	// logins is how many changes that may give a session other roles or settings the sidecar had seen on the home shard
+	// when these effective settings were read. They expire when that count (schema.Polled.Logins) rises.
 	logins uint64
 	// roles is a text that changes when the server's roles do (schema.Stamps.Roles), as seen by the session that
 	// reported the profile.
 	roles string
 }
 
-// freshnessUnder returns how long the profile, a role's effective settings, may be used with snap. The profile is never
-// due while the sidecar's periodic queries of the home shard confirm it. It has expired if they have reported other
-// roles or settings, or if the system catalogs have changed since it was read. DDL that changes a grant often changes a
-// membership too, and the old profile must not meet the new grant in one key:
+// freshnessUnder returns when the profile, a role's effective settings, is due to be read again and when it expires, if
+// used with snap, a copy of the system catalogs. It is never due while the sidecar's periodic queries of the home shard
+// confirm it. It has expired if they have reported other roles or settings, or if the system catalogs have changed
+// since it was read. DDL that changes a grant often changes a role membership too, so a cache key made from the old
+// profile and the new catalogs could keep a result readable after the right to it is gone:
 //
 //  1. Direct DDL gives a group a view, and a role that group. The sidecar reads the catalogs.
 //  2. The role's result is stored under the view's new version and the profile without the group.
@@ -154,7 +160,8 @@ func (p *datedProfile) freshnessUnder(snap *snapshot, now time.Time) schema.Fres
 	return p.Freshness
 }
 
-// entry returns the entry for key, and creates an empty one if there is none.
+// entry returns the entry that holds the effective settings for key, a role with its settings, and creates an empty one
+// if there is none. If the map is full, it first drops all other entries.
 func (p *profiles) entry(key profileKey) *profileEntry {
 	p.mu.RLock()
 	entry := p.byKey[key]
@@ -180,9 +187,9 @@ const longestLeaseWait = time.Minute
 // noProfile is the reason for a bypass while the client has no valid profile.
 const noProfile = "its role's settings are being read"
 
-// profileOf returns the profile, the effective settings, of a client whose transaction has the settings locals. If
-// there is none, it returns nil and the reason for the bypass. It may ask the home shard, and then fails as the
-// statement would if that shard is overloaded.
+// profileOf returns the client's profile: its effective settings, given the transaction-local settings in locals. If no
+// valid one is known, it returns nil and the reason why the statement must skip the cache. It may ask the home shard,
+// and then fails as the statement would if that shard is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry := snap.profiles.entry(key)
@@ -265,9 +272,10 @@ func (c *Cache) askProfile(
 	return nil
 }
 
-// noteRejection records that the home shard has answered the query for a role's effective settings with pg, if that
-// error is a lasting one. underLocals is true if the request ran under a transaction's settings. The error may then be
-// the client's own and may quote its values, so it is only counted.
+// noteRejection handles pg, the home shard's error for the query of a role's effective settings. It ignores a transient
+// error. It counts any other as a fault and stores it in entry, so that the query is not repeated for faultPause. If
+// underLocals is true, the query ran under transaction-local settings, and the error is counted but not stored, since
+// it may be the client's own and may quote its values.
 func (c *Cache) noteRejection(entry *profileEntry, pg *pgconn.PgError, underLocals bool) {
 	if !pgcatalog.Recurs(pg) {
 		return

@@ -37,11 +37,12 @@ type Client interface {
 	ReadsCommitted(byDefault bool) bool
 	// HasSessionBefore reports whether the client has a session that was opened before the given time.
 	HasSessionBefore(time.Time) bool
-	// MayAsk reports whether the client holds no session, which AskHome requires.
+	// MayAsk reports whether the client holds no server session, so that AskHome may take one to run a query of the
+	// sidecar's own.
 	MayAsk() bool
 	// AskHome runs a statement that returns one value, in a session on the home shard that has the client's role and
-	// settings, and then the given locals. shown has what set_config returns for each of those locals. It is nil if
-	// they change a parameter that a server reports.
+	// settings, and on top of them the given transaction-local settings. shown has what set_config returns for each of
+	// the given settings. It is nil if they change a parameter that a server reports in a ParameterStatus message.
 	AskHome(*wire.Statement, []sqlplan.Setting) (value []byte, shown []string, err error)
 }
 
@@ -70,12 +71,14 @@ type Answer struct {
 	// Bypass is the reason why the statement does not use the cache. If Find returns neither a reason nor a hit, the
 	// caller must run the statement and then call End.
 	Bypass string
-	// Pure is true if the statement is known to do nothing but read tables (see cacheable.Verdict).
+	// Pure is true if the statement is known to do nothing but read tables: it changes no setting, and takes no lock
+	// that the client could rely on.
 	Pure bool
 	// Narrowed names the columns that restrict the statement so that only writes of rows with the same values
 	// invalidate its result, as in "public.a.x, public.b.y". It is empty if there are none.
 	Narrowed string
-	// InvalidatedBy is the table whose write has caused a miss. It is empty if the cache had no result.
+	// InvalidatedBy is the table whose write has invalidated the stored result, and so caused a miss. It is empty if
+	// the miss has another cause, such as that no result was stored.
 	InvalidatedBy string
 }
 
@@ -91,9 +94,9 @@ type Read struct {
 	lookup resultcache.Lookup
 	// link sends lookup to the cache servers.
 	link resultcache.Link
-	// waiter is the task that is suspended until link calls back, or nil.
+	// waiter is the task that is suspended until the cache servers have answered the current request, or nil.
 	waiter *task.Task
-	// pending is true from a request of link until link calls back.
+	// pending is true while a request to the cache servers has been started and its outcome has not come yet.
 	pending bool
 	// scratch holds the bytes that are hashed into the result's key: keyHead bytes, and then the encoded request.
 	scratch []byte
@@ -103,7 +106,8 @@ type Read struct {
 	shape *cacheable.Select
 	// confirmation collects, during a miss, the sessions' replies on whether the statement's definitions are unchanged.
 	confirmation confirmation
-	// began is when the statement of the miss started, moved forward by the waits that are not part of its cost.
+	// began is when the statement that has missed the cache started to run. ExcludeWait moves it forward, so that the
+	// time since then measures only the work that a later hit saves.
 	began time.Time
 	// capture receives a copy of the messages that the client is sent during a miss.
 	capture wire.Capture
@@ -135,7 +139,8 @@ func (r *Read) Size() int {
 	return max(cap(r.scratch), cap(r.capture.Messages), r.needs.size(), len(r.lookup.Result.Messages))
 }
 
-// call invokes request on the link, and suspends t until the link calls back.
+// call starts a request to the cache servers by calling request with r.link, and suspends t until the outcome is in
+// r.lookup.
 func (r *Read) call(t *task.Task, request func(resultcache.Link)) {
 	r.pending = true
 	request(r.link)
@@ -290,8 +295,9 @@ func (r *Read) prepareLookup(p plan) {
 // and the epoch of the last flush.
 const keyHead = 8 + sha256.Size + 8
 
-// key returns the cache key of the request in r.scratch, whose first keyHead bytes it fills in. flush is the epoch in
-// which the results were last flushed.
+// key returns the result's cache key, a hash of r.scratch, which holds the encoded request. It first fills the leading
+// keyHead bytes with the version of the definitions that the statement uses, the hash of the client's role and
+// settings, and flush, the topology epoch in which cached results were last flushed.
 func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(r.needs.version))
 	head = append(head, p.profile.digest[:]...)

@@ -18,6 +18,8 @@ import (
 
 // snapshot is what the shards' system catalogs said at a time when the catalog token had known values. It is immutable.
 type snapshot struct {
+	// description holds the shards' system catalogs and what is derived from them for the cached tables. Successive
+	// snapshots share it while nothing changes.
 	*description
 	// copies holds each cache server's value of the catalog token, the entry that DDL invalidates, from before the
 	// system catalogs were read. A lookup may use the snapshot only if it finds the same value.
@@ -27,11 +29,12 @@ type snapshot struct {
 	// profiles holds the effective settings, such as the search path, of each combination of role and settings that has
 	// used this snapshot.
 	profiles *profiles
-	// seal protects stored results from being read or forged on a cache server. It is nil before cluster format 4.
+	// seal protects stored results from being read or forged on a cache server. It is nil while the cluster's shared
+	// data format is older than version 4, which stores results unprotected.
 	seal *resultcache.Seal
 
-	// checked is when the sidecar began to read, or to revalidate, this snapshot of the system catalogs. Only changes
-	// that its periodic queries of the shards report later call for another check.
+	// checked is when the sidecar began to read, or to revalidate, this snapshot of the system catalogs. If its
+	// periodic queries of the shards report a change after this time, the snapshot must be refreshed.
 	checked time.Time
 	// home is what the sidecar's periodic queries had reported of the home shard's catalogs, roles and configuration
 	// when the snapshot was last checked.
@@ -53,7 +56,7 @@ func (s *snapshot) reconfigured(watcher *schema.Watcher) bool {
 // Catalogs derives the snapshots of all event loops from the system catalogs that the sidecar's watcher reads. It is
 // safe for concurrent use.
 type Catalogs struct {
-	// watcher reads the shards' system catalogs, and has what the polls report of them.
+	// watcher reads the shards' system catalogs, and knows from periodic queries of the shards when those change.
 	watcher *schema.Watcher
 	// checkers holds the checker that makes the snapshots of the system catalogs for each scope: the home shard alone,
 	// or all shards. The index is the scope.
@@ -67,12 +70,13 @@ func NewCatalogs(watcher *schema.Watcher) *Catalogs {
 
 // checker makes the snapshots of one scope, for all event loops.
 type checker struct {
-	// watcher reads the shards' system catalogs, and has what the polls report of them.
+	// watcher reads the shards' system catalogs, and knows from periodic queries of the shards when those change.
 	watcher *schema.Watcher
 	// scope says which shards the snapshots of the system catalogs cover: the home shard alone, or all shards.
 	scope scope
 
-	// mu is held for the whole of a check, and guards the fields below.
+	// mu guards the fields below. It is held during a whole refresh of the snapshot of the system catalogs, so that
+	// only one runs at a time.
 	mu sync.Mutex
 	// last is the most recent snapshot of the system catalogs, or nil before the first.
 	last *snapshot
@@ -85,8 +89,9 @@ type checker struct {
 	// seal protects stored results from being read or forged on a cache server. It is made from secret, and is nil if
 	// no secret has been read.
 	seal *resultcache.Seal
-	// secretVersion is the row version of the secret (schema.Stamps.Secret) that the polls had reported before secret
-	// was read. While they report the same, the secret need not be read again.
+	// secretVersion is the version of the home shard's row with the secret that protects stored results, as the
+	// sidecar's periodic queries had reported it before that secret was read. While they report the same version, the
+	// secret need not be read again.
 	secretVersion string
 }
 
@@ -94,9 +99,9 @@ type checker struct {
 var errTooOften = errors.New(beingRead)
 
 // check returns a snapshot of the system catalogs for t that is no older than fetched, the cache servers' values of the
-// entry that DDL invalidates. It asks the shards unless those values and the watcher's polls confirm the last snapshot.
-// refuted is a snapshot that a session has contradicted, which the polls cannot confirm, or nil. The call blocks, and
-// may fail with errTooOften.
+// entry that DDL invalidates. It asks the shards unless those values and the sidecar's periodic queries confirm the
+// last snapshot. refuted is a snapshot that must not be reused because a session has shown other definitions, or nil.
+// The call blocks. It fails with errTooOften if the catalogs have been read ahead of schedule too often.
 func (c *checker) check(
 	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
 ) (*snapshot, error) {
@@ -181,13 +186,14 @@ func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) 
 	return &next
 }
 
-// hasOlderPeer reports whether another sidecar runs a release that computes the cache keys of results in the older way.
-// It returns false if s.HasOlderPeer is nil.
+// hasOlderPeer reports whether another sidecar computes the cache keys of results as release 0.3.0 does. It returns
+// false if s.HasOlderPeer is nil.
 func (s Services) hasOlderPeer() bool { return s.HasOlderPeer != nil && s.HasOlderPeer() }
 
-// readSeal reads the secret from the home shard, and returns the seal for it, which protects stored results from being
-// read or forged. Reading it again lets all sidecars follow an operator's change of the secret. The seal is nil before
-// cluster format 4.
+// readSeal reads the cluster's secret from the home shard, and returns the seal made from it, which protects stored
+// results from being read or forged. Reading it again lets all sidecars follow an operator's change of the secret. The
+// seal is nil while the cluster's shared data format is older than version 4. home is the latest periodic report of the
+// home shard, from which readSeal records the secret's row version.
 func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schema.Polled) (*resultcache.Seal, error) {
 	if t.Format() < enrolment.KeyedFormat {
 		return nil, nil
@@ -203,9 +209,10 @@ func (c *checker) readSeal(ctx context.Context, t *topology.Topology, home schem
 	return c.seal, err
 }
 
-// describe brings the system catalogs and the configurations of the scope's shards up to date. It returns their
-// description, and the configurations by shard. It returns the last description itself if neither they nor the cached
-// tables have changed.
+// describe brings the sidecar's copies of the system catalogs and server configurations up to date, for the home shard
+// or for all shards, as c.scope says. It returns the description, which holds those catalogs and what is derived from
+// them for the cached tables, and the configurations by shard name. If nothing has changed, the description is the one
+// of c.last.
 func (c *checker) describe(
 	ctx context.Context, t *topology.Topology, services Services,
 ) (*description, map[string]configuration, error) {

@@ -62,9 +62,11 @@ type snapshots struct {
 	// checkTopology is the topology for which the running refresh of the snapshot of the system catalogs was started.
 	checkTopology *topology.Topology
 
-	// degraded is the last answer of anyDegraded: true if direct writes on some shard may be noticed late.
+	// degraded is true if, when last checked, some shard's WAL reader was absent or lagged, so that writes which pass
+	// through no sidecar may be noticed late. Statements skip the cache then.
 	degraded bool
-	// degradedAsOf is when degraded was computed.
+	// degradedAsOf is when the shards were last checked for an absent or lagging WAL reader. The answer is reused for
+	// degradedLife.
 	degradedAsOf time.Time
 }
 
@@ -79,7 +81,8 @@ func newSnapshots(deps *Deps, of scope) *snapshots {
 // It is short compared with the lag from which a shard counts as degraded.
 const degradedLife = 50 * time.Millisecond
 
-// anyDegraded reports whether direct writes on one of the current snapshot's shards may be noticed late.
+// anyDegraded reports whether the WAL reader of one of the current snapshot's shards is absent or lags, so that writes
+// which pass through no sidecar may be noticed late. The answer may be up to degradedLife old.
 func (s *snapshots) anyDegraded() bool {
 	if now := s.deps.Runner.Now(); now.Sub(s.degradedAsOf) >= degradedLife {
 		s.degraded = slices.ContainsFunc(s.current.shards, s.deps.Degraded)
@@ -128,9 +131,10 @@ func (s *snapshots) markStale(old *snapshot, vnode uint16) {
 	}
 }
 
-// refute schedules an early check of the system catalogs, after a session has shown other definitions than old has. It
-// does so only once for each description, since a lasting difference, such as another search path on one shard, must
-// not cause check after check. Hits go on meanwhile: they are at most late.
+// refute has the system catalogs read ahead of schedule, after a session has shown other definitions than the snapshot
+// old has. It does so only once until the catalogs are found changed, since a lasting difference, such as another
+// search path on one shard, must not cause one reading after another. Cached results are still served meanwhile: at
+// worst they do not reflect the latest DDL yet.
 func (s *snapshots) refute(old *snapshot) {
 	if s.current.description == old.description && !s.refuted {
 		s.refuted = true

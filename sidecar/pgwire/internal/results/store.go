@@ -32,8 +32,9 @@ func (r *Read) renew() {
 	r.renewal.Reset(resultcache.LeaseLife / 3)
 }
 
-// End finishes a miss after its batch, and releases the lease that keeps other readers waiting for the result. If
-// succeeded is true, it stores the captured answer, or returns why it does not. It does nothing outside a miss.
+// End finishes a cache miss once the statement has run. If succeeded is true, it stores the answer that was written to
+// out, or returns why it does not. It then releases the lease that keeps other readers waiting for the result. It does
+// nothing if the statement has not missed.
 func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 	if r.shape == nil {
 		return ""
@@ -82,8 +83,8 @@ func (r *Read) store() (bypass string) {
 	return bypass
 }
 
-// takeRoom charges a result to the budget of the lookup's cache server, and sets the result's expiry. It returns why
-// that server must not be given the result, or "".
+// takeRoom counts a result's size against the limit on how much may be stored on the cache server that is to hold it,
+// and sets the result's expiry. It returns why the result must not be stored there, or "".
 func (r *Read) takeRoom(result *resultcache.Result) (bypass string) {
 	now := r.cache.deps.Runner.Now()
 	size := len(result.Messages) + len(r.lookup.Stamps) + entryOverhead

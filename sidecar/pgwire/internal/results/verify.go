@@ -44,23 +44,24 @@ type verifier struct {
 	link resultcache.Link
 }
 
-// wants counts a hit, and reports whether it is to be verified. took is how long its statement takes on the shards.
+// wants counts a cache hit, and reports whether its statement is to run on the shards too, so that the answers can be
+// compared. took is how long the statement takes there.
 func (v *verifier) wants(took time.Duration) bool {
 	return v.sampler.picks(v.cache.cfg.VerifyRate, took, v.cache.deps.Runner.Now())
 }
 
 // sampler chooses the hits that are verified. It does no I/O and reads no clock.
 type sampler struct {
-	// hits counts the hits since the last one that was chosen.
+	// hits counts the cache hits since the last one that was chosen for comparison with the shards' answer.
 	hits int
 	// lastHit is the time of the most recent hit.
 	lastHit time.Time
-	// next is the earliest time at which another hit may be chosen.
+	// next is the earliest time at which another cache hit may be chosen for comparison with the shards' answer.
 	next time.Time
 }
 
-// picks counts a hit, and reports whether it is to be verified. It chooses at most rate hits per second. took is how
-// long the hit's statement takes on the shards.
+// picks counts a cache hit, and reports whether it is chosen for comparison with the shards' answer. It chooses at most
+// rate hits per second. took is how long the hit's statement takes on the shards; a slow one is never chosen.
 func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
 	paused := now.Sub(s.lastHit) >= verifyPause
 	s.lastHit = now
