@@ -31,9 +31,9 @@ var (
 
 // Audit describes what a shard is asked before and after one statement, to learn what the statement's code has done.
 type Audit struct {
-	// tables is the encoded array of the OIDs of the sharded tables, which the code must not use. It may be empty. nil
-	// means that the code must not use the home tables instead. The audit's SQL functions take it as their parameter
-	// sharded.
+	// tables says which tables the statement's functions, triggers and DO block must not use. It is the encoded array
+	// of the sharded tables' OIDs, an empty array to forbid no table, or nil to forbid the home tables. The SQL
+	// functions that check the statement take it as their parameter sharded.
 	tables []byte
 	// defines is true if the statement may run DDL, which the other shards then need too. The sidecar then keeps the
 	// statement, and waits for the shard's report of what it has changed. Otherwise the shard raises any error by
@@ -50,11 +50,11 @@ type Audit struct {
 	// mayMisread is true if a function or other code that the statement runs may read a table whose rows this shard
 	// does not have in full, and so may fail for the lack of other shards' rows.
 	mayMisread bool
-	// showsDDL is true if the text of a function or DO block that the statement runs may contain DDL. DDL scans and
-	// locks tables too, which must not be taken for a query.
+	// showsDDL is true if the text of a function or DO block that the statement runs may contain DDL. The statement's
+	// table locks, and its scans before a failure, may then be those of the DDL, and so prove no forbidden use.
 	showsDDL bool
-	// locks checks after the statement that its functions have taken no lock on one shard that every shard needs. It is
-	// nil if the statement needs no such check.
+	// locks fails the statement if its functions have locked a sharded table, or rows of a reference table, on one
+	// shard only, which would not block the other shards' writers. It is nil if the statement needs no such check.
 	locks *lockAudit
 }
 
@@ -64,9 +64,9 @@ type Audits struct {
 	// byStatement maps each statement that is bound in a session, and needs an audit, to that audit: the check, after
 	// the statement, of which tables its functions have used and whether they have run DDL.
 	byStatement map[audited]*Audit
-	// last is the audit, or check of a statement's effects, for which a shard has most recently saved its usage
-	// counters. They need not be saved again before that statement executes. It is nil if there is none, or if another
-	// statement has followed in any session.
+	// last is the audit, or check of a statement's effects, for which a shard has most recently saved its counts of
+	// table scans and changed rows. They need not be saved again before that statement executes. It is nil if there is
+	// none, or if another statement has followed in any session.
 	last *Audit
 	// cursors is true if a function or other code whose use of tables is checked has run on the home shard, where it
 	// may have opened a cursor.
@@ -119,8 +119,8 @@ func shardedTables(schema *bind.Schema) []byte {
 func (as *Audits) MayHaveCursors() bool { return as.cursors }
 
 // Begin registers a as the audit of st in s: the check, after st, of which tables its functions have used and whether
-// they have run DDL. It has the shard save its usage counters for that check. a is nil if st needs no audit. arguments
-// are those of the statement's Bind. Call Begin before the Bind of every statement.
+// they have run DDL. It has the shard save its counts of table scans and changed rows, to compare them after st. a is
+// nil if st needs no audit. arguments are those of the statement's Bind. Call Begin before the Bind of every statement.
 func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte, a *Audit) {
 	as.endRun()
 	as.last = nil
@@ -149,15 +149,15 @@ func (a *Audit) arguments(more ...[]byte) []byte {
 	return wire.Arguments{Formats: binary, Values: append([][]byte{a.tables}, more...)}.Encode(binary)
 }
 
-// mark sends s the statements that make the shard remember its counters and locks before the audited statement. It does
-// not wait.
+// mark has the session s save its counts of table scans and changed rows, and its locks if those are checked too. A
+// comparison after the client's next statement then shows what that statement has used. mark does not wait.
 func (a *Audit) mark(s *backend.Backend) {
 	s.Post(markStatement, a.arguments(wire.Bool(a.defines)))
 	a.locks.mark(s)
 }
 
-// BeforeExecute has the shard save its usage counters again, if st's use of tables is to be checked and other
-// statements have run since they were saved. Call it before each Execute of a client's portal.
+// BeforeExecute has the session s save its counts of table scans and changed rows again, if st's use of tables is to be
+// checked and other statements have run since the counts were saved. Call it before each Execute of a client's portal.
 func (as *Audits) BeforeExecute(s *backend.Backend, st *exec.Statement) {
 	a := as.byStatement[audited{s, st}]
 	if a != as.last {
@@ -171,10 +171,11 @@ func (as *Audits) BeforeExecute(s *backend.Backend, st *exec.Statement) {
 
 // Finding is what the audit of a statement has found.
 type Finding struct {
-	// Held is true if the client's CommandComplete has been held back. The caller must confirm it, unless an error
-	// follows.
+	// Held is true if the statement's CommandComplete has been withheld from the client, since the statement may yet be
+	// refused. Unless an error follows, the caller must release the message with Confirm on the client's output.
 	Held bool
 
+	// statementChanges says whether the statement has changed definitions or rows on its shard.
 	statementChanges
 	// audit is the check of the statement's effects that has produced the finding. It holds a copy of the statement for
 	// the other shards.
@@ -188,9 +189,10 @@ type Finding struct {
 // Defined reports whether the statement has run DDL.
 func (f Finding) Defined() bool { return f.shared || f.home }
 
-// End has the shard of s check that the functions which st has run have used no forbidden table or lock, if Begin has
-// registered such an audit. Call it after the statement, or after an Execute of it. If st may have run DDL, End waits,
-// and returns what st has changed. Otherwise it returns a zero Finding at once, and the shard raises any error itself.
+// End has the shard of s fail st if its functions have used a table or taken a lock for which one shard is not enough.
+// It does nothing unless Begin has registered that check. Call it after the statement, or after an Execute of it. If st
+// may have run DDL, End waits, and returns what st has changed. Otherwise it returns a zero Finding at once, and the
+// shard raises any error itself.
 func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	a := as.byStatement[audited{s, st}]
 	if a == nil {
@@ -214,7 +216,8 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 
 // statementChanges says what a statement that may run DDL has changed on a shard.
 type statementChanges struct {
-	// shared is true if the statement has changed definitions that every shard needs.
+	// shared is true if the statement has changed definitions that every shard needs: those of sharded tables,
+	// reference tables, functions or types.
 	shared bool
 	// home is true if the statement has changed the definitions of home tables.
 	home bool
@@ -222,8 +225,9 @@ type statementChanges struct {
 	wrote bool
 }
 
-// judgeDefinitions asks s what the statement has changed since the shard saved its counters (Audit.mark), and waits for
-// the answer. It fails if the statement has used one of the forbidden tables.
+// judgeDefinitions asks s whether the client's statement that has just run there has changed definitions or rows, and
+// waits for the answer. It fails if the statement has used a table that a.tables forbids, one whose rows the shard does
+// not have in full. Audit.mark must have preceded the statement.
 func (a *Audit) judgeDefinitions(s *backend.Backend) (statementChanges, error) {
 	s.TakeRows()
 	s.Run(judgeDefinitionsStatement, a.arguments(), backend.Collect)
@@ -239,8 +243,9 @@ var errDefinesAndWrites = sqlerr.Refuse(sqlerr.NotSupported, "Give the DDL a sta
 	"the statement has changed both definitions, which every shard needs, and rows, so it cannot be repeated on each shard")
 
 // DefineAudited records the DDL that a function or DO block has run, as the shard has reported in f. It returns the
-// Definition that runs the same statement on the other shards of t, or nil if they are not to run it. It refuses DDL
-// that has run on another shard than the home shard, and may refuse DDL that comes with writes.
+// Definition that runs the same statement on the other shards of t. It refuses DDL that has run on another shard than
+// the home shard. A statement that has also written rows cannot be repeated. The result is then nil if the DDL concerns
+// only home tables or the home shard has all rows, and otherwise a refusal.
 func (c *Change) DefineAudited(f Finding, t *topology.Topology) (*Definition, error) {
 	c.noteInCode(f.audit.catches)
 	switch {

@@ -25,15 +25,15 @@ type migration map[string]*shardMigration
 type shardMigration struct {
 	// before maps the name of each keyspace's table to the fingerprint of its definition before the commit.
 	before map[string]string
-	// flushed is the set of keyspaces, by name, whose cached rows have all been invalidated already, because the shard
-	// has reported them with the commit.
+	// flushed is the set of keyspaces, by name, whose cached rows the commit itself has all invalidated, so that they
+	// need not be invalidated again for the DDL.
 	flushed map[string]bool
 }
 
-// WatchMigration reads the fingerprints of the keyspaces' tables on the given shards, so that AfterEnd can tell which
-// cached rows the DDL has changed. Call it before a statement that commits on those shards, and do not send that
-// statement after an error. It does nothing unless the transaction is known to have run DDL, and skips the shards that
-// it has already read.
+// WatchMigration saves a fingerprint of the definition of each table with cached rows on the given shards, so that
+// AfterEnd can tell which of those tables the DDL has changed. Call it before a statement that commits on those shards,
+// and do not send that statement after an error. It does nothing unless the transaction is known to have run DDL, and
+// skips the shards that it has already read.
 func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
 	if !env.Alters || env.Fingerprints == nil || len(env.Keyspaces.Keyspaces()) == 0 {
 		return nil
@@ -55,8 +55,9 @@ func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
 	return nil
 }
 
-// NoteFlushed records which keyspaces the commit on the named shard has flushed entirely, so that AfterEnd does not
-// flush them again. report is that shard's report, whose rows the row service has invalidated.
+// NoteFlushed records the keyspaces whose cached rows the commit on the named shard has all invalidated, so that
+// AfterEnd does not invalidate them again. report lists what the transaction has changed on that shard. The caller must
+// already have had the rows in it invalidated.
 func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
 	if on := c.migration[name]; on != nil {
 		for _, ks := range keyspaces.Keyspaces() {
@@ -67,9 +68,9 @@ func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keys
 	}
 }
 
-// flush invalidates all cached rows of each keyspace whose table's fingerprint has changed. It returns when no reader
-// can be given a row from before the DDL. It runs after a failure too, since DDL outside a transaction block may have
-// committed a part. The error wraps shard.ErrOutcomeUnknown.
+// flush invalidates all cached rows of each table whose definition differs from what it was before the DDL committed.
+// It returns when no reader can be given a row from before the DDL. It runs after failed DDL too, since DDL outside a
+// transaction block may have committed a part. The error wraps shard.ErrOutcomeUnknown.
 func (m migration) flush(ctx context.Context, deps *Deps) error {
 	t := deps.Topology.Current()
 	var all errgroup.Group // The shards are handled concurrently, so that they can share one flush.

@@ -28,8 +28,8 @@ type Change struct {
 	// ran is true if the transaction has run a DDL statement, or a function or DO block of it has been found to run
 	// DDL.
 	ran bool
-	// namedSharded is true if the DDL has named or created a sharded table. Names that the committed schema lacks may
-	// then lead to such a table.
+	// namedSharded is true if the transaction's DDL has named or created a sharded table. A name that the sidecar does
+	// not know yet, such as that of a new view, may then stand for rows of a sharded table.
 	namedSharded bool
 
 	// mayReroute is true if the transaction has run DDL that may change how statements are routed.
@@ -75,16 +75,16 @@ func (c *Change) Ran() bool { return c.ran }
 // MayReroute reports whether the transaction has run DDL that may change how statements are routed.
 func (c *Change) MayReroute() bool { return c.mayReroute }
 
-// NamedSharded reports whether the DDL has named or created a sharded table. Names that the committed schema lacks may
-// then lead to such a table.
+// NamedSharded reports whether the transaction's DDL has named or created a sharded table. A name that the sidecar does
+// not know yet, such as that of a new view, may then stand for rows of a sharded table.
 func (c *Change) NamedSharded() bool { return c.namedSharded }
 
 // OwnSchema returns the schema with the transaction's uncommitted DDL, or nil if that has not been read since the last
-// DDL.
-// Unlike Schema, it never asks a shard.
+// DDL. Unlike Schema, it never asks a shard.
 func (c *Change) OwnSchema() *bind.Schema { return c.ownSchema }
 
-// Catches reports whether some of the DDL ran inside code that may catch a unique violation.
+// Catches reports whether some of the transaction's DDL ran inside a function or DO block whose exception handler may
+// catch a unique violation. The handler would miss a duplicate that the sidecar finds across shards afterwards.
 func (c *Change) Catches() bool { return c.catches }
 
 // NoteStatement records that a DDL statement is about to run. namesSharded is true if it names a sharded table, and
@@ -103,15 +103,16 @@ func (c *Change) NoteAtCommit() {
 	c.deferral.refuse()
 }
 
-// NoteOwnCommits records that code which commits by itself is about to run. Such code may run any DDL without a shard's
-// report, so the schemas are reloaded and all cached results are invalidated afterwards.
+// NoteOwnCommits records that a procedure or DO block which commits by itself is about to run. It may commit any DDL
+// unseen by the sidecar, so afterwards the sidecars reload their schemas, and all cached results are invalidated.
 func (c *Change) NoteOwnCommits() {
 	c.NoteAtCommit()
 	c.results.due = true
 }
 
-// MayAddCode reports whether the DDL may have added code that changes a setting or a route. That is assumed of all DDL
-// but the simple kind after which the sidecars may keep their schemas.
+// MayAddCode reports whether the transaction's DDL may have added a function, trigger or default that changes a session
+// setting, or that changes on which shards a statement must run. That is assumed of all DDL after which the sidecars
+// must reload their schemas.
 func (c *Change) MayAddCode() bool { return c.deferral.refused }
 
 // HasCreated reports whether the transaction's DDL has created a relation with this name. It is false if the DDL is not
@@ -121,9 +122,10 @@ func (c *Change) HasCreated(name string) bool { return c.deferral.lag.HasCreated
 // catalogStatement describes the system catalogs as a client's session sees them, for Schemas.Uncommitted.
 var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
-// Follow records st if it is DDL. If earlier DDL of the transaction may have changed the row security policies or the
-// functions that st meets, Follow amends route and returns p with the policies of the transaction's own schema.
-// Otherwise it returns p unchanged. Call it before sending each statement.
+// Follow records st if it is DDL, and adjusts the routing of other statements to the transaction's uncommitted DDL. If
+// that DDL may have changed the functions that st runs or the row security policies on its tables, Follow puts the
+// current functions into route, and returns p with the current policies. Otherwise it returns p unchanged. Call it
+// before sending each statement.
 func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
@@ -162,9 +164,10 @@ func (c *Change) Follow(
 	return p.WithPolicies(t, st.Plan.Amend(schema, env.SearchPath, &st.Scanned, route)), nil
 }
 
-// RefuseUnknownNames changes route into a refusal, for a statement with names that the committed schema lacks, since
-// the transaction's DDL may have led those names to a sharded table. It leaves route alone if they are all new home
-// tables, so that a migration can fill them. usable is true if the transaction can run statements.
+// RefuseUnknownNames makes route demand all rows on one shard, so that st is refused unless the home shard has them
+// all. Call it for a statement with names that the committed schema lacks, since the transaction's DDL may have made
+// them stand for a sharded table. It leaves route alone if they are all new home tables, so that a migration can fill
+// them. usable is true if the transaction can run statements.
 func (c *Change) RefuseUnknownNames(
 	env Env, committed *bind.Schema, st *exec.Statement, route *plan.Route, usable bool,
 ) error {
@@ -194,8 +197,8 @@ func (c *Change) noteInCode(catches bool) {
 	c.ownSchema = nil
 }
 
-// ForgetSchema drops the transaction's own schema, so that it is read again when needed. Call it after a rollback to a
-// savepoint, which may have brought a policy back.
+// ForgetSchema discards the saved schema with the transaction's uncommitted DDL, so that it is read again when needed.
+// Call it after a rollback to a savepoint, which may have undone DDL such as the drop of a row security policy.
 func (c *Change) ForgetSchema() { c.ownSchema = nil }
 
 // Schema returns the schema with the transaction's uncommitted DDL. It reads that from the transaction's session on the
@@ -269,9 +272,10 @@ func (c *Change) explainViolation(env Env, failure error) error {
 	return nil
 }
 
-// AfterEnd returns when the transaction's DDL is in force: in the schemas of all sidecars, and in the cache. Call it
-// after the commit or rollback. keepsSchema is true if the sidecar has a use for its schema. The report says when the
-// client may be told. The error wraps shard.ErrOutcomeUnknown.
+// AfterEnd brings the schemas of all sidecars up to date with the transaction's DDL, invalidates the cached rows and
+// results that the DDL has outdated, and waits for both. Call it after the commit or rollback. keepsSchema is false if
+// the sidecar needs no schema, and the schemas are then left alone. report says how long the client's acknowledgement
+// of the commit must be delayed. The error wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
 	if c.changesDefaults {
 		// The sidecars must replace their sessions before the catalog token is invalidated. Otherwise one could read a
@@ -294,9 +298,9 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 	return report, err
 }
 
-// followTables updates the topology's records of the tables that the DDL has dropped or renamed, and warns the client
-// if that fails. It must precede publish, so that statements on these names stay blocked until all sidecars route them
-// by the new records.
+// followTables updates the topology's entries for the tables that the DDL has dropped or renamed, and warns the client
+// if that fails. It must precede publish, which lets the statements on these tables run again, so that all sidecars
+// route them by the new entries.
 func (c *Change) followTables(env Env) {
 	t := env.Topology.Current()
 	oids := vacated(t, env.Schema, env.Schemas.Current(t))

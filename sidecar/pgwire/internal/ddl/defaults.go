@@ -32,7 +32,8 @@ func (d *Definition) NamesOtherDatabase() (bool, error) {
 	return false, nil
 }
 
-// sendForOwnDatabase runs the statement in s, with the name of the database replaced by that of the session's own.
+// sendForOwnDatabase runs in s a DDL statement that changes a database's default settings, such as ALTER DATABASE SET.
+// It first replaces the database's name in the statement with that of the database to which s is connected.
 func (d *Definition) sendForOwnDatabase(s *backend.Backend) error {
 	rows, err := s.Fetch(databaseStatement)
 	if err != nil {

@@ -28,12 +28,14 @@ type deferral struct {
 	// outdated lists the names about which the statements make the committed schema wrong. The sidecars are sent it
 	// after the commit.
 	outdated bind.Outdated
-	// lag holds the tables in outdated, and all objects that lead to them.
+	// lag holds the names of the tables that the transaction's DDL has changed, and of the views, functions and other
+	// objects that use them, directly or not. The committed schema may be wrong about all of these.
 	lag bind.Lag
 }
 
 // definedUnder is a DDL statement with the search path under which it ran.
 type definedUnder struct {
+	// Definition is what the text of the DDL statement shows of the objects that it creates, changes or uses.
 	*bind.Definition
 	// path is the search path that resolves the statement's names.
 	path []string
@@ -108,8 +110,9 @@ func mayChangeRecord(t *topology.Topology, d *bind.Definition, names []string) b
 	})
 }
 
-// commit tells the sidecars which names the committed DDL has outdated. With one shard no route depends on that, so the
-// other sidecars learn of it by their polls.
+// commit tells the sidecars the names of the tables that the committed DDL has changed, so that they need not reload
+// their schemas at once. With one shard, routing does not depend on those tables, so it tells only this sidecar. The
+// others then notice the DDL when they next poll the system catalogs.
 func (d *deferral) commit(env Env) {
 	env.Schemas.Defer(d.outdated)
 	if len(env.Topology.Current().Shards) > 1 {

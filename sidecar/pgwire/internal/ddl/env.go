@@ -28,24 +28,26 @@ type Deps struct {
 	// Keyspaces are the configured keyspaces, which say which tables have cached rows.
 	Keyspaces *keyspace.Set
 	// Fingerprints returns a fingerprint of the committed definition of each keyspace's table on a shard, by table
-	// name. If it is nil, DDL flushes only the tables that it locks in a transaction.
+	// name. Tables whose fingerprints change across DDL have their cached rows invalidated. If Fingerprints is nil,
+	// that happens only for the tables that the DDL locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// ReadCatalogs runs a query that returns one value on a shard, in one of the sidecar's own sessions. If it is nil,
 	// DDL is not validated before its commit.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
-	// FollowTables updates the topology's records of tables that a migration has dropped, renamed or sharded. vacated
-	// maps the names to be updated to the tables' OIDs on the home shard. If it is nil, an operator must update the
-	// records.
+	// FollowTables updates the topology's entries for tables that a migration has dropped, renamed or sharded. vacated
+	// maps the names of the entries to the tables' OIDs on the home shard. If FollowTables is nil, an operator must
+	// update the entries.
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
 	// Broadcast sends an encoded FenceMessage to all sidecars, this one included, and waits for those that answer.
 	Broadcast func(ctx context.Context, message []byte)
-	// SetWriteIntents puts write intents on the cache entries that r names, so that readers neither use nor fill them
-	// until lift is called. It may be nil.
+	// SetWriteIntents marks the cache entries that r names as about to change, so that readers neither use nor fill
+	// them until lift is called. If it is nil, cached results stay in use while DDL commits.
 	SetWriteIntents func(ctx context.Context, shard string, r *origin.Report) (lift func())
 	// EndCatalog invalidates all cached results, by invalidating the catalog token, a cache entry on which they all
 	// depend. It records in r when the client may be told of the commit. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
-	// MaxCommitAge is the age from which a shard stops a statement that was sent together with its COMMIT.
+	// MaxCommitAge is how old a transaction may be on a shard when a COMMIT runs that was sent together with the last
+	// statement. In an older one, a check between the two stops that COMMIT. SetFence waits longer than this.
 	MaxCommitAge time.Duration
 	Log          *slog.Logger
 }
@@ -57,11 +59,11 @@ type Schemas interface {
 	Current(*topology.Topology) *bind.Schema
 	// Want makes the sidecar read the system catalogs from then on, even if routing does not need them.
 	Want()
-	// Defer records the names about which committed DDL has made the schema wrong, in place of a reload. Current goes
-	// on returning the same schema until the next load.
+	// Defer records the names of the tables that committed DDL has changed, so that the schema need not be reloaded at
+	// once. Until the next load, Current goes on returning the same schema, and Lag reports those tables.
 	Defer(bind.Outdated)
-	// Lag returns what a result of Current may be wrong about because of DDL that was passed to Defer and has not been
-	// loaded yet, or nil.
+	// Lag returns the names that a schema from Current may describe wrongly: those of the tables that DDL has changed
+	// since its load, as told to Defer, and of the objects that use them. It returns nil if there are none.
 	Lag(*bind.Schema) *bind.Lag
 	// Uncommitted builds a transaction's own schema from what its session has returned: encoded for
 	// pgcatalog.ClientChangesSQL, and shardKeys for ringside.shard_keys.
@@ -70,7 +72,8 @@ type Schemas interface {
 
 // Rows is what a Change needs of the row service, which keeps the cached rows.
 type Rows interface {
-	// CommittedSQL invalidates the cached rows that r names, after a transaction has committed on the shard.
+	// CommittedSQL invalidates the cached copies of the rows that r lists as changed. Call it after the transaction
+	// that changed them has committed on the shard.
 	CommittedSQL(ctx context.Context, shard string, r *origin.Report) error
 }
 
@@ -78,8 +81,9 @@ type Rows interface {
 type Client interface {
 	// Join returns the transaction's session on a shard, and acquires one if the transaction has none there.
 	Join(shard string) (*backend.Backend, error)
-	// JoinQuietly is like Join, for a statement that has already run on the home shard. It adds effects to those of the
-	// session. The client gets none of the session's notices until done is called.
+	// JoinQuietly returns the transaction's session on a shard, acquiring one if needed, to repeat a statement that has
+	// already run on the home shard. It records effects as what the statement does in that session. The client gets
+	// none of the session's notices until done is called.
 	JoinQuietly(shard string, effects bind.Effects) (s *backend.Backend, done func(), err error)
 	// Notice sends the client a notice that belongs to its current statement.
 	Notice(*pgconn.PgError)
@@ -87,13 +91,14 @@ type Client interface {
 	Warn(*pgconn.PgError)
 	// ReloadSchema waits until the sidecar has read the committed system catalogs again.
 	ReloadSchema() error
-	// RequireApart returns an error unless the sequence that the code uses is set apart, which means that the shards'
-	// copies give different values, so that the code may allocate from each shard's own copy of it.
+	// RequireApart returns an error unless the given function, trigger or default may allocate from each shard's own
+	// copy of its sequence. It may if the copies have been set to give disjoint values.
 	RequireApart(bind.Code) error
 }
 
 // Env gives a call into this package the current state of its transaction, and the components of the sidecar.
 type Env struct {
+	// Deps holds the components of the sidecar that all transactions share.
 	*Deps
 	// Client is the client that owns the transaction.
 	Client Client

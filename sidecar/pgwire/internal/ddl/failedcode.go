@@ -33,10 +33,12 @@ type auditedRun struct {
 	audit *Audit
 	// session is the session in which the statement runs.
 	session *backend.Backend
-	// mark receives the sidecar's copy of the usage counters that the shard has saved before the statement. An error
-	// would remove them from the session.
+	// mark receives a copy of the counts of table scans and changed rows that the session has saved before the
+	// statement. An error discards the session's own copy, so AuditFailed needs this one to tell which tables were
+	// used.
 	mark *backend.Answer
-	// until is the position that follows the execution's last message. It is 0 while more messages may follow.
+	// until is the position, in the sequence of messages sent to session, that follows the last message of this
+	// execution of the statement. It is 0 while more messages may follow.
 	until backend.Position
 	// err is the server's error for the execution. It is nil unless the execution has failed.
 	err *pgconn.PgError
@@ -45,8 +47,9 @@ type auditedRun struct {
 // answered reports whether the execution has ended, and the session has answered all its messages.
 func (r auditedRun) answered() bool { return r.until != 0 && r.session.Answering() >= r.until }
 
-// mark has the shard of s save its usage counters before the statement that a checks. If that statement may fail for
-// the lack of other shards' rows, mark also asks for a copy of the counters, and adds the execution to as.runs.
+// mark has the session s save its counts of table scans and changed rows before the statement that a checks, to show
+// later which tables that statement has used. If the statement may fail for the lack of other shards' rows, mark also
+// asks for a copy of the counts, and adds the execution to as.runs.
 func (as *Audits) mark(s *backend.Backend, a *Audit) {
 	a.mark(s)
 	if a.mayMisread {
@@ -55,7 +58,8 @@ func (as *Audits) mark(s *backend.Backend, a *Audit) {
 	}
 }
 
-// endRun records that no more messages belong to the latest execution in as.runs.
+// endRun records that all messages of the latest execution of a statement in as.runs have been sent, so that NoteError
+// does not attribute the errors of later messages to that statement.
 func (as *Audits) endRun() {
 	if last := len(as.runs) - 1; last >= 0 && as.runs[last].until == 0 {
 		as.runs[last].until = as.runs[last].session.Next()

@@ -40,7 +40,8 @@ type FenceMessage struct {
 	// ID identifies the fence, a migration's temporary block of certain statements on all sidecars. It is random, and
 	// the same in all messages on one transaction's fence. It is empty if there is no fence.
 	ID string `json:"id"`
-	// Words sets the fence: it stops the statements that contain one of these words (see bind.Schema.Rerouted).
+	// Words lists words from the names of the tables and functions whose routing a migration is about to change. The
+	// receiver stops the statements that contain one of them, until a later message with the same ID lifts that block.
 	Words []string `json:"words"`
 	// Writers is true if a statement that contains one of Words is stopped only if it writes, as a new unique index
 	// requires.
@@ -94,8 +95,9 @@ func NewFences(runner *task.Runner, expireSchema func()) *Fences {
 type Routed struct {
 	// statements lists the transaction's different statements other than DDL, up to MaxRouted.
 	statements []*plan.Statement
-	// unwatched lists the writes, up to MaxRouted, that were routed without the extra check for a unique index that is
-	// being built (FenceMessage.Watched). A migration that stops writers concerns only these.
+	// unwatched lists the transaction's writes, up to MaxRouted, whose rows get no extra check for a unique index that
+	// is being built (FenceMessage.Watched). A migration that adds such an index aborts the transaction only if one of
+	// these names the index's table, or if the list is full.
 	unwatched []*plan.Statement
 	// watched is true if the last routed statement writes, and names a table that may be getting a unique index
 	// (FenceMessage.Watched).
@@ -132,13 +134,13 @@ func FencedOn(shard string) error {
 	return sqlerr.Conflict(shard, "a migration is changing what the statement names")
 }
 
-// SetFence makes all sidecars stop the statements that contain one of the words, which come from the names that the DDL
-// reroutes. It returns when no sidecar runs such a statement that was routed by the current schema. If writers is true,
-// the fence stops only writes. AfterEnd lifts the fence.
+// SetFence makes all sidecars stop the statements that contain one of the words, until AfterEnd. The words come from
+// the names of the tables and functions whose routing the DDL changes. It returns when no sidecar runs such a statement
+// that was routed by the current schema. If writers is true, it stops only writes.
 //
 // A sidecar does not abort a statement that was sent together with its COMMIT, since the shard would commit it
-// nonetheless. So SetFence waits, while the transaction keeps its locks, until the shard is sure to stop such a
-// statement for its age.
+// nonetheless. So SetFence waits, while the migration keeps its locks, until any transaction that waits for them is
+// older than MaxCommitAge. The shard then stops that COMMIT.
 func (c *Change) SetFence(env Env, words []string, writers bool) {
 	c.fence = cmp.Or(c.fence, rand.Text())
 	env.broadcast(FenceMessage{ID: c.fence, Words: words, Writers: writers})

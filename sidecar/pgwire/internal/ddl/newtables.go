@@ -80,10 +80,10 @@ func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	return len(tables) > 0, err
 }
 
-// shardNewTables finds the tables that the migration's DDL requires to be sharded, and returns them. On every shard it
-// gives them the guard, which refuses rows that belong on another shard. It refuses the migration if their rows or a
-// running move prevent that. While the home shard has all rows, the foreign keys hold without sharding, so then it
-// shards no table if one of them has rows.
+// shardNewTables shards and returns the tables that the migration has given a foreign key to a sharded table, or that
+// replace a sharded table. On every shard it gives them the trigger that refuses rows of another shard. It refuses the
+// migration if their existing rows prevent sharding, or while rows are being moved between shards. If the home shard
+// has all rows, the foreign keys hold without sharding, so existing rows then only make it shard no table.
 func (r *review) shardNewTables(env Env) ([]check.NewTable, error) {
 	if err := r.loadCommitted(env); err != nil {
 		return nil, err
@@ -172,8 +172,9 @@ func refuseDuringMove(env Env, sessions []*backend.Backend, table check.NewTable
 	return nil
 }
 
-// RecordNewTables tells the client which tables its commit has sharded, and adds their records to the topology. It
-// warns the client if the latter fails. Call it after AfterEnd.
+// RecordNewTables adds to the topology the tables that the committed transaction has sharded because of new foreign
+// keys, and sends the client a notice for each. It warns the client if the topology cannot be updated. Call it after
+// AfterEnd.
 func (c *Change) RecordNewTables(env Env) {
 	if !c.HasNewTables() {
 		return

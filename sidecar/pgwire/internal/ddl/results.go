@@ -19,18 +19,20 @@ const KeepsResultsNotice = "ringside_results"
 // resultToken invalidates the catalog token, and with it all cached results, if a transaction has changed a definition
 // or a right.
 type resultToken struct {
-	// keptOn lists the shards that have sent KeepsResultsNotice, whose DDL leaves the cached results valid.
+	// keptOn lists the shards that have reported, by KeepsResultsNotice, that the transaction's DDL there leaves all
+	// cached results valid.
 	keptOn []string
 	// due is true if the catalog token, the cache entry on which all cached results depend, must be invalidated when
 	// the transaction ends.
 	due bool
-	// lift removes the transaction's write intent from the catalog token, so that results may be served and stored
-	// again. It is nil if the transaction has set none.
+	// lift removes the transaction's write intent, the marker in the cache that keeps all sidecars from serving or
+	// storing query results while its DDL commits. It is nil if the transaction has set none.
 	lift func()
 }
 
 // noteStatement marks all cached results for invalidation at the transaction's end if the DDL statement st may commit
-// by itself, since no shard is asked about such a statement. Mere maintenance is exempt. Call it before st runs.
+// by itself. No shard can then be asked before the commit whether the results stay valid. DDL that changes only
+// storage, statistics or indexes is exempt. Call it before st runs.
 func (r *resultToken) noteStatement(st *plan.Statement) {
 	mayCommit := st.Effects.Has(bind.NoTransaction) || st.Unparsed
 	if mayCommit && !st.Maintains {
@@ -38,19 +40,19 @@ func (r *resultToken) noteStatement(st *plan.Statement) {
 	}
 }
 
-// NoteKeepsResults records that the named shard has sent KeepsResultsNotice, so that its DDL does not invalidate the
-// cached results.
+// NoteKeepsResults records that the named shard has reported, by KeepsResultsNotice, that the transaction's DDL there
+// leaves all cached results valid. The commit on that shard then does not invalidate them.
 func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.results.keptOn, shard) }
 
-// SetCatalogIntent suspends the use of cached results, if the DDL that the named shard is about to commit concerns
-// cached results. Call it after that shard's report. It puts a write intent on the catalog token, the cache entry on
-// which all results depend, so that none is served or stored until the token is invalidated. Without that:
+// SetCatalogIntent keeps all sidecars from serving or storing cached results while the named shard commits DDL, unless
+// that shard has sent KeepsResultsNotice to say that they stay valid. Call it after the shard's checks before the
+// commit. It puts a marker, a write intent, on the cache entry on which all results depend. Without that:
 //
 //  1. The DDL makes a view read table B, and commits.
-//  2. A reader that still has the old definition of the view gets B's rows, and stores them without B's token.
+//  2. A reader that still has the old definition of the view gets B's rows, and stores them as not depending on B.
 //  3. Another client's write of B is acknowledged, and the next reader is given those rows.
 //
-// If the write intent cannot be set, the DDL counts as made outside ringside until it is acknowledged.
+// If the marker cannot be set, the DDL commits all the same, and stale results may be served until it is acknowledged.
 func (c *Change) SetCatalogIntent(env Env, shard string) {
 	r := &c.results
 	if !env.Alters || slices.Contains(r.keptOn, shard) {
@@ -69,7 +71,7 @@ const maxSuspension = 10 * time.Second
 //
 //  1. The code changes a row, sends NOTIFY and commits.
 //  2. A listener gets the notification, and is served the old result.
-//  3. The WAL reader or the code's reply invalidates the token.
+//  3. Only then is that result invalidated, by the WAL reader or when the code returns.
 func (c *Change) SuspendResults(env Env) {
 	r := &c.results
 	r.setIntent(env)
@@ -99,8 +101,8 @@ func (r *resultToken) setIntent(env Env) {
 }
 
 // invalidate invalidates all cached results if the transaction's DDL requires it, and ends the suspension of caching
-// that setIntent has begun. Call it when the transaction has ended. The report says when the client may be told. From
-// then on, no sidecar serves a result that the DDL has outdated.
+// that setIntent has begun. Call it when the transaction has ended. report says how long the client's acknowledgement
+// of the commit must be delayed. After that delay, no sidecar serves a result that the DDL has outdated.
 func (r *resultToken) invalidate(env Env) (report origin.Report, err error) {
 	if r.due && env.EndCatalog != nil {
 		env.Task.Offload(func(ctx context.Context) {

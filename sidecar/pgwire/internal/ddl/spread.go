@@ -53,17 +53,19 @@ type Definition struct {
 	home *backend.Backend
 	// send runs the statement in the given session, and waits for its answer.
 	send func(*backend.Backend) error
-	// begin is the statement that LockReferences runs to keep the copies of the reference tables fixed during the DDL:
-	// beginDefinitionStatement, or resumeDefinitionStatement if code has already run the DDL.
+	// begin is the query by which LockReferences keeps reference tables from being copied to further shards during the
+	// DDL, and reads which shards have copies. It is beginDefinitionStatement, or resumeDefinitionStatement if a
+	// function or DO block has already run the DDL.
 	begin *wire.Statement
-	// remoteEffects holds the effects that the statement has on the sessions of the other shards, such as changing
-	// definitions. The transaction records them for its commit.
+	// remoteEffects holds the flags that the transaction records for each session in which Spread repeats the
+	// statement, such as bind.Alters. It lacks bind.Writes, so that those shards need no two-phase commit.
 	remoteEffects bind.Effects
-	// mayFillSharded is true if the statement may fill a column of a sharded table. It must then not call nextval on
-	// the other shards, whose own copies of a sequence would give duplicate values.
+	// mayFillSharded is true if the DDL statement may compute a column's values for the existing rows of a sharded
+	// table, as ADD COLUMN with a default does. It must then not call nextval outside the home shard, since each
+	// shard's own copy of a sequence would give duplicate values.
 	mayFillSharded bool
-	// foreignKeyFix is the hint for RefuseForeignKey if the altered table is a home table or a reference table. It is
-	// empty otherwise.
+	// foreignKeyFix is the hint of the error that refuses a foreign key across shards, which tells the client how to
+	// fix the key. It is set only if the altered table is a home table or a reference table.
 	foreignKeyFix string
 }
 
@@ -147,8 +149,8 @@ func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	return alteration.RefersAcrossShards(schema, path), err
 }
 
-// RefuseForeignKey returns the refusal that replaces a shard's foreign key violation (23503). Use it if
-// PrepareAlteration has reported a foreign key that no shard can check.
+// RefuseForeignKey turns a shard's foreign key violation (23503) into an error (0A000) which says that the key cannot
+// hold, since its rows may be on different shards. Use it if PrepareAlteration has reported such a foreign key.
 func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
 	const fixSharded = "Let it join the shard keys of both tables, or refer to a reference table. " +
 		"Change shard keys by UPDATE, not by USING."
@@ -157,8 +159,9 @@ func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
 		violation.ConstraintName, violation.SchemaName, violation.TableName)
 }
 
-// LockReferences keeps any table from getting a new copy as a reference table until the transaction ends. Call it
-// before the DDL is spread to every shard of t.
+// LockReferences takes a lock on the home shard that keeps reference tables from being copied to further shards until
+// the transaction ends. It fails if a shard that t lacks has copies, since those would miss the DDL. Call it before the
+// DDL runs on every shard of t.
 func (d *Definition) LockReferences(t *topology.Topology) error {
 	rows, err := d.home.Fetch(d.begin)
 	if err == nil {
@@ -176,14 +179,16 @@ func (d *Definition) FindServers(env Env, t *topology.Topology) error {
 	return d.change.servers.learn(env, t)
 }
 
-// RunAtHome runs the statement in its first session, and returns the command tag for the client.
+// RunAtHome runs the DDL statement on the home shard, or on the shard that the client has named, and returns the
+// command tag for the client.
 func (d *Definition) RunAtHome() (tag string, err error) {
 	err = d.send(d.home)
 	return d.home.TakeTag(), err
 }
 
-// Spread runs the statement on the other shards of t, after the home shard has run it. It returns the names of the
-// reference tables that the DDL has filled differently, whose copies must be given the home shard's rows.
+// Spread runs the DDL statement on the other shards of t, after the home shard has run it. In a transaction block it
+// returns the names of the reference tables whose rows now differ between the shards, as after a new column with the
+// default now(). The caller must give their copies the home shard's rows.
 func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, err error) {
 	sessions := []*backend.Backend{d.home}
 	done := []string{d.home.Shard()}

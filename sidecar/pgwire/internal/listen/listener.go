@@ -57,13 +57,14 @@ type Login struct {
 	ID uint32
 	// User is the role that the client has logged in as.
 	User string
-	// OneShard is true if the client has named a shard with its database. It then gets no notifications from the other
-	// shards.
+	// OneShard is true if the client has chosen a single shard by the database name in its login. It then gets no
+	// notifications from the other shards.
 	OneShard bool
 }
 
 // Listener is the LISTEN state of one client. It must not be copied once it is in use.
 type Listener struct {
+	// Login holds the client's process id and role, and whether it is confined to one shard.
 	Login
 	// relays holds the event loop's relays, the sessions that listen on behalf of many clients.
 	relays *Relays

@@ -95,7 +95,9 @@ type relayKey struct {
 // relay is one session that listens for many clients. It implements backend.Client, and acts whenever its session calls
 // Wake.
 type relay struct {
+	// Relays is the event loop's registry of listening clients and shared listening sessions, this one included.
 	*Relays
+	// relayKey holds the shard, role and encoding of this shared listening session, which its clients have in common.
 	relayKey
 	// task is the task that backend.Client requires. It runs no code, and only passes the session's wake-ups to Wake.
 	task task.Task

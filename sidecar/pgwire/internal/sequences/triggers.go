@@ -30,9 +30,9 @@ type writtenTable struct {
 	at uint64
 }
 
-// beginWrites records the tables that the current statement writes, with their triggers according to schema. They get
-// their time only in endWrites, since the sidecar may still allocate ids for the statement. beginWrites also forgets
-// the tables that have been dropped: the home shard would find no trigger on them.
+// beginWrites records in v.writing the tables that the current statement writes, with their triggers according to
+// schema. currval and lastval later use them to detect a newer trigger, which may have called nextval unseen by the
+// sidecar. beginWrites also forgets the tables that have been dropped: the home shard would find no trigger on them.
 func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
 	if len(tables) > 0 {
 		v.written = slices.DeleteFunc(v.written, func(t writtenTable) bool { return !schema.HasRelation(t.oid) })
@@ -44,9 +44,10 @@ func (v *lastValues) beginWrites(schema *bind.Schema, tables []string) {
 	}
 }
 
-// endWrites moves the tables of the last statement from writing to written, with the client's logical time, so that
-// currval and lastval can allow for their triggers. Call it before the next statement, and before any allocation for
-// that statement.
+// endWrites moves the tables that the last statement has written from v.writing to v.written. It stamps them with the
+// counter that orders the client's allocations from sequences, to tell which values for currval and lastval their
+// triggers may have replaced. That cannot be done earlier, while the sidecar may still allocate ids for the statement.
+// Call it before the next statement, and before any allocation for that statement.
 func (v *lastValues) endWrites() {
 	for _, table := range v.writing {
 		if v.clock == 0 {
