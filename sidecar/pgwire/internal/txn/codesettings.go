@@ -16,9 +16,9 @@ import (
 // sidecar reads their values from the session after the transaction. If code computes a setting's name, the sidecar
 // cannot read it, so the client keeps the session until RESET ALL or DISCARD ALL.
 
-// noteCodeSettings records, as part of what st may do, the settings that its functions, triggers and views may change.
-// If there are any, the transaction must keep its session. It also records the names that the sidecar's copy of the
-// system catalogs lacks, for reviewCode. s is about to run st.
+// noteCodeSettings adds to the route of st, which s is about to run, the settings that its functions, triggers and
+// views may change. If there are any, the transaction can no longer be restarted on another shard. It also records the
+// names in st that the sidecar's copy of the system catalogs lacks, so that the copy is reloaded after the commit.
 func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	c := r.c
 	tx := c.tx
@@ -169,8 +169,9 @@ func (tx *Transaction) reviewCode(s *Session) {
 	}
 }
 
-// keepUnnamed records whether s has settings whose names the sidecar does not know, in which case the client must keep
-// s. Call it after the commit.
+// keepUnnamed records whether s may have settings whose names the sidecar does not know, as when a function computes
+// them at run time. Those cannot be copied to another session, so the client must then keep s. Call it after the
+// commit.
 func (tx *Transaction) keepUnnamed(s *Session) {
 	has := s.setsUnnamed || (s.hasUnnamed && !tx.settings.resetsAll)
 	if has != s.hasUnnamed {
@@ -180,8 +181,9 @@ func (tx *Transaction) keepUnnamed(s *Session) {
 	}
 }
 
-// refuseWithoutUnnamed returns 0A000 if the client may have a setting with a computed name in a session on another
-// shard than the given one. The sidecar could not copy that setting to a session on shard.
+// refuseWithoutUnnamed returns a "not supported" error (0A000) if the client's session on another shard than the given
+// one may have a setting whose name a function has computed at run time. The sidecar does not know that name, and so
+// could not copy the setting to a session on shard.
 func (c *Client) refuseWithoutUnnamed(shard string) error {
 	i := slices.IndexFunc(c.held, func(s *Session) bool { return s.hasUnnamed && s.Shard() != shard })
 	if i < 0 {

@@ -36,9 +36,9 @@ func newCommitter(cfg Config, deps Deps) *commit.Committer {
 	})
 }
 
-// commit commits the transaction in all its sessions. With chain it begins the next transaction in the current session.
-// After a nil result the client may be told: no reader of any sidecar can be given a row that the transaction has
-// replaced (promise P3).
+// commit commits the transaction in all its sessions, and invalidates the cached rows that it has changed. With chain
+// (AND CHAIN) it begins the next transaction in the current session. After a nil result the client may be told of the
+// commit, since no sidecar can then give a reader a row that the transaction has replaced.
 func (tx *Transaction) commit(chain bool) error {
 	if err := tx.shardNewTables(); err != nil {
 		return err
@@ -64,7 +64,7 @@ func (tx *Transaction) commit(chain bool) error {
 
 // settleBeforeOthers waits for the current session's last statement before a commit on several shards, and does nothing
 // on one shard. The commit locks each shard's own record of the topology, which must not happen while that statement
-// runs. With chain, beginNext is the BEGIN that starts a transaction with the same modes.
+// runs. If chain is true (AND CHAIN), beginNext is a BEGIN for a transaction with the same modes.
 func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err error) {
 	if len(tx.others) == 0 {
 		return "", nil
@@ -173,10 +173,10 @@ func (tx *Transaction) wroteUnwrapped() bool {
 // keptSinceStatement fails if rows may have left the shard within the last $1 milliseconds.
 var keptSinceStatement = wire.Own(origin.KeptSinceSQL)
 
-// explainRefusal turns a retryable error into 0A000 if ringside's trigger in s has refused a row that the shard does
-// not own, although no rows have left the shard since the transaction began. The transaction has then written the row
-// in the wrong place, and a retry would not help. To find that out, it rolls the transaction back. It returns any other
-// err as it is.
+// explainRefusal turns a retryable error into a "not supported" error (0A000) if ringside's trigger in s has refused a
+// row that the shard does not own, although no rows have left the shard since the transaction began. The transaction
+// has then written the row in the wrong place, and a retry would not help. To learn whether rows have left, it rolls
+// the transaction back. It returns any other err as it is.
 func (tx *Transaction) explainRefusal(s *Session, err error) error {
 	refusal, ok := errors.AsType[*sqlerr.ConflictError](err)
 	if !ok || refusal.ByCheck || refusal.Cause.Code != sqlerr.NotOwner ||
@@ -203,18 +203,23 @@ func (s *Session) AskWrote() {
 func (s *Session) likelyWriter() bool { return s.effects.Has(bind.Writes) && s.MayHaveWritten() }
 
 // commitChecks implements commit.Checks: the conditions of a transaction that can be tested only during its commit.
-type commitChecks struct{ tx *Transaction }
+type commitChecks struct {
+	// tx is the transaction that is being committed.
+	tx *Transaction
+}
 
-// OwnershipIsOld reports whether the batch's check that the shard owns its rows is so old that it must be made again.
+// OwnershipIsOld reports whether a shard must be asked again whether it owns the rows that the client's statements use.
+// That is so if the batch sent its oldest such check more than recheckAfter ago, since rows may have moved.
 func (c commitChecks) OwnershipIsOld() bool { return c.tx.checkIsOld() }
 
-// DrawnIDs returns an error if an id that the sidecar has allocated for the transaction is a duplicate. It evaluates
-// the answers to commitSession.AskDrawnIDs.
+// DrawnIDs returns an error if an id that the sidecar has allocated for the transaction from a sequence duplicates one
+// that a client has written as an explicit value. Call it once the shard has answered commitSession.AskDrawnIDs.
 func (c commitChecks) DrawnIDs() error { return c.tx.ids.check(c.tx) }
 
-// AfterStop decides whether a commit may go on after a check on shard has stopped it. It returns a retryable error if a
-// migration has meanwhile changed what the transaction was routed by. Otherwise it checks the unique values that were
-// left to the commit.
+// AfterStop decides whether a commit may go on in the ordinary way, after one of the checks that allow a faster commit
+// has failed on shard and been rolled back. It returns a retryable error if a migration has meanwhile changed an object
+// that the transaction uses. Otherwise it makes any check that was put off until the commit: that the unique values
+// which the transaction has written exist on no other shard.
 func (c commitChecks) AfterStop(shard string) error {
 	// A migration's fence does not abort a session that has been sent its COMMIT, so the test is made here.
 	if c.tx.routed.Outdated() {
@@ -223,9 +228,9 @@ func (c commitChecks) AfterStop(shard string) error {
 	return c.tx.c.batch.watch.checkLeftRows()
 }
 
-// BeforeCommit prepares for a commit of DDL on shard. It suspends the caching of all query results by a write intent,
-// and reads the definitions of the shard's cached tables, to find the changed ones afterwards. It does nothing for a
-// transaction without DDL.
+// BeforeCommit prepares the cache for a commit of DDL on shard. It keeps all sidecars from serving or storing cached
+// query results, if the DDL may affect those. It also reads the definitions of the shard's cached tables, to find the
+// changed ones afterwards. It does nothing for a transaction without DDL.
 func (c commitChecks) BeforeCommit(shard string) error {
 	env := c.tx.ddlEnv()
 	c.tx.ddl.SetCatalogIntent(env, shard)
@@ -233,7 +238,10 @@ func (c commitChecks) BeforeCommit(shard string) error {
 }
 
 // commitSession implements commit.Session: the statements that this package adds to the round trips of a commit.
-type commitSession struct{ s *Session }
+type commitSession struct {
+	// s is the committing transaction's session on one shard.
+	s *Session
+}
 
 // CatchUp sends the transaction's savepoints and settings that the session has not run yet.
 func (c commitSession) CatchUp() { c.s.client.tx.replayed.replay(c.s) }
@@ -253,8 +261,8 @@ func (c commitSession) AskWrote() { c.s.AskWrote() }
 func (c commitSession) SendAfterCommit() { c.s.client.tx.sendReadback(c.s) }
 
 // AskDrawnIDs asks the shard whether a client may have written, as an explicit value, an id that the sidecar has
-// allocated for the transaction. With stops, a yes is an error that stops the commit. Otherwise commitChecks evaluates
-// the answer.
+// allocated for the transaction. It does not wait. If stops is true, a yes makes the query fail, so that the server
+// skips a COMMIT that follows it. Otherwise the answer is kept for commitChecks.DrawnIDs.
 func (c commitSession) AskDrawnIDs(stops bool) {
 	if drawn := &c.s.client.tx.ids; stops {
 		drawn.joinChecks(c.s)

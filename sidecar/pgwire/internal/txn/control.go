@@ -21,6 +21,7 @@ import (
 
 // controller runs one control statement, such as BEGIN or SET, in the transaction that it embeds.
 type controller struct {
+	// Transaction is the client's transaction, in which the control statement runs.
 	*Transaction
 	// st is the client's statement that is being run.
 	st *exec.Statement
@@ -112,7 +113,8 @@ func (x controller) begin() error {
 	return nil
 }
 
-// savepoint serves SAVEPOINT and RELEASE SAVEPOINT.
+// savepoint runs SAVEPOINT or RELEASE SAVEPOINT, answers the client, and records the statement for the transaction's
+// other sessions to replay. It returns an error outside a transaction block.
 func (x controller) savepoint() error {
 	switch {
 	case x.explicit && x.st.Is(plan.Savepoint):
@@ -162,9 +164,10 @@ func (x controller) rollbackTo() error {
 	return nil
 }
 
-// set serves SET and RESET. It defers the statement until there is a session only in a transaction block that has
-// several shards to choose from, and only if neither the client nor the router must know its effect at once. A SET
-// LOCAL with known values comes here only if Client.HoldBack could not take it.
+// set runs SET or RESET, answers the client, and records which settings change. In a transaction block that has no
+// session yet and several shards to choose from, it answers at once and leaves the statement to the first session,
+// unless the client or the router must know the effect now. Most SET LOCALs with known values are deferred by
+// Client.HoldBack instead, and do not come here.
 func (x controller) set() error {
 	c := x.c
 	st := x.st

@@ -9,9 +9,9 @@ import (
 
 // This file makes statements wait for a move's cut-over. Package movepause has the rules.
 
-// PauseForMove applies the order of a move of rows between shards, or of a migration, to pause transactions on this
-// event loop. The report says whether open transactions remain for which the sender must wait, and whether a paused one
-// holds a session.
+// PauseForMove starts, changes or ends a pause of this event loop's transactions, as o says. A move of rows between
+// shards, or a migration, sends o. The report says whether open transactions remain for which the sender must wait, and
+// whether a paused one holds a session.
 func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	m.moves.Apply(o, m.now())
 	if o.Epoch > m.topology().Epoch {
@@ -29,9 +29,9 @@ func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 	return all
 }
 
-// locateAfterPause finds the shard and the ownership check for a statement that is about to run, as Locate does. While
-// the rows that the statement needs are paused for their switch to another shard, it waits, and then locates the
-// statement again.
+// locateAfterPause returns the shard on which st is to run with params, and the check by which that shard must confirm
+// that it owns the rows. While a move has paused the use of those rows, to switch them to another shard, it waits, and
+// then chooses the shard again.
 func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	m := r.c.m
 	tx := r.c.tx

@@ -147,8 +147,10 @@ func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topo
 	return exec.Resend(tx.env(), home, d.Statement, t, differing)
 }
 
-// reviewDDL has package ddl validate and complete the transaction's DDL before the commit. An error prevents the
-// commit. Call it before any session locks its shard's own record of the topology.
+// reviewDDL validates the tables that result from the transaction's DDL, and has all sidecars block the statements
+// whose routing the DDL changes. It also reads the old definitions of the cached tables, to find the changed ones
+// later. An error prevents the commit. Call it before the commit, and before any session locks its shard's own record
+// of the topology.
 func (tx *Transaction) reviewDDL() error {
 	env := tx.ddlEnv()
 	shards := each.Map(tx.sessions(), (*Session).Shard)
@@ -184,10 +186,9 @@ func (tx *Transaction) endDDL() error {
 // DDL. It may query the home shard.
 func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.Schema(tx.ddlEnv()) }
 
-// restrictUnknownNames makes route demand the rows of all shards if st has names that committed, the sidecar's copy of
-// the system catalogs, lacks. The transaction's own DDL may have made those names refer to a sharded table. The
-// statement is then refused unless the home shard has all rows. route stays as it is if the names are only of new
-// unsharded tables.
+// restrictUnknownNames changes route so that st is refused unless the home shard has all rows. Call it if st has names
+// that are missing from committed, the sidecar's copy of the committed system catalogs, since the transaction's own DDL
+// may have made them refer to a sharded table. route stays as it is if they only name new unsharded tables.
 func (tx *Transaction) restrictUnknownNames(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
 	return tx.ddl.RefuseUnknownNames(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
 }
@@ -217,7 +218,10 @@ func (tx *Transaction) ddlEnv() ddl.Env {
 }
 
 // definingClient implements ddl.Client, through which package ddl reaches the sessions and the client of a transaction.
-type definingClient struct{ tx *Transaction }
+type definingClient struct {
+	// tx is the transaction that runs the DDL.
+	tx *Transaction
+}
 
 // ReloadSchema waits while the sidecar reads the committed schema from the system catalogs again.
 func (d definingClient) ReloadSchema() error { return d.tx.c.reloadSchema() }
@@ -235,8 +239,9 @@ func (d definingClient) Join(shard string) (*backend.Backend, error) {
 	return s.Backend, nil
 }
 
-// JoinQuietly returns the transaction's session on shard, for a statement that has already run on the home shard and
-// has the given effects. The client gets none of the session's notices until the returned function is called.
+// JoinQuietly returns the transaction's session on shard, for a statement that has already run on the home shard. It
+// records in the session what the statement may do (effects), such as write or lock. The client gets none of the
+// session's notices until the returned function is called.
 func (d definingClient) JoinQuietly(shard string, effects bind.Effects) (*backend.Backend, func(), error) {
 	s, err := d.tx.include(shard)
 	if err != nil {

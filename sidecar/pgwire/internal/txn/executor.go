@@ -14,7 +14,10 @@ import (
 )
 
 // executor implements exec.Sessions, through which package exec runs a statement on several shards of a transaction.
-type executor struct{ tx *Transaction }
+type executor struct {
+	// tx is the transaction in whose sessions the statement on several shards runs.
+	tx *Transaction
+}
 
 // Execution returns the object that runs st on several shards in the way that p describes. home is the session that
 // Router.Choose has returned, and has been sent the statement's Bind. name is the prepared statement's name in home.
@@ -35,8 +38,8 @@ func (tx *Transaction) Execution(
 	})
 }
 
-// hasOtherStatements reports whether another statement may follow the present one in the transaction, or an earlier one
-// may have written.
+// hasOtherStatements reports whether the present statement is in a transaction block, may be followed by another
+// statement of the same transaction, or follows one that may have written.
 func (tx *Transaction) hasOtherStatements() bool {
 	b := tx.c.batch
 	if tx.explicit || b.MultiStatement {
@@ -75,7 +78,8 @@ func (e executor) Usable() error { return e.tx.Usable() }
 func (e executor) Begin() { e.tx.wrap() }
 
 // Resume prepares for an Execute of a statement on several shards. It waits for the current session's outstanding
-// answers, and forgets what the sessions have said about having written.
+// answers. It also discards each shard's earlier answer to whether the transaction has written there, since the
+// statement may write now.
 func (e executor) Resume() error {
 	for _, s := range e.tx.others {
 		// A suspended part of the statement may go on in this session, and write.
@@ -85,9 +89,10 @@ func (e executor) Resume() error {
 	return e.tx.leaveCurrent()
 }
 
-// MustResume reports whether a statement on several shards must first call Resume, which waits for the current
-// session's outstanding answers, before requests go to other shards. If it is false, they may go at once, provided that
-// no row reaches the client before the session home has answered.
+// MustResume reports whether a statement on several shards must wait for the current session's outstanding answers, by
+// calling Resume, before it sends requests to other shards. home is the session that was sent the client's own
+// statement. After a false result the requests may go at once, but no row may reach the client before home has
+// answered.
 func (e executor) MustResume(home exec.Session) bool {
 	tx := e.tx
 	if tx.visibility.lockPending {
@@ -102,9 +107,9 @@ func (e executor) RenewSchema(old *bind.Schema) bool {
 	return old != e.tx.ddl.OwnSchema() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
 
-// Layout returns the present topology and the sidecar's copy of the system catalogs for it, which includes the
-// transaction's own DDL where plans need that. It waits for that copy if there is none. It returns a retryable error if
-// rows that the transaction has changed have moved.
+// Layout returns the present topology and the sidecar's copy of the system catalogs for it, and waits for that copy if
+// there is none. The copy includes the transaction's uncommitted DDL if that may change how statements are routed.
+// Layout returns a retryable error if rows that the transaction has changed have moved to another shard.
 func (e executor) Layout() (*topology.Topology, *bind.Schema, error) {
 	for tx := e.tx; ; {
 		t := tx.m.topology()
@@ -136,9 +141,9 @@ func (e executor) Join(shard string) (exec.Session, error) { return e.tx.include
 // client directly.
 func (e executor) Switch(shard string) (exec.Session, error) { return e.tx.Attach(shard) }
 
-// Enlist returns the transaction's sessions on shards, in that order, for a statement that has the given effects there.
-// It takes the sessions that are missing. Where needed, it has them first wait for other transactions' half-done
-// two-phase commits (visibility.go).
+// Enlist returns the transaction's sessions on shards, in that order, and takes those that are missing. It records in
+// each what the next statement may do there (effects), such as write or lock. If the statement must see the changes of
+// other transactions' unfinished two-phase commits, it has the sessions wait for those first.
 func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session, error) {
 	sessions := make([]exec.Session, len(shards))
 	for i, shard := range shards {
@@ -156,8 +161,8 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 	return sessions, e.tx.c.task.Interrupted()
 }
 
-// Yielding calls run, which locks tables in the sessions on. If run meets a cycle of lock waits, Yielding undoes and
-// retries it.
+// Yielding calls run, which locks tables in the sessions listed in on. If run becomes part of a cycle of lock waits,
+// Yielding rolls back to a savepoint, which frees those locks for the other transactions, and calls run again.
 func (e executor) Yielding(on []exec.Session, run func() error) error {
 	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	return e.tx.c.runYielding(sessions, nil, run)

@@ -61,8 +61,9 @@ func (c *Client) defaultShard() string {
 	return up[int(c.ID)%len(up)]
 }
 
-// noteAcquireError records whether err, which has ended the wait for a session on the named shard, shows that the home
-// shard is unreachable. A shard that is only busy has answered the sidecar's polls meanwhile.
+// noteAcquireError records in the batch whether err, which has ended the wait for a session on the named shard, shows
+// that the home shard is unreachable. A long wait that timed out counts only if the shard has not answered the
+// sidecar's regular polls either, since it may otherwise just be busy.
 func (c *Client) noteAcquireError(name string, err error) {
 	if name != c.m.topology().Home() {
 		return

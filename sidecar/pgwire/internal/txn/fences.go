@@ -78,9 +78,9 @@ func (tx *Transaction) passFences(st *plan.Statement) error {
 	return nil
 }
 
-// awaitFences waits, at most for query_wait, until no committing migration blocks the objects that st uses. It waits
-// only if the batch cannot be retried. The migration has all its locks by then, so it does not in turn wait for this
-// transaction.
+// awaitFences waits until no migration that is committing blocks st, and returns a retryable error if that takes longer
+// than query_wait. It does not wait if the batch can be retried, since the retry does the waiting. A committing
+// migration has all its locks, so it does not in turn wait for this transaction.
 func (c *Client) awaitFences(st *plan.Statement) error {
 	for began := c.m.now(); c.m.Fences.Stops(st) && !c.batch.Retryable(); {
 		if c.m.now().Sub(began) > c.m.cfg.QueryWait {

@@ -18,7 +18,8 @@ import (
 // is a retryable error if a migration has outdated the choice of that shard, a refusal if another shard may have the
 // missing row, and otherwise pg.
 //
-// A migration's fence spares a statement that was sent with its COMMIT, which may then have run on the wrong shard:
+// A migration aborts the transactions that use what it changes, but not one whose COMMIT was already sent with its
+// statement. That statement may then have run on the wrong shard:
 //
 //  1. An insert into a home table waits for the lock of a migration.
 //  2. The migration gives the table a foreign key, shards it, and commits.

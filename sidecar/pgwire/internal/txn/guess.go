@@ -11,8 +11,9 @@ import (
 // exec/guess.go runs such a statement.
 
 // MayGuess reports whether a lookup by a unique key, which route and p describe, may try the likeliest shard before it
-// goes to all. It is false above READ COMMITTED, where the transaction has a session on each shard anyway, and where
-// SERIALIZABLE needs its predicate locks on each.
+// goes to all. It is false if the transaction may have run DDL or changed its search path. It is also false above READ
+// COMMITTED, where the transaction has a session on each shard anyway, and where SERIALIZABLE needs its predicate locks
+// on each.
 func (tx *Transaction) MayGuess(route *plan.Route, p exec.Placement) bool {
 	return exec.MayGuess(route, p) && !tx.aboveReadCommitted() && !tx.namesAreUnsure()
 }
@@ -59,9 +60,9 @@ func (r *Router) NoteInserted(p exec.Placement) {
 func (e executor) FoundOn(shard string) { e.tx.c.lastShard = shard }
 
 // TurnHome returns a session on the home shard, for a statement that must go to all shards since the shard that it
-// tried first lacks its row. alone is true if the statement is the whole transaction. TurnHome then releases that
-// shard's session first if it can, since transactions that take their sessions in the order of exec.ShardsWith cannot
-// deadlock in the pools.
+// tried first lacks its row. alone is true if the statement is the whole transaction. TurnHome then first releases the
+// session on the shard that was tried, if it can. Transactions that all take the home shard's session first, and the
+// others by name, cannot deadlock while they wait for the pools.
 func (e executor) TurnHome(alone bool) (exec.Session, error) {
 	tx := e.tx
 	home := tx.m.topology().Home()

@@ -11,10 +11,11 @@ import (
 // This file routes statements while the sidecar's schema lags: some acknowledged DDL does not make the sidecars reload
 // the schema at once (schemas.Source.Defer).
 
-// correctForLag corrects the routing of st for DDL that a client has been told is committed, but that schema, the
-// sidecar's copy of the system catalogs, still lacks. It reports false if the routing may be wrong nonetheless, so that
-// the schema must be reloaded first. reloaded is true if the caller has already done that, so that the schema lacks
-// only DDL which is concurrent with the statement.
+// correctForLag corrects the route of st if acknowledged DDL concerns its names, but is still missing from schema, the
+// sidecar's copy of the system catalogs. The route then assumes what the statement may do as if those names were
+// unknown. It reports false if the route may be wrong nonetheless, so that the schema must be reloaded first. reloaded
+// is true if the caller has already done that, so that the schema lacks only DDL which is concurrent with the
+// statement.
 func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath

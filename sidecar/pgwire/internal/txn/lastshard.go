@@ -24,9 +24,11 @@ type nearbyChoice struct {
 	// shard is the shard on which the batch has asked for a session that the home shard could have given, or empty if
 	// it has not.
 	shard string
-	// unreachable is true if the batch got no session on that shard.
+	// unreachable is true if the batch tried to use the shard of the client's last statement in place of the home
+	// shard, and got no session there.
 	unreachable bool
-	// avoided is true if the batch is being retried without that shard.
+	// avoided is true if the batch is being retried without using the shard of the client's last statement in place of
+	// the home shard, because that has failed.
 	avoided bool
 }
 
@@ -56,8 +58,9 @@ func (tx *Transaction) nearbyShard() string {
 	return name
 }
 
-// attachNearby makes the session on the shard that nearbyShard has just returned, which spares the home shard some
-// work, the current one. If that takes a new session, it records the choice, so that a retry can avoid the shard.
+// attachNearby returns a session for work that any shard can do in place of the home shard: the current session, or
+// else a new one, made current, on the shard of the client's last statement on a sharded table. It records the choice
+// of a new session, so that a retry can avoid that shard. Call it only after nearbyShard has returned a shard.
 func (tx *Transaction) attachNearby() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -147,11 +150,12 @@ func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 }
 
 // trustsCopies reports whether a statement that was routed under t can read the copies of reference tables (tables that
-// every shard has) on the shard name. t must be current, that shard and the home shard must have confirmed it lately,
-// and no repair or half-done commit may be open.
+// every shard has) on the shard name. t must be the current topology, and both that shard and the home shard must have
+// confirmed so within ViewTTL. No table's copies may be in the midst of being made, repaired or removed, and the shard
+// may have no unfinished two-phase commit.
 //
-// The copies of a detached table are deleted once every confirmation of the home shard's earlier views has expired. So
-// a read needs the home shard's confirmation, whichever shard it goes to.
+// The copies of a table that stops being a reference table are deleted once the home shard's confirmations of earlier
+// topologies have expired. So a read needs the home shard's confirmation, whichever shard it goes to.
 func (r *Router) trustsCopies(t *topology.Topology, name string) bool {
 	m := r.c.m
 	confirms := func(name string) bool {

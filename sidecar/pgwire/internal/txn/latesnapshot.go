@@ -24,9 +24,10 @@ var (
 	emptyQueryStatement = wire.Own("select")
 )
 
-// takeBehindLocks takes one consistent snapshot of shards for tx, which has run nothing but LOCK so far. It borrows a
-// second session on each shard to keep commits on several shards out meanwhile. It records a shard as missing if no
-// session can be had there, or if the session there already has a snapshot.
+// takeBehindLocks makes the sessions of tx on shards take snapshots that are consistent with each other. tx must have
+// run nothing but LOCK so far. It borrows a second session on each shard, whose lock makes commits on several shards
+// wait until all the snapshots are taken. It records a shard as unusable for tx (v.missing) if tx can get no session
+// there, or if its session there already has a snapshot.
 func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, shards []string) error {
 	c := tx.c
 	var own, closers []*Session

@@ -63,7 +63,10 @@ func (c *Client) handOverChannels(s *Session) (adopted bool) {
 }
 
 // listeningClient implements listen.Client, through which package listen reaches a client's connection.
-type listeningClient struct{ c *Client }
+type listeningClient struct {
+	// c is the client that gets the notifications of the channels on which it listens.
+	c *Client
+}
 
 // Disconnect ends the client's connection, with reason as its last message.
 func (l listeningClient) Disconnect(reason *pgconn.PgError) { l.c.front.Disconnect(reason) }
@@ -82,7 +85,10 @@ func (l listeningClient) Notify(from *backend.Backend, m wire.Message) {
 }
 
 // listeningSession implements listen.Session, through which package listen uses a client's session on the home shard.
-type listeningSession struct{ s *Session }
+type listeningSession struct {
+	// s is the session on the home shard that listens, or is about to listen, on a client's channels.
+	s *Session
+}
 
 // Conn returns the session's connection to its server.
 func (l listeningSession) Conn() *backend.Backend { return l.s.Backend }
@@ -105,7 +111,10 @@ func (l listeningSession) GiveAway(receive func(wire.Message)) {
 }
 
 // relayPool implements listen.Pool, from which package listen takes the sessions for its relays.
-type relayPool struct{ m *Manager }
+type relayPool struct {
+	// m is the manager whose pools supply the sessions that LISTEN for many clients.
+	m *Manager
+}
 
 // Acquire requests a pooled session of user on shard that is to LISTEN for many clients, and later calls done with the
 // session or an error. receive then gets the session's unsolicited messages. The returned function withdraws the

@@ -102,8 +102,9 @@ func (s *Session) Identify(st *exec.Statement) (err error) {
 	return err
 }
 
-// KnowsLiteralRules reports whether the sidecar knows without a session how the client's literals are read. That is so
-// unless the open transaction may have changed one of literalSettings.
+// KnowsLiteralRules reports whether the sidecar knows, without asking a session, the client's values of the settings
+// that affect how literals are read, such as TimeZone and DateStyle. It does unless the open transaction may have
+// changed one of them.
 func (c *Client) KnowsLiteralRules() bool {
 	return c.tx == nil || c.tx.settings.literals == literalRules{}
 }

@@ -40,16 +40,19 @@ type Config struct {
 	sqlpool.Config
 	// MaxMessage is the size limit of one message of a client, in bytes.
 	MaxMessage int
-	// MaxStatements is how many prepared statements one client may have. It also bounds the remembered cursors.
+	// MaxStatements is how many prepared statements one client may have. It is also for how many of a client's cursors
+	// the sidecar remembers the shard.
 	MaxStatements int
-	// MaxMemory is the memory for all large statements together, in bytes. 0 means no limit.
+	// MaxMemory is how many bytes all clients together may use for messages, parse trees, buffered rows and prepared
+	// statements, beyond a small allowance for each client. 0 means no limit.
 	MaxMemory int
 	// ViewTTL is how long the sidecar relies on a shard's answer that the sidecar's topology is still current.
 	ViewTTL time.Duration
-	// WriteTimeout is how long a shard lets a transaction idle that is ready to commit. 0 selects a default.
+	// WriteTimeout limits each statement and each pause of a writing transaction between the sidecar's last checks and
+	// its COMMIT. The shard aborts a transaction that exceeds it. 0 selects a default of some seconds.
 	WriteTimeout time.Duration
-	// LockWait is how long a statement waits for a half-done commit on several shards, or in a deadlock that cannot be
-	// proved.
+	// LockWait is how long a statement may wait for a lock before it fails, in two cases: an unfinished two-phase
+	// commit holds the lock, or the wait looks like a deadlock across shards but cannot be proved to be one.
 	LockWait time.Duration
 	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only READ ONLY
 	// transactions above READ COMMITTED have that promise.
@@ -63,7 +66,8 @@ type Deps struct {
 	// Schemas loads and holds the schema, the sidecar's copy of the system catalogs, by which statements are routed.
 	// All event loops share it.
 	Schemas *schemas.Source
-	// Memory is the budget for large statements, which all clients share.
+	// Memory limits the bytes that all clients together use for large messages, parse trees, buffered rows and prepared
+	// statements.
 	Memory *memory.Budget
 	// Topology holds the sidecar's present topology.
 	Topology *topology.Holder
@@ -83,9 +87,10 @@ type Deps struct {
 	// FollowTables updates ringside's catalog for tables that a migration has dropped or renamed. vacated maps their
 	// former names to their OIDs on the home shard.
 	FollowTables func(ctx context.Context, vacated map[string]uint32) error
-	// Broadcast gives a message to Receive on all sidecars, this one included, and waits for those that answer.
+	// Broadcast sends a migration's order to block or unblock statements (a ddl.FenceMessage in JSON) to all sidecars,
+	// this one included, and waits for those that answer. Each passes it to the function Receive.
 	Broadcast func(ctx context.Context, message []byte)
-	// Peers finds and signals the clients of all sidecars.
+	// Peers finds a client of any sidecar by its process id, and cancels its statement or disconnects it.
 	Peers Peers
 	// PoisonEarly places write intents, markers that keep a row from being cached, on the rows in guess, which a
 	// transaction is expected to change. That saves the commit a round trip. commit then replaces Rows.CommitSQL. lift
@@ -98,15 +103,15 @@ type Deps struct {
 	Password func(user string) (password string, ofClients bool)
 	// Suspect asks the sidecar to read ringside's catalog again, because its topology seems to be outdated.
 	Suspect func()
-	// AskAll sends a question to the SQL ports of all sidecars, and returns their answers. A migration pauses new
-	// transactions with it.
+	// AskAll sends an encoded request to the SQL ports of all sidecars, and returns the replies that come in time. A
+	// migration uses it to pause new transactions, and to learn whether older ones are still open.
 	AskAll movepause.Ask
 	// FindDeadlocks requests a search for deadlocks across shards. It does not wait for the search.
 	FindDeadlocks func()
 	// Altered is called after a transaction that may have committed DDL, before its client is told. The SQL port then
 	// drops its cached descriptions of statements.
 	Altered func()
-	// Counts has this event loop's counters for the statistics.
+	// Counts has this event loop's counters of transactions, queries, bytes and retries, for the sidecar's statistics.
 	Counts *sqlstats.Counts
 	// Load counts the requests for each shard key. It may be nil.
 	Load Load
@@ -117,11 +122,13 @@ type Deps struct {
 
 // Shards is what transactions need of *origin.Fleet, the sidecar's connections to the shards.
 type Shards interface {
+	// Shards gives access to the connections that are opened to a shard for clients.
 	sqlpool.Shards
+	// TypeReader lists a shard's user-defined types, and tells whether a shard is down.
 	backend.TypeReader
 	// Confirmation returns the record of which topology the named shard has last confirmed, and when it was asked.
 	Confirmation(name string) *shard.Confirmation
-	// InDoubt reports whether a commit on several shards has been left half done on the named shard.
+	// InDoubt reports whether an unfinished two-phase commit has left a prepared transaction on the named shard.
 	InDoubt(name string) bool
 }
 
@@ -134,13 +141,15 @@ type Manager struct {
 	// Schemas supplies the schema, the sidecar's copy of the system catalogs, by which statements are routed. Any
 	// goroutine may use it.
 	Schemas *schemas.Source
-	// Fences has the orders of the migrations that are committing to stop the statements on the objects that they
-	// change.
+	// Fences records which statements are blocked because a migration that is committing changes the tables or
+	// functions that they name.
 	Fences *ddl.Fences
 	// LockWaits watches for clients that may be in a deadlock across shards.
 	LockWaits *LockWaits
 
-	cfg  Config
+	// cfg has the size limits and timeouts for transactions and pools.
+	cfg Config
+	// deps has the components outside this package that transactions use, such as the event loop and the topology.
 	deps Deps
 
 	// planner turns SQL texts into plans, and caches them.
@@ -150,16 +159,18 @@ type Manager struct {
 	moves movepause.Gate
 	// types translates type OIDs between the home shard and the other shards.
 	types *backend.Types
-	// shared is the state that package exec shares among all statements on several shards.
+	// shared has the caches that package exec keeps for all statements on several shards, such as their plans and the
+	// shards on which rows were last found.
 	shared exec.Shared
 	// outcomes remembers what servers have answered to logins, SET and SHOW, so that the same needs no session again.
 	outcomes outcomes
-	// ddl has the components that package ddl needs.
+	// ddl has the components with which package ddl validates a migration, announces it to all sidecars, and
+	// invalidates the cache after it.
 	ddl *ddl.Deps
 	// committer commits transactions, and invalidates the cached rows that they change.
 	committer *commit.Committer
-	// plain knows what each fast-path write needs, and how the shard's check of its table has fared. Such a write
-	// changes one table and reaches no code of a user.
+	// plain caches what is known of each fast-path write, one that changes a single table and runs no user-defined
+	// code: the checks that it needs, and whether the shards have confirmed that its table allows the fast path.
 	plain plain.Writes
 	// resting knows on which shards no move of rows is open. There a transaction takes one lock that keeps moves from
 	// starting, and need not check for each statement that the shard owns its rows.

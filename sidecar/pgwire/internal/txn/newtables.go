@@ -8,9 +8,9 @@ import (
 
 // This file lets a migration use the tables that it shards (ddl/newtables.go).
 
-// shardNewTables shards the tables that the transaction's DDL has created and that qualify for it. It also gives them
-// the trigger that keeps their values unique across shards. Call it before the commit, and before a statement that may
-// use such a table.
+// shardNewTables shards the new or empty tables to which the transaction's DDL has given a foreign key to a sharded
+// table. It also gives them the trigger that keeps their values unique across shards. Call it before the commit, and
+// before a statement that may use such a table.
 func (tx *Transaction) shardNewTables() error {
 	if !tx.ddl.MayReroute() || tx.current == nil {
 		return nil

@@ -26,18 +26,19 @@ type outcomeKey struct {
 	// shard is the shard that was asked for the cached answer. For a login it is the shard that the client has named,
 	// and empty if it has named none.
 	shard string
-	// before identifies the settings that the session had before the statement, or those of a login. It is their
-	// settings.sql.
+	// before identifies the settings that the session had before the SET, RESET or SHOW whose answer is cached, or the
+	// start-up settings of a login. It is the text of the SQL statement that gives a session those settings.
 	before string
-	// statement identifies the SET, RESET or SHOW whose answer is cached, by its settingStep.key. It is empty for a
-	// login.
+	// statement identifies the SET, RESET or SHOW whose answer is cached, by a text that is equal for statements which
+	// do the same. It is empty for a login.
 	statement string
 }
 
 // outcome is what a server has answered to a login's settings, or to one SET, RESET or SHOW. It is immutable once it is
 // remembered.
 type outcome struct {
-	// after has the settings that the session had afterwards. It is nil for SHOW, which changes none.
+	// after has the settings that the session had after the login, SET or RESET. It is nil for SHOW, which changes
+	// none.
 	after *settings
 	// shown has the values of the statement's result row, if it has one.
 	shown []string
