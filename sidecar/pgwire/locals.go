@@ -68,7 +68,8 @@ func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, argumen
 
 // recall applies statements that set or show the session's settings to the sidecar's record of those settings, by the
 // cached answers that a server has given to such statements. It returns the result values of each statement. It returns
-// nil if they have to run in the transaction's own session, as when set_config may be a user's function.
+// nil if they have to run in the transaction's own session, as when set_config may be a user's function. If no answer
+// is cached yet, recall first runs the statement in a pooled session, so it can wait and fail.
 func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) ([][]string, error) {
 	calls := func(st *exec.Statement) bool { return st.Plan.Calls("set_config") }
 	if slices.ContainsFunc(statements, calls) && !l.w.results.read.KnowsSetConfig(l.w.c.Client) {

@@ -70,8 +70,8 @@ func (s *Server) Shapes() sqlstats.Shapes {
 }
 
 // takeSnapshot collects the statistics of all event loops into one snapshot, and keeps that as the latest. If
-// connections is true, the result lists every client and session too. It fails if a loop does not answer. Any goroutine
-// but a loop's may call it.
+// connections is true, the result lists every client and session too, but the kept copy does not. It fails if the
+// server is not ready, or a loop does not answer. Any goroutine but a loop's may call it.
 func (s *Server) takeSnapshot(connections bool) (sqlstats.Snapshot, error) {
 	if !s.isReady() {
 		return sqlstats.Snapshot{}, errNoSnapshot

@@ -55,9 +55,9 @@ func (c *Change) WatchMigration(env Env, shards ...string) (err error) {
 	return nil
 }
 
-// NoteFlushed records the keyspaces whose cached rows the commit on the named shard has all invalidated, so that
-// AfterEnd does not invalidate them again. report lists what the transaction has changed on that shard. The caller must
-// already have had the rows in it invalidated.
+// NoteFlushed records which keyspaces the commit on the named shard has invalidated as a whole, so that AfterEnd does
+// not invalidate them again. It finds them in report, which lists what the transaction has changed on that shard.
+// keyspaces has all configured keyspaces. The caller must already have had the rows in report invalidated.
 func (c *Change) NoteFlushed(name string, report *origin.Report, keyspaces *keyspace.Set) {
 	if on := c.migration[name]; on != nil {
 		for _, ks := range keyspaces.Keyspaces() {

@@ -26,7 +26,8 @@ type Client interface {
 	// SplitSettings returns the settings of the client's session: one text for the built-in ones, and a list of the
 	// custom ones.
 	SplitSettings() (builtIn string, custom []sqlplan.Setting)
-	// Locals returns the settings of the client's transaction, in the order in which they were made.
+	// Locals returns the known settings that last only for the client's transaction, such as those of SET LOCAL, in the
+	// order in which they were made.
 	Locals() []sqlplan.Setting
 	// Dialect returns the settings under which the client's SQL text is read, such as its encoding.
 	Dialect() *exec.Dialect
@@ -84,7 +85,7 @@ type Answer struct {
 
 // Read looks up the statements of one worker, one at a time, and stores the answer after a miss.
 type Read struct {
-	// cache is the Cache of the worker's event loop.
+	// cache is the result cache's state on the event loop that serves the client.
 	cache *Cache
 
 	// needs holds the tokens on which the current statement depends, the cache entries by which writes and DDL

@@ -186,7 +186,8 @@ func (s *Session) checkSince(st *wire.Statement, then time.Time) error {
 //  2. The row moves to s2, which gets its committed version.
 //  3. The transaction reads the row on s2, and misses its own change.
 //
-// The claims do not name every changed row, so confirmChanges asks each shard that may have given rows away.
+// The claims do not name every changed row, so confirmChanges also asks each shard on which the open block has written,
+// if that shard may have given rows away.
 func (tx *Transaction) confirmChanges() error {
 	t := tx.m.topology()
 	if tx.confirmed == t || tx.current == nil {

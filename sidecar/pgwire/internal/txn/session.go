@@ -60,7 +60,7 @@ type Session struct {
 	// hasUnnamed is true if a function or trigger of the client may have changed a setting in the session whose name
 	// the sidecar does not know. Such a setting cannot be copied to another session, so the client keeps this one.
 	hasUnnamed bool
-	// unread is true if a user's code has run in the session since it was last cleared for a client, and so may have
+	// unread is true if a user's code may have run in the session since it was last cleared for a client, and may have
 	// changed settings that the sidecar has not read (unread.go).
 	unread bool
 	// owner is the id of the client that holds the session, or that held it last.

@@ -34,7 +34,7 @@ type Transaction struct {
 	// began is when the transaction began.
 	began time.Time
 
-	// explicit is true if the client has sent BEGIN.
+	// explicit is true if the client has opened the transaction, by BEGIN or by COMMIT or ROLLBACK AND CHAIN.
 	explicit bool
 	// wrapped is true if the sidecar has opened a transaction block that the client did not ask for, so that the
 	// sidecar decides when to commit.

@@ -168,7 +168,8 @@ func (e executor) Locates() bool { return e.tx.c.batch.watch != nil }
 func (e executor) Inserts() bool { return e.tx.c.batch.watch.insertsAny() }
 
 // Locate finds where the rows that an upsert proposes must go. For each row it returns the shard key of the existing
-// row that it will conflict with, or else the row's own key.
+// or earlier proposed row that it will conflict with, or else the row's own key. Rows can change meanwhile, so the
+// result is checked after the statement.
 func (e executor) Locate(p *unique.Proposed) ([][]byte, error) {
 	w := e.tx.c.batch.watch
 	owner := func(key []byte) string { return exec.OwnerOf(w.scope.Topology, bind.KeyOf(key)) }
