@@ -114,8 +114,9 @@ type sourceChange struct {
 }
 
 // Learn records the channels to which s, the client's session on the home shard, has said that it listens. otherState
-// is true if s also has session state other than LISTEN. If the channels have changed, Learn waits until the shared
-// sessions on the other shards listen to them.
+// is true if s also has session state other than LISTEN, in which case a shared session cannot take over the listening.
+// If the client has other channels than before, Learn waits a limited time for the shared sessions on the other shards
+// to listen to them.
 func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool) {
 	slices.Sort(channels)
 	l.channels = channels

@@ -73,7 +73,8 @@ func (sh *Shared) Session(be *backend.Backend, user string, pooled Pooled) Sessi
 	return Session{Backend: be, shared: sh, pooled: pooled, user: user}
 }
 
-// Checked reports whether Client.Check has found it safe to call nextval in this session.
+// Checked reports whether Client.Check has found that nextval in this session cannot repeat an id: after any failover,
+// the server's sequences have been advanced past the ids that were already given out.
 func (s *Session) Checked() bool { return s.checked }
 
 // sessionValues stands for the last values that one client has allocated in one session since that session was last

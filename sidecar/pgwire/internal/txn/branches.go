@@ -120,8 +120,9 @@ func (tx *Transaction) standingOverride() exec.Override {
 	return exec.Override{Shard: tx.c.Shard}
 }
 
-// acquire takes a session on shard for the transaction, with the client's settings. It does not wait for the statements
-// that clear the session of another client's state if the batch could be retried after they fail.
+// acquire takes a session on shard for the transaction, with the client's settings. To save a round trip, it usually
+// does not wait for the statements that clear the session of another client's state. It does wait if the batch could
+// not be retried after they fail, if they have failed once in this batch, or if LISTEN channels must be taken over.
 func (tx *Transaction) acquire(shard string) (*Session, error) {
 	c := tx.c
 	pipelined := c.batch.canRetryOwnFailure() && !c.batch.resetFailed

@@ -57,8 +57,8 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 }
 
 // waitsForPauses reports whether st, the statement routed last, must wait while its rows are paused for their switch to
-// another shard. An autocommit read need not: the old shard still answers reads, and the sidecar retries one after a
-// refusal.
+// another shard. An autocommit read in a batch that can be retried need not: the old shard still answers reads, and the
+// sidecar retries one after a refusal.
 func (r *Router) waitsForPauses(st *exec.Statement) bool {
 	onlyReads := !r.c.tx.open() && !r.route.Effects.Has(pinning)
 	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Retryable())

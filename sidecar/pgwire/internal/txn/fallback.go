@@ -36,8 +36,9 @@ type outage struct {
 	nearby nearbyChoice
 }
 
-// defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down and another
-// shard can take its place.
+// defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down or has
+// failed this batch, and another shard can take its place. A client that has a session or channels on the home shard
+// stays there.
 func (c *Client) defaultShard() string {
 	t := c.m.topology()
 	shards := c.m.deps.Shards

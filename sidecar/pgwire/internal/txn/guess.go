@@ -11,9 +11,10 @@ import (
 // exec/guess.go runs such a statement.
 
 // MayGuess reports whether a lookup by a unique key, which route and p describe, may try the likeliest shard before it
-// goes to all. It is false if the transaction may have run DDL or changed its search path. It is also false above READ
-// COMMITTED, where the transaction has a session on each shard anyway, and where SERIALIZABLE needs its predicate locks
-// on each.
+// goes to all. The statement must name no shard key, use no sequence, and do no more than read, lock and write rows.
+// MayGuess is false if the transaction may have run DDL, or has a search path that the sidecar has not read yet. It is
+// also false above READ COMMITTED, where the transaction has a session on each shard anyway, and where SERIALIZABLE
+// needs its predicate locks on each.
 func (tx *Transaction) MayGuess(route *plan.Route, p exec.Placement) bool {
 	return exec.MayGuess(route, p) && !tx.aboveReadCommitted() && !tx.namesAreUnsure()
 }

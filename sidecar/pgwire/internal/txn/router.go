@@ -110,7 +110,7 @@ func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement
 }
 
 // namesAreUnsure reports whether a name may mean something else in the transaction than in the sidecar's schema,
-// because the transaction may have run DDL or changed its search path.
+// because the transaction may have run DDL, or may have a search path that the sidecar has not read yet.
 func (tx *Transaction) namesAreUnsure() bool {
 	return tx.ddl.Ran() || tx.ddl.MayReroute() || tx.settings.pathStale
 }

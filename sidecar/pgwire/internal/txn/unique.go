@@ -435,7 +435,7 @@ func (c watchedClient) Output() *wire.Output {
 }
 
 // Relay sends st to s as a Query, gives the client the answer, and passes on the COPY data that the server may ask for.
-// It withholds the answer as Output does.
+// If the statement's unique values must be checked on other shards, the answer is withheld until that check has passed.
 func (c watchedClient) Relay(s exec.Session, st *exec.Statement) error {
 	c.Output()
 	return c.c.front.Relay(s, st)
