@@ -25,8 +25,9 @@ const (
 type caughtInsert struct {
 	// w is the worker that serves the Query: the coroutine that reads the client's messages and answers them.
 	w *worker
-	// CaughtInsert has the SQL that was extracted from the client's Query: the INSERT to run, and a query that has the
-	// columns of the answer.
+	// CaughtInsert has the SQL that was extracted from a client's Query which wraps an INSERT in a temporary function,
+	// to catch a unique violation. The sidecar creates no such function. It runs the INSERT under a savepoint, and a
+	// second query that gives the columns of the answer.
 	syntax.CaughtInsert
 }
 

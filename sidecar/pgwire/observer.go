@@ -49,7 +49,7 @@ type observer struct {
 	}
 	// seed is the seed of the hashes in recent.
 	seed maphash.Seed
-	// text is the buffer in which a statement's text is normalized.
+	// text is the buffer in which a statement's text is rewritten without its literals, for the statistics.
 	text []byte
 	// unknown is the row of the statistics under which a text that does not parse is counted, and so is an error
 	// outside of any statement.

@@ -24,8 +24,8 @@ type allocatedIDs struct {
 	// written without a search for duplicates on other shards.
 	unprobed []unique.Drawn
 	// inSession is true if the sidecar has taken ids from a sequence through the client's own session. It then does not
-	// know that they are above all ids in the table, so the transaction's further writes cannot skip the search for
-	// duplicates on other shards.
+	// know that they are above all ids in the table, so the transaction's further writes must search the other shards
+	// for duplicates of such ids.
 	inSession bool
 	// asked has the queries that were sent to the shards and whose answers are not evaluated yet. Each asks whether a
 	// client may have written, as an explicit value, an id that the sidecar has allocated for the transaction.

@@ -44,7 +44,7 @@ type Router struct {
 	scratch []byte
 }
 
-// Shrink frees the buffers that a large statement has left in the router.
+// Shrink resets the router, except for its client, to free the buffers that a large statement has left in it.
 func (r *Router) Shrink() { *r = Router{c: r.c} }
 
 // Route returns which rows the statement needs, and what it may do, for the last call of Locate or Choose. The next

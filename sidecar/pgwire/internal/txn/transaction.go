@@ -44,7 +44,8 @@ type Transaction struct {
 	// committing is true once the transaction has begun to end, as by COMMIT. An error then ends it, and does not leave
 	// it in the failed state.
 	committing bool
-	// ownCommits is true if the transaction's only statement is a CALL or DO whose code commits by itself.
+	// ownCommits is true if the transaction's only statement is a CALL or DO that may commit by itself, which only a
+	// cluster with one shard allows.
 	ownCommits bool
 	// abandoned is the reason why the sidecar has rolled the transaction back on its own, or nil if it has not. The
 	// client gets this error at its next statement.

@@ -49,7 +49,8 @@ func (n *uniqueNeed) insertsAny() bool {
 	return slices.ContainsFunc(n.writes.Inserted, mayConflict)
 }
 
-// changes reports whether the statement assigns a column of the named index in existing rows.
+// changes reports whether the statement assigns a column of the named index in existing rows. For a partition's own
+// index any assignment counts, since it may move a row into that partition.
 func (n *uniqueNeed) changes(index string) bool {
 	return slices.ContainsFunc(n.writes.Changed, func(changed bind.UniqueIndex) bool { return changed.Root == index })
 }

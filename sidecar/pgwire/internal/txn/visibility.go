@@ -45,7 +45,8 @@ func (l lockedShards) hasOtherThan(shard string) bool {
 type visibility struct {
 	// locked has the shards on which any statement of the transaction, including the last one, may have taken locks.
 	locked lockedShards
-	// earlier has the shards on which the statements before the last one may have taken locks.
+	// earlier has the shards on which the transaction may hold locks already: those of its earlier statements, and
+	// those that the present statement has reported by GotLocks.
 	earlier lockedShards
 	// inBatch is true if a statement of the present batch, the messages that one ReadyForQuery answers, may take locks.
 	inBatch bool
