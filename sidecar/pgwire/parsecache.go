@@ -19,7 +19,8 @@ import (
 // the statement later compares its own description, so no client reads rows by a wrong one.
 
 // parseAnywhere answers the Parse of st without a session if its parameter types and columns are already known, and
-// otherwise has a session parse it. It returns the statement to keep under name, which may be a copy of st.
+// otherwise leaves it to parseInSession, which sends a query to a session. name is the client's name for st. It returns
+// the statement to keep under that name, which may be a copy of st.
 func (w *worker) parseAnywhere(name []byte, st *exec.Statement) (*exec.Statement, error) {
 	description, keeps, err := w.knownDescription(name, st)
 	if err != nil {
@@ -65,8 +66,8 @@ func (w *worker) knownDescription(name []byte, st *exec.Statement) (description 
 }
 
 // answerParse gives the client ParseComplete without a session, and notes description, the statement's
-// ParameterDescription and RowDescription, in st. A session that runs st later compares that with its own. If the next
-// message is a Describe of the statement name, answerParse consumes and answers that too.
+// ParameterDescription and RowDescription, in st, so that a session which runs st later can compare its own. It waits
+// for the client's next message, and if that is a Describe of the statement name, consumes and answers that too.
 func (w *worker) answerParse(name []byte, st *exec.Statement, description []byte) error {
 	next, err := w.in.peek(0)
 	if err != nil {
@@ -99,8 +100,8 @@ func describesStatement(m wire.Message, name []byte) bool {
 	return err == nil && of == wire.OfStatement && bytes.Equal(described, name)
 }
 
-// parseAndKeep has a session parse and describe st, and stores its parameter types and columns in the result cache, so
-// that a later Parse needs no session.
+// parseAndKeep has a session parse and describe st, which the client calls name, and waits for that. It offers the
+// parameter types and columns to the result cache, so that a later Parse may need no session.
 func (w *worker) parseAndKeep(name []byte, st *exec.Statement) error {
 	var description []byte
 	w.MissedCache = true

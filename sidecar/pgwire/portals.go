@@ -41,7 +41,7 @@ type portal struct {
 	// shard is the name of the shard whose session has the portal. It is empty if no session has it.
 	shard string
 	// controlDone is true if the statement is a control statement, such as BEGIN or SET, and has run, so that a further
-	// Execute fails.
+	// Execute fails. It stays false for EXPLAIN (ROUTE) and the empty statement, which may run again.
 	controlDone bool
 	// executed is true once the portal has had an Execute.
 	executed bool
@@ -56,8 +56,9 @@ type portal struct {
 	// its Execute has suspended the portal. Otherwise it is nil. If the client asks for more, a session runs the
 	// statement, and its first rows must match these.
 	firstRows *servedRows
-	// localsCount is how many settings the transaction had made for itself, as with SET LOCAL, when the portal's first
-	// rows were given without a session. The remaining rows can be fetched only if it has made none since.
+	// localsCount is how many settings the transaction had made for itself, as with SET LOCAL, when the cache gave the
+	// rows of firstRows. The remaining rows can be fetched only if it has made none since. It is unused if firstRows is
+	// nil.
 	localsCount int
 }
 
@@ -97,7 +98,8 @@ func (p *portals) dropUnnamed() {
 	p.unnamed = portal{}
 }
 
-// heldBytes returns the bytes of the rows that the portals which run on several shards keep for a later Execute.
+// heldBytes returns the memory that the portals which run on several shards have reserved for the rows that they keep
+// for a later Execute.
 func (p *portals) heldBytes() (bytes int) {
 	if x := p.unnamed.execution; x != nil {
 		bytes = x.Holds()

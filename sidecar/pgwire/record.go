@@ -47,8 +47,8 @@ type recorder struct {
 
 	// arrived is when the sidecar began to handle the client's present message.
 	arrived time.Time
-	// unrelated is true if the sidecar has taken up a message that does not belong to the last recorded statement, so
-	// that an error is not charged to that statement. Sync, Flush and Close do not set it.
+	// unrelated is true if no record was begun or continued for the client's latest message, not counting Sync, Flush
+	// and Close. A later error, or the time of the commit, is then not charged to the last answered statement.
 	unrelated bool
 	// retryBegan is when the first attempt at retried statements began. The next recorded statement takes it as its
 	// start, so that its time includes the failed attempts. It is zero if that statement is no retry.
@@ -71,9 +71,11 @@ type entry struct {
 	awaits byte
 	// limit is the row limit of the statement's Execute, and so its row count after PortalSuspended. 0 means no limit.
 	limit int
-	// began is when the sidecar took up the statement's first message.
+	// began is when the sidecar took up the statement's first message. For the first statement of a retry, that is in
+	// the first attempt.
 	began time.Time
-	// ended is when the statement's last answer was written. It is zero until then.
+	// ended is when the statement's latest step (Parse, Bind or Execute) was answered or has failed. It is zero until
+	// then.
 	ended time.Time
 }
 
@@ -163,8 +165,8 @@ func routeOfKind(st *exec.Statement) sqlstats.Route {
 	return sqlstats.Control
 }
 
-// placed records the shard keys by which the present statement was routed. st is the statement that is sent, which may
-// be a rewritten one, as with ids filled in.
+// placed records by how many shard keys the present statement was routed, and the first of them. st is the statement
+// that is sent, which may be a rewritten one, as with ids filled in. It replaces the record's statement.
 func (r *recorder) placed(st *exec.Statement, keys []bind.Key) {
 	e := r.last()
 	if e.statement = st; len(keys) > 0 {
@@ -232,7 +234,8 @@ func (r *recorder) notOnReplica(reason string) {
 }
 
 // served records that the present statement has ended with that number of rows. It is for an answer that the sidecar
-// writes itself, as from the cache, since such an answer may not pass through Answered.
+// writes itself, as from the cache, since such an answer may not pass through Answered. It clears the recorded reason
+// for not using the cache.
 func (r *recorder) served(rows int) {
 	e := r.last()
 	n := len(r.entries)
@@ -245,7 +248,8 @@ func (r *recorder) served(rows int) {
 	}
 }
 
-// Miss records that the present statement was looked up in the cache, and not found.
+// Miss records that the present statement was looked up in the cache, and not found. It clears any reason that Bypass
+// has recorded.
 func (r *recorder) Miss() {
 	e := r.last()
 	e.Lookup = sqlstats.Miss
@@ -306,7 +310,8 @@ func (r *recorder) rewind() {
 
 // fail records that the client's request has failed with err, and adds its statements to the statistics. The error
 // belongs to the oldest unanswered statement, and the later ones are dropped, since a server skips them. If all are
-// answered, it belongs to the last one, or to a new record if the failed message was of no statement.
+// answered, it belongs to the last one, or to a new record if the failed message was of no statement. If all are
+// answered and the client has left, fail does nothing.
 func (r *recorder) fail(err error) {
 	switch gone := r.client.gone(); {
 	case r.answered < len(r.entries):
@@ -350,7 +355,7 @@ func reasonOf(message string) string {
 }
 
 // end finishes the records of a client's request, before its ReadyForQuery. It adds the time of the commit to the last
-// statement, adds the answered statements to the statistics, and drops the others.
+// statement, adds the statements that were executed or have failed to the statistics, and drops the others.
 func (r *recorder) end() {
 	if n := len(r.entries); n > 0 && r.answered == n && !r.unrelated {
 		e := r.last()

@@ -45,7 +45,8 @@ type replicaRead struct {
 }
 
 // serve has a replica run q if it may, and returns the answer without writing anything to the client. served is false
-// if the primary must run the statement, and the reason is then in the statistics.
+// if the primary must run the statement. The statistics get the reason only if q is fit for a replica in principle.
+// Such a statement is also noted as one that only reads tables (Batch.OnlyReadsTables).
 func (r replicaRead) serve(q results.Request) (result resultcache.Result, served bool, err error) {
 	w := r.w
 	premises, err := r.read.Premises(w.c.Client, q)
@@ -69,7 +70,8 @@ func (r replicaRead) serve(q results.Request) (result resultcache.Result, served
 
 // run routes q and runs it on a replica of its shard. premises are the definitions of the tables and functions that q
 // uses, and the settings, which must be the same on the replica as the sidecar has assumed. The error is a
-// *replicas.Refusal if the primary must run the statement instead.
+// *replicas.Refusal if the primary must run the statement instead. run notes the statement's duration, and an answer
+// that was too large, in its plan, since these decide whether a replica is tried next time.
 func (r replicaRead) run(q results.Request, premises *results.Premises) (replicas.Answer, error) {
 	e := r.w.e
 	cost := &q.Statement.Plan.Select.Cost

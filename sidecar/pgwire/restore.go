@@ -58,7 +58,8 @@ func headOf(sql []byte) string {
 }
 
 // restoreFilter returns the filter that leaves ringside's own objects out of a dump that the client loads, and makes it
-// at the first call. It returns nil if the client is not loading a dump, or its transaction has failed.
+// at the first call. It returns nil if the client is not loading a dump. It also returns nil if the transaction has
+// failed, and the filter then forgets the large object that was being written.
 func (c *client) restoreFilter() *restoreFilter {
 	if !c.IsRestoringDump() {
 		return nil
@@ -74,7 +75,8 @@ func (c *client) restoreFilter() *restoreFilter {
 }
 
 // query answers st, a statement of a Query, as successful without running it, if it concerns ringside's objects. It
-// discards the data of such a COPY. skipped is false if st must run as usual.
+// discards the data of such a COPY, and rules out a retry of the client's request. skipped is false if st must run as
+// usual. It fails if st closes a large object whose discarded contents did not look like ringside's.
 func (f *restoreFilter) query(w *worker, st *exec.Statement) (skipped bool, err error) {
 	head := headOf(st.SQL)
 	if skipped, err = f.skips(w, st, head); !skipped || err != nil {
@@ -134,7 +136,8 @@ const (
 )
 
 // call answers the FunctionCall m as successful without running it, if it opens, writes or closes one of ringside's
-// large objects. skipped is false if the call must run as usual.
+// large objects. skipped is false if the call must run as usual. Closing fails if the discarded contents did not look
+// like ringside's.
 func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error) {
 	body := m.Body()
 	function := body.Uint32()
@@ -160,7 +163,8 @@ func (f *restoreFilter) call(w *worker, m wire.Message) (skipped bool, err error
 }
 
 // useLargeObject reports whether the large object oid, which the dump has just named, is ringside's. If so, and opens
-// is true, the writes that follow are discarded. The first call asks the database for ringside's OIDs.
+// is true, the writes that follow are discarded. Otherwise they run as usual, whatever was open before. The first call
+// asks the database for ringside's OIDs.
 func (f *restoreFilter) useLargeObject(w *worker, oid string, opens bool) (own bool, err error) {
 	if f.largeObjects == nil {
 		f.largeObjects, err = w.c.Transaction().OwnLargeObjects()

@@ -18,7 +18,8 @@ import (
 type resultRead struct {
 	// w is the worker that owns this resultRead: the coroutine that reads the client's messages and answers them.
 	w *worker
-	// read looks results up in the cache, and stores them. It is nil until ready first reports true.
+	// read looks results up in the cache, and stores them. The method ready creates it, and it is nil before that and
+	// after shrink has freed it.
 	read *results.Read
 	// binding is the decoded Bind message of the statement that is looked up.
 	binding wire.Binding
@@ -123,7 +124,8 @@ type sourcedResult struct {
 }
 
 // find looks q up in the result cache, and notes the outcome for the transaction and for the statistics. After a miss
-// the client's output is captured, so that end can store the answer.
+// the client's output is captured, so that end can store the answer. find may wait for the cache, and for another
+// reader that is computing the same result.
 func (r *resultRead) find(q results.Request) (results.Answer, error) {
 	w := r.w
 	a, err := r.read.Find(w.c.Client, q, &w.Out)
@@ -188,8 +190,9 @@ func (r *resultRead) confirmAll() error {
 	return backend.SettleAll(sessions)
 }
 
-// end finishes the lookup in the result cache, if this attempt at the client's request has made one. If the statement
-// has missed and the attempt has succeeded, end stores the answer in the cache.
+// end finishes the lookup in the result cache, if this attempt at the client's request has made one, and clears the
+// batch's OnlyReadsTables and MissedCache. If the statement has missed and the attempt has succeeded, end stores the
+// answer in the cache, or records why it may not be stored.
 func (r *resultRead) end(succeeded bool) {
 	if !r.lookedUp {
 		return

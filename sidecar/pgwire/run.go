@@ -16,8 +16,8 @@ import (
 
 // start routes the query st, and sends it to its session, behind the sidecar's own checks, such as that the shard owns
 // the rows. b is its Bind, or nil if it is a statement of a Query. The returned portal says where the query runs: in a
-// session, or as an execution on several shards. If it runs on several shards, or its rows need a check of unique keys
-// on other shards, the caller must still run it.
+// session, or as an execution on several shards. With a Bind the query is only bound, and runs at its Execute. Without
+// one the caller must still run it if it needs several shards, or a check of unique keys on other shards.
 //
 // start does not wait for the answer, which is relayed as it arrives. txn.Transaction.Conclude waits for it at the end
 // of the batch, and commits.
@@ -26,8 +26,8 @@ func (w *worker) start(st *exec.Statement, b *wire.Binding) (portal, error) {
 }
 
 // startWith routes and sends the query st, without waiting for the answer. b is its Bind, or nil for a Query. use says
-// whether the server's BindComplete is relayed to the client or discarded. The returned portal says where st runs. If
-// that is on several shards, or its rows need a check of unique keys on other shards, the caller must still run it.
+// whether the server's BindComplete is relayed to the client or discarded. The returned portal says where st runs. The
+// caller must still run st if it has a Bind, or needs several shards or a check of unique keys on other shards.
 func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use) (portal, error) {
 	router := w.Router()
 	st, err := router.WithLastValues(st, b)
@@ -114,8 +114,8 @@ func (w *worker) beforeQuery(s *txn.Session, st *exec.Statement) error {
 }
 
 // validate returns the execution, not yet started, for st: a statement of a Query that runs on the several shards that
-// p names. It first has the server check st and the client's rights without running it, in the session that is passed
-// as home.
+// p names. It first asks the server to check st and the client's rights without running it, in the session that is
+// passed as home, and does not wait for the outcome.
 func (w *worker) validate(home *txn.Session, st *exec.Statement, p exec.Placement) (*exec.Execution, error) {
 	if st.Plan.Parameters > 0 {
 		return nil, sqlerr.Refuse(sqlerr.UndefinedParameter, "", "there is no parameter $%d", st.Plan.Parameters)
@@ -151,7 +151,8 @@ func (w *worker) afterStatement(s *txn.Session, p portal) error {
 }
 
 // runOnShards serves one Execute of x, a statement that runs on several shards. It gives the client at most limit rows,
-// or with 0 all.
+// or with 0 all. If the statement has missed the result cache, it then asks the shards whether the answer may be
+// stored.
 func (w *worker) runOnShards(x *exec.Execution, limit int) error {
 	if err := w.record.run(x, limit); err != nil {
 		return err

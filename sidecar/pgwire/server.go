@@ -94,7 +94,8 @@ func (s *Server) Reload(cfg Config) {
 	s.access.Store(&access{users: cfg.Users, maxClients: cfg.MaxClients, acceptor: acceptor})
 }
 
-// RenewSessions has each session on a shard replaced as soon as no client uses it. Any goroutine may call it.
+// RenewSessions has each session on a shard or a replica replaced as soon as no client uses it. It does not wait for
+// that. Any goroutine may call it.
 func (s *Server) RenewSessions() { s.engines.submit(func(e *engine) { e.txns.RenewSessions() }) }
 
 // Receive applies a message that a sidecar has sent by Deps.Broadcast about a schema migration, such as to block or
@@ -104,8 +105,8 @@ func (s *Server) Receive(message []byte) { s.engines.receive(message) }
 
 // Answer returns this sidecar's JSON reply to a request that another process, or this one, has sent to all sidecars.
 // The request is to find a client, to cancel its statement or disconnect it, to list the clients that hold sessions, or
-// to pause transactions, as for a move of rows between shards. Answer waits for the event loops, and any other
-// goroutine may call it.
+// to pause transactions, as for a move of rows between shards. The reply is nil if the request cannot be decoded.
+// Answer waits a limited time for the event loops, and any other goroutine may call it.
 func (s *Server) Answer(question []byte) []byte { return s.engines.answer(question) }
 
 // user returns the user of that name as of the last Reload, and reports whether there is one.
@@ -174,8 +175,9 @@ func (s *Server) Wake() {
 	}
 }
 
-// Drain stops accepting, and closes each client as soon as it is in no transaction. It returns when no client is left,
-// or with ctx's error.
+// Drain stops accepting, and closes each client as soon as it is in no transaction. Logins under way, and clients of
+// the console or of other databases, are ended at once. It returns when the event loops have no client left, or with
+// ctx's error.
 func (s *Server) Drain(ctx context.Context) error {
 	if !s.isReady() {
 		return nil

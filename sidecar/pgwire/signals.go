@@ -59,7 +59,8 @@ type allClients struct {
 	askAll func(ctx context.Context, question []byte) (answers [][]byte, complete bool)
 }
 
-// Find returns the client of any sidecar that has the process id id, or nil if there is none.
+// Find returns the client of any sidecar that has the process id id, or nil if there is none. It fails if two sidecars
+// have such a client, or if none was found and a sidecar has not answered.
 func (a allClients) Find(ctx context.Context, id uint32) (*txn.Peer, error) {
 	return a.ask(ctx, clientQuestion{Peer: txn.Peer{ID: id}})
 }
@@ -100,7 +101,7 @@ func (a allClients) ask(ctx context.Context, q clientQuestion) (found *txn.Peer,
 
 // answer returns the JSON reply to a request that was sent to all sidecars: to list the clients that hold sessions, to
 // pause transactions, or to find a client and perhaps cancel its statement or disconnect it. It returns nil if it
-// cannot decode the request. It waits for the event loops, so it must not run on one.
+// cannot decode the request. It waits a limited time for the event loops, so it must not run on one.
 func (all *engines) answer(question []byte) []byte {
 	if string(question) == holdersQuestion {
 		encoded, _ := json.Marshal(holdersAnswer{all.holders()}) // Marshal cannot fail for this type.

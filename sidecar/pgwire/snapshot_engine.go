@@ -79,7 +79,7 @@ func (e *engine) connections(listener net.Addr) (clients, sessions []sqlstats.Co
 }
 
 // nonLocalPolicies lists the row security policies that need rows of other shards. Statements are refused because of
-// them, or will be when rows have moved. With one shard the list is empty.
+// them, or will be when rows have moved. The list is empty if t has one shard, or the sidecar has no schema yet.
 func (all *engines) nonLocalPolicies(t *topology.Topology) (found []sqlstats.Policy) {
 	if schema := all.schemas.Current(t); schema != nil && len(t.Shards) > 1 {
 		for _, p := range schema.Policies() {

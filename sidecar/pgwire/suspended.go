@@ -44,8 +44,10 @@ func errServedRows() error {
 }
 
 // resumeServed continues the unnamed portal p, whose first rows have come from the cache, and returns the portal that
-// replaces it. It runs the statement in a session, and skips the rows that the client has. It fails unless those are
-// still the first ones. Either way, it marks the statement so that the cache does not serve only its first rows again.
+// replaces it. It runs the statement in a session, and skips the rows that the client has. It fails with a
+// serialization failure if the first rows differ now, if the statement needs several shards, or if the transaction has
+// since made local settings or may no longer use the cache. In any case it rules out a retry of the client's request,
+// and marks the statement so that the cache does not serve only its first rows in a transaction block again.
 func (w *worker) resumeServed(p portal) (portal, error) {
 	st := p.statement
 	st.Plan.Select.FetchedInPortions = true

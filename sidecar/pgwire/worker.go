@@ -43,7 +43,8 @@ type worker struct {
 
 	// current is the statement that was analyzed last. It aliases the input, and the next analysis overwrites it.
 	current exec.Statement
-	// binding is the Bind message that was decoded last. It aliases the input, and the next Bind overwrites it.
+	// binding is the decoded Bind message that is being served, or the one that follows the present Parse. It aliases
+	// the input, and the next Bind overwrites it.
 	binding wire.Binding
 	// cached answers SELECTs by key from cached rows. It is nil until it is needed.
 	cached *cachedRead
@@ -195,7 +196,8 @@ func (w *worker) deliverNotifications() {
 }
 
 // next waits for the client's next message, and consumes it. The message is valid until the following call. If the
-// session owes more than maxPipelined answers, next waits for those first.
+// session owes more than maxPipelined answers, next waits for those first. It rules out a retry of the client's request
+// once the messages kept for that exceed maxRetryInput. It fails if the client has left or the session has an error.
 func (w *worker) next() (wire.Message, error) {
 	if s := w.c.Session(); s != nil && !s.Copying() && s.Owed() > maxPipelined {
 		if err := w.drain(); err != nil {
@@ -209,7 +211,8 @@ func (w *worker) next() (wire.Message, error) {
 }
 
 // drain waits for all answers that the transaction's present session owes, and returns the first error among them. The
-// worker calls it before it writes an answer of its own, so that the client gets all answers in order.
+// worker calls it before it writes an answer of its own, so that the client gets all answers in order. If there is no
+// error and no retry is possible any more, drain also makes the changes to the client's prepared statements final.
 func (w *worker) drain() error {
 	if s := w.c.Session(); s != nil {
 		if err := s.Await(); err != nil {

@@ -9,8 +9,9 @@ import (
 
 // freeLocks rolls every session of a failed transaction back to the client's last savepoint, or to the start if there
 // is none. That frees the locks taken since then, as an error does on one server. The error itself has done so in one
-// session at most, and there perhaps only as far as a savepoint of the sidecar's. freeLocks reports whether all
-// sessions can still serve ROLLBACK TO.
+// session at most, and there perhaps only as far as a savepoint of the sidecar's. freeLocks waits for the sessions, and
+// reports false if one has failed to roll back. It does nothing, and reports true, if the cluster has one shard or the
+// transaction's record of savepoints and settings has overflowed.
 func (tx *Transaction) freeLocks() bool {
 	undone := len(tx.others) == 0 && tx.current.Status() == wire.StatusFailed && !tx.current.inOwnSavepoint
 	if undone || tx.replayed.overflowed || len(tx.m.topology().Shards) == 1 {

@@ -22,12 +22,13 @@ type acquireOptions struct {
 	// pipelined lets acquireWith return before the session has answered the statements that reset it.
 	pipelined bool
 	// shared is true if the session's answers may be cached for other clients. The session must then have exactly the
-	// wanted settings, and none that a function has left in it.
+	// wanted settings, so it is reset if a function may have changed them, unless the client keeps that session.
 	shared bool
 }
 
-// acquireWith waits for a session on shard, gives it the wanted settings, and removes what another client has left in
-// it. It tries another session if a pooled one turns out unusable.
+// acquireWith returns the session that the client holds on shard, or else waits for one from the pool. It gives the
+// session the wanted settings, and removes what another client has left in it. If a pooled session turns out unusable,
+// it tries another, up to configureTries in all.
 func (c *Client) acquireWith(shard string, wanted *settings, how acquireOptions) (*Session, error) {
 	for tries := 1; ; tries++ {
 		s, err := c.acquireAny(shard, wanted)
@@ -163,7 +164,8 @@ func (c *Client) announceLoan() {
 }
 
 // hold makes the client the holder of a session that it has taken from the pool, and adds it to c.held. It marks the
-// session for a full reset if functions may have left state in it that is another client's, or is out of date.
+// session for a full reset if functions may have left state in it that is another client's, or is out of date. It also
+// sets the timer of the client's timeouts, and starts polling for deadlocks if the client now holds several sessions.
 func (c *Client) hold(s *Session) {
 	// The client's own leftovers are wrong too once it has worked in another session: lastval would give an older
 	// value.
@@ -222,7 +224,8 @@ func refuseVictim(deadlock *sqlpool.DeadlockError) error {
 		"ringside shard set "+deadlock.Shard+" --max-connections N.", "%v", deadlock)
 }
 
-// Release gives a session back to the pool, or closes it if its state is in doubt.
+// Release gives a session back to the pool, or closes it if it is lost, busy, in a transaction or not properly reset.
+// It also gives back the sessions that the client has taken in advance and not used.
 func (c *Client) Release(s *Session) {
 	c.held = slices.DeleteFunc(c.held, func(held *Session) bool { return held == s })
 	s.client = nil

@@ -82,7 +82,8 @@ func (d *allocatedIDs) ask(s *Session) {
 
 // check evaluates the shards' answers on whether a client may have written an allocated id as an explicit value. If a
 // shard has answered yes, it searches for duplicates of the ids written there, and returns a unique violation if it
-// finds one. The sessions must have given all answers without an error.
+// finds one. That search waits for the shards, and may also fail with a retryable error. check empties d.asked. The
+// sessions must have given all answers without an error.
 func (d *allocatedIDs) check(tx *Transaction) error {
 	var shards []string
 	for _, a := range d.asked {

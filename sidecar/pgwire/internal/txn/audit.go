@@ -14,7 +14,8 @@ import (
 // what a statement's functions, triggers or DO block have done, such as DDL or reads of sharded tables.
 
 // validateUserCode decides whether the user's code that st reaches (functions, triggers, a DO block) can run correctly
-// in s, and refuses st if it cannot. Call it after Choose. arguments are those of the statement's Bind.
+// in s, and refuses st if it cannot. It checks nothing if the cluster has one shard, the client has named the shard, or
+// st is DDL or cannot run in a transaction. Call it after Choose. arguments are the encoded ones of the Bind of st.
 //
 // It adds what that code may do, such as lock rows or run DDL, to r.route, the router's analysis of st. It returns p,
 // changed to check that the shard owns all rows if the decision relies on that. It also returns the audit, the queries
@@ -70,8 +71,9 @@ func (r *Router) validateUserCode(
 }
 
 // endAudit ends the audit of st, the queries that ask s what the statement's functions, triggers or DO block have done.
-// It does nothing if st has none. If that code has run DDL, endAudit runs the DDL on the other shards too. Call it
-// after sending a statement, or an Execute of it.
+// The shard then fails st if that code has needed other shards. If the code may have run DDL, endAudit waits for the
+// answer, and repeats any such DDL on the other shards that need it. It does nothing if st has no audit. Call it after
+// sending a statement, or an Execute of it.
 func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 	found, err := tx.audits.End(s.Backend, st)
 	if err == nil && found.Defined() {
@@ -84,7 +86,9 @@ func (tx *Transaction) endAudit(s *Session, st *exec.Statement) error {
 }
 
 // spreadAuditedDDL runs on the other shards the DDL that a statement's functions, triggers or DO block have run in s.
-// found is what the shard has reported of that code. It also marks the transaction as one that has run DDL.
+// found is what the shard has reported of that code. It also marks the transaction as one that has run DDL. It refuses
+// the statement if s is not on the home shard. A statement that has also written rows is not repeated, and is refused
+// unless the other shards can do without its DDL.
 func (tx *Transaction) spreadAuditedDDL(s *Session, found ddl.Finding) error {
 	t := tx.m.topology()
 	tx.effects |= bind.Alters
@@ -105,7 +109,8 @@ func (tx *Transaction) spreadAuditedDDL(s *Session, found ddl.Finding) error {
 
 // auditFailure returns the error that the client is to get for a batch that has failed with err. That is a refusal if a
 // user's function, trigger or DO block may have failed because its shard lacks the rows of other shards, and otherwise
-// err.
+// err. If it suspects such code, it rolls the sessions back to the client's last savepoint, or to the start, and then
+// asks the shard which tables the code has used.
 func (c *Client) auditFailure(err error) error {
 	tx := c.tx
 	if tx == nil || tx.current == nil || c.task.Gone || !tx.audits.Suspects(err) {

@@ -52,10 +52,12 @@ var (
 // other. A commit is willing to wait longer than a reader's turn and hold together.
 type barrierLimits struct {
 	// timeout is the total time for which a multi-shard commit may wait for readers that are taking consistent
-	// snapshots of several shards, or such a reader for multi-shard commits, before it fails.
+	// snapshots of several shards, or such a reader for multi-shard commits, before it fails. It also limits a
+	// statement's wait for half-done two-phase commits, and its retries after conflicts under a fixed snapshot.
 	timeout time.Duration
 	// turn limits one attempt of a reader to lock its shards against multi-shard commits, shard by shard. It is how
-	// long the reader may block such commits on some shards while it waits for those on other shards to end.
+	// long the reader may block such commits on some shards while it waits for those on other shards to end. It also
+	// limits each attempt of such a commit to get past the readers.
 	turn time.Duration
 	// hold is how long a reader may block multi-shard commits once it has locked all its shards against them. The
 	// reader fails if it has not taken its snapshot on each shard by then.
@@ -66,7 +68,7 @@ type barrierLimits struct {
 }
 
 // barrierLimits derives from LockWait the time limits for the barrier, the lock by which a reader blocks multi-shard
-// commits while it takes consistent snapshots of several shards.
+// commits while it takes consistent snapshots of several shards. A LockWait below one second counts as one second.
 func (c *Config) barrierLimits() barrierLimits {
 	timeout := max(c.LockWait, time.Second)
 	return barrierLimits{
@@ -138,7 +140,7 @@ func (b *readBarrier) close() (failed *Session, err error) {
 
 // takeTurn makes one attempt to take the lock that blocks multi-shard commits on all the reader's shards: first on all
 // at once, and then shard by shard. It returns nil on success, and otherwise the first session that has not got the
-// lock.
+// lock, with an error unless its shard was just busy. Other sessions may then still hold the lock, until openAll.
 func (b *readBarrier) takeTurn() (*Session, error) {
 	tries := each.Map(b.sessions, func(s *Session) *backend.Answer { return b.sendClose(s, commit.BarrierTry) })
 	errs := backend.SettleEach(b.sessions)

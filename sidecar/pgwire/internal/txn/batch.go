@@ -15,22 +15,25 @@ import (
 type Batch struct {
 	// Out buffers the answers for the client, so that a retry can take back those that have not been sent.
 	Out wire.Output
-	// Synced is true once the batch's last message has been read: its Sync, or the Query.
+	// Synced is true once the batch's last message has been read: its Sync, Query or FunctionCall. A retry clears it.
 	Synced bool
-	// SyncIsNext is true if the message after the one being handled is the Sync that ends the batch.
+	// SyncIsNext is true if the Execute of a SET or RESET is directly followed by the Sync that ends the batch. It is
+	// not set for other statements.
 	SyncIsNext bool
 	// MultiStatement is true if the batch is a Query with several statements, which form one implicit transaction.
 	MultiStatement bool
 	// Rewritten is true if a server has been sent other SQL than the client wrote. The position in an error would then
 	// mislead, and is left out.
 	Rewritten bool
-	// OnlyReadsTables is true if the statement that is about to be sent is known to do nothing but read tables.
+	// OnlyReadsTables is true if a lookup in the result cache has shown that the statement about to be sent does
+	// nothing but read tables. Running it then does not bar the rest of the transaction from that cache.
 	OnlyReadsTables bool
-	// MissedCache is true if the present statement has missed the cache of results, so that its answer may be stored
-	// there.
+	// MissedCache is true if the present statement's result, or at a Parse its parameter types and columns, was not in
+	// the result cache and may be stored there. A session that is taken meanwhile is reset if a function may have
+	// changed its settings.
 	MissedCache bool
-	// Waited is the total time spent waiting for sessions and replicas. The code that times a statement resets it, and
-	// leaves it out of the statement's duration.
+	// Waited is the time spent waiting for sessions and replicas since the last lookup in the result cache. It is left
+	// out of the duration that is stored with a cached result, but not out of the statement's time in the statistics.
 	Waited time.Duration
 	// Locals are the transaction-local settings that the statement about to be sent will make. It is nil unless the
 	// statement is certain to make exactly those.
@@ -44,8 +47,8 @@ type Batch struct {
 	// or schema. It also has the shard to which such an error has redirected the batch.
 	retry sqlerr.Retry
 	// oldestCheckSent is when the batch first sent a check that a shard owns a statement's rows, or zero if it has sent
-	// none since the last repetition of that check. Rows can move to another shard meanwhile, so a check that is older
-	// than recheckAfter is repeated before the client is answered.
+	// none. Rows can move to another shard meanwhile, so a check that is older than recheckAfter is repeated before the
+	// client is answered. That repetition clears the field, and so does leaving or giving back the current session.
 	oldestCheckSent time.Time
 	// router chooses the shard and the session for each of the batch's statements.
 	router Router
@@ -107,9 +110,9 @@ func (b *Batch) Recycle(large bool) {
 func (b *Batch) Router() *Router { return &b.router }
 
 // Mark makes the present point in the transaction and in the output the one to which a retry of the batch goes back. No
-// retry is possible if the transaction has failed, or has done work that a rollback would lose, such as a write or a
-// lock. hasPortals is true if the client has used portals in the transaction, which rules out a retry outside a
-// transaction block.
+// retry is possible if the transaction has failed, or is bound to its sessions, as by a write, a lock, or a read that
+// was routed to a particular shard inside a transaction block. hasPortals is true if the client has used portals in the
+// transaction, which rules out a retry outside a transaction block.
 func (b *Batch) Mark(hasPortals bool) {
 	b.mark = mark{valid: true}
 	b.Out.Mark()
@@ -135,10 +138,11 @@ func (b *Batch) ForbidRetry() { b.mark.valid = false }
 // that it has done since, and the client has seen none of its output.
 func (b *Batch) Retryable() bool { return b.mark.valid && !b.Out.Seen() }
 
-// Rewind prepares a retry after err, if err is a conflict (routing by an outdated topology or schema) or an avoidable
-// outage, and the batch can be retried. It takes the transaction and the output back to the point that Mark has set,
-// and returns how long to wait before the messages are handled again. If there is to be no retry, it returns the error
-// for the client.
+// Rewind prepares a retry after err, if the batch can be retried and err is a conflict (routing by an outdated topology
+// or schema), a failed reset of a pooled session, or an avoidable outage. Conflicts are retried for at most QueryWait.
+// Rewind rolls the sessions back, takes the transaction and the output back to the point that Mark has set, and returns
+// how long to wait before the messages are handled again. If there is to be no retry, it returns the error for the
+// client, which may be the server's error for an earlier message.
 func (b *Batch) Rewind(err error) (time.Duration, error) {
 	c := b.c
 	b.watch = nil
@@ -192,8 +196,9 @@ func (b *Batch) Rewind(err error) (time.Duration, error) {
 	return pause, nil
 }
 
-// Fail sends err to the client, and aborts the transaction as a server does. A transaction block stays open in the
-// failed state, unless its COMMIT has failed. Any other transaction is rolled back and ended.
+// Fail writes err to the client's output, rules out a retry, and aborts the transaction as a server does. A transaction
+// block stays open in the failed state, unless its COMMIT has failed. Any other transaction is rolled back and ended.
+// The client gets a refusal in place of err if a user's function may have failed for lack of other shards' rows.
 func (b *Batch) Fail(err error) {
 	tx := b.c.tx
 	report := sqlerr.ForClient(b.c.auditFailure(err))
