@@ -28,8 +28,9 @@ const (
 
 // Client is the connection of a client that listens.
 type Client interface {
-	// Notify sends the NotificationResponse m to the client. from is the client's own session that has received it, or
-	// nil if it came through a relay, a shared listening session, or was held back during a switch between the two.
+	// Notify sends the NotificationResponse m to the client, or queues it while the client is busy, and disconnects a
+	// client whose queue is too long. from is the client's own session that has received m, or nil if m came through a
+	// relay, a shared listening session, or was held back during a switch between the two.
 	Notify(from *backend.Backend, m wire.Message)
 	// Disconnect closes the client's connection, and gives it reason as the error.
 	Disconnect(reason *pgconn.PgError)
@@ -44,7 +45,7 @@ type Session interface {
 	// SetQuiet sets whether the session's notices and changes of parameters are withheld from the client.
 	SetQuiet(quiet bool)
 	// ReadLastValues asks the session for the client's values of currval and lastval, so that the client keeps them
-	// without the session. It reports whether it has sent anything.
+	// without the session. It does not wait for the reply, and reports whether there was anything to ask.
 	ReadLastValues() bool
 	// GiveAway takes the session from its client, to become a relay, which listens on behalf of many clients. From then
 	// on receive gets the session's notices, notifications and ParameterStatus messages.
@@ -70,15 +71,16 @@ type Listener struct {
 	relays *Relays
 	// client is the connection to which notifications are sent.
 	client Client
-	// task is the client's task, which waits while its notifications are switched between its own session and a shared
-	// one.
+	// task is the client's task. It waits until the shared sessions listen to the client's new channels, and while the
+	// client's notifications are switched between its own session and a shared one.
 	task *task.Task
 
 	// channels lists the channels that the client listens to as of its last transaction, sorted.
 	channels []string
 	// encoding is the client_encoding in which the names in channels are written.
 	encoding string
-	// listenOnly is true if the client has channels, and LISTEN is the only state in its session.
+	// listenOnly is true if the client has channels, and LISTEN was the only state in its session on the home shard at
+	// the last Learn.
 	listenOnly bool
 
 	// relay is the shared listening session on the home shard to which the client is subscribed, or nil. The
@@ -115,8 +117,8 @@ type sourceChange struct {
 
 // Learn records the channels to which s, the client's session on the home shard, has said that it listens. otherState
 // is true if s also has session state other than LISTEN, in which case a shared session cannot take over the listening.
-// If the client has other channels than before, Learn waits a limited time for the shared sessions on the other shards
-// to listen to them.
+// If there are channels, and they differ from the earlier ones, Learn waits a limited time for the shared sessions on
+// the other shards to listen to them.
 func (l *Listener) Learn(s *backend.Backend, channels []string, otherState bool) {
 	slices.Sort(channels)
 	l.channels = channels
@@ -139,7 +141,8 @@ func (l *Listener) Remove() {
 	l.leave()
 }
 
-// leave unsubscribes the client from its relay, the shared listening session on the home shard, if it has one.
+// leave unsubscribes the client from its relay, the shared listening session on the home shard, if it has one. It
+// closes that relay if no other client is left.
 func (l *Listener) leave() {
 	if r := l.relay; r != nil {
 		r.unsubscribe(l, l.joined)
@@ -160,7 +163,8 @@ func (l *Listener) Listens() bool { return len(l.channels) > 0 || l.relay != nil
 func (l *Listener) NeedsTakeOver(shard string) bool { return l.relayed && shard == l.relay.shard }
 
 // TakeOver makes s, a session from the pool, listen to the client's channels in place of the relay, the shared session
-// that listens between the client's transactions. If it reports false, the client has been disconnected.
+// that listens between the client's transactions. It waits until the switch is complete. If it reports false, the
+// client has been disconnected.
 func (l *Listener) TakeOver(s Session) bool {
 	return l.keepsEncoding() &&
 		l.changeSource(s, commandForEach("listen", l.channels), "unlisten "+syntax.Quote(l.relay.markChannel))
@@ -176,9 +180,9 @@ func (l *Listener) keepsEncoding() bool {
 	return same
 }
 
-// MayHandOver reports whether HandOver, which passes the client's channels to a shared listening session, has anything
-// to do: the client gets notifications from its own session, and either is subscribed to a shared one or has no state
-// but LISTEN.
+// MayHandOver reports whether HandOver, which passes the client's channels to a shared listening session, may have
+// anything to do: the client gets notifications from its own session, and either is subscribed to a shared one or has
+// no state but LISTEN.
 func (l *Listener) MayHandOver() bool { return !l.relayed && (l.relay != nil || l.listenOnly) }
 
 // MustRelearn reports whether the names of the client's channels must be read again and given to Learn before HandOver,
@@ -201,8 +205,10 @@ const (
 )
 
 // HandOver passes the client's channels from its session s to a relay, a session that listens for many clients, if the
-// client needs s only to listen. mayShare is true if the client may do without a session of its own. Call HandOver
-// after a transaction on the home shard, with the task shielded from interruption.
+// client needs s only to listen and another client could share the relay. If there is no relay yet, s becomes it. A
+// client that cannot share leaves the relay that it had, and a switch that fails disconnects the client. mayShare is
+// true if the client may do without a session of its own. HandOver may wait for the sessions. Call it after a
+// transaction on the home shard, with the task shielded from interruption.
 func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 	key := relayKey{s.Conn().Shard(), l.User, l.encoding}
 	if !mayShare || !l.canShare(s, key) {
@@ -238,7 +244,8 @@ func (l *Listener) HandOver(s Session, mayShare bool) Outcome {
 }
 
 // canShare reports whether the relay for key, a session that listens for many clients, can replace the client's session
-// s, and whether that would save a session. It may wait for s to answer what it has been sent.
+// s, and whether that would save a session. It may wait for s to answer what it has been sent. If s is to become the
+// relay, canShare first saves the client's values of currval and lastval.
 func (l *Listener) canShare(s Session, key relayKey) bool {
 	fits := l.listenOnly && len(l.channels) <= maxSharedChannels && l.client.Encoding() == l.encoding
 	if !fits || l.task.Gone || !l.relays.hasOtherListener(l, key) {
@@ -259,8 +266,8 @@ func encodingOf(s *backend.Backend) string { return s.Server.Parameters["client_
 
 // changeSource switches the client's notifications from its relay, the shared listening session, to its own session s,
 // or back. s runs the SQL in before, sends a notification that marks the point of the switch, and runs the SQL in
-// after. changeSource returns when both sessions have received the mark. After a failure the client may have missed
-// notifications, so it is disconnected, and changed is false.
+// after. changeSource then waits up to markWait for both sessions to receive the mark. After a failure or a timeout the
+// client may have missed notifications, so it is disconnected. changed is false if the client is gone.
 func (l *Listener) changeSource(s Session, before, after string) (changed bool) {
 	r := l.relay
 	defer l.task.Restore(l.task.Shield())
@@ -282,8 +289,10 @@ func (l *Listener) changeSource(s Session, before, after string) (changed bool) 
 	return !l.task.Gone
 }
 
-// Receive handles the notification m, and passes it to the client unless the client gets it through another session. s
-// is the client's own session that has received m, or nil if the shared listening session on the home shard has.
+// Receive passes the notification m to the client, unless the client gets it through another session, or m only marks a
+// switch between two sessions. During a switch it may hold m back to keep the order. It disconnects a client for which
+// too much is held back, or whose encoding is no longer that of the shared session that m comes from. s is the client's
+// own session that has received m, or nil if the shared listening session on the home shard has.
 func (l *Listener) Receive(s *backend.Backend, m wire.Message) {
 	if l.relay == nil || (s != nil && s.Shard() != l.relay.shard) {
 		l.deliver(s, m)
@@ -338,8 +347,8 @@ func (l *Listener) deliver(s *backend.Backend, m wire.Message) {
 }
 
 // withSender returns m with the sender's process id that the client is to see. The client's own notification gets the
-// id that the client was told at its login. s is the session that has received m. If s is nil, m comes from a shared
-// listening session, which has already adjusted it.
+// id that the client was told at its login. If the client has a relay, that of another pooled session gets 0. s is the
+// session that has received m. If s is nil, m comes from a shared listening session, which has already adjusted it.
 func (l *Listener) withSender(s *backend.Backend, m wire.Message) wire.Message {
 	switch pid, _, _ := decodeNotification(m); {
 	case s == nil:

@@ -113,7 +113,7 @@ type relay struct {
 	// channels lists, sorted, the channels that the session listens to once it has run all that it was sent.
 	channels []string
 	// missed is true if the relay has lost its session or has failed to get one. Its clients are disconnected when it
-	// listens again, since they may have missed notifications.
+	// listens again, since they may have missed notifications. A relay on the home shard ends instead of setting it.
 	missed bool
 
 	// markChannel is the name of the relay's private channel for marks, the notifications that fix the point at which a
@@ -168,8 +168,8 @@ func (rs *Relays) adopt(key relayKey, given Session, channels []string) *relay {
 	return r
 }
 
-// listen records the channels of l. If they have changed, it waits until the shared sessions on the shards other than
-// the home shard listen to them or have failed, for at most Deps.QueryWait.
+// listen records the channels of l. If they have changed, it updates the shared sessions on the shards other than the
+// home shard. Unless channels is empty, it then waits until those listen or have failed, for at most Deps.QueryWait.
 func (rs *Relays) listen(l *Listener, channels []string) {
 	if slices.Equal(rs.listeners[l], channels) {
 		return
@@ -361,7 +361,8 @@ func (r *relay) expectMark(l *Listener) string {
 }
 
 // Wake is called after each answer of the session, and when the session ends. It wakes the listeners that wait for an
-// answer, gives up a session that has failed, and disconnects the clients that may have missed notifications.
+// answer, and closes a session that has failed. It disconnects the clients that may have missed notifications: on the
+// home shard at once, where the relay ends too, and on another shard when the relay listens again.
 func (r *relay) Wake() {
 	for _, l := range r.awaiting {
 		r.later(l.task.Wake)
@@ -443,8 +444,9 @@ func (r *relay) receive(m wire.Message) {
 	}
 }
 
-// withoutPooledSender returns m with the sender's process id replaced by 0, if the sender is a pooled session. A client
-// may have had that id from pg_backend_pid(), and would ignore another client's notification as its own.
+// withoutPooledSender returns m with the sender's process id replaced by 0, if the sender is a pooled session of this
+// event loop. A client may have had that id from pg_backend_pid(), and would ignore another client's notification as
+// its own.
 func (r *relay) withoutPooledSender(m wire.Message) wire.Message {
 	pid, _, _ := decodeNotification(m)
 	if r.deps.Pool.HasProcess(r.shard, pid) {

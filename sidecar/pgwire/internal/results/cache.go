@@ -44,7 +44,8 @@ type Services struct {
 	// Usage counts each cached table's hits and misses, which decide when its caching is paused, and by which columns'
 	// values its results are invalidated.
 	Usage *tabletoken.Usage
-	// ReplicaReads is true if the shards' standbys may run the statements that miss.
+	// ReplicaReads is true if the shards' standbys may run the statements that miss, and some that skip the cache (see
+	// Read.Premises).
 	ReplicaReads bool
 }
 
@@ -74,8 +75,8 @@ type Deps struct {
 	// Catalogs builds the snapshots of the system catalogs, which tell whether a statement is cacheable. All event
 	// loops share it.
 	Catalogs *Catalogs
-	// RenewSessions makes the pools replace each session as soon as no client uses it. The Cache calls it when the
-	// default settings of a role or of the database may have changed.
+	// RenewSessions makes the pools replace each session as soon as no client uses it. The Cache calls it when it first
+	// has the system catalogs, and whenever the default settings of a role or of the database may have changed.
 	RenewSessions func()
 	// Counts holds the event loop's counters of hits, misses and faults.
 	Counts *sqlstats.Counts
@@ -117,9 +118,9 @@ func New(cfg Config, deps Deps) *Cache {
 // entry on which they all depend. It blocks, so do not call it on the event loop.
 func (c *Cache) EndCatalog(ctx context.Context) error { return c.deps.EndCatalog(ctx) }
 
-// admitToken implements resultcache.Lookup.Admit. It asks the budget whether the named cache server may store one more
-// token of a value, the cache entry by which a write invalidates the results for one value of a column. It sets that
-// token's lifetime in r.lookup. It returns the reason for a refusal, or "".
+// admitToken implements resultcache.Lookup.Admit. It takes room from the named cache server's budget for one more token
+// of a value, the cache entry by which a write invalidates the results for one value of a column. It sets that token's
+// lifetime in r.lookup. It returns why there is no room, or "".
 func (r *Read) admitToken(server string) (refusal string) {
 	c := r.cache
 	r.lookup.ValueLife, refusal = c.deps.Budget.TakeToken(c.deps.Runner.Now(), c.server(server))

@@ -13,7 +13,8 @@ import (
 // configuration holds the shaping settings as one shard's server configuration gives them. A result's key needs those
 // that a profile's digest lacks: the settings of extensions, and those of the shards other than the home shard.
 type configuration struct {
-	// settings maps the name of each setting that may change a query's answer to its configured value.
+	// settings maps the name of each setting that may change a query's answer to its configured value. It has an
+	// extension's setting only if that differs from its default.
 	settings shapingSettings
 
 	// stamps are the change markers that the sidecar had last polled from the shard before settings was read. Comparing

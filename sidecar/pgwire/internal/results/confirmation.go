@@ -42,8 +42,9 @@ type question struct {
 }
 
 // ask sends be a request for the checksum of the definitions that the SELECT shape uses, such as its tables and
-// functions, and does not wait for the reply. Call it after sending the statement. If the request came first, DDL could
-// commit between the two, as it does when the statement waits for the DDL's lock.
+// functions, and does not wait for the reply. It sends nothing if c.snapshot does not cover the shard of be. Call it
+// after sending the statement. If the request came first, DDL could commit between the two, as it does when the
+// statement waits for the DDL's lock.
 func (c *confirmation) ask(be *backend.Backend, shape *cacheable.Select) {
 	shard := slices.Index(c.snapshot.shards, be.Shard())
 	if shard < 0 {

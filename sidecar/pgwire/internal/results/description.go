@@ -82,7 +82,8 @@ type description struct {
 // table holds the tokens and the counters of a table whose results are cached.
 type table struct {
 	// own is the table's own token: the cache entry that any write of the table invalidates, and with it the results
-	// that depend on it. A read depends on it unless it can use the tokens of single column values instead.
+	// that depend on it. A read depends on it unless it can use the tokens of single column values instead. It is not
+	// in use while ownTokenRefusal is set.
 	own resultcache.Token
 	// bulk is the token, a cache entry, that a write invalidates if it does not report which column values it has
 	// touched. Every result that is otherwise invalidated only by writes of certain values depends on it too.
@@ -112,7 +113,8 @@ type keyedColumn struct {
 	id tabletoken.Column
 }
 
-// describes reports whether d was built for the cached tables, the cluster format and the shards that t has.
+// describes reports whether d was built for the cached tables, the cluster format and the home shard that t has, and,
+// if d covers all shards, for the same set of shards.
 func (d *description) describes(t *topology.Topology) bool {
 	if d.since != t.Results().Since || d.format != t.Format() || d.shards[0] != t.Home() {
 		return false

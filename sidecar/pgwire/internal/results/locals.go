@@ -18,7 +18,7 @@ func needsServer(schema *cacheable.Schema, s sqlplan.Setting) bool {
 }
 
 // KnowsSetConfig reports whether the client's calls of set_config are certain to reach the built-in function. It may
-// wait for the system catalogs to be read.
+// wait for the system catalogs to be read. It is false without them, and while the client must bypass the cache.
 func (r *Read) KnowsSetConfig(c Client) bool {
 	if c.ResultBypassReason() != "" {
 		return false
@@ -28,8 +28,9 @@ func (r *Read) KnowsSetConfig(c Client) bool {
 }
 
 // PredictSetConfig predicts what set_config returns for each of next, the settings that the client is about to give its
-// transaction. It returns nil unless a server is known to accept them all without reporting a changed parameter. Like a
-// hit, the prediction reflects all DDL that has been acknowledged.
+// transaction. It returns nil unless the client may use the cache, and a server is known to accept them all without
+// reporting a changed parameter. To learn that, it may try them in a session on the home shard, and err is that
+// request's failure. Like a hit, a value that only a server can tell reflects all DDL that has been acknowledged.
 func (r *Read) PredictSetConfig(c Client, next []sqlplan.Setting) (shown []string, err error) {
 	if c.ResultBypassReason() != "" {
 		return nil, nil

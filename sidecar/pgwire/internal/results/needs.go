@@ -110,7 +110,8 @@ func (n *needs) findDefinitions(s *snapshot, version int64) {
 
 // narrow tries to make the result depend only on writes of the column values to which the statement restricts t,
 // instead of on all writes of t, and reports whether it has. It adds to n.values the cache entries that writes of those
-// values invalidate, but only if it can do so for every mention of the table in the statement.
+// values invalidate, and their columns to n.narrowed, but only if it can do so for every mention of the table in the
+// statement. In either case it records the mentions in n.reads.
 func (n *needs) narrow(t *table, mentions []sqlplan.ConfinedMention) bool {
 	if len(mentions) == 0 {
 		n.reads = append(n.reads, countedRead{t.usage, ""})

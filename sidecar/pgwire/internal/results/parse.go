@@ -31,8 +31,8 @@ func (r *Read) Describe(c Client, st *exec.Statement, out *wire.Output) (message
 }
 
 // KeepDescription caches messages, a server's ParameterDescription and RowDescription of the statement that Describe
-// did not find, and stops recording what is written to out. It stores nothing if messages is nil or too large, or if
-// the server has sent a notice too.
+// did not find, and stops recording what is written to out. It stores nothing if messages is nil or too large, if the
+// server has sent a notice too, or if the cache server's budget has no room.
 func (r *Read) KeepDescription(out *wire.Output, messages []byte) {
 	out.EndCapture()
 	if messages == nil || r.capture.Spoiled || len(messages) > resultcache.MaxSize {

@@ -20,12 +20,14 @@ type plan struct {
 	// verdict says whether the statement is cacheable, and which tables it reads. It is nil if the system catalogs or
 	// the client's settings were not available to decide by.
 	verdict *cacheable.Verdict
-	// homeOnly is true if the statement's tables are on no shard but the home shard.
+	// homeOnly is true if the statement's tables are on no shard but the home shard. makePlan leaves it false while
+	// results get the keys of release 0.3.0.
 	homeOnly bool
 }
 
-// Explain tells how a statement would use the cache, without a lookup. Only the fields Bypass, Pure and Narrowed of the
-// Answer are set.
+// Explain tells how a statement would use the cache, without looking up its result, and regardless of whether it skips
+// the cache because it rarely hits. It may wait for the system catalogs and the client's settings to be read. Only the
+// fields Bypass, Pure and Narrowed of the Answer are set.
 func (r *Read) Explain(c Client, q Request) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
@@ -76,7 +78,7 @@ const oidTimetz = 1266
 
 // makePlan decides whether the request may use the cache. The plan is complete unless a.Bypass or err is set. Only the
 // analysis tells whether the statement needs the system catalogs of the home shard or of all shards, so makePlan first
-// tries what its last execution needed.
+// tries what its last execution needed, which it records in Select.BeyondHome. It may wait, as makePlanIn does.
 func (r *Read) makePlan(c Client, q Request) (p plan, a Answer, err error) {
 	shape := q.Statement.Plan.Select
 	for range scopes {

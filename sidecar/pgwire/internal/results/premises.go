@@ -86,8 +86,9 @@ func (p *Premises) Comparable() bool {
 	return !computed
 }
 
-// SettingsID returns a hash of the client's role and of its settings that may change a query's answer. A standby's
-// session whose settings have been found equal to the client's need not be compared again for the same hash.
+// SettingsID returns a hash of the client's role, its settings that may change a query's answer, and the versions of
+// the system catalogs. A standby's session whose settings have been found equal to the client's need not be compared
+// again for the same hash.
 func (p *Premises) SettingsID() [32]byte { return p.profile.shapingID }
 
 // StatementTimeout returns the client's statement_timeout.

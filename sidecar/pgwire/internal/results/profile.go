@@ -104,8 +104,8 @@ type profileEntry struct {
 	// readers counts the clients, on all event loops, that are asking the home shard for this entry's profile, the
 	// effective settings of one role.
 	readers atomic.Int32
-	// fault is set if the last query for the role's effective settings has failed for a lasting cause, and is nil
-	// otherwise.
+	// fault is set when a query for the role's effective settings fails for a lasting cause, unless it ran under
+	// transaction-local settings. It stays set until such a query succeeds.
 	fault atomic.Pointer[profileFault]
 }
 
@@ -188,8 +188,9 @@ const longestLeaseWait = time.Minute
 const noProfile = "its role's settings are being read"
 
 // profileOf returns the client's profile: its effective settings, given the transaction-local settings in locals. If no
-// valid one is known, it returns nil and the reason why the statement must skip the cache. It may ask the home shard,
-// and then fails as the statement would if that shard is overloaded.
+// valid one is known, it returns nil and the reason why the statement must skip the cache. It may wait up to shareWait
+// for another client's request. Or, if the client holds no session, it may ask the home shard, and then fails as the
+// statement would if that shard is overloaded.
 func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Setting) (*profile, string, error) {
 	key, locals := keyOf(client, snap.schema, locals)
 	entry := snap.profiles.entry(key)
@@ -218,7 +219,8 @@ func (c *Cache) profileOf(client Client, snap *snapshot, locals []sqlplan.Settin
 
 // askProfile reads the profile for key, the effective settings such as the search path, from the home shard, in a
 // session with the client's role and settings, and stores it in entry. If the server rejects the request or is down,
-// askProfile stores no profile and returns nil, so that the statement runs without the cache.
+// askProfile stores no profile and returns nil, so that the statement can still run. If the profile differs from the
+// entry's earlier one, askProfile also has all cached results invalidated, in the background.
 func (c *Cache) askProfile(
 	client Client, snap *snapshot, key profileKey, locals []sqlplan.Setting, entry *profileEntry,
 ) error {

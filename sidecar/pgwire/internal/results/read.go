@@ -102,15 +102,16 @@ type Read struct {
 	// scratch holds the bytes that are hashed into the result's key: keyHead bytes, and then the encoded request.
 	scratch []byte
 
-	// shape is the SELECT that has missed and is running on the shards. It is nil outside a miss, which lasts from Find
-	// to End.
+	// shape is the SELECT that has missed and is running on the shards or a standby. It is nil outside a miss, which
+	// lasts from Find to End. A hit that is being verified counts as a miss.
 	shape *cacheable.Select
 	// confirmation collects, during a miss, the sessions' replies on whether the statement's definitions are unchanged.
 	confirmation confirmation
 	// began is when the statement that has missed the cache started to run. ExcludeWait moves it forward, so that the
 	// time since then measures only the work that a later hit saves.
 	began time.Time
-	// capture receives a copy of the messages that the client is sent during a miss.
+	// capture receives a copy of the messages that the client is sent during a miss, and between Describe and
+	// KeepDescription.
 	capture wire.Capture
 	// renewal is the timer that renews this reader's lease on the missing result, which makes other readers wait for
 	// that result instead of computing it too. It is nil if the reader has no lease.
@@ -152,8 +153,9 @@ func (r *Read) call(t *task.Task, request func(resultcache.Link)) {
 	r.waiter = nil
 }
 
-// Find looks up the result of a statement. After a miss it has begun to capture out, and the caller must run the
-// statement and then call End. The caller must fail the statement with an error that Find returns.
+// Find looks up the result of a statement, and may wait a limited time for another reader that is computing it. After a
+// miss it has begun to capture out, and the caller must run the statement and then call End. A hit that is chosen for
+// verification is returned as a miss. The caller must fail the statement with an error that Find returns.
 func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 	if why := refusal(c, q); why != "" {
 		return Answer{Bypass: why}, nil
@@ -213,7 +215,8 @@ func (r *Read) Find(c Client, q Request, out *wire.Output) (Answer, error) {
 // each later hit saves.
 func (r *Read) ExcludeWait(waited time.Duration) { r.began = r.began.Add(waited) }
 
-// Missed reports whether the current statement has missed, and End has not been called yet.
+// Missed reports whether the current statement has missed, or is a hit that is being verified, and End has not been
+// called yet.
 func (r *Read) Missed() bool { return r.shape != nil }
 
 // Confirm asks the session be whether the definitions of the missed statement are unchanged, and does not wait for the
@@ -226,7 +229,8 @@ const fetchTries = 3
 
 // fetch decides whether the request may use the cache, and if so fetches its result, and the tokens that tell whether
 // that is current, into r.lookup. It tries again if the tokens show that DDL may have outdated the sidecar's copy of
-// the system catalogs.
+// the system catalogs. A failure of the cache servers shows in r.lookup.Outcome, not in a.Bypass or err, and counts as
+// a miss in the statement's history.
 func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 	for range fetchTries {
 		if p, a, err = r.makePlan(c, q); err != nil || a.Bypass != "" {
@@ -256,7 +260,8 @@ func (r *Read) fetch(c Client, q Request) (p plan, a Answer, err error) {
 
 // lookUp fetches the result of the request in r.scratch into r.lookup, with the tokens of r.needs, the cache entries
 // that tell whether it is current. It reports whether the token that DDL invalidates is unchanged since p's snapshot of
-// the system catalogs was read. If it has changed, lookUp marks that snapshot as stale.
+// the system catalogs was read. If it may have changed, lookUp marks that snapshot as stale. confirmed is also false if
+// the tokens could not be fetched, and r.lookup.Outcome is then Bypass.
 func (r *Read) lookUp(c Client, p plan) (confirmed bool) {
 	l := &r.lookup
 	r.prepareLookup(p)
@@ -298,7 +303,8 @@ const keyHead = 8 + sha256.Size + 8
 
 // key returns the result's cache key, a hash of r.scratch, which holds the encoded request. It first fills the leading
 // keyHead bytes with the version of the definitions that the statement uses, the hash of the client's role and
-// settings, and flush, the topology epoch in which cached results were last flushed.
+// settings, and flush, the topology epoch in which cached results were last flushed. The keys of release 0.3.0
+// (description.byStamps) leave that version out.
 func (r *Read) key(p plan, flush uint64) [sha256.Size]byte {
 	head := binary.BigEndian.AppendUint64(r.scratch[:0], uint64(r.needs.version))
 	head = append(head, p.profile.digest[:]...)

@@ -26,8 +26,8 @@ type snapshot struct {
 	copies catalogCopies
 	// Freshness says when this copy of the system catalogs is due to be checked for changes, and when it expires.
 	schema.Freshness
-	// profiles holds the effective settings, such as the search path, of each combination of role and settings that has
-	// used this snapshot.
+	// profiles holds the effective settings, such as the search path, of the combinations of role and settings in use.
+	// Unlike the other fields it is filled as clients come, and successive snapshots may share it.
 	profiles *profiles
 	// seal protects stored results from being read or forged on a cache server. It is nil while the cluster's shared
 	// data format is older than version 4, which stores results unprotected.
@@ -101,7 +101,9 @@ var errTooOften = errors.New(beingRead)
 // check returns a snapshot of the system catalogs for t that is no older than fetched, the cache servers' values of the
 // entry that DDL invalidates. It asks the shards unless those values and the sidecar's periodic queries confirm the
 // last snapshot. refuted is a snapshot that must not be reused because a session has shown other definitions, or nil.
-// The call blocks. It fails with errTooOften if the catalogs have been read ahead of schedule too often.
+// The call blocks. If the catalogs have been read ahead of schedule too often, it keeps the last snapshot (see byPolls)
+// or fails with errTooOften. If it finds a change that has passed no sidecar and may affect the results of any table,
+// it also invalidates all cached results.
 func (c *checker) check(
 	ctx context.Context, fetched []catalogCopy, refuted *snapshot, t *topology.Topology, services Services,
 ) (*snapshot, error) {
@@ -161,8 +163,8 @@ func (c *checker) check(
 }
 
 // byPolls returns the last snapshot of the system catalogs, or a renewed copy of it, if the watcher's periodic queries
-// make it unnecessary to read the catalogs again. Otherwise it returns nil. home is their latest report of the home
-// shard.
+// make it unnecessary to read the catalogs again. It also does so despite a change, until the snapshot is due, if the
+// catalogs have been read early too often. Otherwise it returns nil. home is the latest report of the home shard.
 func (c *checker) byPolls(home schema.Polled, now time.Time, services Services) *snapshot {
 	last := c.last
 	_, changed := c.watcher.ChangedSince(last.checked)

@@ -32,7 +32,7 @@ type snapshots struct {
 	// current is the latest snapshot of the system catalogs that this loop has received, or nil before the first.
 	current *snapshot
 	// stale is true if a lookup has found signs of DDL since the snapshot in current was read: the cache entry that DDL
-	// invalidates has changed. No statement uses current then.
+	// invalidates may have changed. No new lookup uses current until a refresh has succeeded.
 	stale bool
 	// staleAt is the vnode of the last lookup that found signs of newer DDL, and so set stale. The next refresh of the
 	// snapshot also asks that vnode's cache server for the entry that DDL invalidates.
@@ -43,8 +43,8 @@ type snapshots struct {
 	// checkEarly is true if the system catalogs are to be read ahead of schedule, because a session has shown other
 	// definitions than the current snapshot has. It is cleared when that reading begins.
 	checkEarly bool
-	// sessionsFrom is when the roles' default settings were last seen to change. A session that was opened earlier may
-	// have other defaults, so its client bypasses the cache.
+	// sessionsFrom is when this loop first saw the present default settings of the roles and the database. A session
+	// that was opened earlier may have other defaults, so a client that holds one bypasses the cache.
 	sessionsFrom time.Time
 
 	// check is the refresh of the snapshot of the system catalogs that is in progress, if any, for which statements can
@@ -54,7 +54,8 @@ type snapshots struct {
 	// has failed.
 	retryAt time.Time
 	// lastFailure is the reason why the last refresh of the snapshot of the system catalogs has failed, or "". While it
-	// is set, a statement that lacks a valid snapshot bypasses the cache instead of waiting.
+	// is set, a statement that lacks a valid snapshot bypasses the cache instead of waiting. A successful refresh
+	// clears it, and so does the start of one long after the failure.
 	lastFailure string
 	// copies fetches the catalog token, the entry that DDL invalidates, from all cache servers, as the first step of
 	// refreshing the snapshot.
@@ -95,7 +96,8 @@ func (s *snapshots) anyDegraded() bool {
 const beingRead = "the system catalogs are being read"
 
 // get returns a valid snapshot of the system catalogs for t, or nil and the reason why the statement must skip the
-// cache. It starts a refresh if one is needed, and may suspend waiter until that ends.
+// cache. It starts a refresh if one is needed. Without a valid snapshot it may suspend waiter for up to two refreshes,
+// each for at most shareWait.
 func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, string) {
 	for tries := 0; ; tries++ {
 		now := s.deps.Runner.Now()
@@ -182,8 +184,8 @@ func (s *snapshots) gotCopies(fetched []catalogCopy, reason string) {
 	})
 }
 
-// fail ends the running refresh of the snapshot of the system catalogs as failed. Statements bypass the cache with
-// reason, and no refresh begins during pause.
+// fail ends the running refresh of the snapshot of the system catalogs as failed, and no refresh begins during pause.
+// The current snapshot serves for as long as it is valid. Without a valid one, statements bypass the cache with reason.
 func (s *snapshots) fail(reason string, pause time.Duration) {
 	s.retryAt = s.deps.Runner.Now().Add(pause)
 	s.lastFailure = reason
@@ -191,7 +193,8 @@ func (s *snapshots) fail(reason string, pause time.Duration) {
 }
 
 // install ends the running refresh of the snapshot of the system catalogs. It makes next the current snapshot, or
-// records err as the failure. If the default settings have changed, it has the pooled sessions replaced.
+// records err as the failure. If next is the first snapshot, or has other default settings, it has the pooled sessions
+// replaced.
 func (s *snapshots) install(next *snapshot, err error) {
 	if errors.Is(err, errTooOften) {
 		s.fail(beingRead, retryAfter)

@@ -11,8 +11,9 @@ import (
 // This file finishes a miss: it keeps the lease on the result, and stores the answer of the shards.
 
 // claimOrWait takes the lease on a missing result, the right to compute it while other readers wait. Or it waits up to
-// timeout for the reader that has the lease to store the result. r.lookup has the outcome. A client that has a session
-// must not call it: its locks could keep that reader's statement waiting behind a migration.
+// timeout for the reader that has the lease to store the result or give up. r.lookup has the outcome, which is still
+// Leased after a timeout or an interruption of t. A client that has a session must not call it: its locks could keep
+// that reader's statement waiting behind a migration.
 func (r *Read) claimOrWait(t *task.Task, timeout time.Duration) {
 	const shortestPause, longestPause = 2 * time.Millisecond, 100 * time.Millisecond
 	runner := r.cache.deps.Runner
@@ -55,8 +56,9 @@ func (r *Read) End(out *wire.Output, succeeded bool) (bypass string) {
 	return bypass
 }
 
-// store stores the captured answer of a miss, or returns why it does not. If the statement was a hit that is being
-// verified, it also compares the two answers.
+// store stores the captured answer of a miss, or returns why it does not, and notes the run in the statement's history.
+// If the sessions have not confirmed the statement's definitions, it may have the system catalogs read early. If they
+// have, and the statement was a hit that is being verified, it compares the two answers.
 func (r *Read) store() (bypass string) {
 	cache := r.cache
 	result := resultcache.Result{Took: cache.deps.Runner.Now().Sub(r.began)}

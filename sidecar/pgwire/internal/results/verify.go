@@ -31,8 +31,8 @@ type verifier struct {
 	sampler sampler
 
 	// suspect holds the token values stored with a cached result that has differed from the shards' answer. A write
-	// changes those values, so conclude can tell by them whether the result was stale. It is nil if there is no such
-	// result.
+	// changes those values, so conclude can tell by them whether the result was stale. It is nil unless such a result
+	// awaits conclude.
 	suspect []byte
 	// suspectText is the normalized statement of the cached result that has differed from the shards' answer, for the
 	// log.
@@ -76,7 +76,8 @@ func (s *sampler) picks(rate int, took time.Duration, now time.Time) bool {
 
 // compare compares a cached answer with the fresh one from the shards. If they differ, it fetches the tokens of the
 // hit's lookup, the cache entries that writes invalidate, again after verifyGrace. The result was stale only if they
-// are unchanged then, since otherwise a write has come in between. statement is the text for the log.
+// are unchanged then, since otherwise a write has come in between. The order of rows does not count, and a difference
+// is ignored while an earlier one is being examined. statement is the text for the log.
 func (v *verifier) compare(cached, fresh []byte, hit *resultcache.Lookup, statement []byte) {
 	deps := &v.cache.deps
 	deps.Counts.ResultsVerified++
