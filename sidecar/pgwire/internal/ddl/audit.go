@@ -66,10 +66,10 @@ type Audits struct {
 	byStatement map[audited]*Audit
 	// last is the audit, or check of a statement's effects, for which a shard has most recently saved its counts of
 	// table scans and changed rows. They need not be saved again before that statement executes. It is nil if there is
-	// none, or if another statement has followed in any session.
+	// none, after End, or if another statement has followed in any session.
 	last *Audit
-	// cursors is true if a function or other code whose use of tables is checked has run on the home shard, where it
-	// may have opened a cursor.
+	// cursors is true once the transaction has bound an audited statement, whose functions may have opened a cursor. An
+	// audit that forbids the home tables, as on another shard, does not count.
 	cursors bool
 	// runs lists the executions of statements that may still fail because a function that they run sees only one
 	// shard's rows. NoteError matches errors against them.
@@ -120,7 +120,8 @@ func (as *Audits) MayHaveCursors() bool { return as.cursors }
 
 // Begin registers a as the audit of st in s: the check, after st, of which tables its functions have used and whether
 // they have run DDL. It has the shard save its counts of table scans and changed rows, to compare them after st. a is
-// nil if st needs no audit. arguments are those of the statement's Bind. Call Begin before the Bind of every statement.
+// nil if st needs no audit. arguments is the encoded parameters of the statement's Bind, kept in case st must be
+// repeated on the other shards. Call Begin before the Bind of every statement.
 func (as *Audits) Begin(s *backend.Backend, st *exec.Statement, arguments []byte, a *Audit) {
 	as.endRun()
 	as.last = nil
@@ -189,10 +190,10 @@ type Finding struct {
 // Defined reports whether the statement has run DDL.
 func (f Finding) Defined() bool { return f.shared || f.home }
 
-// End has the shard of s fail st if its functions have used a table or taken a lock for which one shard is not enough.
-// It does nothing unless Begin has registered that check. Call it after the statement, or after an Execute of it. If st
-// may have run DDL, End waits, and returns what st has changed. Otherwise it returns a zero Finding at once, and the
-// shard raises any error itself.
+// End has the shard of s fail st if its functions have used a table or taken a lock for which one shard is not enough,
+// or have run DDL that was not expected. It does nothing unless Begin has registered that check. Call it after the
+// statement, or after an Execute of it. If DDL was expected (Audit.defines), End waits, and returns what st has
+// changed. Otherwise it returns a zero Finding at once, and the shard raises any error itself.
 func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	a := as.byStatement[audited{s, st}]
 	if a == nil {
@@ -219,15 +220,16 @@ type statementChanges struct {
 	// shared is true if the statement has changed definitions that every shard needs: those of sharded tables,
 	// reference tables, functions or types.
 	shared bool
-	// home is true if the statement has changed the definitions of home tables.
+	// home is true if the statement has changed other definitions: those of home tables, or of such objects as schemas,
+	// roles and extensions.
 	home bool
-	// wrote is true if the statement has changed rows.
+	// wrote is true if the statement has changed rows of a table that is not temporary.
 	wrote bool
 }
 
 // judgeDefinitions asks s whether the client's statement that has just run there has changed definitions or rows, and
 // waits for the answer. It fails if the statement has used a table that a.tables forbids, one whose rows the shard does
-// not have in full. Audit.mark must have preceded the statement.
+// not have in full. A scan by the DDL itself does not count. Audit.mark must have preceded the statement.
 func (a *Audit) judgeDefinitions(s *backend.Backend) (statementChanges, error) {
 	s.TakeRows()
 	s.Run(judgeDefinitionsStatement, a.arguments(), backend.Collect)

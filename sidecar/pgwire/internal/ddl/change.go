@@ -25,27 +25,29 @@ import (
 // By their polls alone, the sidecars' schemas would lack that DDL until some time after its commit. They would split
 // statements by the old columns, and let them run under a policy that reads rows of other shards.
 type Change struct {
-	// ran is true if the transaction has run a DDL statement, or a function or DO block of it has been found to run
-	// DDL.
+	// ran is true if the transaction has begun a DDL statement, even one that has failed, or if an audit has found that
+	// a function or DO block has run DDL. DDL that is found only at the commit does not set it.
 	ran bool
-	// namedSharded is true if the transaction's DDL has named or created a sharded table. A name that the sidecar does
-	// not know yet, such as that of a new view, may then stand for rows of a sharded table.
+	// namedSharded is true if a DDL statement of the transaction has named a sharded table, or ShardNewTables has
+	// sharded one. A name that the sidecar does not know yet, such as a new view's, may then stand for sharded rows.
 	namedSharded bool
 
-	// mayReroute is true if the transaction has run DDL that may change how statements are routed.
+	// mayReroute is true if the transaction may have run DDL that may change how statements are routed. That is assumed
+	// of all DDL but TRUNCATE and DDL on temporary tables, and of code that commits by itself.
 	mayReroute bool
-	// fence is the ID of the fence that the transaction has set, or "" if it has set none. The fence stops, on all
-	// sidecars, the statements that name what the DDL is about to route differently.
+	// fence is the ID under which the transaction has told all sidecars to block statements (SetFence) or to check
+	// writes (WatchWriters), or "" if it has done neither. It stays set after LiftFence.
 	fence string
 	// mayChangeCode is true if the DDL may have added or changed a function, an operator or a domain.
 	mayChangeCode bool
 	// ownSchema is the schema with the transaction's uncommitted DDL, as its session on the home shard has shown it. It
-	// is nil if it has not been read since the last DDL.
+	// is nil if it has not been read since the last DDL that may change routes, or since ForgetSchema.
 	ownSchema *bind.Schema
 
 	// changesDefaults is true if the DDL may have changed the settings that new sessions start with.
 	changesDefaults bool
 	// everywhere is true if some of the DDL was meant for all shards, and not just for one that the client has named.
+	// DDL that an audit has found in a function or DO block counts as such.
 	everywhere bool
 	// inCode is true if some of the DDL ran inside a function or DO block, so that the sidecar has learned of it only
 	// by asking the shard afterwards.
@@ -68,19 +70,20 @@ type Change struct {
 	migration migration
 }
 
-// Ran reports whether the transaction has run a DDL statement, or a function or DO block of it has been found to run
-// DDL.
+// Ran reports whether the transaction has begun a DDL statement, even one that has failed, or an audit has found that a
+// function or DO block has run DDL. DDL that is found only at the commit does not count.
 func (c *Change) Ran() bool { return c.ran }
 
-// MayReroute reports whether the transaction has run DDL that may change how statements are routed.
+// MayReroute reports whether the transaction may have run DDL that may change how statements are routed. That is
+// assumed of all DDL but TRUNCATE and DDL on temporary tables, and of code that commits by itself.
 func (c *Change) MayReroute() bool { return c.mayReroute }
 
-// NamedSharded reports whether the transaction's DDL has named or created a sharded table. A name that the sidecar does
-// not know yet, such as that of a new view, may then stand for rows of a sharded table.
+// NamedSharded reports whether a DDL statement of the transaction has named a sharded table, or ShardNewTables has
+// sharded one. A name that the sidecar does not know yet, such as a new view's, may then stand for sharded rows.
 func (c *Change) NamedSharded() bool { return c.namedSharded }
 
 // OwnSchema returns the schema with the transaction's uncommitted DDL, or nil if that has not been read since the last
-// DDL. Unlike Schema, it never asks a shard.
+// DDL that may change routes, or since ForgetSchema. Unlike Schema, it never asks a shard.
 func (c *Change) OwnSchema() *bind.Schema { return c.ownSchema }
 
 // Catches reports whether some of the transaction's DDL ran inside a function or DO block whose exception handler may
@@ -124,8 +127,9 @@ var catalogStatement = wire.Own(pgcatalog.ClientChangesSQL)
 
 // Follow records st if it is DDL, and adjusts the routing of other statements to the transaction's uncommitted DDL. If
 // that DDL may have changed the functions that st runs or the row security policies on its tables, Follow puts the
-// current functions into route, and returns p with the current policies. Otherwise it returns p unchanged. Call it
-// before sending each statement.
+// current functions into route, and returns p with the current policies. Otherwise it returns p unchanged. After DDL it
+// may query the home shard, and take a session on every shard to learn the new types. Call it before sending each
+// statement.
 func (c *Change) Follow(
 	env Env, st *exec.Statement, p exec.Placement, route *plan.Route,
 ) (exec.Placement, error) {
@@ -167,7 +171,7 @@ func (c *Change) Follow(
 // RefuseUnknownNames makes route demand all rows on one shard, so that st is refused unless the home shard has them
 // all. Call it for a statement with names that the committed schema lacks, since the transaction's DDL may have made
 // them stand for a sharded table. It leaves route alone if they are all new home tables, so that a migration can fill
-// them. usable is true if the transaction can run statements.
+// them. Finding that out takes a query, so it is tried only if usable is true: the transaction can run statements.
 func (c *Change) RefuseUnknownNames(
 	env Env, committed *bind.Schema, st *exec.Statement, route *plan.Route, usable bool,
 ) error {
@@ -220,8 +224,9 @@ func (c *Change) Schema(env Env) (*bind.Schema, error) {
 }
 
 // BeforeCommit validates the tables that the transaction's DDL results in. If the DDL changes how statements are
-// routed, it sets a fence, which stops those statements on all sidecars until AfterEnd. After an error the transaction
-// must not commit. The transaction must have a session on the home shard.
+// routed, it blocks those statements on all sidecars by SetFence. It does nothing if the home shard has all rows, or if
+// the DDL is so simple that the sidecars may keep their schemas. After an error the transaction must not commit. The
+// transaction must have a session on the home shard.
 func (c *Change) BeforeCommit(env Env) error {
 	if !c.mayReroute || env.Topology.Current().HomeOwnsAll() || c.deferral.holds(env) {
 		return nil
@@ -273,9 +278,12 @@ func (c *Change) explainViolation(env Env, failure error) error {
 }
 
 // AfterEnd brings the schemas of all sidecars up to date with the transaction's DDL, invalidates the cached rows and
-// results that the DDL has outdated, and waits for both. Call it after the commit or rollback. keepsSchema is false if
-// the sidecar needs no schema, and the schemas are then left alone. report says how long the client's acknowledgement
-// of the commit must be delayed. The error wraps shard.ErrOutcomeUnknown.
+// results that the DDL has outdated, and waits for both. It also lifts the transaction's fence, updates the topology
+// for dropped or renamed tables, and has the sidecars replace their sessions if default settings may have changed.
+//
+// Call it after the commit or rollback. keepsSchema is false if the sidecar needs no schema, and the schemas, the fence
+// and the topology are then left alone. report says how long the client's acknowledgement of the commit must be
+// delayed. The error wraps shard.ErrOutcomeUnknown.
 func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err error) {
 	if c.changesDefaults {
 		// The sidecars must replace their sessions before the catalog token is invalidated. Otherwise one could read a
@@ -338,8 +346,9 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 }
 
 // publish makes the other sidecars reload their schemas and let the statements run that the migration has blocked, and
-// waits for them. It also warns the client of each new row security policy for which statements may be refused. Call it
-// after this sidecar has reloaded its own schema.
+// waits for them. Without a fence it tells them nothing unless the schema has changed, and there are several shards or
+// some code changes settings. It also warns the client of each new row security policy for which statements may be
+// refused. Call it after this sidecar has reloaded its own schema.
 func (c *Change) publish(env Env) {
 	t := env.Topology.Current()
 	before := env.Schema

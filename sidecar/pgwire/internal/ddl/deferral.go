@@ -46,7 +46,8 @@ type definedUnder struct {
 func (d *deferral) refuse() { *d = deferral{refused: true} }
 
 // note adds st, which may change definitions, to the DDL after which the sidecars may keep their schemas, or sets
-// d.refused if st does not qualify. Call it before st runs.
+// d.refused if st does not qualify. If st stores a call of a user's function, note also makes the sidecar read the
+// system catalogs from then on. Call it before st runs.
 func (d *deferral) note(env Env, st *plan.Statement) {
 	if st.Definition != nil && st.Definition.CallsUsers() {
 		env.Schemas.Want() // The function may change a setting, and then the other sidecars must learn of the DDL.
@@ -62,7 +63,8 @@ func (d *deferral) note(env Env, st *plan.Statement) {
 
 // holds reports whether all DDL so far may be deferred, which means that the sidecars keep their schemas and only note
 // the outdated names. It evaluates the statements again if the sidecar's schema has been replaced, since another
-// migration may have changed a function that the DDL uses.
+// migration may have changed a function that the DDL uses. If they no longer qualify, or the sidecar has no schema, it
+// sets d.refused, and so reports false for the rest of the transaction.
 func (d *deferral) holds(env Env) bool {
 	if d.refused {
 		return false

@@ -32,7 +32,8 @@
 //   - An audit asks a shard after a statement which tables its code has used, and whether that code has run DDL. The
 //     shard compares its counters with a mark, which is a copy of them from before the statement.
 //   - A fence stops, on all sidecars, the statements that contain certain words. The words are taken from the names of
-//     the tables and functions that a migration is about to route differently.
+//     the tables and functions that a migration is about to route differently. To stop means that open transactions
+//     which have routed such a statement are aborted, and that new statements wait or get a retryable conflict.
 //   - DDL is deferred if the sidecars may keep their schemas, and only note which names it has outdated.
 //   - A table's guard checks that its rows belong on the shard. Having the guard makes a table sharded.
 //   - A record is the topology's entry for a table.

@@ -32,7 +32,7 @@ type Deps struct {
 	// that happens only for the tables that the DDL locks in a transaction.
 	Fingerprints func(ctx context.Context, shard string) (map[string]string, error)
 	// ReadCatalogs runs a query that returns one value on a shard, in one of the sidecar's own sessions. If it is nil,
-	// DDL is not validated before its commit.
+	// DDL is not validated before its commit, shards no new tables, and treats each shard as a server of its own.
 	ReadCatalogs func(ctx context.Context, shard, sql string) ([]byte, error)
 	// FollowTables updates the topology's entries for tables that a migration has dropped, renamed or sharded. vacated
 	// maps the names of the entries to the tables' OIDs on the home shard. If FollowTables is nil, an operator must
@@ -41,7 +41,7 @@ type Deps struct {
 	// Broadcast sends an encoded FenceMessage to all sidecars, this one included, and waits for those that answer.
 	Broadcast func(ctx context.Context, message []byte)
 	// SetWriteIntents marks the cache entries that r names as about to change, so that readers neither use nor fill
-	// them until lift is called. If it is nil, cached results stay in use while DDL commits.
+	// them until lift is called or the marks expire. If it is nil, cached results stay in use while DDL commits.
 	SetWriteIntents func(ctx context.Context, shard string, r *origin.Report) (lift func())
 	// EndCatalog invalidates all cached results, by invalidating the catalog token, a cache entry on which they all
 	// depend. It records in r when the client may be told of the commit. It is nil if no results are cached.
@@ -54,16 +54,18 @@ type Deps struct {
 
 // Schemas supplies the schemas by which the sidecar routes statements. *schemas.Source implements it.
 type Schemas interface {
-	// Current returns the sidecar's schema of the committed system catalogs for a topology, or nil if none is loaded.
-	// It does not block.
+	// Current returns the sidecar's schema of the committed system catalogs for a topology, or nil if none is loaded or
+	// the loaded one has expired. It does not block.
 	Current(*topology.Topology) *bind.Schema
 	// Want makes the sidecar read the system catalogs from then on, even if routing does not need them.
 	Want()
 	// Defer records the names of the tables that committed DDL has changed, so that the schema need not be reloaded at
-	// once. Until the next load, Current goes on returning the same schema, and Lag reports those tables.
+	// once. Until the next load, Current goes on returning the same schema, and Lag reports those tables. After too
+	// many calls without a load, the schema expires instead.
 	Defer(bind.Outdated)
 	// Lag returns the names that a schema from Current may describe wrongly: those of the tables that DDL has changed
-	// since its load, as told to Defer, and of the objects that use them. It returns nil if there are none.
+	// since its load, as told to Defer, and of the objects that use them. It returns nil if there are none. For a
+	// schema that has been replaced, the result covers all names.
 	Lag(*bind.Schema) *bind.Lag
 	// Uncommitted builds a transaction's own schema from what its session has returned: encoded for
 	// pgcatalog.ClientChangesSQL, and shardKeys for ringside.shard_keys.
@@ -112,7 +114,8 @@ type Env struct {
 	// InBlock is true if the transaction's sessions are in transaction blocks, so that its DDL can still be rolled
 	// back.
 	InBlock bool
-	// Alters is true if the transaction is known to have run DDL.
+	// Alters is true if the transaction counts as having run DDL (bind.Alters). TRUNCATE, DDL on temporary tables and
+	// code that commits by itself count too.
 	Alters bool
 }
 

@@ -41,10 +41,11 @@ type FenceMessage struct {
 	// the same in all messages on one transaction's fence. It is empty if there is no fence.
 	ID string `json:"id"`
 	// Words lists words from the names of the tables and functions whose routing a migration is about to change. The
-	// receiver stops the statements that contain one of them, until a later message with the same ID lifts that block.
+	// receiver aborts the open transactions that have routed a statement with one of them. New such statements, other
+	// than DDL, wait or get a retryable conflict until a message with the same ID lifts the block, or for fenceLife.
 	Words []string `json:"words"`
-	// Writers is true if a statement that contains one of Words is stopped only if it writes, as a new unique index
-	// requires.
+	// Writers is true if Words applies only to writes, as a new unique index requires. Writes whose rows are already
+	// checked because of Watched are exempt.
 	Writers bool `json:"writers,omitempty"`
 	// Watched lists words from the names of tables that are about to get a unique index. It is sent before that DDL.
 	// Writes that contain one of these words then have their rows checked for uniqueness whatever the schema says, so
@@ -59,8 +60,8 @@ type FenceMessage struct {
 	Outdated *bind.Outdated `json:"outdated,omitempty"`
 }
 
-// Lifts reports whether the message announces the end of a migration, so that the statements which were stopped under
-// its ID may run again. Such a message has neither Words nor Watched.
+// Lifts reports whether the message has neither Words nor Watched, so that any statements which were blocked under its
+// ID may run again. That is also true of a message that has no ID, such as one with Defaults or Outdated.
 func (m FenceMessage) Lifts() bool { return len(m.Words)+len(m.Watched) == 0 }
 
 // Fences holds the fences that are in force on one event loop.
@@ -71,10 +72,10 @@ type Fences struct {
 	// statements, expires, since the migration may have committed unannounced.
 	expireSchema func()
 	// words maps the ID of each fence, a migration's block of certain statements, to words from the names of tables and
-	// functions. Reads and writes that contain one of the words are stopped.
+	// functions. Statements other than DDL that contain one of the words may not run.
 	words map[string][]string
 	// writers maps the ID of each fence that blocks only writes during a migration (FenceMessage.Writers) to words from
-	// table names. Writes that contain one of the words are stopped.
+	// table names. Writes that contain one of the words may not run, unless they also contain a word in watched.
 	writers map[string][]string
 	// watched maps the ID of a migration's fence to words from table names. Writes that contain one of them must have
 	// their rows checked for a new unique index (FenceMessage.Watched).
@@ -134,9 +135,10 @@ func FencedOn(shard string) error {
 	return sqlerr.Conflict(shard, "a migration is changing what the statement names")
 }
 
-// SetFence makes all sidecars stop the statements that contain one of the words, until AfterEnd. The words come from
-// the names of the tables and functions whose routing the DDL changes. It returns when no sidecar runs such a statement
-// that was routed by the current schema. If writers is true, it stops only writes.
+// SetFence makes all sidecars block the statements that contain one of the words, and abort the other open transactions
+// that have routed one. The block lasts until AfterEnd or LiftFence, or for fenceLife. The words come from the names of
+// the tables and functions whose routing the DDL changes. If writers is true, only writes are affected, except those
+// that are checked because of WatchWriters. SetFence waits for the sidecars that answer.
 //
 // A sidecar does not abort a statement that was sent together with its COMMIT, since the shard would commit it
 // nonetheless. So SetFence waits, while the migration keeps its locks, until any transaction that waits for them is
@@ -150,18 +152,19 @@ func (c *Change) SetFence(env Env, words []string, writers bool) {
 }
 
 // WatchWriters makes all sidecars check the uniqueness of the rows written by statements that contain one of the words,
-// until LiftFence. Call it before the DDL of a new unique index (see FenceMessage.Watched).
+// until AfterEnd or LiftFence, or for watchLife. Call it before the DDL of a new unique index (FenceMessage.Watched).
 func (c *Change) WatchWriters(env Env, words []string) {
 	c.fence = cmp.Or(c.fence, rand.Text())
 	env.broadcast(FenceMessage{ID: c.fence, Watched: words})
 }
 
 // LiftFence makes all sidecars read the system catalogs again and lift the transaction's fence, if there is one, so
-// that the statements which SetFence has stopped may run. It waits for them.
+// that the statements which SetFence has blocked may run, and the checks of WatchWriters end. It waits for the sidecars
+// that answer.
 func (c *Change) LiftFence(env Env) { env.broadcast(FenceMessage{ID: c.fence}) }
 
 // HasSent reports whether m has the ID of this transaction's own fence, its block of statements on all sidecars, and so
-// does not come from another migration.
+// does not come from another migration. It is also true if m has no ID and the transaction has no fence.
 func (c *Change) HasSent(m FenceMessage) bool { return c.fence == m.ID }
 
 // broadcast sends m to all sidecars, this one included, and returns when all that answer have received it.
@@ -171,7 +174,8 @@ func (env Env) broadcast(m FenceMessage) {
 }
 
 // Apply sets or lifts the fence that m describes on this event loop: a migration's block of the statements that contain
-// certain words. The caller must then call Routed.MeetFence for its other transactions.
+// certain words. A block that is not lifted ends after fenceLife, and the sidecar then discards its schema. The words
+// of m.Watched last for watchLife. The caller must then call Routed.MeetFence for its other transactions.
 func (f *Fences) Apply(m FenceMessage) {
 	if len(m.Watched) > 0 {
 		f.watched[m.ID] = append(f.watched[m.ID], m.Watched...)
@@ -198,8 +202,8 @@ func (f *Fences) Apply(m FenceMessage) {
 }
 
 // MeetFence reports whether m, a migration's new block of statements with certain words, concerns a statement that the
-// transaction has routed, so that the caller must abort the transaction. If so, it marks r as outdated. effects are
-// those of the transaction.
+// transaction has routed, so that the caller must abort the transaction. That is assumed if r has reached MaxRouted
+// statements. If it reports true, it marks r as outdated. effects are those of the transaction.
 func (r *Routed) MeetFence(m FenceMessage, effects bind.Effects) bool {
 	if len(m.Words) == 0 || (m.Writers && !effects.Has(bind.Writes)) {
 		return false
@@ -217,7 +221,7 @@ func (r *Routed) MeetFence(m FenceMessage, effects bind.Effects) bool {
 }
 
 // Route records st in r as being routed, and reports whether it may run, which it may not while a migration blocks a
-// name in it. DDL always passes, and is not recorded.
+// name in it. DDL always passes, and is not recorded. Route also clears r.outdated and, except for DDL, sets r.watched.
 func (f *Fences) Route(r *Routed, st *plan.Statement) bool {
 	r.outdated = false
 	if st.Kind == plan.DDL {
@@ -233,7 +237,7 @@ func (f *Fences) Route(r *Routed, st *plan.Statement) bool {
 }
 
 // Stops reports whether st must not run because a fence is in force: a migration is changing a table or function that
-// st names.
+// st may name. It is false for DDL. A fence on writers does not stop a write that is checked for the new unique index.
 func (f *Fences) Stops(st *plan.Statement) bool {
 	unchecked := st.Effects.Has(bind.Writes) && namesAny(st, f.writers) && !namesAny(st, f.watched)
 	return st.Kind != plan.DDL && (unchecked || namesAny(st, f.words))

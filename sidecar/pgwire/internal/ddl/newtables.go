@@ -57,8 +57,10 @@ func (c *Change) ExpectForeignKey() { c.review.tables.expected = true }
 // schema can route the rows of such a table.
 func (c *Change) HasNewTables() bool { return len(c.review.tables.guarded) > 0 }
 
-// ShardNewTables shards the tables to which the transaction has given a foreign key to a sharded table, and reports
-// whether this call has sharded any. Call it before the commit, and before each statement that may use a table.
+// ShardNewTables shards the tables to which the transaction has given a foreign key to a sharded table, or that replace
+// a sharded table, and reports whether this call has sharded any. It may refuse the migration because such a table has
+// rows, or because rows are being moved. It does nothing outside a transaction block. Call it before the commit, and
+// before each statement other than DDL that may use a table.
 func (c *Change) ShardNewTables(env Env) (sharded bool, err error) {
 	n := &c.review.tables
 	mayRefer := n.expected && c.namedSharded || c.inCode && !env.Topology.Current().HomeOwnsAll()

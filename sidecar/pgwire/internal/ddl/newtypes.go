@@ -26,7 +26,8 @@ type newTypes struct {
 // share asks the transaction's session on each shard for its types, and gives each session the translation to the home
 // shard's OIDs, so that the client sees one OID for a type that the transaction has created. It does nothing if it has
 // already done so for own, the schema with the uncommitted DDL, or if p runs the next statement on the home shard
-// alone. Call it before a statement that follows DDL on all shards.
+// alone. Otherwise it acquires the sessions that the transaction lacks. Call it before a statement that follows DDL on
+// all shards.
 func (n *newTypes) share(env Env, own *bind.Schema, p exec.Placement) error {
 	if n.asOf == own || p.Shard == env.Topology.Current().Home() && p.Method == plan.NoMethod {
 		return nil

@@ -46,7 +46,8 @@ func (c *Change) NoteKeepsResults(shard string) { c.results.keptOn = append(c.re
 
 // SetCatalogIntent keeps all sidecars from serving or storing cached results while the named shard commits DDL, unless
 // that shard has sent KeepsResultsNotice to say that they stay valid. Call it after the shard's checks before the
-// commit. It puts a marker, a write intent, on the cache entry on which all results depend. Without that:
+// commit. It does nothing for a transaction without DDL. It makes AfterEnd invalidate all results, and until then puts
+// a marker, a write intent, on the cache entry on which they all depend. Without the marker:
 //
 //  1. The DDL makes a view read table B, and commits.
 //  2. A reader that still has the old definition of the view gets B's rows, and stores them as not depending on B.
@@ -66,8 +67,8 @@ func (c *Change) SetCatalogIntent(env Env, shard string) {
 const maxSuspension = 10 * time.Second
 
 // SuspendResults keeps all sidecars from serving or storing results until the transaction ends, or for maxSuspension.
-// Call it before code that commits by itself and may notify. The sidecar cannot act before such a commit, so this could
-// happen otherwise:
+// It also makes AfterEnd invalidate all results. Call it before code that commits by itself and may notify. The sidecar
+// cannot act before such a commit, so this could happen otherwise:
 //
 //  1. The code changes a row, sends NOTIFY and commits.
 //  2. A listener gets the notification, and is served the old result.

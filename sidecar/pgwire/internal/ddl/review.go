@@ -115,7 +115,7 @@ func refuseMigration(fix, format string, args ...any) error {
 
 // validateCode refuses a migration that adds code, such as a trigger or a default, for which the sidecar would have to
 // refuse writes that work without it. It only warns of code that needs its statement to stay on one shard. own is the
-// schema with the transaction's uncommitted DDL.
+// schema with the transaction's uncommitted DDL. If own seems to have such code, the sidecar first reloads its schema.
 func (r *review) validateCode(env Env, own *bind.Schema) error {
 	added := check.AddedCode(env.Schema.Code(), own.Code())
 	if len(added) > 0 { // The schema may lack code that was just created directly on the shards.

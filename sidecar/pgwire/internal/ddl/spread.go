@@ -107,9 +107,10 @@ func (d *Definition) NamesTemporary() (bool, error) {
 	return true, nil
 }
 
-// PrepareAlteration checks an ALTER TABLE before it runs, while several shards have rows, and adjusts how d runs it. It
-// refuses a statement that would compute for the rows of one shard what needs those of others. refersAcross is true if
-// the statement may leave a foreign key that no shard can check.
+// PrepareAlteration checks an ALTER TABLE before it runs, while several shards have rows. It refuses a statement that
+// would compute for the rows of one shard what needs those of others. It sets d.mayFillSharded and d.foreignKeyFix, and
+// makes d first take the guard off a sharded table that is attached as a partition. refersAcross is true if the
+// statement may leave a foreign key that no shard can check.
 func (d *Definition) PrepareAlteration(env Env) (refersAcross bool, err error) {
 	alteration := &d.Statement.Plan.Alteration
 	path := env.SearchPath
@@ -160,8 +161,8 @@ func (d *Definition) RefuseForeignKey(violation *pgconn.PgError) error {
 }
 
 // LockReferences takes a lock on the home shard that keeps reference tables from being copied to further shards until
-// the transaction ends. It fails if a shard that t lacks has copies, since those would miss the DDL. Call it before the
-// DDL runs on every shard of t.
+// the transaction ends. It also has the shard note their state, by which Spread finds those that the DDL has filled. It
+// fails if a shard that t lacks has copies, since those would miss the DDL. Call it before DDL runs on all shards of t.
 func (d *Definition) LockReferences(t *topology.Topology) error {
 	rows, err := d.home.Fetch(d.begin)
 	if err == nil {
@@ -188,7 +189,8 @@ func (d *Definition) RunAtHome() (tag string, err error) {
 
 // Spread runs the DDL statement on the other shards of t, after the home shard has run it. In a transaction block it
 // returns the names of the reference tables whose rows now differ between the shards, as after a new column with the
-// default now(). The caller must give their copies the home shard's rows.
+// default now(). The caller must give their copies the home shard's rows. A server-wide statement runs once on each
+// server. Unless d.Required is set, a shard that lacks an object of the statement is skipped with a notice.
 func (d *Definition) Spread(env Env, t *topology.Topology) (differing [][]byte, err error) {
 	sessions := []*backend.Backend{d.home}
 	done := []string{d.home.Shard()}

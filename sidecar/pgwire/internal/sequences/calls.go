@@ -39,8 +39,8 @@ func (q *Client) ReplaceCalls(text []byte, backslashes bool) []byte {
 
 // EvaluateCalls returns text with its calls of currval and lastval replaced by constants, so that the statement can run
 // on any shard. It computes them in home, the client's session on the home shard, which takes a round trip. It refuses
-// a call whose value the statement itself may change, by allocating from the sequences in draws. backslashes is true if
-// backslashes are escapes in string literals. Call EvaluateCalls after Gather.
+// a call whose argument is computed, or whose value the statement itself may change by allocating from the sequences in
+// draws. backslashes is true if backslashes are escapes in string literals. Call EvaluateCalls after Gather.
 func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, draws *bind.Draws) ([]byte, error) {
 	calls, expressions := q.callsOf(text, backslashes)
 	if err := evaluateCalls(home, text, calls, expressions, draws); err != nil {
@@ -50,7 +50,7 @@ func (q *Client) EvaluateCalls(home *Session, text []byte, backslashes bool, dra
 }
 
 // callsOf returns the calls of currval and lastval in text, and for each the expression that replaces it on the home
-// shard.
+// shard. backslashes is true if backslashes are escapes in string literals.
 func (q *Client) callsOf(text []byte, backslashes bool) (calls []plan.SequenceCall, expressions []string) {
 	for _, call := range plan.SequenceCalls(text, backslashes) {
 		if call.Function == "currval" || call.Function == "lastval" {

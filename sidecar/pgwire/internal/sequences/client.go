@@ -35,8 +35,8 @@ type Shared struct {
 	runner *task.Runner
 	// source allocates ids from the home shard's sequences.
 	source IDs
-	// queryWait is the timeout of a client's wait for ids, or for its values of currval and lastval in a session that
-	// it has used before.
+	// queryWait limits a client's wait for ids from the sidecar's own sessions, for IDs.Check, and for its values of
+	// currval and lastval in a session that it has used before. It does not limit waits for the client's own session.
 	queryWait time.Duration
 	// unreadable maps a user to the time until which its sessions are not asked for their values of currval and
 	// lastval, because one of them could not call ringside.last_values.
@@ -48,8 +48,8 @@ func New(runner *task.Runner, source IDs, queryWait time.Duration) *Shared {
 	return &Shared{runner: runner, source: source, queryWait: queryWait, unreadable: map[string]time.Time{}}
 }
 
-// Client is the state of one client's use of sequences. Only the client's task calls its methods. It must not be copied
-// once it is in use.
+// Client is the state of one client's use of sequences. The client's task calls its methods, except ExplainUndefined,
+// which the event loop calls as an error arrives. It must not be copied once it is in use.
 type Client struct {
 	// shared holds the source of ids, the timeout and the task runner that all clients of the event loop use.
 	shared *Shared
@@ -74,7 +74,7 @@ type Client struct {
 
 // transaction records what the client's current transaction has done with sequences.
 type transaction struct {
-	// setsSequence is true if a statement of the transaction calls setval.
+	// setsSequence is true if the text of one of the transaction's statements has a call of setval.
 	setsSequence bool
 	// mayAllocateLate is true if the transaction may still call nextval at a moment that the sidecar is not told of: in
 	// a cursor WITH HOLD, a deferred trigger, or a portal on several shards. Those values would be later than all that
@@ -99,7 +99,8 @@ func (q *Client) BeginBatch() { q.batchAt = q.values.clock }
 // single server might have failed before allocating them. Call it when the client is sent an error.
 func (q *Client) FailBatch() { q.values.markUnknownSince(q.batchAt) }
 
-// SetsSequence reports whether the current transaction has called setval.
+// SetsSequence reports whether the text of one of the current transaction's statements has a call of setval. A call
+// inside a function or trigger does not count.
 func (q *Client) SetsSequence() bool { return q.setsSequence }
 
 // EndTransaction forgets what the transaction has done, and keeps the client's values for currval and lastval. Call it

@@ -23,7 +23,7 @@ type Statement struct {
 	// OnHome is true if the statement's session is on the home shard.
 	OnHome bool
 	// Unbound is true if the sidecar's copy of the system catalogs may be wrong about what the statement's names refer
-	// to, because the transaction has run DDL or changed the search path.
+	// to, because the transaction may have run DDL or changed the search path.
 	Unbound bool
 	// Portal is true if the statement is bound to a portal, between whose executions other statements may run.
 	Portal bool
@@ -58,10 +58,11 @@ func DrawsOf(st *exec.Statement, found *bind.Draws, schema *bind.Schema, dialect
 }
 
 // Follow records which sequences st may advance, so that currval and lastval stay right. Call it before sending each
-// statement to s. It may first send s statements that read and clear outdated values of those functions.
+// statement to s. It may first send s statements that read and clear outdated values of those functions. If st is
+// DISCARD SEQUENCES on the home shard, Follow forgets the client's values outside s.
 //
 // If s lacks the client's latest values, currval and lastval fail inside functions and triggers. Follow refuses a
-// statement whose functions or triggers might catch that error, and so hide it.
+// statement on the home shard whose code might catch that error, and so hide it, unless st may itself allocate.
 func (q *Client) Follow(s *Session, st Statement) error {
 	draws := st.Draws
 	effects := st.Plan.Effects
@@ -131,13 +132,14 @@ func (q *Client) resumeIn(s *Session, onHome bool) {
 	}
 }
 
-// isOutdated reports whether the client has values for currval and lastval in s, and later ones elsewhere.
+// isOutdated reports whether the client has values for currval and lastval in s, and may have later ones elsewhere.
 func (q *Client) isOutdated(s *Session) bool {
 	return q.inSession(s) != nil && s.values.at != q.values.clock
 }
 
 // followOnHome is the part of Follow for a statement whose session s is on the home shard. It clears outdated values of
-// currval and lastval from s, and records from which of the sequences in draws s itself may allocate.
+// currval and lastval from s, and records from which of the sequences in draws s itself may allocate. If the
+// statement's code may allocate on other shards too, the values for those sequences become unknown.
 func (q *Client) followOnHome(s *Session, st Statement, draws *bind.Draws) {
 	inSession := *draws
 	if st.Method == plan.Insert || st.Method == plan.Copy {

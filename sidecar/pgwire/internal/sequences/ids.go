@@ -27,8 +27,9 @@ func (q *Client) BeginStatement(statement *bind.Draws) {
 }
 
 // AllocateOutside allocates the requested ids outside the client's sessions: from the sidecar's stock of values
-// allocated ahead, or else in one of the sidecar's own sessions. If that session is refused, it returns too few ids and
-// no error, and the caller allocates the rest in the client's session.
+// allocated ahead, or else in one of the sidecar's own sessions. It records the last id for currval and lastval. It
+// fails only with a shard.DownError, or if the client is interrupted. After any other failure, or after queryWait, it
+// returns too few ids and no error, and the caller allocates the rest in the client's session.
 func (q *Client) AllocateOutside(r ids.Request) ([]int64, error) {
 	values := q.shared.source.Begin(r)
 	if len(values) == r.Count {
@@ -62,7 +63,7 @@ func (q *Client) MayBeAllocating(s *Session, sequence uint32) bool {
 }
 
 // AllocateIn appends the ids that values still lacks for r, by calling nextval in home, the transaction's session on
-// the home shard.
+// the home shard. It waits for them, and records the last id for currval and lastval.
 func (q *Client) AllocateIn(home *Session, r ids.Request, values []int64) ([]int64, error) {
 	q.keepLatest(home)
 	q.open(home).include(&bind.Draws{Others: []uint32{r.Sequence}})

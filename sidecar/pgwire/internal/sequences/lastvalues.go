@@ -27,12 +27,14 @@ type lastValues struct {
 	// lostAt is the client's logical time when it may last have allocated from sequences that the sidecar cannot name,
 	// or 0 if it never has. All earlier values for currval and lastval count as unknown.
 	lostAt uint64
-	// setAt is the client's logical time when the client may last have called setval, or 0 if it never has.
+	// setAt is the client's logical time when it may last have called setval on the home shard, or 0 if it never has.
+	// Any function or rule that uses a sequence counts as such a call.
 	setAt uint64
-	// written lists the tables that the client's earlier statements have written, oldest first. currval and lastval
-	// check them for triggers that the sidecar did not know, since those may have called nextval unnoticed.
+	// written lists, oldest first, the tables that the client's earlier statements have written where a trigger's call
+	// of nextval would have gone unnoticed. currval and lastval check them for triggers that the sidecar did not know.
 	written []writtenTable
-	// writing lists the tables that the current statement writes. endWrites moves them to written.
+	// writing lists the tables that the current statement writes, until endWrites moves them to written. It stays empty
+	// if the statement runs only in the session that has the client's latest values, which notices every nextval.
 	writing []writtenTable
 }
 
@@ -45,7 +47,8 @@ type lastValue struct {
 	number int64
 	// known is true if number is certain to be what a single server would return.
 	known bool
-	// bySidecar is true if the sidecar has allocated the value as an id, and false if it comes from a session.
+	// bySidecar is true if the sidecar has allocated the value as an id. Only such a value becomes unknown when its
+	// batch fails.
 	bySidecar bool
 }
 
@@ -153,7 +156,7 @@ func (v *lastValues) literal(value lastValue) string {
 }
 
 // currvalArguments returns, as SQL text, the arguments of ringside.currval that follow the sequence. They list all
-// values for currval that v holds.
+// values for currval that v holds, and the written tables whose new triggers may have replaced them.
 func (v *lastValues) currvalArguments() string {
 	var sequences, numbers, earlier []string
 	for _, sequence := range slices.Sorted(maps.Keys(v.bySequence)) {

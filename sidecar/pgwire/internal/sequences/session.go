@@ -41,7 +41,7 @@ type Pooled interface {
 	// MarkDirty records that the session must be reset before it runs another client's statement.
 	MarkDirty()
 	// CollectIfIdle starts to read the session's values for currval and lastval, by Session.Collect or
-	// Session.ReadValues. It does nothing if a client holds the session.
+	// Session.ReadValues. It does nothing if a client holds the session, or if the pool does not lend it.
 	CollectIfIdle()
 }
 
@@ -60,8 +60,8 @@ type Session struct {
 
 	// checked is true once Client.Check has found it safe to call nextval in this session.
 	checked bool
-	// values stands for the values for currval and lastval that a client has in this session. It is nil if the session
-	// has none that a client may ask for.
+	// values stands for the values for currval and lastval that a client may have in this session. It is nil if there
+	// are none, and after ReadValues. Their client may since have discarded them, or have left (see wanted).
 	values *sessionValues
 	// reading is the range of message numbers, without until itself, of the last query that reads the session's values
 	// for currval and lastval. NoteError recognizes that query's errors by it.
@@ -155,8 +155,9 @@ func (v *sessionValues) deliver(to *lastValues) {
 }
 
 // ReadValues sends a query that reads the session's values of currval and lastval for the client that owns them, and
-// does not wait for the answer. It reports whether it has sent anything. Call it before anything that clears those
-// values.
+// does not wait for the answer. It reports whether it has sent the query, which it does not if no client wants the
+// values or the user cannot read them. Either way s forgets the values, so those not read become unknown to their
+// client. Call it before anything that clears them on the server.
 func (s *Session) ReadValues() bool {
 	v := s.values
 	s.values = nil
@@ -185,8 +186,8 @@ func (s *Session) NoteError(state string) {
 }
 
 // Collect starts to read the values for currval and lastval of a session that has been taken out of the pool and has no
-// client, and calls done afterwards. It reports false, and does not call done, if there is nothing to read or the
-// session is not idle.
+// client, and calls done afterwards. It closes the session if that takes longer than collectWait, or leaves the session
+// unfit for reuse. It reports false, and does not call done, if there is nothing to read or the session is not idle.
 func (s *Session) Collect(done func()) bool {
 	runner := s.shared.runner
 	if !s.values.wanted() || s.Lost() != nil || !s.Quiet() || s.Status() != wire.StatusIdle || runner.Abandoned() {
@@ -262,9 +263,9 @@ func (q *Client) inSession(s *Session) *sessionValues {
 	return nil
 }
 
-// keepLatest reads and then clears the client's values for currval and lastval in s, if the client has later ones
-// elsewhere or the last clearing has failed. So a function in s never sees an outdated value. Call it before a
-// statement that may allocate from a sequence, or call currval or lastval, in s.
+// keepLatest sends s statements that read and then clear the client's values for currval and lastval, if the client may
+// have later ones elsewhere or the last clearing has failed. So a function in s never sees an outdated value. It does
+// not wait. Call it before a statement that may allocate from a sequence, or call currval or lastval, in s.
 func (q *Client) keepLatest(s *Session) {
 	if v := q.inSession(s); v != nil && (v.at != q.values.clock || v.cleared.failed(s)) {
 		s.ReadValues()
@@ -297,8 +298,8 @@ func (q *Client) takeArrived() {
 }
 
 // Gather waits until the sidecar holds all of the client's values for currval and lastval that home, its session on the
-// home shard, lacks. Values that have not arrived within the query timeout become unknown. Call it before a statement
-// that calls currval or lastval.
+// home shard, lacks. It first has outdated values read and cleared from home. Values that have not arrived from other
+// sessions within queryWait become unknown. Call it before a statement that calls currval or lastval.
 func (q *Client) Gather(home *Session) error {
 	now := q.shared.runner.Now
 	q.values.endWrites()
