@@ -42,8 +42,9 @@ var (
 	errShuttingDown = &login.Error{Code: "57P03", Message: "the sidecar is shutting down"}
 )
 
-// accept starts a goroutine that logs in a new connection. It refuses the connection at once if MaxClients is reached
-// and maxSurplus further connections are already being read. The listener calls it on the first event loop.
+// accept starts a goroutine that logs in a new connection. It refuses the connection at once if MaxClients or the
+// budget of file descriptors has no room, and maxSurplus further connections are already being read. The listener calls
+// it on the first event loop.
 func (s *Server) accept(a *evloop.Accepted) {
 	v := &loginConn{server: s, admitted: s.admit()}
 	if !v.admitted && s.surplus.Add(1) > maxSurplus {
@@ -211,8 +212,9 @@ func (s *Server) noteFailure(client net.Addr, err error) {
 	log("a SQL client did not log in", "client", client, "error", fmt.Sprintf("%.300s", err))
 }
 
-// cancel serves a CancelRequest for the client that has key, and returns when the request has reached the shards. The
-// sender waits until its connection is closed, so the request cannot hit the client's next statement.
+// cancel serves a CancelRequest for the client that has key, and waits until the request has reached the shards, but at
+// most for loginTimeout or until the server drains. The sender waits until its connection is closed, which keeps the
+// request from hitting the client's next statement.
 func (s *Server) cancel(key login.CancelKey) {
 	if s.others.cancel(s.loginCtx, key) {
 		return

@@ -18,7 +18,8 @@ type mark struct {
 }
 
 // runBatch serves one batch: the messages that one ReadyForQuery answers. After a conflict it retries them if it can,
-// and otherwise it gives the client the error.
+// and otherwise it gives the client the error. It returns before Sync, without ReadyForQuery, if nothing is under way
+// and no input is left, as after a Flush.
 func (w *worker) runBatch() {
 	c := w.c
 	w.Begin()
@@ -124,7 +125,8 @@ func (w *worker) handle(m wire.Message) error {
 }
 
 // flush serves a Flush message: it awaits all answers so far and sends them to the client. A later retry then starts
-// from here, since what the client has seen cannot be retried.
+// from here, since what the client has seen cannot be retried. Outside a transaction block, flush also ends a
+// transaction that has only prepared statements, to free its session.
 func (w *worker) flush() error {
 	var err error
 	if tx := w.c.Current(); tx != nil && tx.Inert() && !w.c.portals.used {
@@ -151,8 +153,8 @@ func (w *worker) setMark() {
 }
 
 // rewind prepares a retry after the error err. If err allows one, rewind takes the input, the prepared statements and
-// the transaction back to where setMark was last called, waits for the back-off, and returns nil. Otherwise it returns
-// the error to give the client.
+// the transaction back to where setMark was last called, waits for the back-off, and returns nil. Otherwise, or if
+// that wait is interrupted, it returns the error to give the client.
 func (w *worker) rewind(err error) error {
 	pause, err := w.Rewind(err)
 	if err != nil {

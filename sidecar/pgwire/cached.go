@@ -90,7 +90,8 @@ func (w *worker) cachedReadFor(st *exec.Statement) *cachedRead {
 	return w.cachedRead()
 }
 
-// query answers st, the only statement of a Query, from the row cache. served is false if st has to go to the shard.
+// query answers st, the only statement of a Query, from the row cache, which loads a missing row from its shard. served
+// is false if the caller has to run st as usual.
 func (r *cachedRead) query(st *exec.Statement) (served bool, err error) {
 	d, err := r.read(st, &txn.NoParams, nil)
 	if d != nil {
@@ -126,9 +127,10 @@ func (r *cachedRead) execute(st *exec.Statement, m wire.Message, parsed bool) (s
 	return true, nil
 }
 
-// decide determines whether the row cache can answer st. If so, it sets r.key and returns the shard's description of
-// the statement's columns, by which to encode the row. Otherwise d is nil, and why is the reason. sql is the text of
-// the SELECT, without any EXPLAIN, and formats are the result formats of its Bind.
+// decide determines whether the row cache can answer st. If so, it sets r.call, r.keyText and r.key, and returns the
+// shard's description of the statement's columns, by which to encode the row. Otherwise d is nil, and why is the
+// reason. sql is the text of the SELECT, without any EXPLAIN. params and formats are the parameters and the result
+// formats of its Bind.
 //
 // decide may have to ask the shard for the description. If the shard cannot be asked, decide fails as the statement
 // would.
@@ -183,7 +185,8 @@ func (r *cachedRead) decide(
 }
 
 // read waits for the row that st selects, from the cache or by a load from its shard, and encodes it into r.dataRow. It
-// returns the shard's description of the statement's columns, or nil if the statement has to go to the shard.
+// returns the shard's description of the statement's columns, or nil if the statement has to go to the shard, as after
+// a failed load. params and formats are the parameters and the result formats of its Bind.
 func (r *cachedRead) read(st *exec.Statement, params *bind.Params, formats []int16) (*point.Description, error) {
 	d, why, err := r.decide(st, st.SQL, params, formats)
 	if d == nil {
@@ -220,7 +223,7 @@ func (r *cachedRead) writeColumns(d *point.Description) {
 
 // writeRow gives the client the cached row in r.dataRow, if there is one, ends the answer, and counts the statement.
 // limit is the row limit of the Execute, or 0 for none. If the row reaches that limit, the answer ends with
-// PortalSuspended instead of CommandComplete, as a server's would.
+// PortalSuspended instead of CommandComplete, as a server's would. The client's request cannot be retried afterwards.
 func (r *cachedRead) writeRow(limit uint32) {
 	w := r.w
 	counts := &w.e.counts

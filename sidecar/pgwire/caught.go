@@ -33,8 +33,8 @@ type caughtInsert struct {
 
 // serveCaughtInsert serves the Query sql if it wraps an INSERT in a temporary function to catch a unique violation, and
 // writes a sharded or reference table in a transaction block. It runs the INSERT under a savepoint, without the
-// function. Otherwise served is false. w.current must be the Query's first statement, and may be overwritten either
-// way.
+// function. served is false for any other Query, for one with a routing hint, and on a cluster with one shard.
+// w.current must be the Query's first statement, and may be overwritten either way.
 func serveCaughtInsert(w *worker, sql []byte) (served bool, err error) {
 	c := w.c
 	hint := w.current.Scanned.Hint
@@ -95,9 +95,9 @@ func (x caughtInsert) run() error {
 	return nil
 }
 
-// insert runs the INSERT, and returns the DataRow that the client's temporary function around it would have returned,
-// which has that number of columns. After a unique violation it rolls back to the savepoint, and returns a row of NULLs
-// with the error's detail in the last column.
+// insert runs the INSERT, and returns the DataRow that the client's temporary function around it would have returned.
+// columns is the number of values in that row. After a unique violation insert forbids a retry of the Query, rolls back
+// to the savepoint, and returns a row of NULLs with the error's detail in the last column.
 func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 	values := make([][]byte, columns)
 	inserted, err := x.runHidden(x.Insert)
@@ -125,7 +125,7 @@ func (x caughtInsert) insert(columns int) (row wire.Message, err error) {
 }
 
 // runHidden runs the statement sql in the client's transaction, and returns its answer instead of relaying it. The
-// client gets only the notices.
+// client gets only the notices. runHidden overwrites w.current, and fails if the answer exceeds maxHeldAnswer.
 func (x caughtInsert) runHidden(sql string) (answer *heldAnswer, err error) {
 	w := x.w
 	if _, err := w.Router().Analyze([]byte(sql), &w.current); err != nil {

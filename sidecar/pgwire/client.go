@@ -51,7 +51,8 @@ type client struct {
 	// restore skips the statements of a pg_dump script that would overwrite ringside's own objects in the database, and
 	// answers them as successful. It is nil until the client begins to load a dump.
 	restore *restoreFilter
-	// notifications has the NotificationResponse messages that wait until the client reads, or ends its transaction.
+	// notifications has the NotificationResponse messages that wait until the client's request is answered, its
+	// transaction ends, or it reads its output.
 	notifications []byte
 	// worker is the coroutine that is serving the client's messages. It is nil while the client is idle.
 	worker *worker
@@ -121,9 +122,9 @@ func (c *client) ensureWorker() *worker {
 // OnOpen does nothing, since engine.adopt wakes a new client. It implements evloop.Handler.
 func (c *client) OnOpen(*evloop.Conn) {}
 
-// OnData appends the bytes that have arrived to the client's input, and wakes its worker, the coroutine that answers
-// the messages. It always consumes all of in, and pauses the socket if more than maxUnread bytes wait for a busy
-// worker. The bytes of a disconnected client are discarded.
+// OnData appends the bytes that have arrived to the client's input, stops the idle timer, and wakes the worker, the
+// coroutine that answers the messages. It always consumes all of in, and pauses the socket if more than maxUnread bytes
+// wait for a busy worker. The bytes of a disconnected client are discarded.
 func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 	if c.engine.runner.Abandoned() {
 		return len(in)
@@ -146,7 +147,7 @@ func (c *client) OnData(_ *evloop.Conn, in []byte) int {
 }
 
 // OnDrain resumes the reading from the client's sessions and the handling of its messages, which have paused while the
-// client did not read. The event loop calls it when the unsent output has become small again.
+// client did not read, and stops the idle timer. The event loop calls it when the unsent output has become small again.
 func (c *client) OnDrain(*evloop.Conn) {
 	c.stopTimer()
 	for _, s := range c.Held() {
@@ -175,8 +176,9 @@ func (c *client) OnClose(*evloop.Conn, error) {
 	c.Wake()
 }
 
-// Disconnect ends the connection, with reason as its last message unless that is nil. Statements under way are
-// cancelled, but a commit runs to its end.
+// Disconnect ends the connection, with reason as its last message, unless that is nil or the client has only a part of
+// another message. It aborts the statements under way by closing their sessions, but a commit, a rollback or another
+// step that must not be interrupted (Task.Shield) runs to its end.
 func (c *client) Disconnect(reason *pgconn.PgError) {
 	if c.gone() {
 		return
@@ -208,9 +210,9 @@ func (c *client) refuseMessage(rest int, reason *pgconn.PgError) {
 	}
 }
 
-// closeAfterMessage closes the connection when its output is sent. If the client is still sending a refused message,
-// the close waits for the end of that message, or for a pause of skipGrace. Otherwise libpq would report only that the
-// connection is closed, and not the error that it has been sent.
+// closeAfterMessage closes the connection when its output is sent, for which it allows the time linger. If the client
+// is still sending a refused message, the close first waits for the end of that message, or for a pause of skipGrace.
+// Otherwise libpq would report only that the connection is closed, and not the error that it has been sent.
 func (c *client) closeAfterMessage() {
 	if c.timer != nil {
 		c.timer.Stop()
@@ -262,7 +264,8 @@ func (c *client) RevertStatements(version int) { c.statements.revert(version) }
 // commit.
 func (c *client) CommitsInTwoPhases() { c.worker.record.twoPhases() }
 
-// TransactionEnded forgets the client's portals, which end with their transaction.
+// TransactionEnded forgets the client's portals. It is called when the transaction has ended, or has been rolled back
+// for a retry.
 func (c *client) TransactionEnded() { c.portals = portals{} }
 
 // limitIdleness starts the timer of Config.IdleTransaction, if the client's transaction has a session. That limits how
@@ -273,8 +276,9 @@ func (c *client) limitIdleness() {
 	}
 }
 
-// limitIdlenessAfterReady starts the idle timer after ReadyForQuery, and does not wait. From that point a server also
-// measures the client's own idle timeouts, so the timer runs for the shorter of those and Config.IdleTransaction.
+// limitIdlenessAfterReady starts the idle timer after ReadyForQuery, from which point a server measures the client's
+// own idle timeouts. The timer runs for the client's own timeout, or for Config.IdleTransaction if the transaction has
+// a session and that limit is shorter. If neither applies, no timer starts.
 func (c *client) limitIdlenessAfterReady() {
 	own, reason := c.IdleLimit()
 	if sidecars := c.engine.cfg.IdleTransaction; own > 0 && (c.Session() == nil || sidecars == 0 || own <= sidecars) {
@@ -324,8 +328,9 @@ func (c *client) idleTooLong() {
 		"terminating connection due to idle-in-transaction timeout of %v", c.engine.cfg.IdleTransaction))
 }
 
-// cancel interrupts the client's statements that are under way, unless their transaction is being committed or rolled
-// back. done is called when the shards have taken the request.
+// cancel interrupts the client's statements that are under way. The request is dropped during a commit, a rollback or
+// another step that must not be interrupted (Task.Shield). done is called when the requests to the shards have arrived
+// or failed, or at once if none is needed.
 func (c *client) cancel(done func()) {
 	if c.worker == nil || c.Task().Shielded() {
 		done()
@@ -348,9 +353,10 @@ func (c *client) cancel(done func()) {
 	landed()
 }
 
-// Notify gives the client the NotificationResponse m. Like a server, it does so only between transactions, and queues m
-// until then. It disconnects a client whose queue exceeds maxNotifications. s is the client's own session on which m
-// has arrived, or nil if m comes from a relay: a listening session that several clients share.
+// Notify gives the client the NotificationResponse m. It queues m while the client has a request or a transaction under
+// way, and disconnects a client whose queue exceeds maxNotifications. s is the client's own session on which m has
+// arrived, or nil if m comes from a relay: a listening session that several clients share. If the client does not read,
+// s is paused, or a relay's m is queued.
 func (c *client) Notify(s *txn.Session, m wire.Message) {
 	switch {
 	case c.gone():

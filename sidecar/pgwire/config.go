@@ -47,28 +47,33 @@ type Config struct {
 
 	// MaxClients bounds the connected clients, including those that are logging in.
 	MaxClients int
-	// MaxMessage bounds the bytes of one message, and those of all named prepared statements of one client together.
+	// MaxMessage bounds the bytes of one message, of one row of a COPY that is split among shards, and of all named
+	// prepared statements of one client together.
 	MaxMessage int
-	// MaxStatements bounds the named prepared statements of one client, and the named portals of one transaction.
+	// MaxStatements bounds the named prepared statements of one client, and the named portals of one transaction. It is
+	// also for how many of a client's cursors the sidecar remembers the shard.
 	MaxStatements int
-	// MaxMemory bounds the bytes that the large statements of all clients use together. 0 means no limit.
+	// MaxMemory bounds the bytes that all clients together use for messages, parse trees, buffered rows and prepared
+	// statements, beyond a small allowance for each client. 0 means no limit.
 	MaxMemory int
 
 	// MaxOtherClients bounds the clients that are relayed to other databases on the home shard's server. With 0 they
 	// are refused.
 	MaxOtherClients int
 
-	// QueueLimit bounds the clients of one event loop that wait for a session on one shard.
+	// QueueLimit bounds the clients of one event loop that wait for a session on one shard. A client that already holds
+	// a session may wait beyond that limit.
 	QueueLimit int
-	// QueryWait is how long a statement may wait for a session or for memory, and how long it is retried after
-	// conflicts.
+	// QueryWait limits each of a statement's waits in the sidecar, such as for a session, for memory or for a migration
+	// to commit. It is also how long a statement is retried after conflicts.
 	QueryWait time.Duration
-	// LockWait is how long a statement may wait for a lock before it fails, in two cases: the lock is held by a commit
-	// on several shards that was left half done, or the wait looks like a deadlock across shards but cannot be proved
-	// to be one. 0 means QueryWait.
+	// LockWait limits the lock waits that involve several shards: a wait that looks like a deadlock across shards but
+	// cannot be proved to be one, and that of a deferred check in a commit on several shards. Raised to at least a
+	// second, it also limits how long a read waits for such commits, and the retries after conflicts under a fixed
+	// snapshot. It does not limit ordinary lock waits. 0 means QueryWait.
 	LockWait time.Duration
-	// IdleTransaction is how long a client may idle while its transaction holds a session, before it is disconnected. 0
-	// means no limit.
+	// IdleTransaction is how long a client may keep its transaction's session waiting, by not sending or by not
+	// reading, before it is disconnected. 0 means no limit.
 	IdleTransaction time.Duration
 	// ViewTTL is how long the sidecar may rely on a shard's answer about which version of the topology is in force
 	// there. After that, a statement that depends on the answer has to go to the shard or check with it.
@@ -77,14 +82,16 @@ type Config struct {
 	// its COMMIT. The shard enforces it by aborting the transaction. 0 means a default of some seconds.
 	WriteTimeout time.Duration
 	// ConsistentReads keeps every read from seeing only a part of a transaction that commits on several shards. Without
-	// it, only READ ONLY transactions have that protection.
+	// it, only READ ONLY transactions above READ COMMITTED have that promise.
 	ConsistentReads bool
 
 	// ResultTTL is the longest time for which a cached result is kept.
 	ResultTTL time.Duration
-	// ResultRate bounds the bytes of results that this sidecar stores in the cache in a second.
+	// ResultRate bounds the bytes of results that this sidecar stores in the cache per second, averaged over some
+	// seconds.
 	ResultRate int
-	// VerifyRate is how many hits of cached results in a second are run on the shards anyway, to compare the answers.
+	// VerifyRate is the most hits of cached results per second that each event loop runs on the shards anyway, to
+	// compare the answers. 0 means none.
 	VerifyRate int
 }
 
@@ -105,7 +112,7 @@ type Deps struct {
 	// whose rows are cached under those keys.
 	Keyspaces *keyspace.Set
 	// NewReader returns the Reader by which one event loop reads the cache. New calls it once for each loop, before
-	// that loop runs.
+	// that loop runs. It may be nil only if no keyspace has sql_reads: cached.
 	NewReader func(*evloop.Loop) Reader
 	// Results has the parts of the sidecar that the cache of SELECT results uses. No cached result is served if it is
 	// nil, or if NewReader does not return a ResultReader.
@@ -161,8 +168,8 @@ type Deps struct {
 	// Descriptors is the budget from which clients borrow their file descriptors. If it is nil, only MaxClients limits
 	// the clients.
 	Descriptors Descriptors
-	// Suspect asks the sidecar to reload the topology, its copy of the cluster's shards and tables. It is called when a
-	// shard's answer suggests that the copy is out of date.
+	// Suspect asks the sidecar to reload the topology, its copy of the cluster's shards and tables. It is called when
+	// something suggests that the copy is out of date, such as a statement's conflict or an order to pause for a move.
 	Suspect func()
 	// Registerer takes the metrics of the SQL port. It may be nil.
 	Registerer prometheus.Registerer
@@ -201,7 +208,7 @@ type Rows interface {
 	PrepareSQL(shard string, altered bool) string
 	// CommitSQL commits tx on one shard, and invalidates the cached copies of the rows that it has changed, which r
 	// lists. The statements of PrepareSQL must have run in tx. After an error that wraps shard.ErrOutcomeUnknown, tx
-	// may be committed.
+	// may be committed. The caller must wait for r.NotBefore() and run r.Waits() before it acknowledges the commit.
 	CommitSQL(ctx context.Context, shard string, tx origin.ClientTx, r *origin.Report) error
 	// CommitBranches commits a transaction on several shards in two phases, and invalidates the cached rows that its
 	// branches, which are its parts on each shard, report as changed. each runs statements in the branches' sessions.

@@ -59,7 +59,8 @@ func (c *client) Relay(session exec.Session, st *exec.Statement) error {
 }
 
 // PollCopy consumes and returns the client's next message of a COPY FROM STDIN, or returns nil if none has arrived. It
-// takes no message while the client does not read its notices. It implements exec.Client.
+// takes no message while the client does not read its notices. It skips Flush and Sync, and disconnects the client at
+// any other message that does not belong to COPY. It implements exec.Client.
 func (c *client) PollCopy() wire.Message {
 	for w := c.worker; !c.gone() && !c.Backlogged(); {
 		w.in.trim(&w.Batch)
@@ -72,7 +73,7 @@ func (c *client) PollCopy() wire.Message {
 }
 
 // AwaitInput waits for an event after which PollCopy may have a message: more input, or room in the client's output. It
-// may return early. It implements exec.Client.
+// may return early. It disconnects a client that will send no more. It implements exec.Client.
 func (c *client) AwaitInput() {
 	if c.Backlogged() {
 		c.Task().Suspend()

@@ -43,7 +43,7 @@ func (v lockView) Query(ctx context.Context, shard, sql string) ([]byte, error) 
 	return v.deps.ReadCatalogs(ctx, shard, sql)
 }
 
-// OwnClients returns this sidecar's clients that hold sessions.
+// OwnClients returns this sidecar's clients that hold sessions, or none if an event loop does not answer in time.
 func (v lockView) OwnClients() []deadlock.Client { return v.engines.holders() }
 
 // AllClients returns the clients that hold sessions, of all sidecars that answer, this one included.
@@ -59,8 +59,9 @@ func (v lockView) AllClients(ctx context.Context) (all []deadlock.Client) {
 	return all
 }
 
-// Break has the described client of this sidecar end the wait by which it is part of a deadlock, unless it has left or
-// made progress since. Break does not wait for the client's event loop.
+// Break cancels the statement by which the described client of this sidecar waits in cycle, a deadlock. It cancels
+// nothing if the client has left or made progress since, or if the cycle may yet end by itself. Break does not wait for
+// the client's event loop.
 func (v lockView) Break(described deadlock.Client, cycle *deadlock.Cycle) {
 	e := v.engines.of(described.ID)
 	e.runner.Submit(func() {

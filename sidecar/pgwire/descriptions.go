@@ -112,7 +112,9 @@ func tableOf(t *topology.Topology, ks *keyspace.Keyspace) string {
 
 // description returns what the shard says of the SELECT st for this client's role and settings: its columns, and
 // whether a cached row may answer it. It takes that from engine.descriptions, and asks the shard if the entry is
-// missing or due for renewal. sql is the text of the SELECT, without any EXPLAIN.
+// missing or due for renewal. It returns a refusal without asking if the shard's view is older than ViewTTL, if the
+// parameter types are not supported, or if another client is asking and no valid entry exists. sql is the text of the
+// SELECT, without any EXPLAIN, and ks says how the table's rows are cached.
 func (r *cachedRead) description(
 	st *exec.Statement, sql []byte, ks *keyspace.Keyspace, shard string,
 ) (description, error) {
@@ -164,7 +166,7 @@ func (r *cachedRead) description(
 // askDescription has a session on shard, with the client's role and settings, describe st without running it. by is st
 // parsed as a SELECT of one row by its key, and ks says how the table's rows are cached. If the shard rejects st, there
 // is no error, and the description says that no cached row may answer. The client then gets the error from running the
-// statement.
+// statement. A cancellation or a lock timeout is returned as an error, though.
 func (c *client) askDescription(
 	st *wire.Statement, by *syntax.Point, ks *keyspace.Keyspace, shard string,
 ) (description, error) {

@@ -169,7 +169,8 @@ func (e *engine) newID() uint32 {
 	}
 }
 
-// remove forgets a client whose connection is closed and whose sessions are released.
+// remove forgets a client that has left or whose engine stops, and frees its place among MaxClients. During a drain it
+// calls onDrained after the last client.
 func (e *engine) remove(c *client) {
 	delete(e.clients, c.ID)
 	e.load.Add(-1)
@@ -213,7 +214,8 @@ func (e *engine) onPanic(h evloop.Handler, recovered any) {
 	}
 }
 
-// drain disconnects each client as soon as it is outside a transaction, and calls done after the last one.
+// drain makes the engine refuse new clients, and disconnect each present one as soon as it is between requests and
+// outside a transaction block. It does not wait. done is called when the last client has left.
 func (e *engine) drain(done func()) {
 	e.closing = true
 	e.onDrained = sync.OnceFunc(done)

@@ -148,9 +148,10 @@ func gather[T any](all *engines, ask func(*engine) T) (answers []T, ok bool) {
 	return answers, true
 }
 
-// receive applies a migration's broadcast on all event loops. The message stops the statements that were routed by a
-// schema which is about to change, or lifts that stop. receive waits a limited time for the loops to act on it, so it
-// must not run on one of them.
+// receive applies a migration's broadcast on all event loops. The message blocks the statements that the migration
+// affects, lifts that block, or has the system catalogs read again. A block also aborts the open transactions that have
+// routed such a statement, unless they are committing. receive waits a limited time for the loops to act, so it must
+// not run on one of them.
 func (all *engines) receive(message []byte) {
 	managers := each.Map(all.each, func(e *engine) *txn.Manager { return e.txns })
 	txn.Receive(managers, message)
@@ -160,9 +161,9 @@ func (all *engines) receive(message []byte) {
 func (all *engines) of(id uint32) *engine { return all.each[id%uint32(len(all.each))] }
 
 // choose returns the event loop for a new client, and counts the client for that loop. It takes the loop with the
-// fewest clients, but considers only as many loops as can each have clientsOfLoop clients and slotsOfLoop connections
-// to a shard, since loops do not share sessions. clients is the server's number of clients, including the new one.
-// slots is the sidecar's fair share of the connections that a shard allows.
+// fewest clients. Since loops do not share sessions, it considers only one loop for every clientsOfLoop clients,
+// rounded up, and no more than can each have slotsOfLoop connections to a shard. clients is the server's number of
+// clients, including the new one. slots is the sidecar's fair share of the connections that a shard allows.
 func (all *engines) choose(clients, slots int) *engine {
 	e := slices.MinFunc(all.each[:loopsInUse(len(all.each), clients, slots)], func(a, b *engine) int {
 		return cmp.Compare(a.load.Load(), b.load.Load())

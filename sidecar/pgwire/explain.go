@@ -29,8 +29,9 @@ func explainColumns(b *wire.Binding) wire.Message {
 	return textColumns([]string{"shard", "keys", "reason"}, formats)
 }
 
-// explain answers EXPLAIN (ROUTE) with one row, and runs nothing. VERBOSE adds a row for each line of the plan. b is
-// the binding of its portal, or nil for a Query.
+// explain answers st, an EXPLAIN (ROUTE), with one row. VERBOSE adds a row for each line of the plan. The explained
+// statement is not run, but a session may be taken to plan or describe it. b is the binding of the portal of st, or nil
+// for a Query.
 func (w *worker) explain(st *exec.Statement, b *wire.Binding) error {
 	if err := w.c.Transaction().Usable(); err != nil {
 		return err

@@ -71,7 +71,7 @@ const statementsHintPrefix = "Close those that are not needed, or raise postgres
 
 // newStatement analyzes the text of a Parse, and returns a statement that shares no memory with the client's input.
 // types are the declared parameter types, and named is false for the unnamed statement. It fails if sql has several
-// statements.
+// statements. It overwrites w.current.
 func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Statement, error) {
 	rest, err := w.Router().Analyze(sql, &w.current)
 	switch {
@@ -86,9 +86,9 @@ func (w *worker) newStatement(sql []byte, types []uint32, named bool) (*exec.Sta
 	}, nil
 }
 
-// parseInSession sends the Parse of st, which the client calls name, to a session, whose answer is relayed. If the Bind
-// follows, its parameters choose the shard. For a statement that is not routed, such as BEGIN or SET, the worker
-// answers ParseComplete itself.
+// parseInSession sends the Parse of st, which the client calls name, to a session, whose answer is relayed. It first
+// waits for the client's next message: if the Bind follows, its parameters normally choose the shard. For a statement
+// that is not routed, such as BEGIN or SET, the worker answers ParseComplete itself.
 func (w *worker) parseInSession(name []byte, st *exec.Statement) error {
 	if err := w.c.Transaction().Usable(); err != nil && st.Plan != nil && !endsTransaction(st) {
 		return err

@@ -63,7 +63,7 @@ func (in *input) trim(b *txn.Batch) {
 
 // peek waits for the message that begins offset bytes into the unread input, and returns it without consuming it. It
 // also waits while the client or the session is behind with reading. It returns early with an error of the
-// transaction's session, since the client may be waiting to be told.
+// transaction's session, since the client may be waiting to be told. It fails too if the client is disconnected.
 func (in *input) peek(offset int) (wire.Message, error) {
 	for c := in.c; ; {
 		s := c.Session()
@@ -124,8 +124,8 @@ func (in *input) makeRoom(offset int) (waited bool) {
 	return len(in.buf) != had
 }
 
-// shrink replaces a large buffer by a copy of its unread bytes, and reports whether it has done so. It is called when a
-// client's request has been answered.
+// shrink replaces a large buffer by a copy of its unread bytes, unless those exceed maxRetryInput, and reports whether
+// it has done so. It is called when a client's request has been answered.
 func (in *input) shrink() bool {
 	if cap(in.buf) < 2*maxRetryInput || len(in.unread()) > maxRetryInput {
 		return false
@@ -136,7 +136,9 @@ func (in *input) shrink() bool {
 }
 
 // await suspends the coroutine that serves the client until more of the message at an offset of the unread input may
-// have arrived. It may return early. It disconnects a client that will send no more.
+// have arrived. It may return early. It reserves memory for a large message, and starts the timer of
+// Config.IdleTransaction if the transaction has a session. It disconnects a client that will send no more, or whose
+// message gets no memory.
 func (in *input) await(offset int) {
 	c := in.c
 	if !c.gone() && in.makeRoom(offset) {
@@ -177,17 +179,17 @@ type batchEnd struct {
 	offset int
 }
 
-// endsWith reports whether the Bind b is followed by one Execute without a row limit, and then Sync. b is nil for a
-// statement of a Query, for which the result is true. It does not wait, and reports false if the messages have not
-// arrived yet.
+// endsWith reports whether the Bind b is of the unnamed portal, and is followed by an optional Describe, one Execute
+// without a row limit, and Sync. b is nil for a statement of a Query, for which the result is true. It does not wait,
+// and reports false if the messages have not arrived yet.
 func (in *input) endsWith(b *wire.Binding) bool {
 	end, ok := in.arrivedEnd(b)
 	return ok && end.limit == 0
 }
 
-// runsOnce reports whether the Bind b is followed by one Execute, with any row limit, and then Sync. b is nil for a
-// statement of a Query, for which the result is true. It does not wait, and reports false if the messages have not
-// arrived yet.
+// runsOnce reports whether the Bind b is of the unnamed portal, and is followed by an optional Describe, one Execute
+// with any row limit, and Sync. b is nil for a statement of a Query, for which the result is true. It does not wait,
+// and reports false if the messages have not arrived yet.
 func (in *input) runsOnce(b *wire.Binding) bool {
 	_, ok := in.arrivedEnd(b)
 	return ok

@@ -51,9 +51,10 @@ func (l localSetter) applies(st *exec.Statement) bool {
 	return c.MayRecall() && isSimpleASCII(st.SQL) && c.portals.unnamed.firstRows == nil
 }
 
-// takeEffect makes st, which sets or shows settings, take effect without the client's taking a session, and returns the
-// values of its result, row by row. shown is nil if a server has to run st. params are the decoded parameters of its
-// Bind, and arguments the encoded ones.
+// takeEffect makes st, which sets or shows settings, take effect without giving the transaction a session, and returns
+// the values of its result, row by row. It may borrow a pooled session for an answer that is not cached yet. shown is
+// nil if the caller has to send st to a server. params are the decoded parameters of its Bind, and arguments the
+// encoded ones.
 func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	if st.Plan.Locals != nil {
 		return l.holdBack(st, params, arguments)
@@ -69,7 +70,8 @@ func (l localSetter) takeEffect(st *exec.Statement, params *bind.Params, argumen
 // recall applies statements that set or show the session's settings to the sidecar's record of those settings, by the
 // cached answers that a server has given to such statements. It returns the result values of each statement. It returns
 // nil if they have to run in the transaction's own session, as when set_config may be a user's function. If no answer
-// is cached yet, recall first runs the statement in a pooled session, so it can wait and fail.
+// is cached yet, recall first runs the statement in a pooled session, so it can wait and fail. params are
+// the values of the statements' parameters.
 func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) ([][]string, error) {
 	calls := func(st *exec.Statement) bool { return st.Plan.Calls("set_config") }
 	if slices.ContainsFunc(statements, calls) && !l.w.results.read.KnowsSetConfig(l.w.c.Client) {
@@ -80,7 +82,8 @@ func (l localSetter) recall(params *bind.Params, statements ...*exec.Statement) 
 
 // holdBack queues st, a SET LOCAL or its equivalent by set_config, to be sent when the transaction takes a session. It
 // returns the values that a server would give those settings. If st cannot be queued, holdBack returns nil, and notes
-// in the worker's Locals which settings st will make when the caller sends it.
+// in the worker's Locals which settings st will make when the caller sends it, if those are certain. params are the
+// decoded parameters of its Bind, and arguments the encoded ones.
 func (l localSetter) holdBack(st *exec.Statement, params *bind.Params, arguments []byte) (shown []string, err error) {
 	w := l.w
 	locals := w.c.LocalsOf(st, params)
@@ -234,7 +237,7 @@ func fitsFormats(formats []int16, values int) bool {
 
 // writeRows gives the client the rows of SHOW or set_config, and the message that ends them. shown has the values, row
 // by row. limit is the row limit of the Execute, or 0, and must allow all rows. The result formats do not matter, since
-// text has the same bytes in both.
+// text has the same bytes in both. form gives the statement's columns, and says whether it is a SHOW.
 func (l localSetter) writeRows(form *plan.SettingForm, shown []string, limit int) {
 	for row := range slices.Chunk(shown, len(form.Columns)) {
 		values := make([][]byte, len(row))

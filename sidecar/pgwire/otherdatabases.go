@@ -65,8 +65,8 @@ func newOtherDatabases(cfg *Config, deps *Deps) *otherDatabases {
 }
 
 // serve opens a session on the database that r asks for, and relays bytes between it and the client. It returns nil
-// when either side has left or ctx has ended, and a refusal if there is no room or no session. The caller closes the
-// client's connection.
+// when either side has left or ctx has ended, and a refusal if there is no room or no session. At MaxOtherClients it
+// first waits up to departureWait for another client to leave. The caller closes the client's connection.
 func (o *otherDatabases) serve(ctx context.Context, r *login.Request) *login.Error {
 	waiting, stop := context.WithTimeout(ctx, departureWait)
 	defer stop()
@@ -148,8 +148,8 @@ func (o *otherDatabases) register(key login.CancelKey, cancel func(context.Conte
 	}
 }
 
-// cancel passes a CancelRequest on to the session of the relayed client that has key. It reports false if no relayed
-// client has that key.
+// cancel passes a CancelRequest on to the session of the relayed client that has key, and waits at most loginTimeout
+// for the server to take it. It reports false if no relayed client has that key.
 func (o *otherDatabases) cancel(ctx context.Context, key login.CancelKey) bool {
 	o.mu.Lock()
 	cancel := o.cancels[key]
