@@ -40,7 +40,8 @@ type ReadCatalogs func(shard, sql string) ([]byte, error)
 
 // Require returns an error with SQLSTATE 0A000 unless the shards' copies of each needed sequence give different values.
 // Each of needs is a trigger, default or function that may call nextval on its own shard's copy. Require asks the
-// shards of t through read if it has no recent answer.
+// shards of t through read if it has no recent answer. If that fails, it returns the error of read, unless the last
+// answer, from the same number of shards, was that the values differ.
 func (known Apart) Require(needs []bind.Code, t *topology.Topology, now time.Time, read ReadCatalogs) error {
 	for _, need := range needs {
 		a := known[need.Uses]

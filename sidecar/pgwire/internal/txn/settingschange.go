@@ -41,7 +41,7 @@ pg_catalog.current_setting('default_transaction_read_only')`)
 type settingsChange struct {
 	// custom has the names of the custom settings that the transaction may have set for the whole session.
 	custom []string
-	// lockTimeout is true if a statement of the transaction has set lock_timeout.
+	// lockTimeout is true if a statement of the transaction may have set lock_timeout. Nothing depends on it.
 	lockTimeout bool
 	// pathChanged is true if a statement of the transaction may have changed the search path.
 	pathChanged bool
@@ -65,7 +65,8 @@ type settingsChange struct {
 	beforeRecall *settings
 
 	// missing has the names that the transaction's statements use and the sidecar's copy of the system catalogs lacks.
-	// They may stand for new functions or views that change settings.
+	// They may stand for new functions or views that change settings. Names known to be temporary tables, new tables or
+	// absent after a reload are left out.
 	missing []string
 	// ranNewCode is true if a statement has run after DDL of the same transaction that may have added functions or
 	// triggers.
@@ -75,7 +76,7 @@ type settingsChange struct {
 	final map[string]string
 
 	// unrecorded is true if a statement may have changed settings in a way that other sessions cannot replay, as by a
-	// function. The sidecar must then read the settings before it uses another session.
+	// function. carrySettings must then read the settings before another session is used, and clears the field.
 	unrecorded bool
 	// carried has the names of the custom settings that statements which cannot be replayed may have set. Their values
 	// are copied to the transaction's other sessions.
@@ -86,8 +87,8 @@ type settingsChange struct {
 }
 
 // note records the names of the settings that a statement changes. lasts is true if the change is for the session, and
-// not only for the transaction. have are the client's present settings. It fails if the client would have more than
-// maxSetNames.
+// not only for the transaction. have are the client's present settings. It fails if a new custom setting for the
+// session would give the client more than maxSetNames settings.
 func (c *settingsChange) note(names []string, lasts bool, have *settings) error {
 	for _, name := range names {
 		c.noteName(name)
@@ -126,7 +127,8 @@ func (c *settingsChange) noteUnrecorded(names []string) {
 
 // carrySettings reads what a function may have set in the current session, and adds a statement that sets the same to
 // those that the other sessions replay. Otherwise a tenant that the function has set for row security would hold on one
-// shard only.
+// shard only. It acts only in a transaction block on a cluster with several shards, and if tx.settings.unrecorded is
+// true. It then fails if a function may have computed the name of a setting.
 func (tx *Transaction) carrySettings() error {
 	change := &tx.settings
 	t := tx.m.topology()
@@ -167,7 +169,8 @@ func (tx *Transaction) carrySettings() error {
 }
 
 // readSearchPath reads the search path from the transaction's session and stores it in the client, after the
-// transaction may have changed it. It sends no Sync, which would end an implicit transaction.
+// transaction may have changed it. It takes a session if there is none, and waits for the answer. It sends no Sync,
+// which would end an implicit transaction.
 func (tx *Transaction) readSearchPath() error {
 	if tx.current == nil { // No session has run the change yet.
 		if _, err := tx.AttachAnywhere(); err != nil {
@@ -184,7 +187,8 @@ func (tx *Transaction) readSearchPath() error {
 }
 
 // readSettings reads the settings of s after the transaction's end, and makes them the client's. If that fails, it
-// disconnects the client, which would otherwise go on under settings that it has not chosen.
+// disconnects the client, which would otherwise go on under settings that it has not chosen. It does nothing if s was
+// lost before a transaction block was known to have ended.
 func (tx *Transaction) readSettings(s *Session) {
 	c := tx.c
 	defer c.task.Restore(c.task.Shield())
@@ -244,8 +248,9 @@ func (c *Client) adoptSettings(s *Session) error {
 	return nil
 }
 
-// settingsIn returns the values of the client's settings, by name, after its transaction has ended in s. If s differs
-// from them, as when RESET has gone back beyond the client's start-up values, it also corrects s.
+// settingsIn returns the values of the client's settings, by name, after its transaction has ended in s. They include
+// what code has set in the transaction's other sessions. If s differs from these values, as when RESET has gone back
+// beyond the client's start-up values, settingsIn also corrects s.
 func (c *Client) settingsIn(s *Session) (map[string]string, error) {
 	queries := &c.tx.readback
 	if queries.onlySetting != "" && queries.answers(s, queries.settings) {

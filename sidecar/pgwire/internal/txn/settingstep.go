@@ -117,7 +117,8 @@ var (
 
 // try runs the statement in s, whose present settings are before. learnt has the server's answer and the resulting
 // settings. It is nil if the server has sent an error or a notice, which the client must get by running its own
-// statement. general is true if learnt may be cached for other clients.
+// statement. general is true if learnt may be cached for other clients. A SET or RESET stays in force in s, and
+// s.settings records that.
 func (p settingStep) try(s *Session, before *settings) (learnt *outcome, general bool) {
 	learnt = s.newOutcome()
 	s.noticed = false

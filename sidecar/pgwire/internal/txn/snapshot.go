@@ -54,15 +54,17 @@ func needsFormat3(t *topology.Topology) error {
 // commonSnapshot is the one snapshot that a transaction above READ COMMITTED has of all its shards. The zero value
 // means that the transaction has none.
 type commonSnapshot struct {
-	// takenUnder is the topology under which the snapshot was taken, or nil if there is no snapshot yet.
+	// takenUnder is the topology under which the snapshot was taken, or under which the transaction was left to take
+	// its own on a single shard. It is nil before either has happened.
 	takenUnder *topology.Topology
 	// fixed is true if the snapshot was taken on all shards together, and each statement of the transaction is known to
 	// use it.
 	fixed bool
-	// unused has the sessions that hold the transaction's snapshot on their shards, but that no statement has needed
-	// yet.
+	// unused has the sessions that hold the transaction's snapshot, but whose shards no statement has needed yet. They
+	// are neither tx.current nor in tx.others.
 	unused []*Session
-	// missing maps each shard that owns rows and lacks the snapshot to the error for a statement that needs that shard.
+	// missing maps each shard that the transaction must not use, because it lacks the snapshot, to the error for a
+	// statement that needs that shard.
 	missing map[string]error
 	// locksFirst is true if the transaction has begun with a LOCK that blocks writers, so that the snapshot must be
 	// taken after the locks (latesnapshot.go).
@@ -81,9 +83,10 @@ func (tx *Transaction) locksBeforeSnapshot(st *plan.Statement) bool {
 	return st != nil && st.BlocksWriters && tx.aboveReadCommitted()
 }
 
-// shareSnapshot gives a transaction above READ COMMITTED one snapshot of all shards, unless it has or needs none. If
-// that is impossible, it restricts the transaction to one shard. Call it before each statement st, which runs where p
-// says.
+// shareSnapshot gives a transaction above READ COMMITTED one snapshot of all shards, unless it already has one or needs
+// none. For that it opens a transaction block, and may restart a transaction that has no work to lose. A transaction
+// that cannot have such a snapshot, or whose hint "one shard" applies, is restricted to one shard instead. Call it
+// before each statement st, which runs where p says.
 func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error {
 	if tx.snapshot.takenUnder != nil || !tx.aboveReadCommitted() || tx.standingOverride().Shard != "" {
 		return nil
@@ -151,7 +154,7 @@ func (tx *Transaction) keepToOneShard(p exec.Placement, t *topology.Topology, sh
 
 // keepTo restricts the transaction to shard: a statement that needs another of shards gets the error refusal. It is for
 // a transaction whose snapshot is taken on that shard alone, and so would not be consistent with a later snapshot of
-// another.
+// another. t is the present topology.
 func (v *commonSnapshot) keepTo(shard string, t *topology.Topology, shards []string, refusal error) {
 	*v = commonSnapshot{takenUnder: t, missing: map[string]error{}}
 	for _, name := range shards {
@@ -223,7 +226,7 @@ func (v *commonSnapshot) begin(c *Client, shards []string) error {
 
 // takeBehindBarrier begins the client's transaction in the sessions of v.unused, takes its snapshot in each, and
 // releases the barrier there. The barrier is the lock that makes commits across several shards wait, and all those
-// sessions must hold it.
+// sessions must hold it. It fails if a shard has not taken its snapshot within barrierLimits.hold.
 func (v *commonSnapshot) takeBehindBarrier(tx *Transaction) error {
 	taken := make([]*backend.Answer, len(v.unused))
 	for i, s := range v.unused {

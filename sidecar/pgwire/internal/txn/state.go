@@ -60,9 +60,9 @@ func (s *Session) slot() []byte { return wire.Int4(uint32(s.Server.Slot)) }
 // sessions can identify this one and its sidecar.
 func (s *Session) mark() []byte { return wire.Int4(uint32(s.Server.Owner)) }
 
-// inspect finds out whether the client has left state in the session, and so must keep it after the transaction. A
-// session that does not answer, or has lost the advisory lock by which it counts against the limit of connections, is
-// closed.
+// inspect finds out whether the client has left state in the session, and so must keep the session after the
+// transaction. It sets s.kept and s.temporary, and on the home shard records the client's LISTEN channels. It closes a
+// session whose query fails, or that has lost the advisory lock by which it counts against the limit of connections.
 func (s *Session) inspect() {
 	c := s.client
 	defer c.task.Restore(c.task.Shield())
@@ -93,9 +93,9 @@ func splitNames(joined []byte) []string {
 	return strings.Split(string(joined), "\x00")
 }
 
-// IsUntouchedBy reports whether reset, a statement by which a driver's pool cleans a connection, would change nothing
-// for this client. The sidecar can then answer it without a server. A client that holds no session has no cursor or
-// advisory lock.
+// IsUntouchedBy reports whether reset, a statement by which a driver's pool cleans a connection, is known to change
+// nothing for this client. The sidecar can then answer it without a server. The result is false while the client holds
+// a session, which may have cursors or advisory locks.
 func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 	if reset == plan.NoReset || len(c.held) > 0 || c.SessionMode {
 		return false
@@ -116,7 +116,7 @@ func (c *Client) IsUntouchedBy(reset plan.Reset) bool {
 
 // discardState does to a session that the client has kept what DISCARD ALL does. Ringside's own advisory locks stay,
 // and so do the shared prepared statements unless the client may have added its own. A session that fails to be cleaned
-// is closed.
+// is closed. It clears s.kept, but leaves releasing the session to the caller.
 func (c *Client) discardState(s *Session) {
 	defer c.task.Restore(c.task.Shield())
 	s.kept = false

@@ -27,7 +27,8 @@ type statementBarrier struct {
 func (e executor) NeedsBarrier() bool { return e.tx.m.cfg.ConsistentReads && !e.tx.snapshot.fixed }
 
 // CloseBarrier takes, in each of the sessions, the lock that blocks multi-shard commits on its shard, and returns when
-// no such commit is under way there. The caller must call End on the result, which releases the locks.
+// no such commit is under way there. It first waits for the sessions' outstanding answers, and fails if it cannot get
+// the locks within barrierLimits.timeout. The caller must call End on the result, which releases the locks.
 func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	tx := e.tx
 	if err := needsFormat3(tx.m.topology()); err != nil {

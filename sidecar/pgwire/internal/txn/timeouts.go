@@ -221,8 +221,8 @@ func (w *watchdog) take(answers [len(timeoutNames)]*backend.Answer) {
 	w.arm()
 }
 
-// serverLimit returns a time for which the client's sessions can surely idle before a server ends them. 0 means no
-// limit.
+// serverLimit returns the shortest idle timeout by which a server may end one of the client's sessions. 0 means no
+// limit. While a changed timeout has not been read, the result is at most unknownTimeout.
 func (w *watchdog) serverLimit() time.Duration {
 	own := shortest(w.outsideTransaction()[idleInTransaction], w.current[idleInTransaction])
 	limit := shortest(w.c.m.cfg.IdleTransaction, own, w.pooledLimit())
@@ -258,8 +258,9 @@ func (w *watchdog) arm() {
 	}
 }
 
-// tick disconnects a client whose transaction has exceeded transaction_timeout. It also restarts the servers' idle
-// timers in the client's sessions that were not used since the last tick. The event loop calls it when the timer fires.
+// tick disconnects a client whose transaction has exceeded transaction_timeout, unless the transaction is already
+// ending or has set a new value that is not read yet. It also restarts the servers' idle timers in the client's
+// sessions that were not used since the last tick, and sets the timer again. The event loop calls it.
 func (w *watchdog) tick() {
 	c := w.c
 	w.timer = nil
@@ -288,7 +289,7 @@ func (w *watchdog) stop() {
 }
 
 // IdleLimit returns how long the client's own settings let it idle after ReadyForQuery, and the error that ends it
-// after that time. 0 means no limit.
+// after that time. 0 means no limit, or that the transaction has set a limit which the sidecar has not read yet.
 func (c *Client) IdleLimit() (time.Duration, *pgconn.PgError) {
 	switch w := &c.watchdog; {
 	case !c.InBlock():

@@ -37,18 +37,18 @@ type Transaction struct {
 	// explicit is true if the client has opened the transaction, by BEGIN or by COMMIT or ROLLBACK AND CHAIN.
 	explicit bool
 	// wrapped is true if the sidecar has opened a transaction block that the client did not ask for, so that the
-	// sidecar decides when to commit.
+	// sidecar decides when to commit. It stays true if the client then sends BEGIN, after which the client decides.
 	wrapped bool
 	// failed is true if an error has aborted the client's transaction block, so that it accepts only a rollback.
 	failed bool
-	// committing is true once the transaction has begun to end, as by COMMIT. An error then ends it, and does not leave
-	// it in the failed state.
+	// committing is true once the transaction has begun to end, by a commit or by the client's ROLLBACK. An error then
+	// ends the transaction, and does not leave it in the failed state. A retry of the batch clears the field.
 	committing bool
 	// ownCommits is true if the transaction's only statement is a CALL or DO that may commit by itself, which only a
 	// cluster with one shard allows.
 	ownCommits bool
 	// abandoned is the reason why the sidecar has rolled the transaction back on its own, or nil if it has not. The
-	// client gets this error at its next statement.
+	// client's further statements fail until it ends the transaction (see Usable).
 	abandoned error
 
 	// current is the session of the last statement, or nil if the transaction has no session yet. It has been sent the
@@ -57,17 +57,20 @@ type Transaction struct {
 	// others are the transaction's sessions on the other shards. They owe no answer between statements.
 	others []*Session
 	// onFallback is true if the current session is on a substitute for the home shard (the one with the unsharded
-	// tables), as when that is down. It becomes false once a statement is routed to a particular shard.
+	// tables), because that is down or to spare it work. It becomes false once a statement is routed by a shard key or
+	// a named shard, and when the transaction gives its sessions back.
 	onFallback bool
-	// pinned is true if the transaction has done something that a restart on another shard would lose, such as a write.
-	// It then keeps its sessions until it ends.
+	// pinned is true if the transaction may have done something that a restart on another shard would lose, such as a
+	// write, a lock, or a read of a particular shard in the client's transaction block. It then keeps its sessions when
+	// it goes to a further shard. A retry of the batch clears the field.
 	pinned bool
 	// replayed has the statements that each session of the transaction must replay, such as BEGIN, SET and SAVEPOINT.
 	replayed replayedStatements
 	// override is the shard or shard key that a comment on BEGIN has named for all statements. It is zero without such
 	// a comment.
 	override exec.Override
-	// oneShard is true if BEGIN had the hint "one shard", so that the transaction needs no snapshot of other shards.
+	// oneShard is true if BEGIN had the hint "one shard". Above READ COMMITTED the transaction is then refused a second
+	// shard, and so needs no snapshot of the others. The hint has no effect if Config.ConsistentReads is on.
 	oneShard bool
 
 	// confirmed is the latest topology under which the rows that the transaction has changed were known to be still on
@@ -82,7 +85,7 @@ type Transaction struct {
 	moves movepause.Transaction
 
 	// effects is the union of what the transaction's statements so far may have done, such as write, lock or change
-	// settings.
+	// settings. At the end, confirmCalls removes bind.Opaque if the called functions are known to leave nothing behind.
 	effects bind.Effects
 	// lastPlan is the plan of the client's most recent statement that has passed Router.SendPreamble, the last step
 	// before it is sent to a shard. It is nil before the first such statement.
@@ -98,10 +101,11 @@ type Transaction struct {
 	// them.
 	mayLeaveTraces bool
 	// impure is true if a statement may have done more than read tables and give settings values that the sidecar
-	// knows. The transaction's later reads then bypass the result cache.
+	// knows, or if a rollback to a savepoint may have undone such values. The transaction's later reads then bypass the
+	// result cache.
 	impure bool
 	// modes are the isolation level and the access mode that the client has named for this transaction, by BEGIN or SET
-	// TRANSACTION.
+	// TRANSACTION, or that AND CHAIN has passed on from the previous one.
 	modes plan.Modes
 	// snapshot describes the snapshots that a REPEATABLE READ or SERIALIZABLE transaction has of its shards, and holds
 	// the sessions that have one but that no statement has needed yet. It is zero if there are none.
@@ -171,8 +175,9 @@ func (tx *Transaction) Pin() {
 }
 
 // record adds st, such as a BEGIN, SET or SAVEPOINT, to the statements that each session of the transaction must
-// replay. The current session, if there is one, must have been sent st, or be sent it next. If that list has reached
-// its size limit, the transaction keeps its sessions until it ends instead.
+// replay. arguments are its parameter values, encoded as in a Bind. The current session, if there is one, must have
+// been sent st, or be sent it next. If the list has reached its size limit, record pins the transaction instead, and
+// the transaction can then use no other session than the current one.
 func (tx *Transaction) record(st *exec.Statement, arguments []byte) {
 	if !tx.replayed.add(st, arguments) {
 		tx.pinned = true
@@ -201,7 +206,8 @@ func (tx *Transaction) sessions() []*Session {
 }
 
 // Conclude waits for the answers of a batch whose messages have all been sent. Unless the client has begun a
-// transaction block, it also commits and ends the transaction.
+// transaction block, it also commits and ends the transaction, and tx is invalid afterwards. If a statement or the
+// commit has failed, it returns the error and leaves ending the transaction to the caller.
 func (tx *Transaction) Conclude() (err error) {
 	tx.visibility.inBatch = false
 	switch {
@@ -223,7 +229,7 @@ func (tx *Transaction) Conclude() (err error) {
 }
 
 // rollback rolls the transaction back in all its sessions, and waits for that. A session that fails to roll back is
-// closed, which has the same effect.
+// closed, which has the same effect. The transaction keeps the sessions until detach.
 func (tx *Transaction) rollback() {
 	defer tx.c.task.Restore(tx.c.task.Shield())
 	sessions := tx.sessions()
@@ -257,8 +263,8 @@ func (tx *Transaction) Abort() {
 	}
 }
 
-// abandon rolls a transaction block back on the sidecar's own account, and gives its sessions back. The client's next
-// statement gets the error why.
+// abandon rolls a transaction block back on the sidecar's own account, and gives its sessions back. It stores the error
+// why in tx.abandoned, for the client's further statements in that block.
 func (tx *Transaction) abandon(why error) {
 	tx.rollback()
 	tx.detach()
@@ -266,7 +272,7 @@ func (tx *Transaction) abandon(why error) {
 }
 
 // detach takes all sessions from a transaction that has ended in them. The client keeps those in which it has state,
-// and the others go back to the pool.
+// and the others go back to the pool. It also forgets the transaction's snapshot and where it has taken locks.
 func (tx *Transaction) detach() {
 	tx.snapshot.drop(tx)
 	for _, s := range tx.others {
@@ -284,8 +290,8 @@ func (tx *Transaction) detach() {
 }
 
 // giveBack records what the ended transaction may have left in s, and returns s to the pool. If the client has state in
-// s, the client keeps it instead, unless that state is only LISTEN channels which a session that listens for many
-// clients can take over.
+// s or is in session mode, the client keeps s instead. State that is only LISTEN channels may pass to a session that
+// listens for many clients, and s itself may become that session.
 func (tx *Transaction) giveBack(s *Session) {
 	s.ForgetPortals()
 	s.UseTypes(nil)
@@ -311,8 +317,9 @@ func (tx *Transaction) giveBack(s *Session) {
 }
 
 // end cleans up after the commit or rollback. It reads the settings and other state that the transaction has left in
-// its sessions, gives the sessions back, and recycles tx, which is invalid afterwards. After an error the client must
-// not be told that the transaction has succeeded.
+// its sessions, gives the sessions back, and recycles tx, which is invalid afterwards. It also waits until the
+// transaction's DDL is in force in all sidecars, and for the waits in tx.ack. After an error the client must not be
+// told that the transaction has succeeded.
 func (tx *Transaction) end() (err error) {
 	m := tx.m
 	c := tx.c

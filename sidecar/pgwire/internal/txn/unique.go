@@ -137,7 +137,8 @@ func (s *Session) ConfirmAlone() { s.Post(servesAllStatement, wire.NoArguments) 
 
 // Run runs the statement, and checks the unique values that it writes against the other shards. It withholds the answer
 // until they have passed. If a concurrent writer of a conflicting value has precedence, it undoes the statement, waits
-// for that writer, and retries.
+// for that writer, and retries. A statement that cannot be retried, such as COPY, fails instead. Run may also leave the
+// check to the commit (leftToCommit), and then returns with the answer still withheld.
 //
 // run sends the statement to s, or runs it on several shards if s is nil. Its argument is true for a retry. last is
 // true if the batch ends with the statement.
@@ -193,8 +194,9 @@ func (w *UniqueWatch) begin(final bool) {
 }
 
 // arm prepares s for the check of the statement's unique values: it sets a savepoint for undoing the statement, unless
-// the check is put off until the commit, and has the shard record the rows that the statement writes. It does nothing
-// if w is nil, if s is prepared already, or if no row needs a check.
+// the check is put off until the commit, and has the shard record the rows that the statement writes. If s alone runs
+// the statement, its answer is withheld from then on. If w.st is nil, arm only sets the savepoint. It does nothing if w
+// is nil, if s is prepared already, or if no row needs a check.
 func (w *UniqueWatch) arm(s *Session) {
 	if w == nil || w.armedOf(s) != nil || w.st != nil && !w.any() {
 		return
@@ -284,7 +286,7 @@ func (w *UniqueWatch) copies() bool { return w.st != nil && w.st.Effects.Has(bin
 
 // keep accepts an attempt of the statement whose unique values have passed their check: the client gets the withheld
 // answer, and the savepoints are released at the sessions' next use. last is true if the transaction commits next,
-// which makes the release needless.
+// which makes the release needless. It also marks the sessions whose shards keep rows for a deferred check (keepsRows).
 func (w *UniqueWatch) keep(last bool) {
 	w.tx.c.batch.Out.Admit()
 	for _, a := range w.armed {
@@ -296,7 +298,7 @@ func (w *UniqueWatch) keep(last bool) {
 }
 
 // undo rolls the statement back to its savepoint, and discards its withheld answer. It also waits for whatever else the
-// sessions were sent.
+// sessions were sent. If the check was left to the commit, there is no savepoint, and undo only discards the answer.
 func (w *UniqueWatch) undo() error {
 	w.tx.c.batch.Out.Withdraw()
 	if w.leftToCommit {
@@ -313,7 +315,8 @@ func (w *UniqueWatch) undo() error {
 }
 
 // prepareRetry handles err, the error from one attempt to run the statement and check its unique values. It returns nil
-// if it has undone the statement for a retry, and otherwise the error that ends the statement.
+// if it has undone the statement for a retry, and otherwise the error that ends the statement. It may first wait for a
+// conflicting writer to end, or pause after a move of rows.
 //
 // moves paces the retries after rows have moved between shards. misdirected counts the retries of an upsert that went
 // to another shard than that of its conflicting row.
@@ -424,7 +427,7 @@ type watchedClient struct {
 }
 
 // Output returns the buffer for the messages to the client. If the statement's unique values must be checked first, the
-// buffer withholds all that is written from then on.
+// buffer withholds what is written from then on, until that grows too large. The answer to a COPY is not withheld here.
 func (c watchedClient) Output() *wire.Output {
 	out := c.c.front.Output()
 	if w := c.c.batch.watch; w != nil && w.spreads && !w.withheld && !w.copies() {
@@ -435,7 +438,7 @@ func (c watchedClient) Output() *wire.Output {
 }
 
 // Relay sends st to s as a Query, gives the client the answer, and passes on the COPY data that the server may ask for.
-// If the statement's unique values must be checked on other shards, the answer is withheld until that check has passed.
+// If the statement's unique values must be checked on other shards, the answer is withheld as Output describes.
 func (c watchedClient) Relay(s exec.Session, st *exec.Statement) error {
 	c.Output()
 	return c.c.front.Relay(s, st)
@@ -445,8 +448,9 @@ func (c watchedClient) Relay(s exec.Session, st *exec.Statement) error {
 // cancelled or the client disconnects.
 func (c watchedClient) AwaitRoom() error { return c.c.front.AwaitRoom() }
 
-// PollCopy returns the client's next message of a COPY, or nil if none has arrived yet.
+// PollCopy consumes and returns the client's next message of a COPY. It returns nil if none has arrived yet, or while
+// the client is not reading its output.
 func (c watchedClient) PollCopy() wire.Message { return c.c.front.PollCopy() }
 
-// AwaitInput waits for more input from the client, during a COPY.
+// AwaitInput waits until PollCopy may have a message: for more input, or for room in the output. It may return early.
 func (c watchedClient) AwaitInput() { c.c.front.AwaitInput() }

@@ -130,7 +130,7 @@ func (c *uniqueCaller) Call(calls []unique.Call) ([][]byte, error) {
 // awaitAside waits for a conflicting writer's lock that has blocked one of the calls for too long to go on polling, if
 // that call runs outside the client's transaction. It waits by making the call in a session borrowed from the clients'
 // pool, which it then rolls back. The sidecar's own sessions, in which such calls usually run, are too few for long
-// waits.
+// waits. It waits only for the first such call, and at most for its lockLimit.
 func (c *uniqueCaller) awaitAside(calls []unique.Call) error {
 	i := slices.IndexFunc(calls, func(call unique.Call) bool { return c.lockLimit(call) > 0 && c.session(call) == nil })
 	if i < 0 {

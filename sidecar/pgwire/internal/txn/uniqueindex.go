@@ -34,7 +34,7 @@ type newIndexes struct {
 }
 
 // newIndexes returns a checker that searches the transaction's new unique and exclusion indexes for rows that conflict
-// across shards. It returns nil if no constraint can cross shards.
+// across shards. It returns nil if no constraint can cross shards, or if the transaction has no session or schema yet.
 func (tx *Transaction) newIndexes() *newIndexes {
 	scope := tx.m.uniques().Scope(tx.m.topology())
 	if scope == nil || tx.current == nil || tx.schema == nil || !tx.schema.Sharded() {
@@ -43,8 +43,9 @@ func (tx *Transaction) newIndexes() *newIndexes {
 	return &newIndexes{tx, scope, uniqueCaller{tx: tx, began: tx.m.now()}}
 }
 
-// expectIndexes has all sidecars check the unique values of every write to the tables from now on, if the DDL st may
-// give them a unique or exclusion index. Call it before running st.
+// expectIndexes has all sidecars check the unique values of every write to the tables, if the DDL st may give the
+// tables a unique or exclusion index. That lasts until the transaction's fence is lifted. It does nothing while the
+// home shard owns all rows. Call it before running st.
 func (tx *Transaction) expectIndexes(st *exec.Statement, tables []string) {
 	n := tx.newIndexes()
 	if n == nil || n.scope.Alone() || !hasWord(st, "unique", "primary", "exclude") {
@@ -68,7 +69,8 @@ func hasWord(st *exec.Statement, words ...string) bool {
 }
 
 // checkDefinedIndexes searches the unique and exclusion indexes that the DDL st has made for duplicates across shards.
-// Call it right after st, so that st itself gets the error.
+// Call it right after st, so that st itself gets the error. Outside a transaction block it handles only CREATE UNIQUE
+// INDEX, which is then committed already, and drops the index if the search fails.
 func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	n := tx.newIndexes()
 	switch {
@@ -85,9 +87,9 @@ func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 	return n.compareCommitted()
 }
 
-// announceIndexes searches the transaction's new unique indexes for duplicates across shards, and then has all sidecars
-// stop the statements that would write their tables unchecked. It also finds the indexes that server-side code has
-// made. Call it before the commit of DDL.
+// announceIndexes searches the transaction's new unique and exclusion indexes, including those that server-side code
+// has made, for duplicates across shards. It then has all sidecars block the writes of those indexes' tables until the
+// transaction ends (newIndexes.fence). Call it before the commit of DDL.
 func (tx *Transaction) announceIndexes() error {
 	n := tx.newIndexes()
 	if n == nil {
@@ -116,7 +118,8 @@ func (n *newIndexes) compareOwn() ([]unique.Index, error) {
 }
 
 // compareCommitted searches the index that CREATE UNIQUE INDEX CONCURRENTLY has committed for duplicates across shards.
-// It first makes all sidecars check their writes against the index. It drops an index that fails the search.
+// It first makes all sidecars check their writes against the index. It drops the index after any error of the search,
+// and otherwise records the success by markCompared.
 func (n *newIndexes) compareCommitted() error {
 	tx := n.tx
 	indexes, err := n.adopt(false)
@@ -144,7 +147,7 @@ func (n *newIndexes) compareCommitted() error {
 }
 
 // markCompared records on the home shard that concurrently built indexes have no duplicates across shards, so that
-// lookups may rely on them.
+// lookups may rely on them. It does nothing if the DDL has not run on all shards, as when the client has named one.
 func (n *newIndexes) markCompared(indexes []unique.Index) error {
 	home := onShard(n.tx.sessions(), n.scope.Topology.Home())
 	if home == nil || len(n.tx.sessions()) < len(n.scope.Shards) { // The client has named one shard.
@@ -207,8 +210,10 @@ func (n *newIndexes) compare(index unique.Index) error {
 	}
 }
 
-// fence has all sidecars stop the statements that would write the indexes' tables without checking their unique values
-// across shards, and returns when none runs. The end of the transaction lets them go on.
+// fence has all sidecars block the statements that would write the indexes' tables without checking their unique values
+// across shards, and returns when none runs. Open transactions that have routed such a statement are aborted, and new
+// statements wait or are retried until the fence is lifted, as at the end of this transaction. It does nothing while
+// the home shard owns all rows.
 func (n *newIndexes) fence(indexes []unique.Index) {
 	tx := n.tx
 	var words []string

@@ -45,7 +45,8 @@ func (c *Client) ControlChecked(st *exec.Statement) error {
 }
 
 // checkUniqueAtCommit runs the checks of unique values across shards that are still open: those of deferred constraints
-// and of new indexes. Call it before the commit.
+// and of new indexes. It also has all sidecars block the writes of the tables with new indexes (announceIndexes). Call
+// it before the commit.
 func (tx *Transaction) checkUniqueAtCommit() error {
 	// If a statement has left its check to the commit, there are other sessions only because its code has run DDL in
 	// them. Such a commit does not look for unique values, so the check runs here.

@@ -38,12 +38,14 @@ type generatedColumn struct {
 	lowest int64
 }
 
-// any reports whether the statement may write any unique value that must be checked on other shards.
+// any reports whether the statement may write any unique value that must be checked on other shards. Like insertsAny,
+// it may wait and record ids.
 func (n *uniqueNeed) any() bool {
 	return n.hidden || slices.ContainsFunc(n.writes.Changed, n.enforced) || n.insertsAny()
 }
 
-// insertsAny reports whether the statement inserts rows with a unique value that another shard may have too.
+// insertsAny reports whether the statement inserts rows with a unique value that another shard may have too. Through
+// fresh it may wait for the shards, and record allocated ids for the commit to confirm.
 func (n *uniqueNeed) insertsAny() bool {
 	mayConflict := func(index bind.UniqueIndex) bool { return n.enforced(index) && !n.fresh(index) }
 	return slices.ContainsFunc(n.writes.Inserted, mayConflict)
@@ -82,8 +84,9 @@ func (n *uniqueNeed) fresh(index bind.UniqueIndex) bool {
 }
 
 // allocatedIDs describes the allocated ids that tell the inserted rows apart in the index. ok is false if there are
-// none. The ids must be in the index's first column, by which a shard finds its highest id. The first call for a column
-// waits for the shards to report that id.
+// none, or if the transaction allocates ids in the client's own session. The ids must be in the index's first column,
+// by which a shard finds its highest id. If the sidecar does not know that id for the present topology, the call waits
+// for the shards to report it.
 func (n *uniqueNeed) allocatedIDs(index bind.UniqueIndex) (d unique.Drawn, ok bool) {
 	c := n.tx.c
 	ids := &n.tx.m.uniques().IDs
@@ -106,7 +109,7 @@ func (n *uniqueNeed) allocatedIDs(index bind.UniqueIndex) (d unique.Drawn, ok bo
 }
 
 // onlyAllocatedIDs returns the unique columns in which the inserted rows have only ids that the sidecar has allocated,
-// and none that the statement has given.
+// and none that the statement has given. It returns nil if the statement may write values that its text does not show.
 func (n *uniqueNeed) onlyAllocatedIDs() (all []unique.Drawn) {
 	for _, index := range n.writes.Inserted {
 		if n.hidden || !n.enforced(index) || n.changes(index.Root) {
@@ -165,12 +168,13 @@ func (e executor) Filled(column string, sequence uint32, values []int64) {
 // shards of the rows that an upsert will conflict with.
 func (e executor) Locates() bool { return e.tx.c.batch.watch != nil }
 
-// Inserts reports whether a new row of the running statement can still conflict with a row of another shard.
+// Inserts reports whether a new row of the running statement can still conflict with a row of another shard. Call it
+// only if Locates is true.
 func (e executor) Inserts() bool { return e.tx.c.batch.watch.insertsAny() }
 
 // Locate finds where the rows that an upsert proposes must go. For each row it returns the shard key of the existing
 // or earlier proposed row that it will conflict with, or else the row's own key. Rows can change meanwhile, so the
-// result is checked after the statement.
+// result is checked after the statement, for which Locate keeps p. Call it only if Locates is true.
 func (e executor) Locate(p *unique.Proposed) ([][]byte, error) {
 	w := e.tx.c.batch.watch
 	owner := func(key []byte) string { return exec.OwnerOf(w.scope.Topology, bind.KeyOf(key)) }
@@ -183,5 +187,6 @@ func (e executor) Locate(p *unique.Proposed) ([][]byte, error) {
 }
 
 // Take asks s for the rows with new unique values that the statement has written there. Call it after the statement's
-// last message to s, so that the check needs no round trip to begin.
+// last message to s, so that the check needs no round trip to begin. It does not wait, and does nothing if the
+// statement's rows in s need no check.
 func (e executor) Take(s exec.Session) { e.tx.c.batch.watch.sendTake(s.(*Session)) }

@@ -33,7 +33,8 @@ func (r *Router) applyVariants(s *Session, st *exec.Statement, p exec.Placement)
 }
 
 // variantOf returns the sidecar's copy of the system catalogs for a shard whose functions differ from the home shard's,
-// or nil if they do not differ. It waits for a new comparison if one is due. If that fails, it returns the last result.
+// or nil if they are not known to differ. If a new comparison is due, it waits for that, at most for schemaWait. If the
+// comparison fails or the shard is down, it returns the last result.
 func (c *Client) variantOf(shard string) *bind.Schema {
 	m := c.m
 	variant, current := m.Schemas.Variant(shard)

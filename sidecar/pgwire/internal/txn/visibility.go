@@ -78,8 +78,9 @@ func (v *visibility) place(route *plan.Route, s *Session, spreads bool) {
 // shards. If the transaction may hold any lock, it then counts as holding locks on several shards.
 func (v *visibility) spread() { v.locked.several = v.locked.first != "" }
 
-// mustWait reports whether the last statement must first wait for other transactions' half-done two-phase commits on
-// the shard of s. It must if an earlier statement may have locked on another shard, and s has not waited since.
+// mustWait reports whether the transaction's locks require the last statement to wait first for other transactions'
+// half-done two-phase commits on the shard of s. They do if it may have locked on another shard, and s has not waited
+// since. Config.ConsistentReads is a further reason to wait, which awaitPrepared adds.
 func (v *visibility) mustWait(s *Session) bool {
 	return s != v.awaited && v.earlier.hasOtherThan(s.Shard())
 }
@@ -103,8 +104,9 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 }
 
 // awaitPrepared sends s a statement that waits for the prepared transactions (half-done two-phase commits) on its
-// shard, if the next statement needs that. It reports whether it has sent one. routed is false if the client has named
-// the shard.
+// shard, at most for barrierLimits.timeout, and reports whether it has sent one. It does so if mustWait says so, or if
+// Config.ConsistentReads is on and routed is true. routed is false if the client has named the shard. Above READ
+// COMMITTED it sends nothing once the transaction has a block or a snapshot.
 func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
 	consistent := tx.m.cfg.ConsistentReads && routed && len(tx.m.topology().Shards) > 1
 	if !consistent && !tx.visibility.mustWait(s) {

@@ -17,7 +17,8 @@ import (
 
 // WithIDs is the fast path for an INSERT whose rows go to one shard and lack only their ids. It allocates the ids, and
 // returns a statement that has them. That statement goes to its shard like any other: it needs no session on the home
-// shard, and is prepared if the client's is. Any other statement is returned as it is.
+// shard, and is prepared if the client's is. Any other statement is returned as it is, and so is one whose ids cannot
+// be allocated outside the client's session. WithIDs sets Batch.filledColumns to the columns that it has filled.
 //
 // b is the statement's Bind, to which the ids are added as parameters. It is nil for a Query.
 func (r *Router) WithIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {

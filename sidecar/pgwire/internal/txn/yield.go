@@ -35,8 +35,8 @@ const (
 	releaseYieldSQL   = "release ringside_yield"
 )
 
-// errYield interrupts a statement that must yield. It reaches the client if the retries have gone on for query_wait, or
-// if the attempt could not be retried.
+// errYield interrupts a statement that must yield. It reaches the client if the retries have gone on for too long (see
+// Client.runYielding), or if the attempt could not be retried.
 var errYield = sqlerr.Refuse(sqlerr.LockNotAvailable, "Repeat it when fewer long transactions use the table.",
 	"could not lock the table on all shards: other transactions keep using it on several")
 
@@ -66,9 +66,12 @@ type yielder struct {
 	final bool
 }
 
-// runYielding runs a statement that locks tables on several shards. Whenever a cycle of lock waits across shards
-// interrupts the statement, it undoes and retries it. Each attempt takes the locks in all sessions, and then calls run,
-// which sends the statement to the sessions and waits for their answers.
+// runYielding runs a statement that locks tables on several shards. locks are the table locks that the statement is
+// known to need. Each attempt takes them in all sessions, and then calls run, which sends the statement to the sessions
+// and waits for their answers.
+//
+// If a cycle of lock waits across shards interrupts the statement, runYielding undoes it, has all sidecars pause new
+// transactions, and retries. It gives up after query_wait or twice maxDrain, whichever is longer.
 func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, run func() error) error {
 	y := &yielder{c: c, sessions: sessions, locks: locks, planned: len(locks)}
 	defer y.endPause()
@@ -101,7 +104,7 @@ func (c *Client) runYielding(sessions []*Session, locks []deadlock.TableLock, ru
 }
 
 // attempt takes the known table locks in all sessions, and then calls run. Meanwhile the search for deadlocks may ask
-// that the attempt be undone.
+// that the attempt be undone. A lock that the role may not take is skipped, which sets y.final if it is a planned one.
 func (y *yielder) attempt(run func() error) error {
 	y.c.yielder = y
 	y.asked = false
@@ -146,8 +149,9 @@ func lockAhead(s *Session, lock deadlock.TableLock) (denied bool, err error) {
 }
 
 // acceptCycle reports whether undoing the statement may break a cycle of lock waits, and if so records that the
-// statement is to be undone and retried. It reports false if the other transaction's wait has outlasted an earlier
-// undo. That wait is for a lock of an earlier statement, so the cycle would be a deadlock on a single server too.
+// statement is to be undone and retried, and adds the table lock that it waits for to y.locks. It reports false if the
+// other transaction's wait has outlasted an earlier undo. That wait is for a lock of an earlier statement, so the cycle
+// would be a deadlock on a single server too.
 func (y *yielder) acceptCycle(cycle *deadlock.Cycle) bool {
 	own := cycle.Waits[0]
 	other := cycle.Waits[len(cycle.Waits)-1]
