@@ -9,8 +9,8 @@ import (
 var beginBorrowedStatement = wire.Own("begin isolation level read committed read write")
 
 // borrow returns an extra session on shard that is no part of the client's transaction, even if that already has one
-// there. The session has the client's settings, and has been sent BEGIN. The caller passes it to returnBorrowed before
-// the transaction takes another session.
+// there. It may wait for the pool. The session has the client's settings, hides its notices, and has been sent a BEGIN
+// for READ COMMITTED. The caller passes it to returnBorrowed before the transaction takes another session.
 func (c *Client) borrow(shard string) (*Session, error) {
 	s, ok := c.tryAcquire(shard, nil, func(*Session) bool { return true })
 	if !ok {

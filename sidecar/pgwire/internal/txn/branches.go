@@ -15,7 +15,7 @@ import (
 
 // Attach makes the transaction's session on shard the current one, in which the next statement runs, and returns it. It
 // takes a session if there is none. A transaction with work to lose, such as a write or a lock, keeps its former
-// session too. Any other is rolled back there and begun again on shard, unless it has a snapshot to keep.
+// session too, and so does one with a snapshot to keep. Any other is rolled back there and begun again on shard.
 func (tx *Transaction) Attach(shard string) (*Session, error) {
 	if err := tx.snapshot.admit(shard, tx.m.topology()); err != nil {
 		return nil, err
@@ -47,8 +47,8 @@ func (tx *Transaction) Attach(shard string) (*Session, error) {
 }
 
 // restart rolls back a transaction that has no work to lose, such as a write or a lock, and releases its sessions, so
-// that it can begin again on any shard. It first waits for the outstanding answers, and confirms that the shard still
-// owned the rows that were read.
+// that it can begin again on any shard. It first waits for the outstanding answers, and repeats an old check that the
+// shard owns the rows that were read. It also invalidates the cached rows that a seeming read has changed.
 func (tx *Transaction) restart() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -79,8 +79,8 @@ func (tx *Transaction) newSession(shard string) (*Session, error) {
 }
 
 // AttachAnywhere returns a session for a statement that can run on any shard, and makes it the current one. It prefers
-// a session that the transaction already has, and otherwise takes one on the home shard, or on another while that is
-// down.
+// a session that the transaction already has. Otherwise it takes one on the shard that the client has chosen by name or
+// by key, or else on the home shard, or on another while that is down.
 func (tx *Transaction) AttachAnywhere() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -138,7 +138,8 @@ func (b *Batch) canRetryOwnFailure() bool {
 
 // acquireForTransaction waits for a session on shard that has the client's settings and listens on its channels. It
 // first waits while a migration holds new transactions back. It refuses if the client's session on another shard may
-// have a setting whose name was computed at run time, since the sidecar cannot copy that setting.
+// have a setting whose name was computed at run time, since the sidecar cannot copy that setting. With how.pipelined,
+// the statements that make the settings may still be unanswered.
 func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Session, error) {
 	if err := c.awaitQuiescence(); err != nil {
 		return nil, err
@@ -166,7 +167,8 @@ func (tx *Transaction) join(s *Session) {
 }
 
 // switchTo makes the session on shard the current one of a transaction that must keep all its sessions, and takes one
-// if there is none. The former current session stays in the transaction.
+// if there is none. The former current session stays in the transaction. It opens a transaction block if there is none,
+// and waits for that session's outstanding answers.
 func (tx *Transaction) switchTo(shard string) (*Session, error) {
 	// Without a transaction block, the Sync that settles the current session would commit.
 	tx.wrap()
@@ -182,8 +184,8 @@ func (tx *Transaction) switchTo(shard string) (*Session, error) {
 }
 
 // leaveCurrent prepares for another session to answer the client. It waits for the current session's outstanding
-// answers, confirms that its shard still owns the rows that were used, and records the settings that its statements
-// have changed.
+// answers, and checks again that its shard owns the rows that were used if the last check is old. It also records the
+// settings that functions have changed there, for the other sessions to replay.
 func (tx *Transaction) leaveCurrent() error {
 	if err := tx.recheck(tx.current); err != nil {
 		return err
@@ -238,8 +240,9 @@ func (tx *Transaction) catchUpOthers() error {
 }
 
 // forgetSavepoint removes a savepoint that the client has just released from the statements that each session must
-// replay, if nothing else was recorded since it was set. A transaction can thus set and release any number of
-// savepoints without reaching the limit on the size of those statements.
+// replay, if only rollbacks to it were recorded since it was set. That keeps those statements below their size limit.
+// Other sessions that have the savepoint first release it, which takes a round trip. It does nothing while the batch
+// can be retried, or once the limit has been exceeded.
 func (tx *Transaction) forgetSavepoint(name string) error {
 	first := tx.replayed.releasedFrom(name)
 	if first < 0 || tx.replayed.overflowed || tx.c.batch.Retryable() {

@@ -11,9 +11,11 @@ import (
 // calls sums up what the schema says of the functions that a transaction has called. The zero value stands for a
 // transaction that has neither written nor called any.
 type calls struct {
-	// likelyWrite is true if a statement is a write, or calls a function that is expected to write.
+	// likelyWrite is true if a statement is a write, or calls a function that is expected to write. Any function that
+	// may write counts while the statement's names may mean something else than in the schema.
 	likelyWrite bool
 	// mayLeaveState is true if a called function is not proved to leave the session's settings and state alone.
+	// Transaction.confirmCalls also sets it, if the functions may have changed since that proof.
 	mayLeaveState bool
 }
 
@@ -39,8 +41,9 @@ func (tx *Transaction) onlyCalls() bool {
 
 // trustsCalls reports whether the sidecar may skip asking s what settings and state the transaction's function calls
 // have left there, because its copy of the system catalogs says that they leave none. That copy may be outdated, so the
-// caller must then check it against the shard with confirmCalls. The result is false for a session that the client
-// keeps, where a name in a function's source may be that of a temporary relation.
+// caller must then check it against the shard with confirmCalls. The result is false if the transaction has several
+// sessions, has run no unknown code (bind.Opaque), or has itself run DDL or left state. It is also false for a session
+// that the client keeps, where a name in a function's source may be that of a temporary relation.
 func (tx *Transaction) trustsCalls(s *Session) bool {
 	return tx.effects.Has(bind.Opaque) && !tx.calls.mayLeaveState && len(tx.others) == 0 && !s.kept &&
 		!tx.effects.Has(bind.Alters|bind.SessionState)
@@ -48,8 +51,8 @@ func (tx *Transaction) trustsCalls(s *Session) bool {
 
 // confirmCalls reports whether the functions on the shard of s are still defined as when the sidecar judged that the
 // transaction's calls leave nothing in the session. If they are, the transaction no longer counts as having run unknown
-// code (bind.Opaque). It still counts as a write, so its session is reset for the next client. Call it once s has given
-// its function stamp, a value that changes with the shard's functions.
+// code (bind.Opaque). It still counts as a write, so its session is reset for the next client. Otherwise trustsCalls is
+// false from then on. Call it once s has given its function stamp, a value that changes with the shard's functions.
 //
 // The stamp alone does not tell, so the sidecar's copy of the system catalogs must also be the one by which the
 // transaction was routed. Otherwise this could happen to two clients, A and B:

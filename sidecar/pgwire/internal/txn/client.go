@@ -24,10 +24,12 @@ type Frontend interface {
 	task.Waker
 	// Client takes the answer of a statement that runs on several shards, and supplies the data of a COPY FROM STDIN.
 	exec.Client
-	// Disconnect ends the connection, with reason as its last message unless that is nil.
+	// Disconnect ends the connection, with reason as its last message unless that is nil. It closes the sessions in
+	// which the client's statements are running, but lets a commit run to its end.
 	Disconnect(reason *pgconn.PgError)
-	// Notify passes the NotificationResponse m on to the client. s is the client's session that has received it, or nil
-	// if it comes from a shared session that listens for several clients.
+	// Notify passes the NotificationResponse m on to the client, or queues m until the client's transaction has ended.
+	// It disconnects a client whose queue is too long. s is the client's session that has received m, or nil if m comes
+	// from a shared session that listens for several clients.
 	Notify(s *Session, m wire.Message)
 	// TransactionEnded tells the connection that the transaction has ended or was rolled back for a retry, so that its
 	// portals are gone.
@@ -39,7 +41,8 @@ type Frontend interface {
 	// It does not wait.
 	EndsBatch() bool
 
-	// Backlogged reports whether the client is not reading what it is sent, so that its output has piled up.
+	// Backlogged reports whether the client is not reading what it is sent, so that its output has piled up. If so, it
+	// also starts the timer that disconnects a client which keeps a session waiting for too long.
 	Backlogged() bool
 	// StatementVersion returns a number that identifies the present state of the client's prepared statements.
 	StatementVersion() int
@@ -53,8 +56,8 @@ type Login struct {
 	ID uint32
 	// User is the role that the client has logged in as.
 	User string
-	// Shard is the shard that the client has named together with the database, and on which all its statements run. If
-	// it is empty, the statements are routed.
+	// Shard is the shard that the client has named together with the database. Its statements run there, unless a hint
+	// in a comment chooses otherwise. If it is empty, the statements are routed.
 	Shard string
 	// SessionMode is true if the client keeps its sessions until it disconnects, and not only for a transaction.
 	SessionMode bool
@@ -87,13 +90,15 @@ type Client struct {
 	// settings are the client's session-level settings, which each of its sessions is given. It is nil until Greet has
 	// succeeded.
 	settings *settings
-	// afterResetAll has the settings that the client's last RESET ALL has left, or nil. While those are in force,
-	// another RESET ALL would change nothing.
+	// afterResetAll has the settings that were read back after the last transaction which only changed settings and
+	// ended with RESET ALL, or nil. While those are in force, another RESET ALL would change nothing.
 	afterResetAll *settings
 	// dialect has the settings that decide how the client's SQL is read and its names are resolved, such as the search
-	// path. It includes the changes of the open transaction.
+	// path. It includes the changes of the open transaction, but a changed search path only once it has been read from
+	// the session (see settingsChange.pathStale).
 	dialect dialect
-	// cursors maps the name of each cursor that DECLARE has opened to its shard.
+	// cursors maps the names of cursors that DECLARE has opened to their shards. It may still have closed cursors, and
+	// is emptied when it has reached MaxStatements names.
 	cursors map[string]string
 	// sequences keeps the client's currval and lastval right as it moves between sessions.
 	sequences sequences.Client
@@ -101,27 +106,28 @@ type Client struct {
 	listening listen.Listener
 	// watchdog enforces the client's idle and transaction timeouts across all its sessions.
 	watchdog watchdog
-	// stall records since when the client has waited without an answer from any of its sessions. A long wait makes the
-	// sidecar search for a deadlock across shards.
+	// stall records since when the client has waited without an answer from any of its sessions, while it holds
+	// several. A long wait makes the sidecar search for a deadlock across shards.
 	stall stall
 	// yielder runs the client's DDL or LOCK on several shards, and undoes and retries that statement if it is part of a
-	// cycle of lock waits. It is nil while no such statement runs.
+	// cycle of lock waits. It is nil while no such statement runs, and between two attempts.
 	yielder *yielder
-	// draining is true while the client's DDL or LOCK on several shards waits for all other transactions to end before
-	// it is retried. The client's own transaction then does not count among those that are waited for.
+	// draining is true while the client's DDL or LOCK on several shards waits, for a limited time, for all other
+	// transactions to end before it is retried. The client's own transaction then does not count among those.
 	draining bool
 	// hasPreparedInSQL is true if the client's session may have statements that the SQL command PREPARE has made.
 	hasPreparedInSQL bool
 	// preparedOnAll is true if a statement made by the SQL command PREPARE names a sharded table. Each EXECUTE is then
-	// taken to need the rows of all shards.
+	// taken to need the rows of all shards. It stays true after a DEALLOCATE of just that statement.
 	preparedOnAll bool
 	// sessionCode has the settings that the client's PREPARE statements and temporary objects may change when they run.
 	// The sidecar's copy of the system catalogs lacks that code.
 	sessionCode bind.SettingChanges
 	// dump recognizes from the client's SET statements that it is restoring a dump.
 	dump dumpHeader
-	// lastShard is the shard that had the rows of the client's last statement on a sharded table, or empty if there was
-	// none. It is the first choice for work that any shard can do.
+	// lastShard is the shard of the client's last statement that was routed to one shard by its shard keys, or that
+	// found its row there by a unique key. It is empty if there was none. It is preferred for parsing and for reading
+	// reference tables, and is tried first for a row whose shard is not known.
 	lastShard string
 
 	// batch is the batch that the client is working on, or nil while it is idle.
@@ -132,7 +138,7 @@ type Client struct {
 	// borrow has taken outside the transaction.
 	held []*Session
 	// recent has, for each shard, the session that the client has released last. The client prefers it next time, since
-	// it may need no reset.
+	// it may need no reset. Another client may be using it meanwhile. DISCARD ALL empties the list.
 	recent []*Session
 	// loans takes sessions from the pools for the client, and gives them back. It also has those that the client has
 	// taken in advance and not used yet, which prevents deadlocks between clients that need several shards.
@@ -204,7 +210,8 @@ func (c *Client) Status() byte {
 	return wire.StatusOpen
 }
 
-// Session returns the session of the client's last statement, or nil if its transaction has none.
+// Session returns the current session of the client's transaction, which has run its last statement. It returns nil if
+// there is no transaction or that has no session, even if the client keeps a session.
 func (c *Client) Session() *Session {
 	if c.tx == nil {
 		return nil
@@ -215,7 +222,8 @@ func (c *Client) Session() *Session {
 // Held returns the sessions that the client holds. The slice is valid until the client's task next waits.
 func (c *Client) Held() []*Session { return c.held }
 
-// CursorShard returns the shard of the named cursor that DECLARE has opened, or "" if no such cursor is known.
+// CursorShard returns the shard of the named cursor that DECLARE has opened, or "" if no such cursor is known. The
+// cursor may have been closed since.
 func (c *Client) CursorShard(name []byte) string { return c.cursors[string(name)] }
 
 // noteCursor records the shard of a cursor that the client declares. Closed cursors stay recorded until the client
@@ -238,7 +246,7 @@ func (c *Client) forgetSessionState() {
 }
 
 // reloadSchema waits while the sidecar reads the schema from the system catalogs again. If the client's transaction has
-// a session, and so may hold locks, the wait ends after schemaWait.
+// a session, and so may hold locks, the wait fails after schemaWait, while the load goes on.
 func (c *Client) reloadSchema() (err error) {
 	reload := c.m.Schemas.Reload
 	if c.Session() != nil {
@@ -309,7 +317,8 @@ type borrower Client
 // Task returns the client's task, which waits for the session's answers.
 func (b *borrower) Task() *task.Task { return &b.task }
 
-// Backlogged reports whether the client is not reading what it is sent.
+// Backlogged reports whether the client is not reading what it is sent. If so, it also starts the timer that
+// disconnects a client which keeps a session waiting for too long.
 func (b *borrower) Backlogged() bool { return b.front.Backlogged() }
 
 // StatementVersion returns a number that identifies the present state of the client's prepared statements.

@@ -18,7 +18,8 @@ import (
 
 // noteCodeSettings adds to the route of st, which s is about to run, the settings that its functions, triggers and
 // views may change. If there are any, the transaction can no longer be restarted on another shard. It also records the
-// names in st that the sidecar's copy of the system catalogs lacks, so that the copy is reloaded after the commit.
+// names in st that the sidecar's copy of the system catalogs lacks, so that the copy is reloaded after the commit. If
+// st is a PREPARE or defines a temporary object, the settings that its code may change go to Client.sessionCode.
 func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	c := r.c
 	tx := c.tx
@@ -61,9 +62,10 @@ type codeVersions struct {
 	// The sidecar has loaded the system catalogs after reading each stamp, so it knows those functions.
 	stamps map[string]string
 	// absent is the set of names that the sidecar's copy of the system catalogs still lacked after a reload, such as
-	// those of temporary tables. They cause no further reload.
+	// those of temporary tables. They cause no further reload after a commit, though routing may still need one.
 	absent map[string]bool
-	// reloadFailedAt is when a reload of the schema last failed, or zero if none has.
+	// reloadFailedAt is when a reload of the schema by the method refresh last failed, or zero if none has. That method
+	// then tries none for reloadPause.
 	reloadFailedAt time.Time
 }
 
@@ -86,7 +88,7 @@ func (v *codeVersions) functions(tx *Transaction, s *Session) (stamp string, cha
 }
 
 // refresh reloads the sidecar's copy of the system catalogs if that may lack functions or triggers that tx has run in
-// s. It reports false if a reload is needed, but fails or cannot be tried.
+// s, and then records the shard's function stamp. It reports false if a reload is needed, but fails or cannot be tried.
 func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	stamp, newFunctions := v.functions(tx, s)
 	if !newFunctions && !tx.settings.ranNewCode && len(tx.settings.missing) == 0 {
@@ -110,8 +112,9 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 }
 
 // reviewCode finds the settings that functions or triggers may have changed in s although the sidecar's copy of the
-// system catalogs did not say so, and has them read from the session. Call it after the commit. It reloads an outdated
-// copy, and examines the statements again by the new one. Without that:
+// system catalogs did not say so, and has them read from the session. If their names cannot be known, it marks s so
+// that the client keeps it. Call it after the commit. It reloads an outdated copy, and examines the statements again by
+// the new one. Without that:
 //
 //  1. A migration that passes no sidecar creates or replaces set_tenant.
 //  2. A client calls it. The schema knows of no setting there, so the sidecar does not read app.tenant.

@@ -37,8 +37,8 @@ func newCommitter(cfg Config, deps Deps) *commit.Committer {
 }
 
 // commit commits the transaction in all its sessions, and invalidates the cached rows that it has changed. With chain
-// (AND CHAIN) it begins the next transaction in the current session. After a nil result the client may be told of the
-// commit, since no sidecar can then give a reader a row that the transaction has replaced.
+// (AND CHAIN) it begins the next transaction in the current session. After a nil result the caller must call end before
+// it tells the client of the commit, since end waits until no sidecar can serve a replaced row.
 func (tx *Transaction) commit(chain bool) error {
 	if err := tx.shardNewTables(); err != nil {
 		return err
@@ -64,7 +64,8 @@ func (tx *Transaction) commit(chain bool) error {
 
 // settleBeforeOthers waits for the current session's last statement before a commit on several shards, and does nothing
 // on one shard. The commit locks each shard's own record of the topology, which must not happen while that statement
-// runs. If chain is true (AND CHAIN), beginNext is a BEGIN for a transaction with the same modes.
+// runs. It also reads the final settings if those of several sessions must be merged. If chain is true (AND CHAIN) and
+// there are several shards, beginNext is a BEGIN for a transaction with the same modes. Otherwise it is empty.
 func (tx *Transaction) settleBeforeOthers(chain bool) (beginNext string, err error) {
 	if len(tx.others) == 0 {
 		return "", nil
@@ -112,7 +113,8 @@ func (s *Session) describe(t *topology.Topology) *commit.Branch {
 }
 
 // takeResult applies the result of a commit to the transaction and its batch: whether a retry is still possible, and
-// what must happen before the client is told of the commit. It returns err in the form that the client is to get.
+// what must happen before the client is told of the commit. After an aborted two-phase commit it also restores the
+// sessions' settings. It returns err, the commit's error, in the form that the client is to get.
 func (tx *Transaction) takeResult(result commit.Result, err error) error {
 	if result.Final {
 		tx.c.batch.ForbidRetry()
@@ -193,13 +195,15 @@ func (tx *Transaction) explainRefusal(s *Session, err error) error {
 }
 
 // AskWrote asks the shard whether the transaction has written there, without waiting. Call it after sending the session
-// its share of a write on several shards, so that the commit has the answer without a round trip of its own.
+// its share of a write on several shards, so that the commit has the answer without a round trip of its own. It also
+// requests any written rows whose unique values must be checked on other shards, and sends Sync.
 func (s *Session) AskWrote() {
 	s.client.batch.watch.sendTake(s)
 	s.AskWroteIn(s.Backend)
 }
 
-// likelyWriter reports whether the session was sent a write, and has not reported that the write changed no row.
+// likelyWriter reports whether the session was sent a statement that may write, and its shard has not answered AskWrote
+// with no.
 func (s *Session) likelyWriter() bool { return s.effects.Has(bind.Writes) && s.MayHaveWritten() }
 
 // commitChecks implements commit.Checks: the conditions of a transaction that can be tested only during its commit.
@@ -219,7 +223,7 @@ func (c commitChecks) DrawnIDs() error { return c.tx.ids.check(c.tx) }
 // AfterStop decides whether a commit may go on in the ordinary way, after one of the checks that allow a faster commit
 // has failed on shard and been rolled back. It returns a retryable error if a migration has meanwhile changed an object
 // that the transaction uses. Otherwise it makes any check that was put off until the commit: that the unique values
-// which the transaction has written exist on no other shard.
+// which the transaction has written exist on no other shard. If they pass, it releases the statement's withheld answer.
 func (c commitChecks) AfterStop(shard string) error {
 	// A migration's fence does not abort a session that has been sent its COMMIT, so the test is made here.
 	if c.tx.routed.Outdated() {
@@ -246,7 +250,8 @@ type commitSession struct {
 // CatchUp sends the transaction's savepoints and settings that the session has not run yet.
 func (c commitSession) CatchUp() { c.s.client.tx.replayed.replay(c.s) }
 
-// SendRecheck sends the checks that the shard still owns the keys on which the transaction relies. It does not wait.
+// SendRecheck sends the checks that the shard still owns the keys on which the transaction relies. It does not wait,
+// and sends nothing if the session holds the lock that keeps all rows from leaving the shard (package rest).
 func (c commitSession) SendRecheck() { c.s.sendRecheck() }
 
 // Recheck waits for the session's outstanding answers, and checks again that the shard owns the transaction's keys if
@@ -256,8 +261,8 @@ func (c commitSession) Recheck() error { return c.s.client.tx.recheck(c.s) }
 // AskWrote asks the shard whether the transaction has written there. It does not wait.
 func (c commitSession) AskWrote() { c.s.AskWrote() }
 
-// SendAfterCommit sends, behind COMMIT, the queries about the settings and state that the transaction has left in the
-// session.
+// SendAfterCommit sends, behind COMMIT, the queries about any settings and state that the transaction may have left in
+// the session. It does not wait.
 func (c commitSession) SendAfterCommit() { c.s.client.tx.sendReadback(c.s) }
 
 // AskDrawnIDs asks the shard whether a client may have written, as an explicit value, an id that the sidecar has

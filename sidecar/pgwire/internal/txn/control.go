@@ -63,8 +63,8 @@ func (c *Client) Control(st *exec.Statement) error {
 	return st.Plan.Refusal
 }
 
-// forward runs the statement in the transaction's session, which it takes if there is none. It relays the answer to the
-// client, and waits for it.
+// forward runs the statement in the transaction's current session, which it takes if there is none. It relays the
+// answer to the client, and waits for it.
 func (x controller) forward() error {
 	s, err := x.AttachAnywhere()
 	if err != nil {
@@ -76,7 +76,7 @@ func (x controller) forward() error {
 
 // step runs the statement, and adds it to the statements that the transaction's other sessions must replay. If mayWait
 // is true and the transaction has no session yet, the sidecar answers the statement itself, and the first session runs
-// it later.
+// it later. That holds only while the statements to replay stay below half of their size limit.
 func (x controller) step(mayWait bool) error {
 	if mayWait && x.current == nil && x.replayed.size+len(x.st.SQL) < maxReplayedBytes/2 {
 		x.out.WriteComplete(x.st.Plan.Tag)
@@ -95,8 +95,9 @@ func (x controller) rerunStep(bool) error {
 	return x.current.Exec(string(x.st.SQL))
 }
 
-// begin serves BEGIN. It records the transaction's modes and any shard or key that a comment on BEGIN names, and takes
-// no session for the statement.
+// begin serves BEGIN. It records the transaction's modes and any hint in a comment on BEGIN, such as a shard or key.
+// The sidecar answers by itself if the transaction has no session yet. A second BEGIN in a block always goes to a
+// server, and its hint is ignored.
 func (x controller) begin() error {
 	x.modes = x.modes.With(x.st.Plan.Modes)
 	if x.explicit {
@@ -114,7 +115,8 @@ func (x controller) begin() error {
 }
 
 // savepoint runs SAVEPOINT or RELEASE SAVEPOINT, answers the client, and records the statement for the transaction's
-// other sessions to replay. It returns an error outside a transaction block.
+// other sessions to replay. A SAVEPOINT in a transaction without a session is usually left to the first session. It
+// returns an error outside a transaction block.
 func (x controller) savepoint() error {
 	switch {
 	case x.explicit && x.st.Is(plan.Savepoint):
@@ -345,8 +347,9 @@ func (x controller) chain() error {
 	return nil
 }
 
-// discardAll serves DISCARD ALL: it resets the client's settings, channels and sessions. The statement itself never
-// reaches a server, where it would free the advisory lock by which the session counts against ringside's limit of
+// discardAll serves DISCARD ALL: it ends the transaction, resets the client's settings, channels and sessions, and
+// releases those sessions unless the client is in session mode. It fails in a transaction block. The statement itself
+// never reaches a server, where it would free the advisory lock by which the session counts against ringside's limit of
 // connections.
 func (x controller) discardAll() error {
 	c := x.c
@@ -373,8 +376,8 @@ func (x controller) discardAll() error {
 	return nil
 }
 
-// Deallocate runs DEALLOCATE in the session that has the statements made by the client's SQL command PREPARE. passed is
-// false, and nothing is done, if st cannot mean such a statement.
+// Deallocate runs the DEALLOCATE st in the transaction's current session, which it takes if there is none, and relays
+// the answer. passed is false, and nothing is done, if st cannot mean a statement made by the SQL command PREPARE.
 func (c *Client) Deallocate(st *exec.Statement) (passed bool, err error) {
 	if !c.hasPreparedInSQL || st.Is(plan.Deallocate) && strings.HasPrefix(st.Plan.Name, backend.PreparedPrefix) {
 		return false, nil

@@ -30,8 +30,9 @@ func (m *Manager) PauseForMove(o *movepause.Order) (all movepause.Report) {
 }
 
 // locateAfterPause returns the shard on which st is to run with params, and the check by which that shard must confirm
-// that it owns the rows. While a move has paused the use of those rows, to switch them to another shard, it waits, and
-// then chooses the shard again.
+// that it owns the rows. While a move holds the transaction back, to switch rows to another shard, it waits, and then
+// chooses the shard again. It records that the transaction uses the statement's rows. A statement for which
+// waitsForPauses is false neither waits nor is recorded.
 func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	m := r.c.m
 	tx := r.c.tx
@@ -57,8 +58,8 @@ func (r *Router) locateAfterPause(st *exec.Statement, params *bind.Params) (exec
 }
 
 // waitsForPauses reports whether st, the statement routed last, must wait while its rows are paused for their switch to
-// another shard. An autocommit read in a batch that can be retried need not: the old shard still answers reads, and the
-// sidecar retries one after a refusal.
+// another shard. DDL and control statements never wait. Nor does an autocommit read in a batch that can be retried: the
+// old shard still answers reads, and the sidecar retries one after a refusal.
 func (r *Router) waitsForPauses(st *exec.Statement) bool {
 	onlyReads := !r.c.tx.open() && !r.route.Effects.Has(pinning)
 	return st.Is(plan.Query) && !(onlyReads && r.c.batch.Retryable())

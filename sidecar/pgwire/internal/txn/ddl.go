@@ -115,8 +115,8 @@ func (tx *Transaction) runDDL(st *exec.Statement) error {
 }
 
 // runYielding calls run, which executes the DDL d on all shards of t, and undoes and retries it if it meets a cycle of
-// lock waits. It takes a session on every shard before any lock, since the clients that wait for the lock may use up a
-// pool.
+// lock waits. The retries have a time limit. It takes a session on every shard before any lock, since the clients that
+// wait for the lock may use up a pool.
 func (tx *Transaction) runYielding(d *ddl.Definition, t *topology.Topology, run func() error) error {
 	known, err := d.TableLocks()
 	if err != nil {
@@ -147,10 +147,10 @@ func (tx *Transaction) spread(d *ddl.Definition, home *Session, t *topology.Topo
 	return exec.Resend(tx.env(), home, d.Statement, t, differing)
 }
 
-// reviewDDL validates the tables that result from the transaction's DDL, and has all sidecars block the statements
-// whose routing the DDL changes. It also reads the old definitions of the cached tables, to find the changed ones
-// later. An error prevents the commit. Call it before the commit, and before any session locks its shard's own record
-// of the topology.
+// reviewDDL reads the old definitions of the cached tables, to find the changed ones after the commit. If the
+// transaction's DDL may change routing and rows are spread over shards, it also validates the resulting tables, and has
+// all sidecars block the statements whose routing changes. An error prevents the commit. Call it before the commit, and
+// before any session locks its shard's own record of the topology.
 func (tx *Transaction) reviewDDL() error {
 	env := tx.ddlEnv()
 	shards := each.Map(tx.sessions(), (*Session).Shard)
@@ -165,8 +165,9 @@ func (tx *Transaction) reviewDDL() error {
 	return nil
 }
 
-// endDDL waits until any DDL that the transaction may have committed is in force in the schemas of all sidecars and in
-// the cache. Call it after the end of every transaction. The error wraps shard.ErrOutcomeUnknown.
+// endDDL tells all sidecars of any DDL that the transaction may have committed, invalidates what that has outdated in
+// the cache, and waits for both. The sidecars reload their schemas, or for some DDL only note that those lag (lag.go).
+// Call it after the end of every transaction. The error wraps shard.ErrOutcomeUnknown.
 func (tx *Transaction) endDDL() error {
 	altered := tx.ddl.Ran() || tx.effects.Has(bind.Alters)
 	if !altered && !tx.ddl.MayReroute() {
@@ -188,7 +189,8 @@ func (tx *Transaction) ownSchema() (*bind.Schema, error) { return tx.ddl.Schema(
 
 // restrictUnknownNames changes route so that st is refused unless the home shard has all rows. Call it if st has names
 // that are missing from committed, the sidecar's copy of the committed system catalogs, since the transaction's own DDL
-// may have made them refer to a sharded table. route stays as it is if they only name new unsharded tables.
+// may have made them refer to a sharded table. In a usable transaction block, route stays as it is if they prove to
+// name only new unsharded tables, which may take a query of the home shard.
 func (tx *Transaction) restrictUnknownNames(committed *bind.Schema, st *exec.Statement, route *plan.Route) error {
 	return tx.ddl.RefuseUnknownNames(tx.ddlEnv(), committed, st, route, tx.Usable() == nil)
 }
@@ -223,7 +225,8 @@ type definingClient struct {
 	tx *Transaction
 }
 
-// ReloadSchema waits while the sidecar reads the committed schema from the system catalogs again.
+// ReloadSchema waits while the sidecar reads the committed schema from the system catalogs again. If the transaction
+// has a session, the wait fails after schemaWait.
 func (d definingClient) ReloadSchema() error { return d.tx.c.reloadSchema() }
 
 // RequireApart returns an error unless the server-side code c may take values from each shard's own copy of its

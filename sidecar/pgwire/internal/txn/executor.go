@@ -20,8 +20,8 @@ type executor struct {
 }
 
 // Execution returns the object that runs st on several shards in the way that p describes. home is the session that
-// Router.Choose has returned, and has been sent the statement's Bind. name is the prepared statement's name in home.
-// arguments are those of the Bind, or nil for a Query.
+// Router.Choose has returned, in which st is prepared under name. arguments are the encoded parameters and result
+// formats of the Bind that home has been sent, or nil for a Query. It also sends home a Describe of the statement.
 func (tx *Transaction) Execution(
 	home *Session, st *exec.Statement, name string, arguments []byte, p exec.Placement,
 ) *exec.Execution {
@@ -51,7 +51,8 @@ func (tx *Transaction) hasOtherStatements() bool {
 }
 
 // ExplainScatter returns the plan across shards for the statement inside the EXPLAIN st. That statement must be one
-// that is sent to several shards whose answers are merged (plan.Scatter).
+// that is sent to several shards whose answers are merged (plan.Scatter). It makes the session on the home shard the
+// current one, and takes one if there is none.
 func (tx *Transaction) ExplainScatter(st *exec.Statement) (exec.Explanation, error) {
 	home, err := tx.Attach(tx.m.topology().Home())
 	if err != nil {
@@ -71,15 +72,15 @@ func (tx *Transaction) env() exec.Env {
 	}
 }
 
-// Usable returns the error of a transaction that can run no statement because it has failed, and otherwise nil.
+// Usable returns the error of a transaction that has failed or that the sidecar has rolled back, and otherwise nil.
 func (e executor) Usable() error { return e.tx.Usable() }
 
 // Begin opens a transaction block unless there is one, so that a Sync commits nothing.
 func (e executor) Begin() { e.tx.wrap() }
 
 // Resume prepares for an Execute of a statement on several shards. It waits for the current session's outstanding
-// answers. It also discards each shard's earlier answer to whether the transaction has written there, since the
-// statement may write now.
+// answers, repeats an old ownership check, and records changed settings for the other sessions. It also discards each
+// shard's earlier answer to whether the transaction has written there, since the statement may write now.
 func (e executor) Resume() error {
 	for _, s := range e.tx.others {
 		// A suspended part of the statement may go on in this session, and write.
@@ -102,7 +103,7 @@ func (e executor) MustResume(home exec.Session) bool {
 }
 
 // RenewSchema reads the system catalogs again, and reports whether the schema then differs from old. It does nothing
-// and reports false if old is the transaction's own schema, with uncommitted DDL.
+// and reports false if old is the transaction's own schema, with uncommitted DDL. It also reports false after an error.
 func (e executor) RenewSchema(old *bind.Schema) bool {
 	return old != e.tx.ddl.OwnSchema() && e.tx.c.reloadSchema() == nil && e.tx.m.Schemas.Current(e.tx.m.topology()) != old
 }
@@ -162,14 +163,15 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 }
 
 // Yielding calls run, which locks tables in the sessions listed in on. If run becomes part of a cycle of lock waits,
-// Yielding rolls back to a savepoint, which frees those locks for the other transactions, and calls run again.
+// Yielding rolls back to a savepoint, which frees those locks for the other transactions, and calls run again. Before
+// each retry it has all sidecars pause new transactions. It gives up after a time limit, and returns the error of run.
 func (e executor) Yielding(on []exec.Session, run func() error) error {
 	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	return e.tx.c.runYielding(sessions, nil, run)
 }
 
-// GotLocks records that the present statement has locked rows. Sessions that it uses afterwards first wait for
-// half-done two-phase commits, and so see all changes of the transactions that held those locks before.
+// GotLocks records that the present statement has locked rows. At READ COMMITTED, sessions that it enlists afterwards
+// first wait for half-done two-phase commits, and so see the changes of the transactions that held those locks before.
 func (e executor) GotLocks() { e.tx.visibility.earlier = e.tx.visibility.locked }
 
 // Wait lets the transaction's sessions answer until ready returns true. It returns early if any of them fails, or if
@@ -223,11 +225,13 @@ func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([
 // InBlock reports whether the client has opened a transaction block, or has sent several statements in one Query.
 func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.MultiStatement }
 
-// Repeatable reports whether the whole batch would be retried after an error that outdated routing has caused.
+// Repeatable reports whether the whole batch can still be retried after an error that outdated routing has caused. It
+// has nothing to do with the isolation level.
 func (e executor) Repeatable() bool { return e.tx.c.batch.Retryable() }
 
-// Backoff prepares the retry of one statement after the retryable error conflict: it calls undo, and sleeps for the
-// next pause of r. It returns conflict if the retries have gone on for too long, or if undo fails.
+// Backoff prepares the retry of one statement after the retryable error conflict: it calls undo, has the sidecar check
+// its topology, and sleeps for the next pause of r. It returns conflict if undo fails, or if the retries have gone on
+// for query_wait, or under a fixed snapshot for the barrier's timeout if that is shorter.
 func (e executor) Backoff(r *sqlerr.Retry, conflict error, undo func() error) error {
 	m := e.tx.m
 	limit := m.cfg.QueryWait

@@ -26,9 +26,11 @@ import (
 type outage struct {
 	// avoidable is true if the batch has chosen the home shard for something that another shard could do.
 	avoidable bool
-	// unreachable is true if the batch could not get a session on the home shard because that is down or silent.
+	// unreachable is true if the batch's last failed wait for a session on the home shard has failed because that is
+	// down or silent.
 	unreachable bool
-	// avoided is true if the batch is being retried on another shard, because the home shard is unreachable.
+	// avoided is true once the batch has met an outage of the home shard, so that a retry uses another shard for the
+	// work that any shard can do.
 	avoided bool
 
 	// nearby records whether the batch has used the shard of the client's last statement in place of the home shard,
@@ -38,7 +40,7 @@ type outage struct {
 
 // defaultShard returns the shard for work that any shard can do. That is the home shard, unless it is down or has
 // failed this batch, and another shard can take its place. A client that has a session or channels on the home shard
-// stays there.
+// stays there. If it chooses the home shard where another might do, it notes that in the batch (outage.avoidable).
 func (c *Client) defaultShard() string {
 	t := c.m.topology()
 	shards := c.m.deps.Shards
@@ -109,7 +111,8 @@ func (tx *Transaction) attachDefault() (*Session, error) {
 }
 
 // attachUnplaced returns the session for st, the statement routed last, which needs no particular shard, and makes it
-// the current one. It uses another shard in place of a home shard that is down only if that gives the same answer.
+// the current one. It prefers a session that the transaction has on the home shard, and then the current one unless st
+// reads system catalogs. It replaces a home shard that is down only if another shard gives the same answer.
 func (r *Router) attachUnplaced(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	route := &r.route

@@ -45,8 +45,9 @@ func Receive(managers []*Manager, encoded []byte) {
 }
 
 // applyFence sets or lifts, on this event loop, a migration's fence: its order to stop the statements that use what it
-// changes. It aborts the open transactions that have run such a statement. If the roles' defaults have changed, it also
-// outdates the sessions and the cached answers to SET and SHOW.
+// changes. It aborts the open transactions that have routed such a statement, except the migration's own and those that
+// are already committing or rolling back. If the roles' defaults have changed, it also outdates the sessions and the
+// cached answers to SET and SHOW.
 func (m *Manager) applyFence(message ddl.FenceMessage) {
 	if message.Defaults {
 		m.Pools.OutdateDefaults()
@@ -70,7 +71,8 @@ func (m *Manager) applyFence(message ddl.FenceMessage) {
 }
 
 // passFences records st among the transaction's statements, so that a later migration can tell whether it must abort
-// the transaction. It returns a retryable error if a migration that is committing changes what st uses.
+// the transaction. It returns a retryable error if a migration that is committing changes what st uses. DDL always
+// passes, and is not recorded.
 func (tx *Transaction) passFences(st *plan.Statement) error {
 	if !tx.m.Fences.Route(&tx.routed, st) {
 		return ddl.FencedOn(tx.m.topology().Home())

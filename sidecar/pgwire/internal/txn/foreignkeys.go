@@ -16,7 +16,7 @@ import (
 
 // explainForeignKey returns the error that the client is to get for pg, a foreign key violation (23503) on shard. That
 // is a retryable error if a migration has outdated the choice of that shard, a refusal if another shard may have the
-// missing row, and otherwise pg.
+// missing row (see explainMissingParent), and otherwise pg.
 //
 // A migration aborts the transactions that use what it changes, but not one whose COMMIT was already sent with its
 // statement. That statement may then have run on the wrong shard:

@@ -7,7 +7,7 @@ import (
 )
 
 // Greet completes the client's login. It learns what a server makes of the start-up settings, and makes them the
-// client's settings. It returns the server's error if they are invalid.
+// client's settings. It fails if they are invalid, if a shard refuses the role, or if it needs a session and gets none.
 func (c *Client) Greet() error {
 	err := c.learnStartupSettings()
 	if c.batch.avoidHome(err) {
@@ -23,7 +23,8 @@ func (c *Client) Greet() error {
 // Greeted reports whether Greet has succeeded.
 func (c *Client) Greeted() bool { return c.settings != nil }
 
-// ApplicationName returns the client's application_name, or "" if it has set none.
+// ApplicationName returns the client's application_name, or "" if it has set none. A change that the open transaction
+// has made on a server is not included.
 func (c *Client) ApplicationName() string {
 	return cmp.Or(c.settings, c.startup).values[applicationName]
 }
@@ -32,8 +33,8 @@ func (c *Client) ApplicationName() string {
 // path.
 func (c *Client) Dialect() *exec.Dialect { return &c.dialect.Dialect }
 
-// Parsing returns a cache key for the client's settings. It is equal for clients whose statements a server parses
-// alike.
+// Parsing returns a cache key for the client's session-level settings: a server parses statements alike under equal
+// keys. Changes that the open transaction has made on a server are not included.
 func (c *Client) Parsing() string { return c.settings.parsing }
 
 // adoptStartupSettings puts the client's start-up settings in force, and forgets its currval and lastval. It serves the
@@ -81,7 +82,8 @@ func (c *Client) awaitLoginCheck(shard string) {
 
 // FollowDefaults reads the client's search path and other settings again if its role's defaults have changed, and
 // otherwise does nothing. The client's next session has the new defaults, and the router must resolve names by the same
-// search path. Call it between batches. After a failure the next call tries again.
+// search path. Call it between batches. It may wait for a session. While the client has a transaction or holds a
+// session, and after a failure, it leaves the work to a later call.
 func (c *Client) FollowDefaults() {
 	shard := cmp.Or(c.Shard, c.m.topology().Home())
 	if c.tx != nil || len(c.held) > 0 || !c.m.Pools.Outdated(shard, c.User, c.settings.dialect.asOf) {

@@ -56,13 +56,14 @@ func (r *Router) NoteInserted(p exec.Placement) {
 	}
 }
 
-// FoundOn records that shard had all rows of the client's statement, so that the client's next lookup by a unique key
-// tries that shard first.
+// FoundOn makes shard, which had all rows of a lookup by a unique key, the client's last shard (Client.lastShard). The
+// next such lookup tries that shard first, unless the shard of its row is remembered.
 func (e executor) FoundOn(shard string) { e.tx.c.lastShard = shard }
 
 // TurnHome returns a session on the home shard, for a statement that must go to all shards since the shard that it
 // tried first lacks its row. alone is true if the statement is the whole transaction. TurnHome then first releases the
-// session on the shard that was tried, if it can. Transactions that all take the home shard's session first, and the
+// session on the shard that was tried, if it can, and makes the new session the current one. Otherwise the tried
+// session stays current, inside a transaction block. Transactions that all take the home shard's session first, and the
 // others by name, cannot deadlock while they wait for the pools.
 func (e executor) TurnHome(alone bool) (exec.Session, error) {
 	tx := e.tx

@@ -11,11 +11,11 @@ import (
 // This file routes statements while the sidecar's schema lags: some acknowledged DDL does not make the sidecars reload
 // the schema at once (schemas.Source.Defer).
 
-// correctForLag corrects the route of st if acknowledged DDL concerns its names, but is still missing from schema, the
-// sidecar's copy of the system catalogs. The route then assumes what the statement may do as if those names were
-// unknown. It reports false if the route may be wrong nonetheless, so that the schema must be reloaded first. reloaded
-// is true if the caller has already done that, so that the schema lacks only DDL which is concurrent with the
-// statement.
+// correctForLag reports whether the route of st can be used, although schema, the sidecar's copy of the system
+// catalogs, may lack acknowledged DDL, which it stores in r.lag. If that DDL concerns the names in st, it either
+// changes the route to assume what st may do if those names were unknown, or reports false, so that the schema must be
+// reloaded first. Some DDL statements need neither. reloaded is true if the caller has already reloaded, so that the
+// schema lacks only DDL which is concurrent with the statement. The result is then always true.
 func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath

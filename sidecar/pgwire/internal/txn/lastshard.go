@@ -21,8 +21,8 @@ import (
 // nearbyChoice records a batch's use of the client's last shard in place of the home shard, so that a retry can avoid
 // that shard if it fails.
 type nearbyChoice struct {
-	// shard is the shard on which the batch has asked for a session that the home shard could have given, or empty if
-	// it has not.
+	// shard is the client's last shard (Client.lastShard), if the batch has asked for a session there for work that the
+	// home shard could have done. Otherwise it is empty.
 	shard string
 	// unreachable is true if the batch tried to use the shard of the client's last statement in place of the home
 	// shard, and got no session there.
@@ -33,8 +33,8 @@ type nearbyChoice struct {
 }
 
 // nearbyShard returns the shard that may parse statements and read reference tables, which every shard has a copy of,
-// in place of the home shard: that of the current session, or else that of the client's last statement on a sharded
-// table. It returns "" if the home shard must do that work.
+// in place of the home shard: that of the current session, or without one Client.lastShard. It returns "" if the home
+// shard must do that work, or if the client has named a shard.
 func (tx *Transaction) nearbyShard() string {
 	c := tx.c
 	t := tx.m.topology()
@@ -59,8 +59,8 @@ func (tx *Transaction) nearbyShard() string {
 }
 
 // attachNearby returns a session for work that any shard can do in place of the home shard: the current session, or
-// else a new one, made current, on the shard of the client's last statement on a sharded table. It records the choice
-// of a new session, so that a retry can avoid that shard. Call it only after nearbyShard has returned a shard.
+// else a new one, made current, on Client.lastShard. It records the choice of a new session, so that a retry can avoid
+// that shard. Call it only after nearbyShard has returned a shard.
 func (tx *Transaction) attachNearby() (*Session, error) {
 	if tx.current != nil {
 		return tx.Attach(tx.current.Shard())
@@ -72,7 +72,8 @@ func (tx *Transaction) attachNearby() (*Session, error) {
 }
 
 // avoidNearby reports whether err is an outage of the client's last shard, which the batch had used only to spare the
-// home shard. If so, the batch's next attempt avoids that shard.
+// home shard. If so, the batch's next attempt does not use that shard in place of the home shard. It reports true only
+// once for a batch, and never if the transaction may have done what a restart would lose, such as a write.
 func (b *Batch) avoidNearby(err error) bool {
 	choice := &b.outage.nearby
 	if choice.shard == "" || choice.avoided || errors.Is(err, shard.ErrOutcomeUnknown) {
@@ -105,7 +106,8 @@ func (r *Router) parsesNearby(st *exec.Statement) bool {
 
 // attachCopy returns a session on the shard that the client has used last, and makes it the current one, if st may read
 // that shard's copies of reference tables (tables that every shard has). It returns nil and no error if st, the
-// statement routed last, must read the originals on the home shard.
+// statement routed last, must run on the home shard. That may turn out only after it has made the other session
+// current, and has waited for its outstanding answers.
 func (r *Router) attachCopy(st *exec.Statement) (*Session, error) {
 	tx := r.c.tx
 	t := r.c.m.topology()
@@ -152,7 +154,7 @@ func (r *Router) ExplainCopy(p exec.Placement) exec.Placement {
 // trustsCopies reports whether a statement that was routed under t can read the copies of reference tables (tables that
 // every shard has) on the shard name. t must be the current topology, and both that shard and the home shard must have
 // confirmed so within ViewTTL. No table's copies may be in the midst of being made, repaired or removed, and the shard
-// may have no unfinished two-phase commit.
+// must not have had an overdue two-phase commit at its last poll.
 //
 // The copies of a table that stops being a reference table are deleted once the home shard's confirmations of earlier
 // topologies have expired. So a read needs the home shard's confirmation, whichever shard it goes to.

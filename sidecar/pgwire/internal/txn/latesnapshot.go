@@ -26,8 +26,9 @@ var (
 
 // takeBehindLocks makes the sessions of tx on shards take snapshots that are consistent with each other. tx must have
 // run nothing but LOCK so far. It borrows a second session on each shard, whose lock makes commits on several shards
-// wait until all the snapshots are taken. It records a shard as unusable for tx (v.missing) if tx can get no session
-// there, or if its session there already has a snapshot.
+// wait until all the snapshots are taken. It takes the sessions that tx lacks, and puts them into v.unused. It records
+// a shard as unusable for tx (v.missing) if tx can get no session there, or if its session there already has a
+// snapshot. t is recorded as the topology of the snapshots.
 func (v *commonSnapshot) takeBehindLocks(tx *Transaction, t *topology.Topology, shards []string) error {
 	c := tx.c
 	var own, closers []*Session

@@ -20,8 +20,8 @@ func newRelays(m *Manager) *listen.Relays {
 	})
 }
 
-// notifyingShards returns the shards other than the home shard on which code may send notifications. known is false
-// while the sidecar has no schema.
+// notifyingShards returns all shards other than the home shard if any code in the schema may send notifications, and
+// otherwise none. known is false while the sidecar has no schema.
 func (m *Manager) notifyingShards() (shards []string, known bool) {
 	t := m.topology()
 	schema := m.Schemas.Current(t)
@@ -37,8 +37,8 @@ func (m *Manager) notifyingShards() (shards []string, known bool) {
 }
 
 // takeOverChannels has s, a session from the pool, listen on the client's channels in place of the shared session that
-// listens for many clients. The client keeps s from then on. A false result means that this has failed, and that the
-// client has been disconnected.
+// listens for many clients. The client keeps s until handOverChannels passes the channels back. A false result means
+// that this has failed, and that the client has been disconnected.
 func (c *Client) takeOverChannels(s *Session) bool {
 	s.kept = true
 	return c.listening.TakeOver(listeningSession{s})
@@ -74,8 +74,8 @@ func (l listeningClient) Disconnect(reason *pgconn.PgError) { l.c.front.Disconne
 // Encoding returns the client's client_encoding as of its last transaction.
 func (l listeningClient) Encoding() string { return l.c.settings.reported[clientEncoding] }
 
-// Notify passes the NotificationResponse m on to the client. from is the client's session that has received it, or nil
-// if a shared session that listens for many clients has.
+// Notify passes the NotificationResponse m on to the client, or queues m until the client's transaction has ended. from
+// is the client's session that has received m, or nil if a shared session that listens for many clients has.
 func (l listeningClient) Notify(from *backend.Backend, m wire.Message) {
 	var s *Session
 	if i := slices.IndexFunc(l.c.held, func(held *Session) bool { return held.Backend == from }); i >= 0 {
@@ -96,7 +96,8 @@ func (l listeningSession) Conn() *backend.Backend { return l.s.Backend }
 // SetQuiet sets whether the session's notices and changes of parameters are kept from the client.
 func (l listeningSession) SetQuiet(quiet bool) { l.s.quiet = quiet }
 
-// ReadLastValues asks the session for the client's currval and lastval, and reports whether it has sent anything.
+// ReadLastValues asks the session for the client's currval and lastval, if it has any that are still wanted. It does
+// not wait, and reports whether it has sent anything.
 func (l listeningSession) ReadLastValues() bool { return l.s.sequences.ReadValues() }
 
 // GiveAway takes the session from its client, to make it a relay, a shared session that listens for many clients. From

@@ -61,8 +61,8 @@ func (l *literalRules) note(name string) {
 func (l *literalRules) undo() { l.stale = l.stale || l.sql != "" }
 
 // literalRules returns the settings by which s reads literals, such as the time zone, as the text of a statement that
-// sets them. s must be the transaction's current session. It queries the server only if the transaction may have
-// changed them.
+// sets them. s must be the transaction's current session. It queries the server, and waits, only if the transaction may
+// have changed them since they were last read.
 func (s *Session) literalRules() (string, error) {
 	c := s.client
 	l := &c.tx.settings.literals
@@ -110,7 +110,8 @@ func (c *Client) KnowsLiteralRules() bool {
 }
 
 // Identify sets the cache keys of st by which clients share prepared statements and cached results, for a named
-// statement whose Parse is answered without a session. It requires KnowsLiteralRules.
+// statement whose Parse is answered without a session. It also records in st the settings by which its literals are
+// read. It requires KnowsLiteralRules.
 func (c *Client) Identify(st *exec.Statement) {
 	if dependsOnRules(st) {
 		st.ParsedUnder = c.settings.literals
@@ -120,7 +121,7 @@ func (c *Client) Identify(st *exec.Statement) {
 
 // setStatementKeys sets st.Key, under which sessions share the prepared statement, and for a SELECT st.ResultKey, under
 // which its results are cached. A statement with a literal that reads the clock, such as 'now', gets a random Key and
-// is never shared.
+// is never shared. On a cluster with one shard it also sets st.NotBefore, so that sessions parse st anew.
 func (c *Client) setStatementKeys(st *exec.Statement) {
 	sharedBy := c.Parsing() + st.ParsedUnder
 	if cacheable.ReadsClock(&st.Scanned, nil) {
@@ -144,7 +145,8 @@ func withoutComments(st *exec.Statement) []byte {
 
 // AsPrepared returns the form of the client's prepared statement st that s must run. That is st itself, unless the
 // client's present settings would read its literals differently than at its Parse. Then it is a copy with a key of its
-// own, since after DDL a server parses it again under the present settings.
+// own, since after DDL a server parses it again under the present settings. It may query s for those settings. It also
+// has sessions parse st again if a new object may hide one that st names (Manager.noteRun).
 func (s *Session) AsPrepared(st *exec.Statement) (*exec.Statement, error) {
 	s.m.noteRun(st)
 	if st.ParsedUnder == "" {

@@ -17,9 +17,9 @@ type Load interface {
 	RecordHome()
 }
 
-// countLoad counts a statement that runs where p says in Deps.Load: once for each of its shard keys, or once for the
-// unsharded tables. A statement that reads every shard does not count, since no move of keys would spare a shard that
-// statement.
+// countLoad counts a statement that runs where p says in Deps.Load: once for each of its shard keys, or for a sample of
+// at most maxCountedKeys of them, or once for the unsharded tables. A statement that reads every shard does not count,
+// since no move of keys would spare a shard that statement. An INSERT on several shards is counted by its parts.
 func (m *Manager) countLoad(p exec.Placement) {
 	switch load := m.deps.Load; {
 	case load == nil, p.Method == plan.Insert:

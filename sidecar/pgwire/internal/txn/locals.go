@@ -28,7 +28,8 @@ func isUntracked(s plan.Setting) bool {
 }
 
 // LocalsOf returns the transaction-local settings, as of SET LOCAL, that an execution of st with params makes in the
-// client's transaction block. It returns nil if st makes none, or if the sidecar cannot be certain of them.
+// client's transaction block. It returns nil if st makes none, if the sidecar cannot be certain of them, or if a server
+// must make one of them (isUntracked). It also returns nil outside a block, and above READ COMMITTED.
 func (c *Client) LocalsOf(st *exec.Statement, params *bind.Params) []plan.Setting {
 	if st.Plan.Locals == nil || !c.InBlock() || c.tx.aboveReadCommitted() {
 		return nil
@@ -61,7 +62,7 @@ func (c *Client) Locals() (locals []plan.Setting) {
 }
 
 // MayHoldBack reports whether st, which makes the local settings locals, can be deferred until the transaction takes a
-// session. arguments are those of its Bind.
+// session. That requires that the client holds none. arguments are the encoded parameters of the statement's Bind.
 func (c *Client) MayHoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) bool {
 	reported := func(s plan.Setting) bool { return c.startup.reports(s.Name) }
 	fits := c.tx.replayed.size+len(st.SQL)+len(arguments) < maxReplayedBytes/2
@@ -70,8 +71,9 @@ func (c *Client) MayHoldBack(st *exec.Statement, arguments []byte, locals []plan
 	return len(c.held) == 0 && fits && !namesOwnSchema && !slices.ContainsFunc(locals, reported)
 }
 
-// HoldBack defers st, which makes the local settings locals: st runs only once the transaction takes a session. It
-// requires MayHoldBack. The caller knows that a server would accept st, and answers the client.
+// HoldBack defers st, which makes the local settings locals: st runs only once the transaction takes a session.
+// arguments are the encoded parameters of the statement's Bind, with which it will run. HoldBack requires MayHoldBack.
+// The caller knows that a server would accept st, and answers the client.
 func (c *Client) HoldBack(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx := c.tx
 	tx.effects |= bind.LocalSettings
@@ -88,7 +90,8 @@ func (tx *Transaction) holdsPathBack() bool {
 }
 
 // recordLocals adds st, which changes settings, to the statements that each session of the transaction must replay.
-// locals are the settings that it makes, or nil if their values are not known.
+// arguments are the encoded parameters of its Bind. locals are the settings that it makes, or nil if their values are
+// not known, in which case the transaction stops using cached results.
 func (tx *Transaction) recordLocals(st *exec.Statement, arguments []byte, locals []plan.Setting) {
 	tx.record(st, arguments)
 	tx.noteLocals(locals)
@@ -113,7 +116,7 @@ func (b *Batch) takeLocals() (locals []plan.Setting) {
 	return locals
 }
 
-// onlyReads reports whether the transaction has done nothing but read tables, under settings that are known.
+// onlyReads reports whether the transaction has done nothing but read tables and give local settings known values.
 func (tx *Transaction) onlyReads() bool { return tx.effects&^bind.LocalSettings == 0 && !tx.impure }
 
 var (
@@ -124,8 +127,8 @@ var (
 )
 
 // askUnder returns the single value of the query question, which it runs under the settings locals in a transaction
-// that it then rolls back. shown has what set_config has returned for each of locals. It is nil if locals change
-// is_superuser, which a server would report to the client.
+// that it then rolls back. shown has what set_config has returned for each of locals, or "" for one that SET LOCAL
+// makes. It is nil if locals change is_superuser, which a server would report to the client.
 func (s *Session) askUnder(locals []plan.Setting, question *wire.Statement) (value []byte, shown []string, err error) {
 	s.Post(beginStatement, wire.NoArguments)
 	calls := make([]*backend.Answer, len(locals))
