@@ -25,11 +25,11 @@ const (
 
 // stall tracks how long a client has waited without an answer from any of its sessions.
 type stall struct {
-	// progress is the count of the sessions' answers when the client's wait began. Another count shows that a session
-	// has answered since.
+	// progress is the count of the busy sessions' answers when the client's wait began. Another count shows that a
+	// session has answered since.
 	progress uint64
-	// since is when a poll first saw the sessions' present count of answers, and so when the wait is taken to have
-	// begun. It is zero before the first poll.
+	// since is when the client's wait is taken to have begun: the time of the last poll that found a new answer, or
+	// none outstanding. It is zero from when the client takes a session until the next poll.
 	since time.Time
 	// suspected is when the searches for deadlocks began to find the client, without a break, in a cycle of lock waits
 	// that they could not prove.
@@ -145,7 +145,7 @@ func (w *LockWaits) Clients() (all []deadlock.Client) {
 
 // BreakDeadlock cancels the statement by which the client waits in cycle, a deadlock whose victim it is. described is
 // the client as LockWaits.Clients gave it to the detector. Nothing is cancelled if the client has made progress since,
-// or if the cycle may yet end by itself.
+// or if errorFor lets it keep waiting, as in a cycle that is recent, or unproved for less than Config.LockWait.
 func (c *Client) BreakDeadlock(described deadlock.Client, cycle *deadlock.Cycle) {
 	if progress, _ := c.progress(); progress != described.Progress {
 		return
@@ -162,7 +162,7 @@ func (c *Client) BreakDeadlock(described deadlock.Client, cycle *deadlock.Cycle)
 }
 
 // errorFor returns the error with which the client's wait in cycle is to be cancelled, or nil if the client is to keep
-// waiting.
+// waiting. It may mark the client's DDL or LOCK to be undone and retried, and records how long an unproved cycle lasts.
 func (c *Client) errorFor(cycle *deadlock.Cycle) *pgconn.PgError {
 	switch {
 	case cycle.IsOwn():

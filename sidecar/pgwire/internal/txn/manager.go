@@ -38,21 +38,24 @@ const schemaWait = 7 * time.Second
 type Config struct {
 	// Config has the limits of the pools, such as QueryWait.
 	sqlpool.Config
-	// MaxMessage is the size limit of one message of a client, in bytes.
+	// MaxMessage is the size limit of one message of a client, in bytes. Here it limits one row of a COPY that the
+	// sidecar splits among the shards.
 	MaxMessage int
 	// MaxStatements is how many prepared statements one client may have. It is also for how many of a client's cursors
 	// the sidecar remembers the shard.
 	MaxStatements int
 	// MaxMemory is how many bytes all clients together may use for messages, parse trees, buffered rows and prepared
-	// statements, beyond a small allowance for each client. 0 means no limit.
+	// statements, beyond a small allowance for each client. It must be positive: math.MaxInt stands for no limit.
 	MaxMemory int
 	// ViewTTL is how long the sidecar relies on a shard's answer that the sidecar's topology is still current.
 	ViewTTL time.Duration
 	// WriteTimeout limits each statement and each pause of a writing transaction between the sidecar's last checks and
 	// its COMMIT. The shard aborts a transaction that exceeds it. 0 selects a default of some seconds.
 	WriteTimeout time.Duration
-	// LockWait is how long a statement may wait for a lock before it fails, in two cases: an unfinished two-phase
-	// commit holds the lock, or the wait looks like a deadlock across shards but cannot be proved to be one.
+	// LockWait limits the waits for locks that involve several shards: in a suspected but unproved deadlock, and in the
+	// deferred checks of a commit on several shards. Raised to at least a second, it also limits the waits for
+	// unfinished two-phase commits, those between such commits and consistent readers (barrierLimits), and a
+	// statement's retries under a fixed snapshot.
 	LockWait time.Duration
 	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only READ ONLY
 	// transactions above READ COMMITTED have that promise.
@@ -94,7 +97,8 @@ type Deps struct {
 	Peers Peers
 	// PoisonEarly places write intents, markers that keep a row from being cached, on the rows in guess, which a
 	// transaction is expected to change. That saves the commit a round trip. commit then replaces Rows.CommitSQL. lift
-	// removes the intents, and is called after commit or in its place. PoisonEarly may be nil.
+	// removes the intents, and is called after commit or in its place. DDL uses PoisonEarly too, to suspend the caching
+	// of results. It may be nil.
 	PoisonEarly func(ctx context.Context, shard string, guess *origin.Report) (commit EarlyCommit, lift func())
 	// EndCatalog invalidates all cached results after DDL. It is nil if no results are cached.
 	EndCatalog func(ctx context.Context, r *origin.Report) error
@@ -108,8 +112,8 @@ type Deps struct {
 	AskAll movepause.Ask
 	// FindDeadlocks requests a search for deadlocks across shards. It does not wait for the search.
 	FindDeadlocks func()
-	// Altered is called after a transaction that may have committed DDL, before its client is told. The SQL port then
-	// drops its cached descriptions of statements.
+	// Altered is called after a transaction that may have run DDL, even one that was rolled back, before its client is
+	// told. The SQL port then drops its cached descriptions of statements.
 	Altered func()
 	// Counts has this event loop's counters of transactions, queries, bytes and retries, for the sidecar's statistics.
 	Counts *sqlstats.Counts
@@ -162,7 +166,8 @@ type Manager struct {
 	// shared has the caches that package exec keeps for all statements on several shards, such as their plans and the
 	// shards on which rows were last found.
 	shared exec.Shared
-	// outcomes remembers what servers have answered to logins, SET and SHOW, so that the same needs no session again.
+	// outcomes caches for some seconds what servers have answered to logins, SET and SHOW, so that a repetition needs
+	// no session.
 	outcomes outcomes
 	// ddl has the components with which package ddl validates a migration, announces it to all sidecars, and
 	// invalidates the cache after it.
@@ -172,8 +177,8 @@ type Manager struct {
 	// plain caches what is known of each fast-path write, one that changes a single table and runs no user-defined
 	// code: the checks that it needs, and whether the shards have confirmed that its table allows the fast path.
 	plain plain.Writes
-	// resting knows on which shards no move of rows is open. There a transaction takes one lock that keeps moves from
-	// starting, and need not check for each statement that the shard owns its rows.
+	// resting remembers which shards have said that no move of rows is open on them. There a transaction may take one
+	// lock that keeps moves from starting, and then need not check for each statement that the shard owns its rows.
 	resting *rest.Shards
 	// code tells whether the sidecar's copy of the system catalogs has the present functions of each shard.
 	code codeVersions
@@ -267,9 +272,9 @@ func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current
 // context, and must be called off the event loop.
 func (m *Manager) reloadSchemaInTime(context.Context) error { return m.loadInTime(m.Schemas.Reload) }
 
-// loadInTime runs load on a goroutine, and waits for it at most for schemaWait. It is for a transaction that may hold
-// locks, which a silent shard must not prolong. The load goes on after the time limit, so that one which is only slow
-// serves the next attempt. loadInTime must be called off the event loop.
+// loadInTime runs load, which reads system catalogs, on a goroutine, and fails if that takes longer than schemaWait. It
+// is for a transaction that may hold locks, which a silent shard must not prolong. The load goes on after the time
+// limit, so that one which is only slow serves the next attempt. loadInTime must be called off the event loop.
 func (m *Manager) loadInTime(load func(context.Context) error) error {
 	done := make(chan error, 1)
 	m.deps.Runner.Go(func(ctx context.Context) { done <- load(ctx) })

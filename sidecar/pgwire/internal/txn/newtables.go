@@ -27,7 +27,8 @@ func (tx *Transaction) shardNewTables() error {
 
 // routeNewTables routes st again, this time with the transaction's uncommitted DDL, if the transaction has created and
 // sharded a table. Call it after st was routed by committed, the sidecar's copy of the committed system catalogs. It
-// returns the schema by which st is then routed.
+// returns the schema by which st is then routed. Unless st is DDL, it first shards the new tables that are due for that
+// (shardNewTables).
 func (r *Router) routeNewTables(committed *bind.Schema, st *exec.Statement, params *bind.Params) (*bind.Schema, error) {
 	tx := r.c.tx
 	mayUseTable := r.route.Target != plan.Anywhere || r.route.Unknown

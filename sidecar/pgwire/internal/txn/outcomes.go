@@ -40,15 +40,15 @@ type outcome struct {
 	// after has the settings that the session had after the login, SET or RESET. It is nil for SHOW, which changes
 	// none.
 	after *settings
-	// shown has the values of the statement's result row, if it has one.
+	// shown has the values of the row that SHOW or a SELECT of set_config returns. It is empty for any other statement.
 	shown []string
 
 	// asked is when the server was asked. The cached answer is due for renewal outcomeLife later.
 	asked time.Time
 	// connected is when the session that answered was opened. Its answer reflects the role's defaults of that time.
 	connected time.Time
-	// stamp is the version of the shard's system catalogs that the sidecar knew before it asked. Once that version
-	// changes, the server is asked again.
+	// stamp is the version of the shard's system catalogs, roles and configuration that the sidecar knew before it
+	// asked. Once that version changes, the cached answer is due for renewal.
 	stamp schemas.Stamp
 }
 

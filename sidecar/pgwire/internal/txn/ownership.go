@@ -36,14 +36,16 @@ var (
 	guardPassesStatement = wire.Own(origin.GuardPassesSQL)
 )
 
-// Check sends, ahead of a statement that runs where p says, the check that the shard owns the statement's keys. If the
-// check fails, the server skips the statement, which would find an old row or none. The trigger that refuses rows of
-// other shards cannot do that, since it sees only rows that are changed.
+// Check sends, ahead of a statement that runs where p says, the check that the shard owns the statement's keys, unless
+// a lock keeps rows from leaving the shard. It also records that the transaction relies on those keys. If the check
+// fails, the server skips the statement, which would find an old row or none. The trigger that refuses rows of other
+// shards cannot do that, since it sees only rows that are changed.
 func (s *Session) Check(p exec.Placement) { s.check(p) }
 
 // check sends the check that the session's shard owns the keys in p, records that the transaction relies on those keys,
-// and counts the statement in the statistics of load. fenced is true if no check was needed, since the transaction has
-// a lock that keeps all rows from leaving the shard (package rest).
+// and counts the statement in the statistics of load. Where it can, it takes a lock that keeps all rows from leaving
+// the shard (package rest) in place of the check, and fenced is then true. For unsharded tables it checks only that the
+// sidecar's topology is current, and only if the shard has not confirmed that within ViewTTL.
 func (s *Session) check(p exec.Placement) (fenced bool) {
 	m := s.m
 	t := m.topology()
@@ -77,8 +79,8 @@ func (s *Session) check(p exec.Placement) (fenced bool) {
 	return fenced
 }
 
-// noteCheck records that the batch has just had a shard check that it owns a statement's rows. Only the time of the
-// oldest such check is kept, so that the check can be repeated if the statement takes long.
+// noteCheck records that the batch has just sent the check that a shard owns a statement's rows, or relied on the lock
+// that replaces it. Only the time of the oldest check is kept, so that it can be repeated if the statement takes long.
 func (b *Batch) noteCheck() {
 	if b.oldestCheckSent.IsZero() {
 		b.oldestCheckSent = b.c.m.now()
@@ -86,7 +88,7 @@ func (b *Batch) noteCheck() {
 }
 
 // Claim records that the transaction relies on the session's shard to own key, so that this is checked again before the
-// commit.
+// commit. The session then no longer takes the lock that keeps rows from leaving the shard, unless it has it already.
 func (s *Session) Claim(key bind.Key) {
 	s.rest.Decline()
 	if !s.claims.Many {
@@ -95,7 +97,8 @@ func (s *Session) Claim(key bind.Key) {
 }
 
 // ClaimUnknown records that the transaction relies on the session's shard to own keys that the sidecar cannot name. Any
-// move of rows away from the shard then fails the transaction.
+// move of rows away from the shard then fails the transaction. The session no longer takes the lock that prevents such
+// moves, unless it has it already.
 func (s *Session) ClaimUnknown() {
 	s.rest.Decline()
 	s.claims.Many = true
@@ -125,7 +128,8 @@ func keysArguments(keys []bind.Key) []byte {
 }
 
 // sendRecheck sends the checks that the shard still owns all keys that the transaction relies on there. It does not
-// wait, and sends nothing if the session holds the lock that keeps all rows from leaving the shard (package rest).
+// wait, and sends nothing if the session holds the lock that keeps all rows from leaving the shard (package rest). If
+// the keys are too many or unknown, it fails the session when the topology shows that rows may have left the shard.
 func (s *Session) sendRecheck() {
 	claims := &s.claims
 	if claims.Many && claims.Lost(s.m.topology(), s.Shard()) {
@@ -215,8 +219,8 @@ func (tx *Transaction) confirmChanges() error {
 	return nil
 }
 
-// lostClaims reports whether the transaction has changed or locked rows in s, and topology t gives some of the keys
-// that it relies on there to another shard.
+// lostClaims reports whether the transaction may have changed or locked rows in s, and topology t may have given some
+// of the keys that it relies on there to another shard, or rows to a shard that lacks a table lock which it needs.
 func (s *Session) lostClaims(t *topology.Topology) bool {
 	return s.effects.Has(bind.Writes|bind.Locks) && s.claims.Lost(t, s.Shard())
 }

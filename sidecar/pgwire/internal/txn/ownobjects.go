@@ -52,7 +52,7 @@ func (tx *Transaction) mayHaveOwnRelations() bool {
 }
 
 // OwnLargeObjects returns the set of the OIDs of ringside's own large objects, in decimal. It queries the home shard
-// within the transaction.
+// within the transaction, or the shard that the client has named.
 func (tx *Transaction) OwnLargeObjects() (oids map[string]bool, err error) {
 	rows, err := tx.fetchAtHome(ownLargeObjectsStatement)
 	if err != nil {
@@ -66,7 +66,8 @@ func (tx *Transaction) OwnLargeObjects() (oids map[string]bool, err error) {
 }
 
 // fetchAtHome runs question with the parameters values in the transaction's session on the home shard, and returns its
-// rows. It sends no Sync, which would end an implicit transaction.
+// rows. If the client has named a shard, it uses that one instead. The session becomes the current one. fetchAtHome
+// sends no Sync, which would end an implicit transaction.
 func (tx *Transaction) fetchAtHome(question *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	s, err := tx.attachFor(plan.Home)
 	if err != nil {
@@ -94,5 +95,5 @@ func (h *dumpHeader) note(settings []string) {
 }
 
 // IsRestoringDump reports whether the client seems to be restoring a dump, because it has made the settings with which
-// pg_dump's output begins.
+// pg_dump's output begins. DISCARD ALL makes the sidecar forget that.
 func (c *Client) IsRestoringDump() bool { return c.dump.functionBodies && c.dump.xmlOption }

@@ -32,7 +32,8 @@ func (r *Router) isKnown(st *exec.Statement) bool {
 
 // notePlain records in the transaction whether st, which s is about to run, is a read, a fast-path write (one that
 // changes one table and reaches no code of a user), or neither. It returns the description of a fast-path write, and
-// otherwise nil. Call it once the router has added what the statement's functions and triggers may do.
+// otherwise nil. It also updates tx.usesSequence and tx.likelyTokens. Call it once the router has added what the
+// statement's functions and triggers may do.
 func (r *Router) notePlain(s *Session, st *exec.Statement) *plain.Write {
 	tx := r.c.tx
 	route := &r.route
@@ -76,9 +77,10 @@ func (r *Router) mayWritePlainly(s *Session, st *exec.Statement) bool {
 	return s.Server.HasPlainWrites && !namesShard && !namesKey
 }
 
-// checkOrSkip sends s the check that its shard owns the keys in p. If w is not nil, the statement is a fast-path write
-// of one table, and checkOrSkip also turns off those of ringside's triggers whose work the sidecar has done. If the
-// transaction has since run a statement that needs the triggers, it turns them on again.
+// checkOrSkip sends s the check that its shard owns the keys in p, or takes the lock that replaces it (Session.check).
+// If w is not nil, the statement is a fast-path write of one table, and checkOrSkip may also turn off those of
+// ringside's triggers whose work the sidecar does. It turns the triggers on again if the transaction has left the fast
+// path, or if the statement runs on several shards.
 func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 	tx := r.c.tx
 	fenced := s.check(p)
@@ -109,7 +111,7 @@ func (r *Router) checkOrSkip(s *Session, w *plain.Write, p exec.Placement) {
 }
 
 // isOneWrite reports whether the present statement, a write of one table that reaches no code of a user, is the
-// transaction's only write and ends it, outside any transaction block of the client.
+// transaction's only query and ends it, outside any transaction block of the client.
 func (tx *Transaction) isOneWrite() bool {
 	b := tx.c.batch
 	isLast := !tx.explicit && !b.MultiStatement && (b.Synced || tx.c.front.EndsBatch())
@@ -128,10 +130,10 @@ func (tx *Transaction) endPlainWrite() {
 	}
 }
 
-// leavesSessionsClean reports whether the next client can use the transaction's sessions without a reset. That is so if
-// the transaction has used no sequence, no setting or lock that outlasts it, and no code of a user. For reads, the
-// sidecar goes by its copy of the system catalogs. Writes qualify only if they have committed on the fast path (package
-// plain), where the shard confirms that they reach no code of a user.
+// leavesSessionsClean reports whether a transaction with effects has nonetheless left nothing in its sessions that
+// calls for a reset. That is so if it has only made local settings and read, unless it may have run a user's code under
+// a changed search path. It is also so if it has used no sequence and no lasting setting or lock, and has committed on
+// the fast path (package plain), where the shard confirms that its writes reach no code of a user.
 func (tx *Transaction) leavesSessionsClean() bool {
 	if tx.effects == bind.LocalSettings {
 		return !tx.impure || !tx.settings.pathChanged
@@ -154,12 +156,13 @@ func (c commitSession) MayStop() bool {
 }
 
 // SendTriggersOn sends the statement that turns on again those of ringside's triggers that a simple write of one table
-// (a fast-path write) has turned off.
+// (a fast-path write) has turned off. It sends nothing if none are off.
 func (c commitSession) SendTriggersOn() {
 	c.s.plain.End()
 	c.s.plain.SendDue(c.s.Backend)
 }
 
-// NoteStopped records that a check before COMMIT has failed, so that the transaction commits by the ordinary, slower
-// path. If the check was whether writes of a table may skip ringside's triggers, they do not skip them for a while.
+// NoteStopped learns from a check that has failed before COMMIT. If the check was whether writes of a table may skip
+// ringside's triggers, later writes of that table do not skip them for a while. Call it before the commit goes on by
+// the ordinary, slower path.
 func (c commitSession) NoteStopped() { c.s.client.tx.plain.Stopped(c.s.Fault().At, c.s.m.now()) }

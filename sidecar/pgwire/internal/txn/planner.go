@@ -61,6 +61,7 @@ func (p *planner) analyze(ctx context.Context, scanned *syntax.Scanned) *plan.St
 
 // Analyze scans and plans the first statement of sql into st, and returns the text after it. st.Plan is nil if the
 // statement is empty. st points into sql and into the router's scanner, so it is valid only until the next call.
+// Analyze waits for the parser unless the plan is cached, and reserves memory for a long text.
 func (r *Router) Analyze(sql []byte, st *exec.Statement) (rest []byte, err error) {
 	failpoint.At(failpoint.SQLPlanning)
 	*st = exec.Statement{Scanned: st.Scanned}

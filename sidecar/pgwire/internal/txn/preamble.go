@@ -23,8 +23,9 @@ var firstApplyingStatement = wire.Own(pgcatalog.FirstApplyingSQL)
 // statement that cannot run correctly, records what the statement may do, and sends the statements that must precede
 // it. The caller sends st itself next, unless there is an error.
 //
-// arguments are the encoded parameters of the statement's Bind. last is true if the client fetches all rows at once
-// and the statement ends its batch.
+// arguments are the encoded parameters of the statement's Bind. last is true if the statement is known to run to its
+// end at once, as one of a Query does, or one whose only Execute is followed by Sync. Callers work that out only for a
+// CALL, a DO or a statement on several shards.
 func (r *Router) SendPreamble(s *Session, st *exec.Statement, p exec.Placement, arguments []byte, last bool) error {
 	pre := preamble{router: r, tx: r.c.tx, session: s, statement: st, placement: p, arguments: arguments, last: last}
 	// The batch gives up the settings first, so that they cannot pass to the next statement if this one is refused.
@@ -55,9 +56,11 @@ type preamble struct {
 	placement exec.Placement
 	// arguments are the encoded parameters of the statement's Bind.
 	arguments []byte
-	// last is true if the client fetches all rows at once and the statement ends its batch.
+	// last is true if the statement is known to run to its end at once: it is part of a Query, or its only Execute is
+	// followed by Sync. It is false unless the statement is a CALL, a DO or one on several shards.
 	last bool
-	// locals are the settings that the statement gives its transaction. They are nil unless their values are certain.
+	// locals are the settings that the statement makes until its transaction ends, as SET LOCAL does. They are nil
+	// unless their values are certain.
 	locals []plan.Setting
 	// audit describes the queries before and after the statement by which the shard finds out what its functions and
 	// triggers have done, such as run DDL or use a table whose rows are on other shards. It is nil if none are needed.
@@ -90,7 +93,8 @@ func (pre *preamble) refuse() error {
 }
 
 // validateCode returns an error if the functions and triggers that the statement may run cannot work on its shards. It
-// may change the ownership check, and decides whether the shard must report what that code has done.
+// adds what that code may do to the route, may change the ownership check, and sets pre.audit if the shard must report
+// what the code has done.
 func (pre *preamble) validateCode() (err error) {
 	r, tx := pre.router, pre.tx
 	// The transaction's own DDL may have changed that code or the policies, so the route gets those changes first.
@@ -143,8 +147,8 @@ func (pre *preamble) record() {
 	pre.recordSessionState()
 }
 
-// recordLock notes that the statement takes a lock which it needs on every shard with rows. The transaction then fails
-// if a further shard gets rows, since that shard lacks the lock.
+// recordLock notes whether the statement takes a lock which it needs on every shard with rows. If it does, the
+// transaction fails once a further shard gets rows, since that shard lacks the lock.
 func (pre *preamble) recordLock() {
 	locksParent := pre.router.route.ParentLock.Table != ""
 	locksOutWriters := pre.placement.Method == plan.Lock && pre.statement.Plan.BlocksWriters
@@ -155,7 +159,7 @@ func (pre *preamble) recordLock() {
 }
 
 // recordPinning makes the transaction keep its sessions until it ends, if the statement does what a restart on another
-// shard would lose, such as a write or a lock.
+// shard would lose, such as a write, a lock, or a read of a table in a transaction block, or if it spans shards.
 func (pre *preamble) recordPinning() {
 	tx := pre.tx
 	keepsViewOfShard := (tx.explicit || tx.snapshot.takenUnder != nil) && pre.placement.Shard != ""
@@ -198,7 +202,7 @@ func (pre *preamble) recordCode() {
 }
 
 // recordSessionState notes what the statement may leave in its session: a session lock, a cursor, or a statement that
-// PREPARE has made.
+// PREPARE has made. If it may leave state that a rollback does not undo, the batch can no longer be retried.
 func (pre *preamble) recordSessionState() {
 	c, effects := pre.tx.c, pre.effects()
 	if effects.Has(bind.SessionState) {
@@ -292,8 +296,9 @@ func (pre *preamble) refuseLate() error {
 	return nil
 }
 
-// sendOwnershipCheck has the shard confirm that it owns the statement's rows. It skips a LOCK above READ COMMITTED,
-// where the check would take the snapshot too early. The statements that use the table have checks of their own.
+// sendOwnershipCheck has the shard confirm that it owns the statement's rows, and turns ringside's triggers off or on
+// as the fast path for writes requires (Router.checkOrSkip). It does nothing for a LOCK that blocks writers above READ
+// COMMITTED, where the check would take the snapshot too early. Later statements have checks of their own.
 func (pre *preamble) sendOwnershipCheck() {
 	if !pre.tx.locksBeforeSnapshot(pre.statement.Plan) {
 		pre.router.checkOrSkip(pre.session, pre.fastWrite, pre.placement)
@@ -310,7 +315,7 @@ func (s *Session) BeforeExecute(st *exec.Statement) {
 
 // SendPostamble sends what must follow st in its session. If st may have released advisory locks, it retakes the one by
 // which the session counts against the limit of connections. Where needed, it also asks the shard what the server-side
-// code of st has done, and may then wait for the server and refuse st.
+// code of st has done. It may then wait for the server, refuse st, or repeat that code's DDL on the other shards.
 func (s *Session) SendPostamble(st *exec.Statement) error {
 	if st.Plan.Effects.Has(bind.Unlocks) {
 		s.Post(retakeSlotStatement, wire.BinaryArguments(s.slot(), s.mark()))

@@ -21,7 +21,7 @@ var (
 	mayLeadToCommit = regexp.MustCompile(`(?i)commit|rollback|\bcall\b`)
 )
 
-// allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code commits,
+// allowCommits lets st, a CALL or DO that is its whole batch, run without a transaction block if its code may commit,
 // which it asks the server of s. It then records that st may commit DDL or send notifications, since the sidecar cannot
 // inspect those commits. It does nothing on a cluster with several shards, or inside a transaction.
 func (r *Router) allowCommits(s *Session, st *exec.Statement) error {
@@ -52,10 +52,10 @@ func (r *Router) mayCommit(st *exec.Statement) bool {
 	return len(r.route.Missing) > 0 || r.c.tx.schema.MayCommit()
 }
 
-// BeforeStatement prepares the session for a client's CALL or DO whose code commits, and does nothing for any other
+// BeforeStatement prepares the session for a client's CALL or DO whose code may commit, and does nothing for any other
 // statement. It ends the implicit transaction of the statements that the sidecar has sent ahead, since PostgreSQL 18
-// and later would take that for a transaction block, in which code cannot commit. Call it just before sending a
-// client's Query or Bind.
+// and later would take that for a transaction block, in which code cannot commit. It also reads the definitions of the
+// cached tables, which the code may change, and rules out a retry. Call it just before sending a Query or Bind.
 func (s *Session) BeforeStatement() error {
 	tx := s.client.tx
 	if !tx.ownCommits {

@@ -33,7 +33,8 @@ type Peer struct {
 
 // Peers reaches the SQL clients of all sidecars. Its methods block, and must be called off the event loop.
 type Peers interface {
-	// Find returns the client that has the process id, or nil if no sidecar has one.
+	// Find returns the client that has the process id, or nil if no sidecar has one. It fails if two sidecars have one,
+	// or if none is found and a sidecar has not answered.
 	Find(ctx context.Context, id uint32) (*Peer, error)
 	// Signal cancels the statement of client p, or with terminate disconnects p. It reports false if the client has
 	// left.
@@ -57,7 +58,8 @@ var (
 
 // WithProcessIDs serves pg_backend_pid, pg_cancel_backend and pg_terminate_backend for the sidecar's own process ids.
 // It delivers any signal itself, and returns a rewritten statement that gives the client the result. b is the Bind of
-// st, or nil for a Query. Any other statement is returned as it is.
+// st, or nil for a Query. It refuses a statement that does more than signal one client. Any other statement is returned
+// as it is, except that one which signals the processes of another database is bound to the home shard.
 func (r *Router) WithProcessIDs(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	c := r.c
 	params := &NoParams
@@ -123,8 +125,8 @@ func (r *Router) onHomeUnlessOwn(st *exec.Statement, database []byte) (*exec.Sta
 	return named, nil
 }
 
-// askBool runs question, a query with one boolean value, in the transaction ahead of st, and returns that value. It
-// runs on shard, or on any shard if that is empty.
+// askBool runs question, a query with one boolean result, with the parameters values in the transaction ahead of st,
+// and returns that result. It runs on shard, or on any shard if that is empty. That session becomes the current one.
 func (r *Router) askBool(st *exec.Statement, shard string, question *wire.Statement, values ...[]byte) (bool, error) {
 	tx := r.c.tx
 	if err := tx.shareSnapshot(st.Plan, exec.Placement{Shard: shard}); err != nil {
@@ -145,8 +147,9 @@ func (r *Router) askBool(st *exec.Statement, shard string, question *wire.Statem
 	return wire.IsTrue(answer.Rows[0][0]), nil
 }
 
-// signal cancels or disconnects the client that call names, if the server grants the privilege. It returns st rewritten
-// to give the call's result. The signal is thus sent at Bind, which drivers send together with Execute.
+// signal cancels the statement of the client that call names, or disconnects that client. It fails if the server denies
+// the privilege, and warns if there is no such client. It returns st rewritten to give the call's result. The signal is
+// thus sent at Bind, which drivers send together with Execute, and the batch cannot be retried afterwards.
 func (r *Router) signal(st *exec.Statement, call plan.SignalCall) (*exec.Statement, error) {
 	c := r.c
 	peers := c.m.deps.Peers

@@ -18,10 +18,11 @@ type readback struct {
 	// session is the session that was asked what settings and state the transaction has left in it, or nil if none was
 	// asked.
 	session *Session
-	// settings is the answer that has the session's settings, or nil if they were not asked for.
+	// settings is the answer that has the session's settings, or just the one named in onlySetting. It is nil if they
+	// were not asked for, or must be asked for again.
 	settings *backend.Answer
 	// dialect is the answer that has the session's search path, the role and the default modes of transactions, or nil
-	// if they were not asked for.
+	// if they were not asked for, or must be asked for again.
 	dialect *backend.Answer
 	// state is the answer that tells of state which ties the client to the session, such as temporary tables. It is nil
 	// if that was not asked for.
@@ -32,8 +33,9 @@ type readback struct {
 	// onlySetting is the name of the one setting whose value the session was asked for after the transaction. It is
 	// empty if the session was asked for all settings, or for none.
 	onlySetting string
-	// afterEnd is true if the queries about the session's settings and state were sent after the transaction had ended.
-	// Its changes of settings may then be committed, even if the session is lost before it answers.
+	// afterEnd is true if the transaction is known to have ended before the server got to the queries about the
+	// session's settings and state. Its changes of settings may then be committed, even if the session is lost before
+	// it answers.
 	afterEnd bool
 }
 
@@ -88,7 +90,8 @@ func (tx *Transaction) sendReadbackOf(s *Session, name string) {
 }
 
 // sendRestOfReadback asks s for its search path, for state such as temporary tables, and for the version of the shard's
-// functions. It sends each query only if what the transaction may have done calls for it.
+// functions. It sends each query only if what the transaction may have done calls for it, and does not wait. If the
+// transaction may have left state, s counts as kept by the client until the answer says otherwise.
 func (tx *Transaction) sendRestOfReadback(s *Session) {
 	effects := tx.effectsToReadBack(s)
 	if effects.Has(maySet) && (tx.settings.pathChanged || tx.settings.modesChanged) {
@@ -106,7 +109,8 @@ func (tx *Transaction) sendRestOfReadback(s *Session) {
 
 // completeReadback asks s what settings and state the ended transaction has left there, and waits, unless the answers
 // have already arrived. Some queries may have been skipped because the transaction's functions seemed to leave nothing.
-// If those functions may have been redefined since, it asks again, and skips none for that reason.
+// If those functions may have been redefined since, it asks again, and skips none for that reason. Otherwise it removes
+// bind.Opaque (unknown code) from the transaction's effects.
 func (tx *Transaction) completeReadback(s *Session) {
 	if !tx.readback.answers(s, cmp.Or(tx.readback.settings, tx.readback.state, tx.readback.functions)) {
 		tx.runReadback(s)

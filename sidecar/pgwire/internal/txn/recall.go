@@ -16,8 +16,8 @@ import (
 const maxOutcomeKey = 4 << 10
 
 // MayRecall reports whether Recall may answer the client's next SET or SHOW from cached answers. That requires that the
-// client holds no session, and that its transaction has done nothing yet, so that its recorded settings are all that a
-// session would have.
+// client holds no session, and that its transaction has no effects yet, has not failed and names no shard or key. The
+// client's recorded settings are then all that a session would have.
 func (c *Client) MayRecall() bool {
 	if len(c.held) > 0 {
 		return false
@@ -33,7 +33,7 @@ func (c *Client) MayRecall() bool {
 // Recall answers SET, RESET and SHOW statements from a server's cached answers, and applies them to the client's
 // recorded settings. It asks a pooled session only for answers that are not cached. shown has the values of each
 // statement's result row. It is nil, and nothing is changed, if the statements must run in the transaction's own
-// session.
+// session. params are the parameters of their Bind, if they have one.
 //
 // Call it only if MayRecall is true. Each statement must only set or show settings of the session (its Plan.Session is
 // not nil), and have a text that means the same under any settings. Unless the statements are SHOW, they must end their
@@ -109,8 +109,8 @@ func (tx *Transaction) undoRecalled() {
 }
 
 // outcomeOfStep returns a server's answer to step, a SET, RESET or SHOW, under the settings before. It uses a cached
-// answer, or else tries the step in a pooled session and remembers the result. It returns nil if the client must get
-// the answer from its own session, as for an error.
+// answer, or else waits for a pooled session, tries the step there, and caches the result if other clients may use it.
+// It returns nil if the client must get the answer from its own session, as for an error.
 func (c *Client) outcomeOfStep(step settingStep, before *settings) (*outcome, error) {
 	shard := c.loginShard()
 	key := outcomeKey{user: c.User, shard: shard, before: before.sql, statement: step.key()}

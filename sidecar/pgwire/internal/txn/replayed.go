@@ -46,8 +46,8 @@ type step struct {
 // size estimates the memory of the recorded statement and its arguments, in bytes.
 func (s step) size() int { return 256 + len(s.statement.SQL) + len(s.arguments) }
 
-// add appends a copy of st and its Bind arguments. It reports false, and marks the list as overflowed, if there is no
-// room.
+// add appends a copy of st and of arguments, the encoded parameters of its Bind. It reports false, and marks the list
+// as overflowed, if there is no room.
 func (p *replayedStatements) add(st *exec.Statement, arguments []byte) bool {
 	if p.size += (step{statement: &st.Statement, arguments: arguments}).size(); p.size > maxReplayedBytes {
 		p.overflowed = true

@@ -17,8 +17,8 @@ import (
 // ReplicaQuery routes a cacheable SELECT, and returns all that a replica needs to run it for this client: the shard,
 // the settings and the checks that the replica has the rows. The client must be allowed to use the result cache.
 //
-// ReplicaQuery does not wait, and leaves the transaction as it is. The error is a *replicas.Refusal, which says why a
-// primary must run the statement.
+// ReplicaQuery does not wait, and leaves the transaction as it is, but may overwrite the result of Route. The error is
+// a *replicas.Refusal, which says why a primary must run the statement.
 func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replicas.Query, error) {
 	c := r.c
 	t := c.m.topology()

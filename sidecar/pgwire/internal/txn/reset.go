@@ -57,7 +57,8 @@ func resetRestSQL(s *Session) string {
 func (s *Session) has(wanted *settings) bool { return cmp.Or(s.settings, noSettings).sql == wanted.sql }
 
 // configure gives the session the wanted settings, and removes what another client may have left in it. It waits for
-// the result, since the client's statement must not run if that fails.
+// the result, since the client's statement must not run if that fails. It sends nothing if the session needs no reset,
+// or has settings whose names are unknown, which a reset would lose.
 func (s *Session) configure(wanted *settings) error {
 	if s.Lost() != nil {
 		return s.Lost()
@@ -87,8 +88,8 @@ func (s *Session) configure(wanted *settings) error {
 }
 
 // sendReset sends the statements that give the session the wanted settings and remove what another client may have
-// left, and does not wait for the result. It reports false, and sends nothing, if the caller must use configure
-// instead.
+// left, and does not wait for the result. It reports false, and sends nothing, if no reset is needed or one must be
+// waited for. The caller then calls configure.
 //
 // No Sync follows the reset, so the server skips the client's statement if the reset fails. The reset is a transaction
 // of its own, so it stays in force if that statement fails.

@@ -39,9 +39,9 @@ func (tx *Transaction) learnRest(p exec.Placement) error {
 	return nil
 }
 
-// expectsRest reports whether the sidecar is waiting for shard's answer to the question whether it is at rest, that is,
-// takes part in no move of rows. If all is true, it reports whether the sidecar waits for that answer from any shard.
-// It also sends the question to each of those shards whose last answer is too old.
+// expectsRest reports whether shard has just been asked if it is at rest, that is, takes part in no move of rows, so
+// that its answer is still worth waiting for. If all is true, it reports whether that is so for any shard. It also
+// sends the question to each of those shards that is not known to be at rest and has not been asked lately.
 func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 	t := m.topology()
 	for i := range t.Shards {
@@ -54,7 +54,7 @@ func (m *Manager) expectsRest(shard string, all bool) (expects bool) {
 
 // Fence takes, if it can, the lock that keeps rows from leaving the shard until the transaction ends. It reports
 // whether the next statement can rely on the shard to own all that t gives it, and so needs no check of that. Call it
-// before each such statement, since it also counts them.
+// before each statement that would need that check. A true result is counted in the statistic FencedStatements.
 func (s *Session) Fence(t *topology.Topology) bool {
 	fenced := s.takeFence(t)
 	if fenced {
@@ -65,7 +65,7 @@ func (s *Session) Fence(t *topology.Topology) bool {
 
 // TakeFence takes, if it can, the lock that keeps rows from leaving the shard until the transaction ends. Call it
 // before a statement sets a savepoint or relies on the shard to own a key, after which the session would decline the
-// lock.
+// lock. t is the topology by which the statement was placed.
 func (s *Session) TakeFence(t *topology.Topology) { s.takeFence(t) }
 
 // takeFence takes the lock that keeps rows from leaving the shard, unless the transaction has it or must do without. It

@@ -14,7 +14,8 @@ import (
 func (c *Client) Role() string { return c.User }
 
 // SplitSettings returns the settings of the client's session in two parts. builtIn is a text that is equal for equal
-// values of PostgreSQL's own settings. custom has the application's settings, sorted by name.
+// values of PostgreSQL's own settings, application_name aside. custom has the application's settings, sorted by name.
+// Neither has what a session has changed in the open transaction.
 func (c *Client) SplitSettings() (builtIn string, custom []plan.Setting) {
 	return c.settings.builtIn, c.settings.custom
 }
@@ -53,16 +54,19 @@ func (c *Client) HasSessionBefore(t time.Time) bool {
 	return slices.ContainsFunc(c.held, func(s *Session) bool { return s.Connected.Before(t) })
 }
 
-// Sessions returns all sessions of the transaction.
+// Sessions returns a new slice with the transaction's sessions, the current one first. It leaves out those that only
+// hold the transaction's snapshot.
 func (tx *Transaction) Sessions() []*Session { return tx.sessions() }
 
 // MayAsk reports whether the client holds no session, so that AskHome may run a query of the sidecar's own for it.
 func (c *Client) MayAsk() bool { return len(c.held) == 0 }
 
 // AskHome runs question, a query of the sidecar's own, on the home shard and returns its single value. The query runs
-// under the client's role and settings, and then under locals. The client must hold no session.
+// in a pooled session, outside the client's transaction, under the client's role and settings with the local settings
+// locals on top. The client must hold no session.
 //
-// shown has what set_config returns for each of locals. It is nil if those change a parameter that a server reports.
+// shown has what set_config returns for each of locals, or "" for one that SET makes. It is nil if there are no locals,
+// or if they change is_superuser, which a server would report to the client.
 func (c *Client) AskHome(question *wire.Statement, locals []plan.Setting) (value []byte, shown []string, err error) {
 	s, err := c.acquireWith(c.m.topology().Home(), c.settings, acquireOptions{shared: true})
 	if err != nil {

@@ -38,7 +38,7 @@ type Router struct {
 	// route says where the most recently located statement must run, and what it may do.
 	route plan.Route
 	// lag describes the committed DDL that the sidecar's copy of the system catalogs still lacked when the last
-	// statement was routed.
+	// statement was routed. It is nil if there was none.
 	lag *bind.Lag
 	// scratch is a reusable buffer for the encoded arguments of the query that checks that a shard owns a key.
 	scratch []byte
@@ -47,13 +47,14 @@ type Router struct {
 // Shrink resets the router, except for its client, to free the buffers that a large statement has left in it.
 func (r *Router) Shrink() { *r = Router{c: r.c} }
 
-// Route returns which rows the statement needs, and what it may do, for the last call of Locate or Choose. The next
-// call overwrites the result.
+// Route returns which rows the statement routed last needs, and what it may do. SendPreamble adds to the result, and
+// the next routing, as by Locate, Choose or ReplicaQuery, overwrites it.
 func (r *Router) Route() *plan.Route { return &r.route }
 
 // Locate returns the shard that a statement needs under the present topology, and the check that this shard owns its
-// rows. It may wait for the system catalogs to load, or for a migration. It takes a session only to read a changed
-// search path.
+// rows. It starts a transaction if there is none, and records the statement there for migrations to see. It may wait
+// for the system catalogs to load, or for a migration. It uses a session only in rare cases, as to read a changed
+// search path, or after the transaction's own DDL.
 func (r *Router) Locate(st *exec.Statement, params *bind.Params) (exec.Placement, error) {
 	c := r.c
 	m := c.m
@@ -154,7 +155,9 @@ func (r *Router) place(t *topology.Topology, schema *bind.Schema, st *exec.State
 }
 
 // Choose finds the shard for a statement, and makes the transaction's session there the current one. It returns that
-// session, and the shard with the check that it owns the statement's rows. It may wait for a session.
+// session, and the shard with the check that it owns the statement's rows. For a statement on several shards, that is
+// usually the home shard's session. Choose may wait for a session, for the system catalogs or for a move of rows, and
+// above READ COMMITTED may take the transaction's snapshot on all shards.
 func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec.Placement, error) {
 	tx := r.c.Transaction()
 	if err := tx.Usable(); err != nil {
@@ -207,7 +210,7 @@ func (r *Router) Choose(st *exec.Statement, params *bind.Params) (*Session, exec
 
 // ChooseToParse returns a session that can parse a statement whose parameter values are not known yet. That is not
 // always the transaction's present session, since temporary tables and those of CREATE TABLE AS exist on one shard
-// only. hasPortal is true if the client's unnamed portal is in the present session.
+// only. The session becomes the current one. hasPortal is true if the client's unnamed portal is in the present one.
 func (r *Router) ChooseToParse(st *exec.Statement, hasPortal bool) (*Session, error) {
 	t := r.c.m.topology()
 	tx := r.c.Transaction()
@@ -273,7 +276,7 @@ func (r *Router) ChooseForFunctionCall() (*Session, error) {
 
 // invalidOr chooses the error for a statement that routing has refused with err. If the home shard finds the statement
 // invalid anyway, invalidOr returns the shard's error, and otherwise err. A client that prepares the statement gets the
-// shard's error too, before any routing.
+// shard's error too, before any routing. The shard is asked only if st is a query and err says "not supported" (0A000).
 func (r *Router) invalidOr(st *exec.Statement, err error) error {
 	// An error that names a routine comes from a server, and belongs to an earlier statement of the pipeline.
 	if e := sqlerr.ForClient(err); e.Code != sqlerr.NotSupported || e.Routine != "" || !st.Is(plan.Query) {
@@ -300,7 +303,8 @@ func (r *Router) behind(name string) bool {
 }
 
 // catchUp waits until the sidecar's topology is as new as the one that the named shard has reported, in which a table
-// that the sidecar takes for unsharded may be sharded. It returns a conflict error after the time query_wait.
+// that the sidecar takes for unsharded may be sharded. It first has the sidecar read ringside's catalog again. After
+// the time query_wait it returns a conflict error, for which the batch is not retried.
 func (r *Router) catchUp(name string) error {
 	m := r.c.m
 	m.deps.Suspect()

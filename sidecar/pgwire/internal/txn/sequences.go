@@ -16,7 +16,8 @@ import (
 // right.
 
 // WithLastValues rewrites a statement so that its calls of currval and lastval give what a single server would. b is
-// the statement's Bind, or nil for a Query. A statement that needs no change is returned as it is.
+// the statement's Bind, or nil for a Query. A statement that needs no change is returned as it is. For one with such
+// calls, it may make the home shard's session the current one, wait for the values, and rule out a retry of the batch.
 func (r *Router) WithLastValues(st *exec.Statement, b *wire.Binding) (*exec.Statement, error) {
 	c := r.c
 	text := st.Scanned.Text
@@ -84,8 +85,9 @@ func (r *Router) sequencesUsedBy(st *exec.Statement) *bind.Draws {
 }
 
 // followSequences records which sequences st may advance in s, so that currval and lastval stay right. Call it before
-// sending st. It fails if the statement's use of sequences cannot be supported. portal is true if st is bound to a
-// portal that other statements may interrupt.
+// sending st. It fails if the statement's use of sequences cannot be supported, or if the home shard's sequences are
+// not safe to use, which it may wait to learn. portal is true unless st is known to run without other statements
+// interrupting it.
 func (r *Router) followSequences(s *Session, st *exec.Statement, p exec.Placement, portal bool) error {
 	tx := r.c.tx
 	if !s.sequences.Checked() && st.Plan.MayCallNextval(tx.schema) {
@@ -190,9 +192,10 @@ func (d idAllocator) allocateInSession(r ids.Request, values []int64) ([]int64, 
 	return d.tx.c.sequences.AllocateIn(&home.sequences, r, values)
 }
 
-// Check waits until the home shard's sequences are safe to use, since they must first be raised if the server may have
-// lost values, as in a recovery or a failover. Call it before a statement that may call nextval in the session. It does
-// nothing unless the session is on the home shard of a cluster with several shards.
+// Check returns an error unless the home shard's sequences are safe to use. They must first be raised if the server may
+// have lost values, as in a failover. Until its first success for a session, it may wait up to query_wait. Call it
+// before a statement that may call nextval in the session. It does nothing unless the session is on the home shard of a
+// cluster with several shards.
 func (d idAllocator) Check(session exec.Session) error {
 	s := session.(*Session)
 	if len(d.tx.m.topology().Shards) == 1 || !s.onHome() {
@@ -201,8 +204,8 @@ func (d idAllocator) Check(session exec.Session) error {
 	return d.tx.c.sequences.Check(&s.sequences)
 }
 
-// Close closes the session's connection. If the session is in the pool, the sidecar first reads the values of currval
-// and lastval that its last client has left there.
+// Close closes the session's connection, and cancels any running statement. It does not wait. If the session has no
+// client, and has values of currval and lastval that its last client may need, it closes only once those are read.
 func (s *Session) Close() {
 	if s.client != nil || s.relay != nil || !s.collectValues(s.Backend.Close) {
 		s.Backend.Close()
@@ -210,8 +213,8 @@ func (s *Session) Close() {
 }
 
 // collectValues starts to read the values of currval and lastval from a session without a client, and calls done
-// afterwards. It reports false, and does not call done, if there is nothing to read. The values stay in the session, so
-// even their own client needs a reset before it uses the session again.
+// afterwards. It reports false, and does not call done, if there is nothing to read or the session is not idle. The
+// values stay in the session, so it marks the session for a reset, even before their own client uses it again.
 func (s *Session) collectValues(done func()) bool {
 	collects := s.sequences.Collect(done)
 	s.needsFullReset = s.needsFullReset || collects

@@ -45,17 +45,17 @@ type Session struct {
 	// relay receives the session's notifications and other asynchronous messages while the session is a shared one,
 	// which belongs to no client and runs LISTEN on behalf of many. It is nil for any other session.
 	relay func(wire.Message)
-	// kept is true if the client holds the session between transactions too, because it has state there or is in
-	// session mode.
+	// kept is true if the client holds the session between transactions too, because it has or may have state there, or
+	// is in session mode. The loss of such a session disconnects the client.
 	kept bool
 	// quiet is true while the session's notices and changes of parameters must not be passed to the client.
 	quiet bool
-	// noticed is true if the server has sent a notice that was not passed to the client. It is cleared before a SET or
-	// SHOW is tried in the session, since an answer that comes with a notice must not be cached.
+	// noticed is true if a notice was dropped because the session was quiet or being reset, or its client idle. It is
+	// cleared before a SET or SHOW is tried in the session, since an answer that comes with a notice is not cached.
 	noticed bool
 
-	// settings are the settings that the session has. nil means those of its start, and unknownSettings that it may
-	// have any.
+	// settings are the settings that the session has, apart from the changes of an open transaction. nil means those of
+	// its start, and unknownSettings that it may have any.
 	settings *settings
 	// hasUnnamed is true if a function or trigger of the client may have changed a setting in the session whose name
 	// the sidecar does not know. Such a setting cannot be copied to another session, so the client keeps this one.
@@ -70,7 +70,8 @@ type Session struct {
 	// needsFullReset is true if the session has leftover state besides settings, such as sequence values, that its
 	// present client must not see. Resetting just its settings is then not enough before the client's next statement.
 	needsFullReset bool
-	// temporary has the names of the session's temporary relations, as of the end of its last transaction.
+	// temporary has the names of the session's temporary relations, as read after the last transaction that may have
+	// changed them.
 	temporary []string
 	// reset is the range of the messages by which sendReset has last cleared the session for a client.
 	reset messageRange
@@ -96,7 +97,8 @@ type branch struct {
 	commit.State
 	// replayed is how many of the transaction's replayed statements (BEGIN, SET, savepoints) the session has been sent.
 	replayed int
-	// claims are the shard keys that the transaction relies on this shard to own.
+	// claims are the shard keys that the transaction relies on this shard to own. They may also say that it relies on
+	// all keys, or on keys that are not listed.
 	claims exec.Claims
 	// rest tracks whether the transaction holds, in this session, the lock that keeps rows from leaving the shard.
 	rest rest.Branch
@@ -105,13 +107,14 @@ type branch struct {
 	plain plain.Branch
 	// effects is the union of what the statements that were sent to this session may do.
 	effects bind.Effects
-	// inOwnSavepoint is true if the session may be inside a savepoint that the sidecar has set.
+	// inOwnSavepoint is true if the session may be inside a savepoint that the sidecar has set. It stays true until the
+	// transaction ends. Client.auditFailure also sets it, to have the failed session rolled back.
 	inOwnSavepoint bool
 	// interruption describes the sidecar's last cancellation of a statement in this session, with the error that the
 	// client gets in place of the server's.
 	interruption interruption
-	// undone is true after a rollback to a savepoint, which may have undone all writes of the transaction in this
-	// session.
+	// undone is true after a client's ROLLBACK TO, or after a statement was undone by the check of its unique values.
+	// Either may have undone all writes of the transaction in this session.
 	undone bool
 	// setsUnnamed is true if a function or trigger that the transaction has run in this session may have changed a
 	// setting whose name the sidecar does not know.
@@ -119,18 +122,18 @@ type branch struct {
 	// deferred is a statement of the sidecar's own, such as the release of a savepoint, that is sent only when the
 	// transaction next uses the session. It is nil if there is none.
 	deferred *wire.Statement
-	// ran is true if the session has run a whole statement of the client, and not only its share of statements that
-	// span several shards.
+	// ran is true once a whole statement of the client has been assigned to the session, and not only its share of
+	// statements that span several shards.
 	ran bool
 
 	// uniqueCalls is the range of the messages of the latest calls that check unique values in this session. Their
 	// notices are hidden from the client.
 	uniqueCalls messageRange
-	// keepsRows is true if the shard holds a record of rows that the transaction has written under deferrable unique
-	// constraints. Their values must still be checked for duplicates on the other shards.
+	// keepsRows is true once the shard has recorded rows that the transaction has written under deferrable unique
+	// constraints, whose values must be checked for duplicates on the other shards. It stays true after that check.
 	keepsRows bool
 	// compared has the OIDs of the transaction's new indexes that have already been searched for duplicates across
-	// shards.
+	// shards. Only the session that was current at the search records the index.
 	compared []uint32
 }
 
@@ -147,8 +150,8 @@ func (s *Session) Client() *Client { return s.client }
 // Kept reports whether a client holds the session between transactions too.
 func (s *Session) Kept() bool { return s.kept }
 
-// Save sends st, which is a SAVEPOINT, ahead of a statement that may be cancelled. The cancellation spares st. made
-// reports whether the server has set the savepoint.
+// Save sends st, a SAVEPOINT of the sidecar's own, ahead of a statement that may be cancelled. The cancellation spares
+// st. Save does not wait: made reports whether the server has confirmed the savepoint so far.
 func (s *Session) Save(st *wire.Statement) (made func() bool) {
 	s.inOwnSavepoint = true
 	answer := s.Ask(st)
@@ -157,7 +160,7 @@ func (s *Session) Save(st *wire.Statement) (made func() bool) {
 }
 
 // PostLater defers a statement without parameters until the transaction next uses the session. If the transaction never
-// does, the statement is not sent.
+// does, the statement is not sent. It replaces any statement that was deferred before.
 func (s *Session) PostLater(st *wire.Statement) { s.deferred = st }
 
 // use prepares the session for more work of the client: it sends the deferred statements, and forgets the shard's
@@ -210,7 +213,8 @@ func shownValue(name, value string) string {
 	return value
 }
 
-// isIdle reports whether the server's last ReadyForQuery has said that the session is outside a transaction block.
+// isIdle reports whether the server's last ReadyForQuery has said that the session is outside a transaction block. A
+// lost session counts as idle too.
 func (s *Session) isIdle() bool { return s.Status() == wire.StatusIdle }
 
 // onShard returns the session in list that is on the given shard, or nil.
@@ -233,8 +237,8 @@ func (l *listener) Closed() {
 }
 
 // Lost handles the loss of the session's connection, and reports whether the client can go on. It disconnects a client
-// that kept state in the session. It does the same if midMessage is true, which means that the client has got only a
-// part of a message.
+// that keeps the session between transactions. It does the same if midMessage is true, which means that the client has
+// got only a part of a message.
 func (l *listener) Lost(midMessage bool) (survives bool) {
 	if !l.kept && !midMessage { // This covers the session of a relay too, which is woken.
 		return true
@@ -314,7 +318,8 @@ func (l *listener) hidesNotice(m wire.Message) bool {
 
 // Restate turns a server's error into the one that the sidecar acts on or gives the client. For example, if ringside's
 // trigger refuses a row that the shard does not own, the error becomes one that can be retried. byCheck is true if one
-// of the sidecar's checks has failed, and not the client's statement.
+// of the sidecar's checks has failed, and not the client's statement. Restate also updates the session's state by what
+// the error shows, such as that rows have begun to move.
 func (l *listener) Restate(pg *pgconn.PgError, byCheck bool) error {
 	l.sequences.NoteError(pg.Code)
 	if byCheck {

@@ -66,7 +66,8 @@ type settings struct {
 	// reported maps the name of each parameter that a session with these settings reports by ParameterStatus to its
 	// value.
 	reported map[string]string
-	// defaults are the role's default idle and transaction timeouts. Only a client's start-up settings have them.
+	// defaults are the role's default idle and transaction timeouts. They are zero unless these are start-up settings,
+	// or were read again after the role's defaults had changed.
 	defaults timeouts
 }
 
@@ -156,8 +157,8 @@ type dialect struct {
 	modes plan.Modes
 	// asciiOnly is true if the client's encoding cannot be scanned safely beyond ASCII characters.
 	asciiOnly bool
-	// asOf is when the session was opened from which these settings were read. They reflect the role's defaults of that
-	// time.
+	// asOf is when the session was opened from which the search path and the modes were read. They reflect the role's
+	// defaults of that time.
 	asOf time.Time
 }
 
