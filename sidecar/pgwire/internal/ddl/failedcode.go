@@ -40,7 +40,8 @@ type auditedRun struct {
 	// until is the position, in the sequence of messages sent to session, that follows the last message of this
 	// execution of the statement. It is 0 while more messages may follow.
 	until backend.Position
-	// err is the server's error for the execution. It is nil unless the execution has failed.
+	// err is the server's error for the execution, if the absence of other shards' rows may have caused it. Otherwise it
+	// is nil.
 	err *pgconn.PgError
 }
 

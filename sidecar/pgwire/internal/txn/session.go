@@ -110,8 +110,8 @@ type branch struct {
 	// inOwnSavepoint is true if the session may be inside a savepoint that the sidecar has set. It stays true until the
 	// transaction ends. Client.auditFailure also sets it, to have the failed session rolled back.
 	inOwnSavepoint bool
-	// interruption describes the sidecar's last cancellation of a statement in this session, with the error that the
-	// client gets in place of the server's.
+	// interruption describes the sidecar's last cancellation of a statement in this session to break a deadlock, with
+	// the error that the client gets in place of the server's.
 	interruption interruption
 	// undone is true after a client's ROLLBACK TO, or after a statement was undone by the check of its unique values.
 	// Either may have undone all writes of the transaction in this session.

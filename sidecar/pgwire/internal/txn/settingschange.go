@@ -41,8 +41,6 @@ pg_catalog.current_setting('default_transaction_read_only')`)
 type settingsChange struct {
 	// custom has the names of the custom settings that the transaction may have set for the whole session.
 	custom []string
-	// lockTimeout is true if a statement of the transaction may have set lock_timeout. Nothing depends on it.
-	lockTimeout bool
 	// pathChanged is true if a statement of the transaction may have changed the search path.
 	pathChanged bool
 	// pathStale is true if the search path may have changed since the sidecar last read it.
@@ -110,7 +108,6 @@ func (c *settingsChange) noteName(name string) {
 		c.pathChanged = true
 		c.pathStale = true
 	}
-	c.lockTimeout = c.lockTimeout || name == lockTimeout
 	c.modesChanged = c.modesChanged || changesModes(name)
 }
 
