@@ -55,9 +55,9 @@ type engine struct {
 	// descriptions caches what the shards have said of the SELECTs that cached rows may answer: their columns, and
 	// whether the client's role may read them.
 	descriptions map[descriptionKey]*descriptionEntry
-	// seenAlterations is the value that engines.alterations, the count of DDL transactions, had when the cache in
-	// descriptions was last emptied. When the two differ, DDL may have changed the columns of the SELECTs that are
-	// cached there.
+	// seenAlterations is the value that engines.alterations, the count of transactions that may have run DDL, had when
+	// the cache in descriptions was last emptied. When the two differ, DDL may have changed the columns of the SELECTs
+	// that are cached there.
 	seenAlterations uint64
 	// results is this event loop's access to cached results. It is nil if none are served.
 	results *results.Cache

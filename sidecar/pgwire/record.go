@@ -200,7 +200,7 @@ func (r *recorder) twoPhases() {
 }
 
 // Hit records that the cache has answered the present statement with that number of rows. saved is how long the
-// database took when it last ran the statement, or 0 if that is not known.
+// database took to compute the cached result, or 0 if that is not known.
 func (r *recorder) Hit(rows int, saved time.Duration) {
 	e := r.last()
 	e.Route = sqlstats.Cache

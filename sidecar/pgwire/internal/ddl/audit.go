@@ -220,8 +220,8 @@ type statementChanges struct {
 	// shared is true if the statement has changed definitions that every shard needs: those of sharded tables,
 	// reference tables, functions or types.
 	shared bool
-	// home is true if the statement has changed other definitions: those of home tables, or of such objects as schemas,
-	// roles and extensions.
+	// home is true if the statement has changed the definition of a home table, or of an object such as a schema, a role
+	// or an extension. Functions, types and the tables that every shard has do not count.
 	home bool
 	// wrote is true if the statement has changed rows of a table that is not temporary.
 	wrote bool

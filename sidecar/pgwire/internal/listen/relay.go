@@ -57,6 +57,7 @@ type Deps struct {
 
 // Relays holds the listeners and the relays of one event loop.
 type Relays struct {
+	// deps are the other parts of the sidecar that the shared LISTEN sessions use.
 	deps Deps
 	// listeners maps each client that has channels to those channels, whose names are in the client's encoding.
 	listeners map[*Listener][]string

@@ -87,7 +87,9 @@ type Deps struct {
 
 // Cache holds the state that the lookups of all clients on one event loop share.
 type Cache struct {
-	cfg  Config
+	// cfg has the cache's settings.
+	cfg Config
+	// deps are the other parts of the sidecar that the cache uses.
 	deps Deps
 
 	// snapshots keeps this loop's current snapshot of the system catalogs for each scope: the home shard alone, or all

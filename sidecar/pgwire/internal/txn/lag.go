@@ -12,10 +12,10 @@ import (
 // the schema at once (schemas.Source.Defer).
 
 // correctForLag reports whether the route of st can be used, although schema, the sidecar's copy of the system
-// catalogs, may lack acknowledged DDL, which it stores in r.lag. If that DDL concerns the names in st, it either
-// changes the route to assume what st may do if those names were unknown, or reports false, so that the schema must be
-// reloaded first. Some DDL statements need neither. reloaded is true if the caller has already reloaded, so that the
-// schema lacks only DDL which is concurrent with the statement. The result is then always true.
+// catalogs, may lack acknowledged DDL. It stores that missing DDL in r.lag. If the missing DDL concerns the names in
+// st, and st may need more than the home shard, the result is false: the schema must be reloaded first. Otherwise the
+// route is widened to what st may do if those names were unknown. If st is a TRUNCATE, or DDL that needs no schema yet,
+// its route stays. reloaded is true if the caller has already reloaded the schema, and the result is then always true.
 func (r *Router) correctForLag(t *topology.Topology, schema *bind.Schema, st *plan.Statement, reloaded bool) bool {
 	lag := r.c.m.Schemas.Lag(schema)
 	path := r.c.dialect.SearchPath

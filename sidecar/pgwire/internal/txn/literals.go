@@ -121,7 +121,8 @@ func (c *Client) Identify(st *exec.Statement) {
 
 // setStatementKeys sets st.Key, under which sessions share the prepared statement, and for a SELECT st.ResultKey, under
 // which its results are cached. A statement with a literal that reads the clock, such as 'now', gets a random Key and
-// is never shared. On a cluster with one shard it also sets st.NotBefore, so that sessions parse st anew.
+// is never shared. On a cluster with one shard, every statement also gets the present time as st.NotBefore, so that
+// a session which has prepared the same text earlier parses it anew.
 func (c *Client) setStatementKeys(st *exec.Statement) {
 	sharedBy := c.Parsing() + st.ParsedUnder
 	if cacheable.ReadsClock(&st.Scanned, nil) {

@@ -23,8 +23,8 @@ func (r *Router) staysPlain(st *exec.Statement, p exec.Placement) bool {
 	return r.isKnown(st) && p.Method == plan.NoMethod && (onlyReads || r.route.Plain != nil)
 }
 
-// isKnown reports whether st, the statement routed last, is a query that does no more than its text says: it calls no
-// function of a user, directly or through another object.
+// isKnown reports whether st, the statement routed last, is a query that calls no function of a user, by name or
+// through a view, policy, operator or cast. It does not look at triggers, which the caller must check.
 func (r *Router) isKnown(st *exec.Statement) bool {
 	route := &r.route
 	return st.Is(plan.Query) && route.Effects == st.Plan.Effects && !route.HidesCalls && !route.CallsUsers
