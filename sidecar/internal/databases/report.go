@@ -1,7 +1,6 @@
 package databases
 
 import (
-
 	"ringside/internal/finding"
 	"ringside/ring"
 	"ringside/sidecar/topology"
