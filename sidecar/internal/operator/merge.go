@@ -46,6 +46,8 @@ type clusterView struct {
 	lost      []string                 // the silent and the dead ones, if they are most of the peers of self
 	degraded  map[string][]string      // the shards whose invalidation is degraded, by the sidecar that follows them
 	inspected findings                 // what self has found by asking servers
+	// catalogShards are the shards that share a server with the catalog.
+	catalogShards []string
 }
 
 // status lists each problem once, the worst first.
@@ -57,6 +59,7 @@ func (v clusterView) status() admin.Status {
 			problems = append(problems, p)
 		}
 	}
+	v.blameCatalogsServer(problems)
 	problems = append(problems, v.lagProblems()...)
 	problems = withoutConsequences(v.withSilent(problems))
 	v.blameOwnNetwork(problems)
@@ -65,6 +68,22 @@ func (v clusterView) status() admin.Status {
 	warnings = slices.DeleteFunc(warnings, func(w admin.Problem) bool { return isExplained(w, problems) })
 	slices.SortStableFunc(warnings, admin.CompareProblems)
 	return admin.NewStatus(problems, warnings)
+}
+
+// blameCatalogsServer makes a shard on the catalog's server that is down for all sidecars the cause of a failure of the
+// catalog. Otherwise a server that admits no new session, as in a smart shutdown, would look like a network fault of
+// the sidecars that have no open session on the catalog.
+func (v clusterView) blameCatalogsServer(problems []admin.Problem) {
+	if !slices.ContainsFunc(problems, func(p admin.Problem) bool { return p.Kind == admin.CatalogDown }) {
+		return
+	}
+	for i := range problems {
+		p := &problems[i]
+		downForAll := p.Kind == admin.ShardDown && len(p.SeenBy) == 0
+		if downForAll && slices.Contains(v.catalogShards, p.Subject) && !strings.HasSuffix(p.Detail, catalogToo) {
+			p.Detail += catalogToo
+		}
+	}
 }
 
 // identity is the same for two sidecars' reports of one problem.

@@ -106,6 +106,26 @@ func TestAShardThatLetsNoSessionInIsDownOnce(t *testing.T) {
 	}
 }
 
+func TestAShardThatLetsNoSessionInExplainsTheCatalogOnItsServer(t *testing.T) {
+	noCatalog := sidecarReport{
+		findings: findings{Problems: withCatalogFailure(nil, context.DeadlineExceeded, nil)},
+		Epoch:    1,
+		Outages:  []outage{{Kind: admin.CatalogDown}},
+	}
+	for catalogShard, want := range map[string][]string{
+		"s1": {"shard s1 is down"},
+		"s2": {"shard s1 is down", "the catalog cannot be asked for sidecar a2"},
+	} {
+		v := clusterView{
+			self:          "a1",
+			reports:       map[string]sidecarReport{"a1": {Epoch: 1}, "a2": noCatalog},
+			catalogShards: []string{catalogShard},
+		}
+		v.inspected.add(closedShardProblem("s1", context.DeadlineExceeded))
+		wantProblems(t, "the catalog is beside "+catalogShard, v.status().Problems, want...)
+	}
+}
+
 func TestCallersShareOneFetchAndDoNotWaitForAFrozenOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s shared[int64]

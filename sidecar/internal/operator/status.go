@@ -104,6 +104,9 @@ func (o *Overseer) Status(ctx context.Context) admin.Status {
 	v := clusterView{
 		self: r.Config.Name, reports: map[string]sidecarReport{}, silent: answers.silent, degraded: map[string][]string{},
 	}
+	if r.Catalog != nil {
+		v.catalogShards = r.Fleet.OnServerOf(r.Catalog.DSN())
+	}
 	v.noteDead(r.Peers.Members(), gossip.onlookers, time.Now())
 	maps.Copy(v.reports, answers.reports)
 	v.reports[v.self] = o.ownReport() // the wait may have taken a second
