@@ -196,14 +196,24 @@ func TestAFirewallThatForgetsLeavesNoClientHanging(t *testing.T) {
 		})
 	}
 
-	// The first new client may come before the sidecar has noticed. Each keeps its session, so the next takes another.
-	for i := range 6 {
-		conn := p.connect(sqlPort)
+	// The first new client may come before the sidecar has noticed, and meet a dead session with its login or with its
+	// statement. Each client keeps its session, so the next takes another.
+	beginAsNewClient := func() error {
+		login, cancel := context.WithTimeout(t.Context(), rig.Limit)
+		defer cancel()
+		conn, err := p.tryConnect(login, sqlPort)
+		if err != nil {
+			return fmt.Errorf("the login: %w", err)
+		}
+		t.Cleanup(func() { _ = conn.Close(context.Background()) }) // the sidecar may have closed it
 		brief, cancel := context.WithTimeout(t.Context(), 8*time.Second)
-		if err := conn.PgConn().Exec(brief, "begin; select pg_sleep(0)").Close(); err != nil && i > 0 {
+		defer cancel()
+		return conn.PgConn().Exec(brief, "begin; select pg_sleep(0)").Close()
+	}
+	for i := range 6 {
+		if err := beginAsNewClient(); err != nil && i > 0 {
 			t.Errorf("new client %d: %v", i+1, err)
 		}
-		cancel()
 	}
 	shard.await(time.Until(deadline), 0, old+" and pid in (select pid from pg_locks where locktype = 'advisory')")
 	busy.Wait()
