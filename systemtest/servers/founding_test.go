@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"strings"
 	"testing"
 
 	"ringside/internal/rig"
@@ -54,7 +55,15 @@ func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
 			s.shutDown()
 		}
 		c := r.newClusterOf(3, planOf(servers...))
-		c.startTogether()
+		for _, s := range c.sidecars {
+			rig.Must(r, s.Launch())
+		}
+		// Neither a server nor a peer can give them a ring, so they are not ready.
+		for _, s := range c.sidecars {
+			rig.Await(r, s.Name+" says that it lacks the ring", func() bool {
+				return strings.Contains(s.Printed(), "not ready until this sidecar has the cluster's ring")
+			})
+		}
 		c.first().awaitProblem("does not know its cluster")
 
 		if servers[2].restart(); oneFirst {
@@ -62,6 +71,9 @@ func TestSidecarsThatStartBeforeTheirServersEndWithOneID(t *testing.T) {
 		}
 		servers[1].restart()
 		servers[0].restart()
+		for _, s := range c.sidecars {
+			rig.Must(r, s.AwaitReady(r.Context()))
+		}
 		c.wantOneCluster(servers)
 	})
 }
