@@ -8,13 +8,14 @@ import (
 // A place is what the house rules say of one package, or of a folder of them when its path ends in "/...".
 type place struct {
 	floor int
-	// may are the packages of this module that its production code may import. Tests may also import any lower floor and the real
-	// servers.
+	// may are the packages of this module that its production code may import. Tests may also import any lower
+	// floor and the real servers.
 	may []string
 	why string // why it may import no more
 }
 
-// together are what tests of a package may import besides, because they search through what several packages decide together.
+// together are what tests of a package may import besides, because they search through what several packages decide
+// together.
 func together() map[string][]string {
 	return map[string][]string{
 		"cache":                      {"sidecar/topology"},

@@ -94,8 +94,8 @@ func TestBullMQRunsNoJobTwiceThroughRestartsOfRedis(t *testing.T) {
 	}
 }
 
-// The three ways in which a killed Redis makes BullMQ run a job twice, as docs/reference/redis.md lists them. Two need no
-// sidecar.
+// The three ways in which a killed Redis makes BullMQ run a job twice, as docs/reference/redis.md lists them. Two need
+// no sidecar.
 func TestWhenBullMQRunsAJobTwice(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

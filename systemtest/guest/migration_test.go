@@ -79,8 +79,8 @@ func TestMigrationsAreSeen(t *testing.T) {
 	for _, m := range rig.Size(migrations[:1], migrations) {
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
-			// The first write after a migration reads the system catalogs within its time limit, which cannot be raised.
-			// All cases at once leave that too little CPU time.
+			// The first write after a migration reads the system catalogs within its time limit, which cannot be
+			// raised. All cases at once leave that too little CPU time.
 			if allCases := rig.Size(false, true); allCases {
 				rig.Busy(t)
 			}

@@ -10,8 +10,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards docs/reference/sql.md#cached-answers-to-set-and-show: a request whose reads all hit takes no session for its settings, and gets
-// PostgreSQL's bytes.
+// Guards docs/reference/sql.md#cached-answers-to-set-and-show: a request whose reads all hit takes no session for
+// its settings, and gets PostgreSQL's bytes.
 func TestSettingsOfARequestTakeNoSession(t *testing.T) {
 	t.Parallel()
 	c := start(t, resultsPlan(1, 1)) // the parts watch its sessions, so they run one after another
@@ -133,7 +133,8 @@ func refusedSettings(t *testing.T, c *cluster) {
 		{"Q begin|Q deallocate nothing_such|Q show work_mem|Q commit", "E 25P02"},
 		{script("Q set application_name = '" + strings.Repeat("x", 70) + "'"), "N 42622"},
 
-		// A Query is one transaction. A statement is read in the encoding of its Parse, and a row sent in that of its end.
+		// A Query is one transaction. A statement is read in the encoding of its Parse, and a row sent in that of
+		// its end.
 		{"Q set default_transaction_isolation = 'serializable'; show transaction_isolation", "read committed"},
 		{"Q set names 'latin1'|P s select set_config('app.user_id', 'ë', false)|S|Q set names 'utf8'|B - s|E - 0|S", "Ã«"},
 		{"P - select set_config('app.user_id', $1, false), set_config('client_encoding', 'latin1', false)|" +
