@@ -64,8 +64,8 @@
 // Copies need room on their destination (room.go), unless it evicts freely and so do all servers that hand keys to it
 // (redisinfo.EvictsFreely). The destination then has an allowance: it may evict by its own policy, and a copy that it
 // loses is only a miss. Each key takes its idle time or its frequency along (heat.go), so the coldest keys of both
-// servers go. Before Redis 7.2, reading a key counts as a use on the source, so a second attempt finds the keys warmer
-// than they are.
+// servers go. Before Redis 7.2, and always in format 1 and Adopt, reading a key counts as a use on the source. A second
+// attempt, as after the end of a lease, then finds the keys warmer than they are.
 //
 // A server may evict the hand-over's own keys too:
 //

@@ -53,6 +53,15 @@ func (f *fleet) evictAll(server string) {
 	f.do(f.db[server], "CONFIG SET maxmemory 64mb")
 }
 
+// oneAttemptConfig has leases that outlast a stall of the machine. A lease that ends causes a second attempt, which
+// finds the keys used by the first one: see "Full servers" in doc.go.
+func oneAttemptConfig() Config {
+	cfg := testConfig()
+	cfg.LeaseTTL = rig.Limit / 2
+	cfg.DriverTTL = rig.Limit / 2
+	return cfg
+}
+
 // Each way of carrying a key keeps what its server knew of its use, also between LRU and LFU.
 func TestAKeyKeepsItsHeat(t *testing.T) {
 	const lru, lfu = "allkeys-lru", "allkeys-lfu"
@@ -72,7 +81,7 @@ func TestAKeyKeepsItsHeat(t *testing.T) {
 				{from: lfu, to: lru, heat: "FREQ 2", least: 255, most: 600},
 				{from: lru, to: lru, heat: "IDLETIME 5000", refuses: true, least: 0, most: 100},
 			} {
-				f, cfg := newFleet(t, 2, 2, evictingArgs...), testConfig()
+				f, cfg := newFleet(t, 2, 2, evictingArgs...), oneAttemptConfig()
 				if way != "format 1" {
 					f.found()
 				}
@@ -230,7 +239,7 @@ func TestACopyIsNoUseOfTheOriginal(t *testing.T) {
 	f.do(source, "SET k v")
 	rig.Must(t, source.Do(ctxb, "RESTORE", "k", 0, source.Dump(ctxb, "k").Val(), "REPLACE", "IDLETIME", 5000).Err())
 	offered := source.Do(ctxb, "CLIENT", "NO-TOUCH", "OFF").Err() == nil
-	c, goOn := f.pausedMove(1, testConfig())
+	c, goOn := f.pausedMove(1, oneAttemptConfig())
 	if idle := source.ObjectIdleTime(ctxb, "k").Val(); (idle > time.Hour) != offered {
 		t.Errorf("the original is idle for %v; the server has NO-TOUCH: %v", idle, offered)
 	}
