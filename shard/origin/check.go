@@ -24,16 +24,20 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 	if err != nil {
 		return err
 	}
-	var fault *TableError
-	err = p.run(allowBlank(ctx), pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+	ctx = allowBlank(ctx)
+	var t *table
+	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
 		var err error
-		fault, err = p.checkTable(ctx, conn, ks)
+		t, err = p.describe(ctx, conn, ks.Table, true)
 		return err
 	})
-	if err == nil && fault != nil {
+	if err != nil {
+		return err
+	}
+	if fault := p.misfit(t, ks); fault != nil {
 		return fault
 	}
-	return err
+	return p.prepareCodeCheck(ctx, t)
 }
 
 // uniqueSQL lists the keys of the pg_class row c that ON CONFLICT accepts: unique, whole, over plain columns, checked
@@ -54,17 +58,6 @@ func (t *table) unusable() string {
 		return reasonUnreadable
 	}
 	return ""
-}
-
-func (p *pool) checkTable(ctx context.Context, conn *pgx.Conn, ks *keyspace.Keyspace) (*TableError, error) {
-	t, err := p.describe(ctx, conn, ks.Table, true)
-	if err == nil { // large catalogs may take longer to read than a write has
-		_, err = p.codeCheckOf(ctx, conn, t)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return p.misfit(t, ks), nil
 }
 
 // misfit returns why a table cannot stand behind a keyspace, or nil. It does no I/O.

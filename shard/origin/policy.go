@@ -72,13 +72,30 @@ func (c codeCheck) needsOf(kind keyspace.OpKind) (all codeNeeds) {
 	return all
 }
 
+// judgesCode is Layout.JudgesCode for the writes of a table.
+func (p *pool) judgesCode(t *table) (judged, home bool) {
+	if p.cfg.Layout == nil || !t.setUp || !t.reach.RunsCode {
+		return false, false
+	}
+	return p.cfg.Layout.JudgesCode(p.name)
+}
+
+// prepareCodeCheck runs codeCheckOf ahead of the first write, within AdminTimeout. The first reading of the catalogs
+// may take longer than a load or a write has.
+func (p *pool) prepareCodeCheck(ctx context.Context, t *table) error {
+	if judged, _ := p.judgesCode(t); !judged {
+		return nil
+	}
+	return p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+		_, err := p.codeCheckOf(ctx, conn, t)
+		return err
+	})
+}
+
 // codeCheckOf asks the shard once for each description of a table. That is not a part of describe, so that no load
 // waits for the catalogs.
 func (p *pool) codeCheckOf(ctx context.Context, conn *pgx.Conn, t *table) (codeCheck, error) {
-	if p.cfg.Layout == nil || !t.setUp || !t.reach.RunsCode {
-		return nil, nil
-	}
-	judged, home := p.cfg.Layout.JudgesCode(p.name)
+	judged, home := p.judgesCode(t)
 	if !judged {
 		return nil, nil
 	}

@@ -55,6 +55,12 @@ func (s heldSession) SystemCatalog(ctx context.Context, _ string) (stamp string,
 	return stamp, catalog, err
 }
 
+// ReadCatalogs lets a reading leave out the built-in objects, which are most of its time. A write may be waiting.
+func (s heldSession) ReadCatalogs(ctx context.Context, _, sql string) (value []byte, err error) {
+	err = s.pool.queryCatalogs(ctx, s.conn, sql, &value)
+	return value, err
+}
+
 func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {
 	p, err := f.pool(name)
 	if err == nil {
