@@ -2,7 +2,6 @@ package sql
 
 import (
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -123,10 +122,7 @@ func (s historySuite) runOnCluster(t *testing.T, c *cluster, workloads []history
 			// After earlier workloads, the tuner may have left only the reads by keyed columns cached.
 			read := "select n from " + table + " where grp = 0"
 			reader.hit("", read)
-			route := connect(t, dsn(sidecar.Postgres, "app", "app")).exec("explain (route) " + read)
-			if !strings.Contains(route, "; its result is cached") {
-				t.Errorf("the route of a cached result of %s: %s", table, route)
-			}
+			newResultReader(t, sidecar, "app").awaitRoute("; its result is cached", read)
 		}
 		results -= resultHits(sidecar)
 	}

@@ -63,6 +63,17 @@ func (r resultReader) hit(rows, sql string, args ...any) {
 	})
 }
 
+// awaitRoute waits until the answer of EXPLAIN (ROUTE) contains text, and returns that answer. One look is not enough,
+// even right after a hit: while a refresh of the system catalogs is late, the answer gives that as its reason.
+func (r resultReader) awaitRoute(text, sql string, args ...any) (route string) {
+	r.t.Helper()
+	rig.Eventually(r.t, func() error {
+		route = r.exec("explain (route) "+sql, args...)
+		return containsAll("the route of "+sql, route, text)
+	})
+	return route
+}
+
 // neverHit runs a statement three times, and fails if the cache answers it. It returns the last rows.
 func (r resultReader) neverHit(sql string, args ...any) (rows string) {
 	r.t.Helper()

@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -44,17 +43,6 @@ func (c *cluster) key(table string, k enrolment.Keying) {
 	for _, s := range c.Sidecars {
 		rig.Await(c, s.Name+" has the topology", func() bool { return s.Metric("ringside_topology_epoch") >= float64(epoch) })
 	}
-}
-
-// awaitRoute waits until the reason of EXPLAIN (ROUTE) has a text.
-func (r resultReader) awaitRoute(text, sql string) {
-	r.t.Helper()
-	rig.Eventually(r.t, func() error {
-		if route := r.exec("explain (route) " + sql); !strings.Contains(route, text) {
-			return fmt.Errorf("the route lacks %q: %s", text, route)
-		}
-		return nil
-	})
 }
 
 // kept is hit for a result that must not have been lost. A bypass, as on a busy machine, is no loss.

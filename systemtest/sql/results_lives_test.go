@@ -179,7 +179,8 @@ func TestAStatementWhoseValuesNeverRepeat(t *testing.T) {
 		}
 		return strings.Contains(c.reader.exec("explain (route) "+postsBy, 1), "by public.posts.author")
 	})
-	if route := c.reader.exec("explain (route) "+unique, 1); strings.Contains(route, "by public.posts.id") {
+	route := c.reader.awaitRoute("its result is cached", unique, 1)
+	if strings.Contains(route, "by public.posts.id") {
 		t.Errorf("a column is keyed for values that never repeat: %s", route)
 	}
 	c.reader.hit("1", unique, clock)

@@ -234,9 +234,7 @@ create function claims_to_be_immutable() returns bigint immutable language sql a
 		"select count(*) from notes tablesample bernoulli (100)": "TABLESAMPLE",
 	} {
 		r.neverHit(sql)
-		if route := r.exec("explain (route) " + sql); !strings.Contains(route, why) {
-			t.Errorf("%s: EXPLAIN (ROUTE) says %q, want %q", sql, route, why)
-		}
+		r.awaitRoute(why, sql)
 	}
 	r.neverHit("select id from assorted where at < $1::text::timestamptz", "tomorrow")
 
