@@ -72,6 +72,15 @@ func TestAWriteInvalidatesOnlyItsValues(t *testing.T) {
 			r.hit(direct.exec(postsBy, author), postsBy, author)
 		}
 	}
+
+	// This precedes the TRUNCATE below, which invalidates the table's results again when a poll finds its new file.
+	t.Log("the poison that is put early follows a statement's values")
+	for author := 60; author < 64; author++ {
+		writer.exec("insert into posts values ($1, $2)", author+500, author)
+		r.hit("1", postsBy, author)
+		r.kept("1", postsBy, max(author-1, 60))
+	}
+
 	for _, step := range []struct {
 		write string
 		wide  bool // it may invalidate other authors' results
@@ -101,13 +110,6 @@ func TestAWriteInvalidatesOnlyItsValues(t *testing.T) {
 		if !step.wide {
 			r.kept("1", postsBy, 9)
 		}
-	}
-
-	t.Log("the poison that is put early follows a statement's values")
-	for author := 20; author < 24; author++ {
-		writer.exec("insert into posts values ($1, $2)", author+500, author)
-		r.hit("1", postsBy, author)
-		r.kept("1", postsBy, max(author-1, 20))
 	}
 
 	t.Log("a write through the Redis port, while the table's own token is off")
