@@ -68,8 +68,8 @@ func newEngines(cfg Config, deps Deps) (*engines, error) {
 		panics:       panics.NewReporter(deps.Registerer, deps.Log),
 	}
 	watcher := schema.WatcherOf(deps.Shards, deps.Shards)
-	all.catalogs = results.NewCatalogs(watcher)
 	all.schemas = schemas.New(deps.Topology, watcher, deps.HomeCatalog, all.panics)
+	all.catalogs = results.NewCatalogs(watcher, all.schemas)
 	if deps.Broadcast == nil {
 		deps.Broadcast = func(_ context.Context, message []byte) { all.receive(message) }
 	}

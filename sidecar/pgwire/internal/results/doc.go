@@ -49,6 +49,8 @@
 //     statements that have succeeded for that same role. The text in a key has no comments.
 //   - A result is stored only if each session that has computed it confirms the snapshot's definitions. So after direct
 //     DDL a result is at most late, and was never computed under another client's settings (confirmation.go).
+//   - With several shards, no snapshot is newer than the schema by which statements are routed. So a result has the
+//     rows of all shards that its definitions call for.
 //   - Any failure of the cache sends the statement to its shards.
 //
 // # Confirming a miss

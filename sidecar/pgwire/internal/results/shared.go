@@ -63,15 +63,29 @@ type Catalogs struct {
 	checkers [scopes]checker
 }
 
-// NewCatalogs returns a Catalogs that reads through watcher. It asks no shard before the first lookup.
-func NewCatalogs(watcher *schema.Watcher) *Catalogs {
-	return &Catalogs{watcher, [scopes]checker{{watcher: watcher, scope: homeShard}, {watcher: watcher, scope: allShards}}}
+// Routing keeps the copy of the system catalogs by which statements are sent to shards. *schemas.Source implements it.
+type Routing interface {
+	// CatchUp returns once statements are routed by home, a snapshot of the home shard's system catalogs that the
+	// watcher has given, or by a later one.
+	CatchUp(ctx context.Context, home *schema.Snapshot) error
+}
+
+// NewCatalogs returns a Catalogs that reads through watcher, and never gets ahead of routing. It asks no shard before
+// the first lookup.
+func NewCatalogs(watcher *schema.Watcher, routing Routing) *Catalogs {
+	return &Catalogs{watcher, [scopes]checker{
+		{watcher: watcher, routing: routing, scope: homeShard},
+		{watcher: watcher, routing: routing, scope: allShards},
+	}}
 }
 
 // checker makes the snapshots of one scope, for all event loops.
 type checker struct {
 	// watcher reads the shards' system catalogs, and knows from periodic queries of the shards when those change.
 	watcher *schema.Watcher
+	// routing has the copy of the system catalogs by which statements are sent to shards. The checker brings that copy
+	// up to date before it hands out new definitions.
+	routing Routing
 	// scope says which shards the snapshots of the system catalogs cover: the home shard alone, or all shards.
 	scope scope
 
@@ -245,6 +259,16 @@ func (c *checker) describe(
 	d.byStamps = services.hasOlderPeer()
 	if last := c.last; last != nil && last.describes(t) && last.hasInputsOf(d) {
 		return last.description, configurations, nil
+	}
+	// With several shards, routing must know these definitions before any lookup does. Otherwise:
+	//
+	//  1. Direct DDL makes a table sharded. The checker reads that, and routing has not yet.
+	//  2. A query of the table misses, and runs on the home shard alone.
+	//  3. Its answer is stored under the new definitions, and is served until the table is written.
+	if len(t.Shards) > 1 {
+		if err := c.routing.CatchUp(ctx, d.sources[0]); err != nil {
+			return nil, nil, err
+		}
 	}
 	if c.last != nil {
 		d.serial = c.last.serial + 1

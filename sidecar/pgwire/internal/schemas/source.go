@@ -209,6 +209,15 @@ func (s *Source) Reload(ctx context.Context) error {
 	})
 }
 
+// CatchUp returns once Current gives no schema that is older than home, a snapshot of the home shard that the watcher
+// has given. It asks no shard if the schema was built from the same catalogs.
+func (s *Source) CatchUp(ctx context.Context, home *schema.Snapshot) error {
+	if l := s.loaded.Load(); l != nil && l.snapshot.Stamp == home.Stamp {
+		return nil
+	}
+	return s.Reload(ctx)
+}
+
 func (s *Source) load(ctx context.Context) error {
 	t := s.topologies.Current()
 	if t == nil || len(t.Shards) == 0 || !needsCatalog(t) && !s.Wanted() {

@@ -104,6 +104,28 @@ func TestTheSchemaFollowsTheTopologyAtOnce(t *testing.T) {
 	}
 }
 
+func TestCatchUpLoadsOnlyForOtherCatalogs(t *testing.T) {
+	var shards fakeShards
+	top := oneShard(t, users)
+	s := newSource(t, top, &shards)
+	first := reload(t, s)
+
+	shards.down.Store(true)
+	if err := s.CatchUp(t.Context(), s.loaded.Load().snapshot); err != nil {
+		t.Errorf("with the same catalogs, the shard was asked: %v", err)
+	}
+	migrated := &schema.Snapshot{Stamp: "migrated"}
+	if err := s.CatchUp(t.Context(), migrated); !errors.Is(err, errDown) {
+		t.Errorf("with other catalogs and a shard that is down: %v", err)
+	}
+
+	shards.down.Store(false)
+	shards.stamp.Store(migrated.Stamp)
+	if err := s.CatchUp(t.Context(), migrated); err != nil || s.Current(top) == first {
+		t.Errorf("with other catalogs: the same schema, or %v", err)
+	}
+}
+
 func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 	top := oneShard(t, users)
 	synctest.Test(t, func(t *testing.T) {
