@@ -164,6 +164,22 @@ func TestANewSidecarStartsWithoutTheHomeShard(t *testing.T) {
 	})
 }
 
+func TestACopyDoesNotCountAsCaughtUp(t *testing.T) {
+	watchTwoShards(t, func(w *watched) {
+		w.board.stamps["s2"] = "older"
+		w.board.described["s2"] = []byte("{}")
+		w.shards.down.Store(true)
+		s := newSource(w.t, w.top, &w.shards)
+		s.board = &w.board
+		if err := s.CatchUp(w.t.Context(), &schema.Snapshot{Stamp: "migrated"}); !errors.Is(err, errCopied) {
+			w.t.Errorf("CatchUp has returned %v, want %v", err, errCopied)
+		}
+		if s.Current(w.top) == nil {
+			w.t.Error("statements cannot be routed by the copy")
+		}
+	})
+}
+
 func TestDeferredDDLIsReadOnceItPauses(t *testing.T) {
 	top := oneShard(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -209,13 +209,22 @@ func (s *Source) Reload(ctx context.Context) error {
 	})
 }
 
+// errCopied means that a load has got only another shard's copy of the catalogs, which may be outdated.
+var errCopied = errors.New("the home shard's system catalogs cannot be read, and another shard's copy may be older")
+
 // CatchUp returns once Current gives no schema that is older than home, a snapshot of the home shard that the watcher
 // has given. It asks no shard if the schema was built from the same catalogs.
 func (s *Source) CatchUp(ctx context.Context, home *schema.Snapshot) error {
 	if l := s.loaded.Load(); l != nil && l.snapshot.Stamp == home.Stamp {
 		return nil
 	}
-	return s.Reload(ctx)
+	if err := s.Reload(ctx); err != nil {
+		return err
+	}
+	if l := s.loaded.Load(); l != nil && l.copied {
+		return errCopied
+	}
+	return nil
 }
 
 func (s *Source) load(ctx context.Context) error {
