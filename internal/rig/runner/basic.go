@@ -28,7 +28,7 @@ var basicSystemTests = selection{
 		"TestTextsAndEpochsLeaveASidecarSmall",
 
 		// Together with package tests, these fail when an invariant of pgwire, txn or results is broken.
-		"bounds", "cached_short", "isolation", "repeat", "results", "results_settings", "standin",
+		"bounds", "cached_short", "isolation", "repeat", "results", "results_routing", "results_settings", "standin",
 		"TestAPolicySeesTheTenantOfAFunctionThatWasJustMadeDirectly", "TestSettingsOfCodeOnSeveralShards",
 		"TestTimeoutsHoldForTheClient",
 	},
