@@ -8,7 +8,7 @@
 # Mount the configuration at /etc/ringside/ringside.yaml, and a volume at /var/lib/ringside so that the last topology survives
 # the container. In a pod it shares the network of the application's container: both meet on 127.0.0.1.
 
-ARG VERSION=0.5.0
+ARG VERSION=0.6.0-dev
 ARG REVISION
 
 FROM --platform=$BUILDPLATFORM golang:1.27 AS build

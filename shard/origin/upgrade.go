@@ -20,7 +20,7 @@ import (
 const (
 	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
 	// out, and they keep what older ones need.
-	schemaVersion = 17
+	schemaVersion = 18
 	// featureVersion is the first version that has all features of cluster format 3.
 	featureVersion = 15
 	// summaryVersion is the version that brought summary.sql, which locks ringside.owner against moves.
