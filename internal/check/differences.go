@@ -16,8 +16,8 @@ type Shard struct {
 }
 
 // Differences compares the sharded and the reference tables of two shards: their columns with types, NOT NULL and
-// generation, their primary keys, and for reference tables the order of columns and the foreign keys too. Collations,
-// defaults, other indexes and partitions may differ. A table that both shards lack is no difference.
+// generation, their primary keys, their Rules if both were read, and for reference tables the order of columns and the
+// foreign keys too. Other indexes and partitions may differ. A table that both shards lack is no difference.
 func Differences(a, b Shard, l Layout) (found []Finding) {
 	if len(l.Sharded)+len(l.Reference) > 0 && a.Encoding != b.Encoding {
 		// Pages and checksums go by the bytes of texts, and one encoding may lack the characters of the other.
@@ -37,7 +37,7 @@ func Differences(a, b Shard, l Layout) (found []Finding) {
 			f.Kind, f.Cure = OneSided, "create it there as it is on the other shards (pg_dump --schema-only)"
 			found = append(found, f)
 		default:
-			found = slices.Concat(found, rules(p), p.columns(), p.primaryKey())
+			found = slices.Concat(found, rules(p), p.columns(), p.primaryKey(), p.otherRules())
 		}
 	}
 	for _, s := range l.Sharded {
@@ -132,6 +132,19 @@ func (p pair) primaryKey() []Finding {
 		return nil
 	}
 	return p.unlike(Wrong, "primary key", "another primary key")
+}
+
+// otherRules finds what would make a row behave otherwise on the other shard, such as a missing policy.
+func (p pair) otherRules() (found []Finding) {
+	if p.a.Rules == nil || p.b.Rules == nil {
+		return nil
+	}
+	for _, kind := range slices.Sorted(maps.Keys(p.a.Rules)) {
+		if p.a.Rules[kind] != p.b.Rules[kind] {
+			found = append(found, p.unlike(Immovable, kind, "other "+kind)...)
+		}
+	}
+	return found
 }
 
 // copies compares what only counts for a reference table, whose rows go to the copies as texts of whole rows.

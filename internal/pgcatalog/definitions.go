@@ -56,6 +56,7 @@ type Table struct {
 	// The following come from other statements, and are nil unless the caller has run those.
 	Access *Access `json:"-"`
 	Guard  *Guard  `json:"-"` // also nil if the table has neither a guard nor the column ringside_vnode
+	Rules  Rules   `json:"-"`
 }
 
 // TableColumn is a column that is not dropped.

@@ -7,14 +7,16 @@ import (
 	"ringside/shard/catalog"
 )
 
-// Shards need not sort texts alike: their databases, or the systems that they run on, may have other collations. Pages of rows are the same rows on both all the same.
+// A collation of one name may sort texts otherwise on each shard's system. Pages of rows are the same rows on both all
+// the same.
 func TestShardsThatSortTextsDifferently(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
 	r := newFixture(t, 0)
-	r.exec("s1", `create table names (tenant text, name text, n int, primary key (tenant, name))`)
-	r.exec("s2", `create table names (tenant text, name text collate "und-x-icu", n int, primary key (tenant, name))`)
+	r.exec("s1", `create collation local from "C"`)
+	r.exec("s2", `create collation local from "und-x-icu"`)
 	for name := range r.dsn {
+		r.exec(name, `create table names (tenant text, name text collate local, n int, primary key (tenant, name))`)
 		r.exec(name, `select ringside.attach('names', 'tenant')`)
 	}
 	r.exec("s1", `insert into names select 'big', case n % 3 when 0 then 'a' when 1 then 'B' else 'ü' end || n, n from generate_series(1, 5000) n`)

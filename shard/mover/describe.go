@@ -22,6 +22,9 @@ type description struct {
 // withoutCode is what a move reads. Deps.Unmet judges triggers and functions, which depends on the cluster's format.
 var withoutCode = fetch.Parts{Guards: true}
 
+// withRules is what is read of a shard in order to compare it with another.
+var withRules = fetch.Parts{Guards: true, Rules: true}
+
 func describeShard(ctx context.Context, conn *pgx.Conn, name string, parts fetch.Parts) (description, error) {
 	db, err := fetch.Definitions(ctx, conn, parts)
 	if err != nil {

@@ -69,7 +69,7 @@ func (s shardSession) describeReferences(ctx context.Context, tables []string) (
 	if err != nil {
 		return set, s.catalogError(err)
 	}
-	db, err := fetch.Definitions(ctx, s.conn, fetch.Parts{})
+	db, err := fetch.Definitions(ctx, s.conn, fetch.Parts{Rules: true, Only: tables})
 	if err != nil {
 		return set, onShardError(s.name, err)
 	}

@@ -64,7 +64,7 @@ func (sel *selection) checkTables(ctx context.Context) error {
 		return err
 	}
 	now, err := onBoth(ctx, sel.job, func(ctx context.Context, s *side) (description, error) {
-		d, err := describeShard(ctx, s.conn, s.shard, withoutCode)
+		d, err := describeShard(ctx, s.conn, s.shard, withRules)
 		if err != nil {
 			return d, err
 		}

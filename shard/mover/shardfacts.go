@@ -74,7 +74,7 @@ func look(ctx context.Context, conn *pgx.Conn, name string, leaving, coming []ui
 	if f.size, err = databaseSize(ctx, conn); err != nil {
 		return f, err
 	}
-	if f.description, err = describeShard(ctx, conn, name, withoutCode); err != nil {
+	if f.description, err = describeShard(ctx, conn, name, withRules); err != nil {
 		return f, err
 	}
 	if err = readSizes(ctx, conn, f.tables); err != nil {

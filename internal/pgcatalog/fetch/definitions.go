@@ -17,11 +17,26 @@ type Parts struct {
 	// Guards reads Table.Guard, if the database has the schema ringside for it. That waits for a migration that has
 	// locked a sharded table. With IfFree, the guards are left out if the session's lock_timeout ends the wait.
 	Guards, IfFree bool
-	// Only limits Guards to the named tables and their roots, unless it is nil.
+	// Rules reads Table.Rules of the guarded tables, or else of those in Only. That waits for a migration too.
+	Rules bool
+	// Only limits Guards and Rules to the named tables and their roots, unless it is nil.
 	Only []string
 	// Code reads Definitions.Code, for the rules about triggers and functions.
 	// With IfRun, it is left out if no change of a table runs any code.
 	Code, IfRun bool
+}
+
+// tables applies Only.
+func (p Parts) tables(d *pgcatalog.Definitions) (tables []*pgcatalog.Table) {
+	if p.Only == nil {
+		return d.Tables
+	}
+	for _, name := range p.Only {
+		if t := d.Find(name); t != nil {
+			tables = append(tables, t, t.Root())
+		}
+	}
+	return tables
 }
 
 const (
@@ -60,7 +75,28 @@ func Definitions(ctx context.Context, conn *pgx.Conn, parts Parts) (*pgcatalog.D
 	if err == nil && parts.Guards {
 		err = readGuards(ctx, conn, d, parts)
 	}
+	if err == nil && parts.Rules {
+		err = readRules(ctx, conn, d, parts)
+	}
 	return d, err
+}
+
+func readRules(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
+	var oids []string
+	for _, t := range parts.tables(d) {
+		if t.HasGuard || parts.Only != nil {
+			oids = append(oids, fmt.Sprint(t.OID))
+		}
+	}
+	if len(oids) == 0 {
+		return nil
+	}
+	values, err := undone(ctx, conn, ownPath, pgcatalog.RulesSettingsSQL,
+		strings.Replace(pgcatalog.RulesSQL, "$1", textArray(oids), 1))
+	if err != nil {
+		return err
+	}
+	return d.DecodeRules(values[0])
 }
 
 func readCode(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
@@ -83,17 +119,8 @@ func holds(ctx context.Context, conn *pgx.Conn, sql string) (bool, error) {
 }
 
 func readGuards(ctx context.Context, conn *pgx.Conn, d *pgcatalog.Definitions, parts Parts) error {
-	tables := d.Tables
-	if parts.Only != nil {
-		tables = nil
-		for _, name := range parts.Only {
-			if t := d.Find(name); t != nil {
-				tables = append(tables, t, t.Root())
-			}
-		}
-	}
 	var oids []string
-	for _, t := range tables {
+	for _, t := range parts.tables(d) {
 		if t.HasGuard || t.IsTable() && !t.Partition && t.Column(pgcatalog.StoredVnode) != nil {
 			oids = append(oids, fmt.Sprint(t.OID))
 		}
