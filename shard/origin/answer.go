@@ -96,11 +96,10 @@ func (q *poller) read(ctx context.Context, conn *pgx.Conn, asked time.Time) (pol
 	return a, err
 }
 
-// apply acts on an answer, this sidecar's own or a relayed one. The shard was asked at that time or later. installed is
-// Fleet.Installed as of then.
-func (q *poller) apply(a pollAnswer, installed bool, asked time.Time) {
+// apply acts on an answer, this sidecar's own or a relayed one. The shard was asked at that time or later.
+func (q *poller) apply(a pollAnswer, asked time.Time) {
 	p := q.pool
-	q.noteIncarnation(incarnationRow{recorded: a.HasIncarnation, flushed: a.Flushed}, installed, a.View, asked)
+	q.noteIncarnation(incarnationRow{recorded: a.HasIncarnation, flushed: a.Flushed}, a.View, asked)
 	p.word.said(p, a.View, asked, outboxRow{rows: a.OutboxRows, oldest: a.OutboxOldest, vnodes: a.OutboxVnodes})
 	p.word.homeCatalog.note(a.HomeStamp)
 	if c := a.Catalogs; c != nil {
@@ -118,7 +117,7 @@ func (q *poller) applyRelayed(a pollAnswer, asked time.Time) {
 		probe.Answer(pollsql.Relayed(a.Probe, time.Since(asked)), nil)
 	}
 	p.word.failover.note(a.Failover, asked)
-	q.apply(a, p.installed.Load(), asked)
+	q.apply(a, asked)
 	if a.Catalogs != nil {
 		q.gate.relayedAt = time.Now()
 	}

@@ -135,8 +135,8 @@ func incarnationSQL(recorded bool) string {
 	return first + `null::boolean`
 }
 
-// noteIncarnation acts on a poll, before its view is confirmed. installed is Fleet.Installed as of before the poll.
-func (q *poller) noteIncarnation(row incarnationRow, installed bool, v shard.View, asked time.Time) {
+// noteIncarnation acts on a poll, before its view is confirmed.
+func (q *poller) noteIncarnation(row incarnationRow, v shard.View, asked time.Time) {
 	p := q.pool
 	watch := p.word.lastIncarnation().watch
 	if watch == nil {
@@ -153,8 +153,6 @@ func (q *poller) noteIncarnation(row incarnationRow, installed bool, v shard.Vie
 		p.askNow()
 	case q.hadIncarnation: // a backup with an older schema was restored
 		p.installed.Store(false)
-	case installed: // the role may not upgrade the schema, so only package cdc notices a new timeline
-		state = incarnationFlushed
 	}
 	q.hasIncarnation, q.hadIncarnation = row.recorded, row.recorded
 	p.word.setIncarnation(p, state, row.recorded, v, asked)

@@ -53,7 +53,7 @@ func TestANewIncarnationIsNoticedWithoutAPoll(t *testing.T) {
 	pair, asked := server.Pair(t, realpg.Asynchronous), time.Now()
 	pair.Failover()
 	wantAfterLoad("after a failover", shard.Avoided)
-	poller.noteIncarnation(incarnationRow{recorded: true, flushed: new(true)}, true, at, asked)
+	poller.noteIncarnation(incarnationRow{recorded: true, flushed: new(true)}, at, asked)
 	wantAfterLoad("after a late answer of the old primary", shard.Avoided)
 	flushAt(at.Epoch)
 	poll()

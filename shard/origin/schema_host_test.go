@@ -56,19 +56,16 @@ lock table `+f.text(`select string_agg('ringside.' || tablename, ', ') from pg_t
 	}
 }
 
-// The release serves with a role that has only been granted the schema's tables.
-func TestARoleThatMayNotUpgradeIsServed(t *testing.T) {
+// A role that has only been granted the tables of an older schema would lack the functions that keep reads whole.
+func TestARoleThatMayNotUpgradeIsRefused(t *testing.T) {
 	t.Parallel()
 	db := rig.Postgres(t).OwnedDatabase(t, realpg.OwnedOptions{})
 	f := released(t, db)
 	f.exec(`grant usage on schema ringside to public; grant all on all tables in schema ringside, public to public`)
 	fleet := newFleet(t, Config{}, ShardConfig{Name: "s1", DSN: db.OtherDSN, MaxConnections: 4})
-	if err := fleet.Install(t.Context(), "s1", at, nil, nil); err != nil {
-		t.Fatal(err)
-	}
-	write := upsert(t, key(t, users(t), "user:1"), `{"name":"c"}`)
-	if _, err := fleet.Write(t.Context(), "s1", at, write, nil); err != nil {
-		t.Error(err)
+	err := fleet.Install(t.Context(), "s1", at, nil, nil)
+	if err == nil || !strings.Contains(err.Error(), "as the role that owns the schema ringside") {
+		t.Errorf("the installation gives %v, want the advice to start as the owner", err)
 	}
 }
 

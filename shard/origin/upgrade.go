@@ -21,8 +21,6 @@ const (
 	// schemaVersion is the version that is installed. A shard with a newer one is left as it is: newer sidecars are being rolled
 	// out, and they keep what older ones need.
 	schemaVersion = 18
-	// featureVersion is the first version that has all features of cluster format 3.
-	featureVersion = 15
 	// summaryVersion is the version that brought summary.sql, which locks ringside.owner against moves.
 	summaryVersion = 10
 	// baseVersion is the version in which schema.sql or moves.sql were changed last. They are run only on a shard before it: they lock what every request reads.
@@ -121,15 +119,9 @@ func (p *pool) installSchema(ctx context.Context, tx pgx.Tx) error {
 		_, err = tx.Exec(ctx, `comment on table ringside.schema_version is '`+SearchPathComment+`'`)
 	case code(err) == codeLockNotAvailable:
 		return fmt.Errorf("shard %s: the upgrade to version %d: %w: %w", p.name, schemaVersion, shard.ErrLocked, err)
-	case code(err) == codeNotPermitted && version >= featureVersion:
-		p.log.Info("the role may not upgrade the schema ringside, which matters only for cached results in cluster "+
-			"format 4, or if the server withholds functions", "shard", p.name, "version", version, "error", err)
-		return nil
-	case code(err) == codeNotPermitted && version >= summaryVersion:
-		// Another role has installed the schema. It has all that reads and writes need, so they are served.
-		p.log.Warn("the role may not upgrade the schema ringside: tables cannot be sharded or moved, until a sidecar "+
-			"is started as the role that owns that schema's objects", "shard", p.name, "version", version, "error", err)
-		return nil
+	case code(err) == codeNotPermitted && version > 0:
+		return fmt.Errorf("shard %s: the upgrade to version %d: start one sidecar as the role that owns the schema "+
+			"ringside and its objects: %w", p.name, schemaVersion, err)
 	}
 	return err
 }

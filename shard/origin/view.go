@@ -388,12 +388,11 @@ func (q *poller) question(ctx context.Context, conn *pgx.Conn, asked time.Time) 
 		}
 		return err
 	}
-	installed := p.installed.Load()
 	a, err := q.read(ctx, conn, asked)
 	if err != nil {
 		return err
 	}
-	q.apply(a, installed, asked)
+	q.apply(a, asked)
 	q.relay.publish(round, a, asked)
 	q.crowded = a.Signals.Starving
 	q.noteContention(ctx, conn, a.Contended)
