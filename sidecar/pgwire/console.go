@@ -10,7 +10,7 @@ import (
 // serveConsole serves a client of the administrative database, console.Database, until the client leaves or ctx ends.
 // It runs on the goroutine that has logged the client in.
 func (s *Server) serveConsole(ctx context.Context, r *login.Request) {
-	c := console.Console{Settings: s.consoleSettings, Snapshot: s.takeSnapshot}
+	c := console.Console{User: r.User, Settings: s.consoleSettings, Snapshot: s.takeSnapshot}
 	c.Serve(ctx, r.Conn)
 }
 

@@ -45,7 +45,7 @@ func consoleRow(t *testing.T, console *client, command string, having map[string
 
 func TestConsolePairsAClientWithItsSession(t *testing.T) {
 	c := oneShard(t)
-	console := connect(t, dsn(c.First().Postgres, "other", "pgbouncer"))
+	console := connect(t, dsn(c.First().Postgres, "app", "pgbouncer"))
 	a := connect(t, c.endpoint()+"&application_name=console_test")
 	a.exec("begin")
 	pid, _, _ := strings.Cut(a.exec("select pid, 'private text' from pg_backend_pid() pid"), "|")
@@ -55,6 +55,10 @@ func TestConsolePairsAClientWithItsSession(t *testing.T) {
 	consoleRow(t, console, "show clients", map[string]string{
 		"application_name": "console_test", "database": "app", "user": "app", "state": "active", "addr": "127.0.0.1",
 		"ptr": session["link"], "link": session["ptr"],
+	})
+	// Guards P13: pg_stat_activity does not show one role where the clients of another come from.
+	consoleRow(t, connect(t, dsn(c.First().Postgres, "other", "pgbouncer")), "show clients", map[string]string{
+		"application_name": "console_test", "addr": "", "port": "0", "request_time": "1970-01-01 00:00:00 UTC",
 	})
 	if pool := consoleRow(t, console, "show pools", map[string]string{"user": "app"}); pool["sv_active"] == "0" {
 		t.Errorf("no session is active: %v", pool)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ringside/internal/each"
 	"ringside/sidecar/internal/sqlstats"
 )
 
@@ -31,8 +32,9 @@ type Settings struct {
 	QueryWait, IdleTransaction            time.Duration
 }
 
-// Console answers the clients of Database. Safe for concurrent use.
+// Console answers a client of Database.
 type Console struct {
+	User     string // of the client
 	Settings func() Settings
 	// Snapshot returns the endpoint's state, with its Clients and Sessions if connections is set.
 	Snapshot func(connections bool) (sqlstats.Snapshot, error)
@@ -187,11 +189,23 @@ func (s *session) run(words []string) error {
 	return s.flush()
 }
 
+// shownTo returns connections without what pg_stat_activity hides from a role: where those of other roles come from,
+// and when they were opened and used.
+func shownTo(user string, connections []sqlstats.Connection) []sqlstats.Connection {
+	return each.Map(connections, func(c sqlstats.Connection) sqlstats.Connection {
+		if c.User != user {
+			c.Remote, c.Local, c.Connected, c.Used = nil, nil, time.Unix(0, 0), time.Time{}
+		}
+		return c
+	})
+}
+
 func (s *session) show(v *view) error {
 	snapshot, err := s.Snapshot(v.connections)
 	if err != nil {
 		return &refusal{code: "57P03", message: err.Error()}
 	}
+	snapshot.Clients, snapshot.Sessions = shownTo(s.User, snapshot.Clients), shownTo(s.User, snapshot.Sessions)
 	description := &pgproto3.RowDescription{}
 	for _, c := range v.columns {
 		description.Fields = append(description.Fields, pgproto3.FieldDescription{

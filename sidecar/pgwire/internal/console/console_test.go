@@ -64,7 +64,7 @@ func connect(ctx context.Context, t *testing.T, snapshot func(bool) (sqlstats.Sn
 		Listen: "127.0.0.1:6432", Database: "app", MaxClients: 100, MaxMessage: 1 << 20, MaxStatements: 50,
 		QueryWait: 1500 * time.Millisecond, IdleTransaction: time.Minute,
 	}
-	c := &Console{Snapshot: snapshot, Settings: func() Settings { return settings }}
+	c := &Console{User: "web", Snapshot: snapshot, Settings: func() Settings { return settings }}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
