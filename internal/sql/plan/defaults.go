@@ -9,9 +9,9 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// Defaults says what a statement does to the settings that new sessions start with.
+// Defaults says what a statement does to new sessions: to the settings that they start with, and to who may open one.
 type Defaults struct {
-	Changes  bool   // it may change those of a role or a database
+	Changes  bool   // it may change that for a role or a database
 	Database string // that it names; empty: none
 }
 
@@ -22,6 +22,14 @@ func defaultsOf(tree *ast.Node) Defaults {
 		return Defaults{Changes: true, Database: n.AlterDatabaseSetStmt.Dbname}
 	case *ast.Node_AlterRoleSetStmt:
 		return Defaults{Changes: true, Database: n.AlterRoleSetStmt.Database}
+	case *ast.Node_AlterRoleStmt, *ast.Node_DropRoleStmt, *ast.Node_AlterDatabaseStmt, *ast.Node_DropOwnedStmt:
+		return Defaults{Changes: true}
+	case *ast.Node_RenameStmt:
+		return Defaults{Changes: n.RenameStmt.RenameType == ast.ObjectType_OBJECT_ROLE}
+	case *ast.Node_GrantRoleStmt: // a role may have CONNECT, or a line in pg_hba.conf, by a membership
+		return Defaults{Changes: !n.GrantRoleStmt.IsGrant}
+	case *ast.Node_GrantStmt:
+		return Defaults{Changes: !n.GrantStmt.IsGrant && n.GrantStmt.Objtype == ast.ObjectType_OBJECT_DATABASE}
 	}
 	return Defaults{}
 }
