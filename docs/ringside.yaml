@@ -46,8 +46,7 @@ postgres:                         # the SQL port: see docs/guides/sql.md. Defaul
   max_memory: 256MiB              # all large statements together; then 53200, or 54000 for one alone. Default: this,
                                   # or 4 times max_message if that is more
   max_statements: 10000           # prepared statements of one client
-  consistent_reads: false         # true: no read sees half of a transaction, for two more round trips in a statement on
-                                  # several shards
+  consistent_reads: true          # false: a read at READ COMMITTED may see half of a commit on several shards
   replica_reads: false            # true: a shard's replicas run the slower SELECTs that miss the cache
   result_ttl: 10m                 # longest life of a cached result; it bounds staleness only where direct writes are not
                                   # followed. A life above 10m needs spare memory (guides/caching.md)

@@ -33,7 +33,7 @@ type demoCmd struct {
 	JSON     bool          `name:"json" help:"Print the ready line as one JSON object."`
 	Verbose  bool          `short:"v" help:"Show the servers' logs."`
 
-	ConsistentReads bool `help:"Hide half-committed transactions from SQL reads (postgres.consistent_reads)."`
+	ConsistentReads bool `default:"true" negatable:"" help:"Hide half-committed transactions from SQL reads (postgres.consistent_reads)."`
 }
 
 // Run starts the demo and waits for the end.
@@ -45,8 +45,8 @@ func (c *demoCmd) Run(ctx context.Context, env *environment) error {
 	o := localcluster.DefaultOptions()
 	o.Binary, o.Caches, o.Shards, o.Sidecars, o.BasePort, o.Dir, o.Rows = self, c.Caches, c.Shards, c.Sidecars, c.BasePort, c.Dir, c.Rows
 	o.Endpoint, o.Near = &localcluster.Endpoint{Books: true}, c.Near
-	if c.ConsistentReads {
-		o.Endpoint.Keys = map[string]string{"consistent_reads": "true"}
+	if !c.ConsistentReads {
+		o.Endpoint.Keys = map[string]string{"consistent_reads": "false"}
 	}
 	if o.Databases, err = parseDatabases(c.Database); err != nil {
 		return misuse{err}

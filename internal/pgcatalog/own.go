@@ -43,6 +43,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	failover_state() sequences_raised() overdue() describe_table(text,text[])
 	sight(text,text,text,text,text,text,boolean)
 	await_prepared(int) close_barrier(int,int) open_barrier() pass_barrier(int) release_barrier()
+	await_branches(int,bigint) await_prepared(int,bigint) gathered(text,anyarray) quiet_stamp()
 	catalog_changes(boolean) definition_stamps() grown(jsonb,jsonb) judge_definitions(oid[]) judge_sequences()
 	judge_use(oid[],boolean) mark(oid[],boolean) refuse_use(regclass,boolean) resume_definition() row_changes()
 	sequence_state(text) shared_tables() table_use(oid[]) judge_locks(boolean,boolean) mark_locks() shared_locks()

@@ -62,6 +62,7 @@ func trials() []trial {
 		try("pg_relation_filepath", "'pg_class'", Serving),
 		try("pg_lock_status", "", Serving),
 		try("pg_prepared_xact", "", Serving),
+		try("pg_sequence_last_value", "(select null::regclass)", Serving),
 		try("pg_sleep", "0", Serving),
 		try("pg_stat_get_activity", "0", Serving),
 		try("pg_stat_clear_snapshot", "", Serving),

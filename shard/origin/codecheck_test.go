@@ -13,6 +13,7 @@ import (
 // judgingLayout is that of a shard other than the home shard.
 type judgingLayout struct{}
 
+func (judgingLayout) HasSeveralShards() bool                { return true }
 func (judgingLayout) JudgesCode(string) (judges, home bool) { return true, false }
 
 // newCodeFixture returns a shard that lacks some rows, and the keyspace of a table whose writes need a code check.

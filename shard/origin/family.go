@@ -34,6 +34,8 @@ type Layout interface {
 	// JudgesCode says whether a write is refused on a shard if its triggers may need what that lacks, and whether it is
 	// the home shard. It must not block.
 	JudgesCode(shard string) (judges, home bool)
+	// HasSeveralShards says whether a transaction can commit on more than one shard. It must not block.
+	HasSeveralShards() bool
 }
 
 const shardedBySQL = `select shard_by::text from ringside.sharded_table where tbl = $1::bigint::oid`

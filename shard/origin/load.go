@@ -165,11 +165,14 @@ func (p *pool) queryApart(
 		return loaded{}, err
 	}
 	var got loaded
-	result, err := conn.Query(ctx, sql, args...)
-	if err == nil {
+	var batch pgx.Batch
+	left := p.queueWait(&batch, stripesOf(keys...))
+	batch.Queue(sql, args...).Query(func(result pgx.Rows) (err error) {
 		got, err = p.scanLoad(result, t, keys, keyed)
-	}
-	if !isEncodingError(err) {
+		return err
+	})
+	if err = conn.SendBatch(ctx, &batch).Close(); !isEncodingError(err) {
+		p.refusePrepared(got.rows, keys, *left)
 		return got, err
 	}
 	if len(keys) == 1 {

@@ -31,11 +31,13 @@ type serverHistory struct {
 	timeline int64
 }
 
-// read returns a mark, and whether the primary has yet to flush a part of the log before it.
-func (r *markReader) read(ctx context.Context, conn *pgx.Conn) (mark position, unflushed bool, err error) {
+// read returns a mark of the primary p, and whether that has yet to flush a part of the log before it. The branches that
+// were prepared at the call have ended before the mark.
+func (r *markReader) read(ctx context.Context, p *pool, conn *pgx.Conn) (mark position, unflushed bool, err error) {
 	var inserted, flushed walLocation
 	var started time.Time
-	if err := conn.QueryRow(ctx, briefMarkSQL).Scan(&inserted, &flushed, &started); err != nil {
+	scan := func(row pgx.Row) error { return row.Scan(&inserted, &flushed, &started) }
+	if err := p.afterBranches(ctx, conn, AllStripes, scan, briefMarkSQL); err != nil {
 		return position{}, false, err
 	}
 	if known := r.known.Load(); known != nil && known.started.Equal(started) {

@@ -30,7 +30,7 @@ func TestAMarkHasTheTimelineOfAPromotedPrimary(t *testing.T) {
 		for range 2 { // the second mark is a brief one
 			var before position
 			rig.Must(t, conn.QueryRow(t.Context(), `select `+markSQL).Scan(before.columns()...))
-			mark, _, err := marks.read(t.Context(), conn)
+			mark, _, err := marks.read(t.Context(), &pool{}, conn)
 			if err != nil || mark.timeline != want || mark.database != before.database || mark.lsn < before.lsn {
 				t.Fatalf("the mark is %+v, %v; want timeline %d, and no less than %+v", mark, err, want, before)
 			}

@@ -144,8 +144,10 @@ func (p *pool) loadAnywhere(ctx context.Context, ks *keyspace.Keyspace, keys []k
 			return answer
 		}
 		asked := time.Now()
-		answer = conn.QueryRow(ctx, `select `+markSQL+`, coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0)
-from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Scan(mark.columns(&view.epoch, &view.phase, &view.previous)...)
+		scan := func(row pgx.Row) error { return row.Scan(mark.columns(&view.epoch, &view.phase, &view.previous)...) }
+		answer = p.afterBranches(ctx, conn, stripesOf(keys...), scan,
+			`select `+markSQL+`, coalesce(v.epoch, 0), coalesce(v.phase, 0::smallint), coalesce(v.previous, 0)
+from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name)
 		if answer == nil {
 			p.word.mentioned(p, view.view(), asked)
 		}
@@ -153,7 +155,7 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name).Sca
 	})
 	ctx = context.WithoutCancel(ctx) // it bounds the wait for the first session
 	switch {
-	case err == nil && !t.exists(): // the primary says so
+	case err == nil && !t.exists(), errors.Is(answer, shard.ErrLocked): // the primary says which rows that concerns
 	case err == nil:
 		rows, err := r.load(ctx, p, mark, replayed, view.view(), t, ks, keys)
 		r.note(err)

@@ -10,6 +10,7 @@ import (
 // followerLayout is the Config.Layout of a sidecar beyond the pollers.
 type followerLayout struct{ pollrelay.Lent }
 
+func (followerLayout) HasSeveralShards() bool                { return false }
 func (followerLayout) JudgesCode(string) (judges, home bool) { return false, true }
 
 func newFollowerLayout() followerLayout {

@@ -75,7 +75,7 @@ func (s sqlReplica) CatchUp(ctx context.Context, marked func()) (pgpool.Replayed
 	var mark position
 	var unflushed bool
 	err := s.primary.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		mark, unflushed, err = s.primary.marks.read(ctx, conn)
+		mark, unflushed, err = s.primary.marks.read(ctx, s.primary, conn)
 		return explainPosition(err)
 	})
 	if err != nil {

@@ -14,9 +14,10 @@ import (
 
 // Branch is a client's open transaction on one of several shards. PrepareSQL has run in it.
 type Branch struct {
-	Shard  string
-	Tx     ClientTx
-	Report *Report
+	Shard   string
+	Tx      ClientTx
+	Report  *Report
+	Changed Stripes // as in BranchName
 }
 
 // ExecEach runs statements[i] in the session of branch i, all at the same time, and returns their errors. It skips
@@ -29,16 +30,23 @@ type BranchName struct {
 	ID      string // of the decision
 	Decider string // the shard that has the decision
 	Number  int    // names are unique on a server, which may have several shards
+	// Changed has the stripes of the rows that the branch may have changed. Zero says that they are not known.
+	Changed Stripes
 }
 
 const branchPrefix = "ringside:"
 
 var branchPattern = regexp.MustCompile(
-	`^` + branchPrefix + `([0-9a-f]*):([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}):([a-z0-9._-]+):([1-9][0-9]{0,4})$`)
+	`^` + branchPrefix + `([0-9a-f]*):([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}):([a-z0-9._-]+):([1-9][0-9]{0,4})` +
+		`(?::([0-9a-f]{16}))?$`)
 
 // String returns the name that pg_prepared_xacts shows. It needs no escapes in SQL.
 func (n BranchName) String() string {
-	return fmt.Sprintf("%s%s:%s:%s:%d", branchPrefix, n.Cluster, n.ID, n.Decider, n.Number)
+	name := fmt.Sprintf("%s%s:%s:%s:%d", branchPrefix, n.Cluster, n.ID, n.Decider, n.Number)
+	if n.Changed != 0 {
+		name += fmt.Sprintf(":%016x", uint64(n.Changed))
+	}
+	return name
 }
 
 // parseBranchName reports false for a name that String cannot have returned.
@@ -47,8 +55,10 @@ func parseBranchName(gid string) (BranchName, bool) {
 	if parts == nil {
 		return BranchName{}, false
 	}
-	number, _ := strconv.Atoi(parts[4]) // it has at most five digits
-	return BranchName{Cluster: parts[1], ID: parts[2], Decider: parts[3], Number: number}, true
+	number, _ := strconv.Atoi(parts[4])               // it has at most five digits
+	changed, _ := strconv.ParseUint(parts[5], 16, 64) // 0 if the name has none
+	n := BranchName{Cluster: parts[1], ID: parts[2], Decider: parts[3], Number: number, Changed: Stripes(changed)}
+	return n, n.String() == gid
 }
 
 // PrepareSQL is the statement that prepares the branch.

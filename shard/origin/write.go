@@ -280,6 +280,9 @@ func (w *write) fence() (lock, fence query) {
 	if w.yields {
 		lock.sql = yieldingLockSQL
 	}
+	if w.pool.hasBranches() {
+		lock.sql, lock.args = lock.sql+andAwaitPreparedSQL, append(lock.args, w.pool.waitArguments(stripesOf(*k))...)
+	}
 	if k.Home {
 		fence.sql = homeFenceSQL
 	}

@@ -30,6 +30,7 @@ func setPostgresDefaults(p *Postgres) {
 	p.MaxClients, p.MaxWaiting, p.MaxMessage, p.MaxStatements = 10000, 10000, 64*mib, 10000
 	p.QueryWait, p.IdleTransaction, p.MaxMemory = 3*time.Second, 5*time.Minute, 256*mib
 	p.ResultTTL, p.ResultRate, p.MaxOtherClients = cachepolicy.DefaultResultTTL, 512<<10, 32
+	p.ConsistentReads = true
 }
 
 func setUserDefaults(u *PostgresUser) { u.PoolMode = "transaction" }

@@ -82,7 +82,7 @@ type Config struct {
 	// its COMMIT. The shard enforces it by aborting the transaction. 0 means a default of some seconds.
 	WriteTimeout time.Duration
 	// ConsistentReads keeps every read from seeing only a part of a transaction that commits on several shards. Without
-	// it, only READ ONLY transactions above READ COMMITTED have that promise.
+	// it, only transactions above READ COMMITTED have that promise.
 	ConsistentReads bool
 
 	// ResultTTL is the longest time for which a cached result is kept.

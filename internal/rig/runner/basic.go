@@ -22,7 +22,7 @@ var basicSystemTests = selection{
 	"systemtest/sql": {
 		"differential_answer", "idorder", "move_traffic", "pgx", "protocol", // the SQL port, and a move
 		"idle", // a sidecar at rest
-		"results_lives",
+		"results_lives", "halfcommit", "barred",
 		"TestAMoveWaitsForAFencedTransaction",
 		"TestMissesRunOnReplicas",
 		"TestTextsAndEpochsLeaveASidecarSmall",

@@ -120,14 +120,18 @@ func (p *PlainWrite) Column(name string) (KeyColumn, bool) {
 	return KeyColumn{Name: name, Place: i + 1, Type: c.Type, Modifier: c.Modifier}, fits
 }
 
+// MayUpdateOther reports whether ON CONFLICT may update a row whose value in a column is not the inserted one, because
+// the arbiter may be a unique index without that column.
+func (p *PlainWrite) MayUpdateOther(column string) bool {
+	w := p.outline.root.write
+	return w.conflict != nil && len(w.assignments) > 0 && !slices.Contains(w.conflict.columns, column)
+}
+
 // Confine returns the proof that the old and new values of a column, in all rows that the statement changes, are among
 // its operands. It returns nil if there is none that rests on the column alone.
 func (p *PlainWrite) Confine(column string) *Proof {
 	c, fits := p.Column(column)
-	w := p.outline.root.write
-	// Any unique index may be the arbiter, and lead to a row with another value.
-	mayStray := w.conflict != nil && len(w.assignments) > 0 && !slices.Contains(w.conflict.columns, column)
-	if !fits || mayStray || len(p.Reads) > 0 {
+	if !fits || p.MayUpdateOther(column) || len(p.Reads) > 0 {
 		return nil
 	}
 	table := &Table{ShardedTable{Name: p.Name.String(), Column: column}, keyTypeOf(p.columns[c.Place-1])}

@@ -5,8 +5,8 @@
 //	Place      decides, for one execution, the shard of a routed statement or its method (place.go)
 //	Execution  is one run of a statement that has a method, from Bind to its last row (execution.go)
 //
-// The operators are scatter.go with parts.go, merge.go, gather.go and lockrows.go for SELECT, UPDATE, DELETE and
-// MERGE; rekey.go with keystamps.go for rows that change their shard; insert.go; copy*.go; declare.go; and
+// The operators are scatter.go with parts.go, merge.go, gather.go, final.go and lockrows.go for SELECT, UPDATE, DELETE
+// and MERGE; rekey.go with keystamps.go for rows that change their shard; insert.go; copy*.go; declare.go; and
 // reference.go for the writes of reference tables. stages.go runs a plan that has several statements, each as an
 // Execution of its own (inner.go).
 //
@@ -16,7 +16,7 @@
 //     or the one shard that is asked first for a row with a unique key (guess.go).
 //   - A statement that is scattered has the ownership check inside, and counts each row on one shard (share.go).
 //   - The client is given no row before every shard has passed that check.
-//   - It has one snapshot on each shard, which it takes behind the barrier if the transaction asks for that (parts.go).
+//   - It has one snapshot on each shard (parts.go). If the transaction asks for that, these agree (snapshots.go).
 //     Of several stages one searches the tables. The others find rows by their keys, and take their latest versions.
 //   - The rows that an execution holds are bounded.
 //

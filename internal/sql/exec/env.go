@@ -46,7 +46,8 @@ type Request struct {
 	Fetch     int             // rows for each Execute; 0: all at once, and the session can do nothing else meanwhile
 	// Bound, unless it is nil, sends what must run between Bind, which gives a query its snapshot, and Execute.
 	Bound  func()
-	Paused bool // no Execute follows until the cursor is read
+	Paused bool   // no Execute follows until the cursor is read
+	Portal string // its name, if SQL must refer to it
 }
 
 // Barrier keeps commits on several shards out while a statement takes its snapshots. If that takes too long, a session
@@ -70,6 +71,8 @@ type Session interface {
 	Describe(*wire.Statement) *Cursor
 	// Post sends a statement of which only an error matters, without Sync.
 	Post(st *wire.Statement, arguments []byte)
+	// Open is Post for a statement whose few rows are wanted. They are binary.
+	Open(st *wire.Statement, arguments []byte) *Cursor
 	// Save is Post for a SAVEPOINT, which Source.Cancel then spares. made reports whether the server has set it.
 	Save(*wire.Statement) (made func() bool)
 	// PostLater is Post for a statement without parameters that can wait until the session is next used.
@@ -133,6 +136,8 @@ type Sessions interface {
 	Join(shard string) (Session, error)
 	// Enlist is Join for a statement that has effects on several shards.
 	Enlist(effects bind.Effects, shards ...string) ([]Session, error)
+	// EnlistTogether is Enlist for a statement that makes its snapshots agree, and so waits for no prepared branch.
+	EnlistTogether(effects bind.Effects, shards ...string) ([]Session, error)
 	// Yielding calls run, which locks tables in the sessions. It undoes and repeats that after a cycle of waits.
 	Yielding(on []Session, run func() error) error
 	// GotLocks says that the statement has locked rows. Sessions that it enlists from now on see all of each commit
@@ -156,11 +161,14 @@ type Sessions interface {
 	// Fetch runs a statement of the sidecar's own, and returns its rows. Parameters and results are binary.
 	Fetch(s Session, st *wire.Statement, values ...[]byte) ([][][]byte, error)
 
-	// NeedsBarrier reports whether a statement on several shards must close the barrier, in a transaction block.
-	NeedsBarrier() bool
-	// CloseBarrier waits until no commit on several shards is under way on those of the sessions.
+	// ReadsConsistently reports whether a statement on several shards must make its snapshots agree.
+	ReadsConsistently() bool
+	// CloseBarrier waits until no commit on several shards is under way on those of the sessions, which are in a
+	// transaction block.
 	CloseBarrier([]Session) (Barrier, error)
 
+	// HasBlock reports whether a transaction block is open, be it the client's or that of Begin.
+	HasBlock() bool
 	// InBlock reports whether the client has opened a transaction block, or sent several statements in one Query.
 	InBlock() bool
 	// Repeatable reports whether the whole batch would be repeated after a conflict.
@@ -212,6 +220,8 @@ type Shared struct {
 	plans       plans
 	functions   confirmedFunctions
 	whereabouts whereabouts
+	quietStamps quietStamps
+	portals     uint64 // how many have been given a name
 }
 
 // Env is what an execution works with.

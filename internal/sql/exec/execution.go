@@ -124,7 +124,7 @@ func (x *Execution) Run(limit int) error {
 		err = resume()
 	}
 	if err != nil {
-		x.abandon()
+		_ = x.abandon() // err is the first error
 		return err
 	}
 	if x.resume == nil {
@@ -353,8 +353,9 @@ func (x *Execution) Close() {
 	x.cursors, x.resume = nil, nil
 }
 
-// abandon stops all requests after an error. It leaves every session settled.
-func (x *Execution) abandon() {
+// abandon stops all requests after an error. It leaves every session settled, and returns the first error of those
+// that had not been taken.
+func (x *Execution) abandon() error {
 	running := func(c *Cursor) bool { return !c.done && c.source.Running() }
 	for _, c := range x.cursors {
 		c.ignored = true
@@ -367,8 +368,8 @@ func (x *Execution) abandon() {
 		}
 	}
 	x.Close()
-	_ = x.Sessions.SettleAll() // the caller has the first error
-	x.endBarrier()
+	defer x.endBarrier()
+	return x.Sessions.SettleAll()
 }
 
 // lock runs LOCK on every shard that has rows, one after the other, so that two such statements do not deadlock.

@@ -75,7 +75,7 @@ func (f *fake) Settle(...Session) error                    { return f.SettleAll(
 func (f *fake) Resume() error                              { return f.SettleAll() }
 func (f *fake) SettleAll() error                           { f.roundTrip(); return nil }
 
-func (f *fake) NeedsBarrier() bool                 { return false }
+func (f *fake) ReadsConsistently() bool            { return false }
 func (f *fake) Usable() error                      { return nil }
 func (f *fake) MustResume(Session) bool            { return false }
 func (f *fake) Begin()                             { f.began = true }

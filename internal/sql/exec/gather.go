@@ -2,22 +2,16 @@ package exec
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"strings"
 
 	"ringside/internal/pgcatalog"
-	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
 )
 
 // This file brings the rows of several shards to the home shard, as array parameters. A server then does what needs
 // its types and collations.
-
-// genericRows is the most rows for which the last step may be a named statement. A generic plan expects ten rows in
-// each array, and might join many more by nested loops.
-const genericRows = 128
 
 var errTooManyRows = sqlerr.Refuse(sqlerr.NotSupported,
 	"Narrow it with conditions, or group and join by the shard key, so that the shards can do the work.",
@@ -107,14 +101,21 @@ func (a *columnArrays) add(row [][]byte) {
 
 // addTo adds the arrays to some parameters, and returns the select list that turns these into rows again.
 func (a *columnArrays) addTo(into *wire.Arguments) string {
-	list := make([]string, len(a.values))
-	for i, element := range a.elements {
-		list[i] = "pg_catalog.unnest(" + into.Add(arrayOfType[element], wire.BinaryFormat, a.array(i)) + ")"
-		if a.casts[i] != "" {
-			list[i] += "::" + a.casts[i]
+	return a.selectList(func(column int, arrayType uint32) string {
+		return "pg_catalog.unnest(" + into.Add(arrayType, wire.BinaryFormat, a.array(column)) + ")"
+	})
+}
+
+// selectList returns the select list of the rows. elements returns the call that gives the values of a column.
+func (t travel) selectList(elements func(column int, arrayType uint32) string) string {
+	list := make([]string, len(t.elements))
+	for i, element := range t.elements {
+		list[i] = elements(i, arrayOfType[element])
+		if t.casts[i] != "" {
+			list[i] += "::" + t.casts[i]
 		}
-		if a.suffixes != nil {
-			list[i] += a.suffixes[i]
+		if t.suffixes != nil {
+			list[i] += t.suffixes[i]
 		}
 	}
 	return strings.Join(list, ", ")
@@ -187,64 +188,6 @@ func (c *collector) add(row wire.Message) error {
 	}
 	arrays[0].add(own)
 	return c.x.holdRows(bytes)
-}
-
-// gather reads all rows of the parts, and then has the home shard finish the statement.
-func (s *scattered) gather() error {
-	parts, err := s.gatherParts()
-	if err != nil {
-		return err
-	}
-	// The first arm gives the columns their names and collations, also if it is never run.
-	format := "select * from (%s) part where false union all select %s"
-	if s.runsPartsInFinal(s.home) && slices.Contains(s.sessions, s.home) {
-		format = "with part as materialized (%s) select * from part union all select %s"
-	}
-	args, rows := s.argumentsOn(s.home), 0
-	s.fill.Parts = make([]string, len(parts))
-	for i, arrays := range parts {
-		rows += arrays.rows
-		s.fill.Parts[i] = fmt.Sprintf(format, s.partSQL(i), arrays.take(&args))
-	}
-	var final string
-	opensItself := s.prepared.OpeningFinal != nil && s.barrier != nil
-	if opensItself {
-		final = string(s.prepared.OpeningFinal.Append(nil, &s.fill))
-	} else if s.prepared.Final != nil {
-		final = string(s.prepared.Final.Append(nil, &s.fill))
-	}
-	if s.method == plan.Cursor {
-		final = s.declaration(final)
-	}
-	r := request(s.commented(final), args, s.query.formats)
-	if r.Fetch = s.fetch; s.method != plan.Cursor && rows <= genericRows {
-		r.Statement = s.statementOf(r.Statement.SQL, args.Types)
-	}
-	if s.runsPartsInFinal(s.home) {
-		r.Bound = s.openBarrier(s.home)
-	}
-	// A write takes its snapshot at Execute, so the barrier stays closed until it has run, unless it opens that itself.
-	opensLate := s.prepared.FinalWrites && s.barrier != nil
-	if opensItself {
-		r.Bound = func() { s.barrier.Bound(s.home) }
-	} else if opensLate {
-		r.Bound = nil
-	}
-	c, err := s.open(s.home, r)
-	if err != nil {
-		return err
-	}
-	if opensItself {
-		s.barrier.Open(s.home)
-	} else if opensLate {
-		s.openBarrier(s.home)()
-	}
-	s.home.Submit()
-	if err := s.Sessions.Wait(c.ready); err != nil {
-		return err
-	}
-	s.final, s.columns, s.rows = c, c.columns, func() (wire.Message, error) { return s.next(c) }
-	return nil
 }
 
 // gatherParts returns the rows of each part.

@@ -57,7 +57,7 @@ func (s *scattered) awaitLocks(c *Cursor) error {
 // since a server takes its snapshot only then.
 func (s *scattered) lockBeforeBarrier() error {
 	p := s.prepared
-	if p.LockRows == nil || len(s.sessions) < 2 || !s.Sessions.NeedsBarrier() {
+	if p.LockRows == nil || s.snapshots != byBarrier {
 		return nil
 	}
 	if allowed, err := s.holdsForTable(mayLockStatement, p.Target); !allowed {

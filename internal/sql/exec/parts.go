@@ -23,36 +23,6 @@ import (
 // maxColumns is what a server allows in a select list.
 const maxColumns = 1664
 
-// closeBarrier makes the shards' snapshots one, if the transaction asks for that.
-func (s *scattered) closeBarrier() (err error) {
-	readers := s.sessions
-	if s.prepared.FinalReads {
-		readers = s.withHome()
-	}
-	if s.endBarrier(); len(readers) > 1 && s.Sessions.NeedsBarrier() {
-		s.barrier, err = s.Sessions.CloseBarrier(readers)
-	}
-	return err
-}
-
-// openBarrier returns Request.Bound for the query that takes a session's snapshot.
-func (x *Execution) openBarrier(s Session) func() {
-	if x.barrier == nil {
-		return nil
-	}
-	return func() {
-		x.barrier.Open(s)
-		x.barrier.Bound(s)
-	}
-}
-
-func (x *Execution) endBarrier() {
-	if x.barrier != nil {
-		x.barrier.End()
-		x.barrier = nil
-	}
-}
-
 func (s *scattered) runsPartsInFinal(session Session) bool {
 	return session == s.home && s.prepared.FinalReads
 }
@@ -76,7 +46,13 @@ func (s *scattered) sendParts() error {
 		return sqlerr.Refuse(sqlerr.NotSupported, "Split the query.",
 			"the statement needs several shards, and more than %d of their columns in one place", maxColumns)
 	}
+	if s.bindsFinalEarly() {
+		if err := s.bindFinal(); err != nil {
+			return err
+		}
+	}
 	r, formats := s.requestOfParts()
+	r.Paused = r.Paused || s.runsAfterStamps()
 	ends := s.text == &s.statement.Scanned && !s.gathers() && !s.follower.moves() && r.Fetch == 0 && !r.Paused
 	atOnce := len(s.sessions)
 	if s.writesInTurn() {
@@ -120,7 +96,7 @@ func (s *scattered) submitPart(session Session, ends bool) {
 
 func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) error {
 	if r.Paused || s.runsPartsInFinal(session) {
-		if err := s.sendCheck(session); err != nil || !r.Paused {
+		if err := s.sendCheck(session); err != nil || s.runsPartsInFinal(session) {
 			return err
 		}
 	}
@@ -128,7 +104,7 @@ func (s *scattered) sendPartsTo(session Session, r Request, formats []int16) err
 		return err
 	}
 	r.Arguments = s.partArgumentsOn(session).Encode(formats)
-	r.Bound = s.openBarrier(session)
+	r.Bound = s.afterSnapshot(session)
 	opensItself := s.barrier != nil && s.prepared.Writes
 	if opensItself {
 		r.Bound = func() { s.barrier.Bound(session) }
@@ -255,6 +231,11 @@ func (s *scattered) confirmParts() error {
 	for _, c := range s.checks {
 		if err := s.Sessions.Wait(c.ready); err != nil {
 			return err
+		}
+	}
+	if s.runsAfterStamps() && s.prepared.Locking == scatter.LockAtOnce {
+		for _, c := range s.parts {
+			c.execute()
 		}
 	}
 	for i, c := range s.parts {

@@ -40,6 +40,7 @@ type scattered struct {
 	query
 	prepared *prepared
 	kept     bool // the plan is from an earlier execution
+	agreement
 
 	confinement confinement
 	fill        scatter.Fill
@@ -52,6 +53,8 @@ type scattered struct {
 	stamp    *Cursor    // of the home shard's functions, if the plan calls any
 	follower *keyFollower
 	foundOn  string // see shardWithRows
+
+	columnPortals []string // see bindFinal
 
 	// These are set by start.
 	columns []wire.Column
@@ -91,18 +94,26 @@ func (x *Execution) scatterSelect(sql string, formats []int16, result []wire.Col
 func (x *Execution) startScatter(q query) (*scattered, error) {
 	var attempts sqlerr.Retry
 	held, changes := x.holds, keyChanges{began: x.Now()}
+	cheapest := byKnownStamps
 	for {
 		if err := x.reviewGuess(changes.moves); err != nil {
 			return nil, err
 		}
 		s := &scattered{Execution: x, query: q, prepared: x.kept, kept: x.kept != nil, confinement: x.confinement()}
 		x.kept, x.holds, s.follower = nil, held, &keyFollower{scattered: s, changes: &changes}
+		s.snapshots = cheapest
 		again, err := s.follower.repeatsForKeys(s.start())
 		switch {
 		case again:
 			continue
 		case err == nil:
 			return s, nil
+		case s.mustRepeatForStamps(err):
+			if err := s.undoForStamps(err); err != nil {
+				return nil, err
+			}
+			cheapest = s.snapshots + 1
+			continue
 		case errors.Is(err, errElsewhere):
 			if err := s.turnToAllShards(); err != nil {
 				return nil, err
@@ -166,7 +177,7 @@ func (s *scattered) start() error {
 	s.gathered = s.gathers() && s.method != plan.Insert && s.method != plan.Copy
 	steps := []func() error{
 		s.lookUp, s.enlistShards, s.completeFill, s.completePlan, s.completeBounds, s.lockBeforeBarrier,
-		s.closeBarrier, s.sendParts, s.confirmParts,
+		s.prepareSnapshots, s.sendParts, s.confirmSnapshots, s.confirmParts,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
@@ -189,28 +200,30 @@ func (s *scattered) start() error {
 func (s *scattered) enlistShards() error {
 	p, params := s.prepared, s.params()
 	s.limit.rows, s.limit.offset, s.limit.known = p.Bounds(s.text, &params)
-	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys() || s.repeats ||
-		s.savesForGuess()
+	all := s.shardsOfParts(&params)
+	readers := all
+	if p.FinalReads {
+		readers = each.AppendNew(slices.Clip(all), s.home.Shard())
+	}
+	s.chooseSnapshots(readers)
 	mayWrite := p.Volatile || p.UserFunctions // a function may just have been replaced by one that writes
-	if saves || !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
-		s.Sessions.NeedsBarrier() {
+	if !s.kept || mayWrite || !s.limit.known || len(p.Order) > 0 && p.order == nil && !s.limit.few() ||
+		s.snapshots == byBarrier {
 		s.Sessions.Begin()
 	}
-	all := s.shardsOfParts(&params)
-	var err error
-	if !p.FinalWrites {
-		s.sessions, err = s.enlist(all...)
-	} else if _, err = s.enlist(s.home.Shard()); err == nil { // the other shards only read
-		s.sessions, err = s.Sessions.Enlist(0, all...)
+	saves := !s.Sessions.Repeatable() || len(p.Lookups) > 0 || s.follower.savesForKeys() || s.repeats ||
+		s.savesForGuess() || s.savesForStamps()
+	if saves {
+		s.Sessions.Begin()
 	}
-	if err != nil {
+	if err := s.takeSessions(all); err != nil {
 		return err
 	}
 	// Each shard is sent the parts and the parameters, and the home shard the last step too.
 	if err := s.Memory.Reserve(memory.Trees, (len(all)+2)*(p.FilledSize(s.text)+len(s.bound.Arguments))); err != nil {
 		return err
 	}
-	if saves || s.Sessions.NeedsBarrier() || s.effects.Has(bind.Locks) {
+	if saves || s.snapshots == byBarrier || s.effects.Has(bind.Locks) {
 		for _, session := range s.sessions { // before any savepoint or claim
 			session.TakeFence(s.topology)
 		}
@@ -225,6 +238,26 @@ func (s *scattered) enlistShards() error {
 		s.saved = save(s.withHome())
 	}
 	return nil
+}
+
+// takeSessions enlists the shards that run the parts, and the home shard if the last step uses tables.
+func (s *scattered) takeSessions(all []string) (err error) {
+	p, effects := s.prepared, s.effects&(bind.Writes|bind.Locks)
+	enlist := s.Sessions.Enlist
+	if s.snapshots != unchecked {
+		enlist = s.Sessions.EnlistTogether
+	}
+	switch home := s.home.Shard(); {
+	case p.FinalWrites: // its constraints look at rows that no snapshot covers, and the other shards only read
+		_, err = s.Sessions.Enlist(effects, home)
+		effects = 0
+	case p.FinalReads && !slices.Contains(all, home):
+		_, err = enlist(0, home)
+	}
+	if err == nil {
+		s.sessions, err = enlist(effects, all...)
+	}
+	return err
 }
 
 func (s *scattered) params() bind.Params {
@@ -427,7 +460,7 @@ func (s *scattered) keep() {
 
 // undo takes the sessions back to before the attempt.
 func (s *scattered) undo() error {
-	s.abandon()
+	_ = s.abandon() // the caller has the first error
 	saved := s.saved
 	if s.saved = nil; saved == nil {
 		return nil

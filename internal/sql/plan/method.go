@@ -58,3 +58,6 @@ func (p *planner) returnsSet(name bind.Name) bool {
 	f, _ := p.schema.Function(p.path, name.Schema, name.Name)
 	return slices.ContainsFunc(f.Overloads, func(f *pgcatalog.Function) bool { return f.ReturnsSet })
 }
+
+// IsLock reports whether the statement is a LOCK.
+func (s *Statement) IsLock() bool { return s.method == Lock }

@@ -118,6 +118,18 @@ begin
 		hint = 'Use INSERT ... ON CONFLICT, or give the source the key''s type.';
 end $$;
 
+-- gathered(portal, model) returns the elements of the array in the next row of a portal, which has the type of model.
+-- It gives a query rows that the sidecar sends after the query has taken its snapshot (internal/sql/exec/final.go).
+create or replace function ringside.gathered(portal pg_catalog.text, model anyarray) returns setof anyelement
+language plpgsql stable parallel restricted as $$
+declare
+	source pg_catalog.refcursor := portal;
+	turn pg_catalog.int4;
+begin
+	fetch source into model, turn;
+	return query select pg_catalog.unnest(model);
+end $$;
+
 grant execute on function ringside.serves_share(varbit, bytea[], bytea[], boolean), ringside.unchanged(boolean),
 	ringside.serves_digest(bytea), ringside.function_stamp(), ringside.same_key(anyelement, boolean),
-	ringside.exact_collation(text) to public;
+	ringside.exact_collation(text), ringside.gathered(text, anyarray) to public;

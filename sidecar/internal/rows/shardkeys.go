@@ -24,3 +24,8 @@ func (l Layout) JudgesCode(shard string) (judges, home bool) {
 	t := l.Topologies.Current()
 	return t != nil && t.Format() >= topology.Format3 && !t.HomeOwnsAll(), t != nil && t.Home() == shard
 }
+
+func (l Layout) HasSeveralShards() bool {
+	t := l.Topologies.Current()
+	return t != nil && len(t.Shards) > 1
+}

@@ -39,7 +39,7 @@ func (s *Service) CommitBranches(ctx context.Context, branches []origin.Branch, 
 	writes := make([]*sqlWrite, len(branches))
 	for i, b := range branches {
 		writes[i] = &sqlWrite{Service: s, shard: b.Shard, tx: b.Tx, report: b.Report}
-		x.branches = append(x.branches, &branch{sqlWrite: writes[i]})
+		x.branches = append(x.branches, &branch{sqlWrite: writes[i], changed: b.Changed})
 	}
 	before := s.current()
 	err := s.repeatWhileStale(ctx, x.attempt, writes...)
@@ -71,7 +71,8 @@ type twoPhase struct {
 // branch is the transaction on one shard.
 type branch struct {
 	*sqlWrite
-	name origin.BranchName // zero for the deciding one
+	name    origin.BranchName // zero for the deciding one
+	changed origin.Stripes
 
 	// Of the present attempt.
 	cached    *commit // nil: it has no keys, and no intent
@@ -188,8 +189,9 @@ func (x *twoPhase) prepare(ctx context.Context) (err error) {
 	failpoint.At(failpoint.Preparing)
 	statements := make([]string, len(x.branches))
 	for i := 1; i < len(x.branches); i++ {
-		x.branches[i].name = origin.BranchName{Cluster: t.ID(), ID: x.id, Decider: decider.shard, Number: i}
-		statements[i] = pgpool.SynchronousSQL + "; " + x.branches[i].name.PrepareSQL()
+		b := x.branches[i]
+		b.name = origin.BranchName{Cluster: t.ID(), ID: x.id, Decider: decider.shard, Number: i, Changed: b.changed}
+		statements[i] = pgpool.SynchronousSQL + "; " + b.name.PrepareSQL()
 	}
 	errs := x.each(statements)
 	if err = cmp.Or(errs...); err == nil {

@@ -34,7 +34,13 @@ func planHomeWrite(p *planner, d dml) {
 		*d.where = and(expr("(select ringside.open_barrier())"), *d.where)
 		p.plan.OpeningFinal = new(p.print(d.statement))
 	}
-	p.plan.FinalReads, p.plan.FinalWrites, p.plan.Volatile = true, true, true
+	p.plan.FinalWrites, p.plan.Volatile = true, true
+	p.plan.FinalReads = d.statement.GetInsertStmt() == nil || p.readsTables(withoutTarget(q))
+}
+
+// withoutTarget returns the query of dml.asSelect for an INSERT, which reads no rows of its target by the snapshot.
+func withoutTarget(q *ast.SelectStmt) *ast.SelectStmt {
+	return &ast.SelectStmt{TargetList: q.TargetList, WithClause: q.WithClause}
 }
 
 // locksCopy reports whether a tree may lock rows of a reference table, which only the home shard's copy may have.

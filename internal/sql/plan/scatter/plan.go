@@ -110,6 +110,8 @@ type GenericPlan struct {
 	UserFunctions bool
 	// Writes says that it is an UPDATE, a DELETE or a MERGE.
 	Writes bool
+	// ChangesOneRow says that it is an UPDATE or a DELETE that a unique key limits to one row.
+	ChangesOneRow bool
 	// SkipsSelectPolicies says that a Fill.Confine which tests each key would add policies for SELECT to the write.
 	SkipsSelectPolicies bool
 	// Changed are the sharded tables whose rows it may change or lock, as sorted schema.name of their roots.

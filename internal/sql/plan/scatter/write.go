@@ -50,6 +50,7 @@ func (p *planner) planWrite(w dml) {
 	p.confineQueries(statement)
 	*w.where = p.confineFrom(w.items(), *w.where)
 	p.planWriteLocks(w, *w.where)
+	p.plan.ChangesOneRow = p.plan.Locking == LockAtOnce
 	alias := w.table.Alias.Aliasname
 	p.plan.Rekey = rekeyer{p.facts, w.write, table, alias}.rekey()
 	for _, n := range *w.assignments {

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"strconv"
 
 	"ringside/internal/sql/exec"
@@ -29,7 +30,7 @@ func (be *Backend) Send(r exec.Request) (*exec.Cursor, error) {
 		return nil, err
 	}
 	be.portals++
-	p := be.newPortal(ownPortal+"_"+strconv.FormatUint(be.portals, 10), r.Fetch)
+	p := be.newPortal(cmp.Or(r.Portal, ownPortal+"_"+strconv.FormatUint(be.portals, 10)), r.Fetch)
 	be.Bind([]byte(p.name), be.nameOf(r.Statement, types), r.Arguments, Discard)
 	be.sendReference(wire.OfPortal, p.name, reply{to: wire.Describe, use: stream, portal: p})
 	if r.Bound != nil {
@@ -39,6 +40,13 @@ func (be *Backend) Send(r exec.Request) (*exec.Cursor, error) {
 		p.sendExecute(r.Fetch)
 	}
 	return p.cursor, nil
+}
+
+// Open is Run for a statement whose few rows an operator wants.
+func (be *Backend) Open(st *wire.Statement, arguments []byte) *exec.Cursor {
+	p := be.newPortal("", 0)
+	be.run(st, arguments, reply{to: wire.Execute, use: stream, portal: p})
+	return p.cursor
 }
 
 // SendQuery sends statements by the simple protocol, which needs no Sync after the data or the failure of a COPY.

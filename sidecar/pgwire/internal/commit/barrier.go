@@ -26,6 +26,9 @@ var (
 	BarrierSavepoint = wire.Own("savepoint ringside_barrier")
 
 	passBarrierStatement = wire.Own("select ringside.pass_barrier($1)")
+
+	errReadOnly = sqlerr.Refuse(sqlerr.NotSupported, "Leave out SET TRANSACTION READ ONLY.",
+		"a transaction that has changed several shards cannot commit after it has become read-only")
 )
 
 func (b *Branch) askToPass(limit time.Duration) *backend.Answer {
@@ -75,6 +78,9 @@ func (r *run) passBarrier(writers []*Branch) error {
 		answer := rest[0].askToPass(turn)
 		if err := cmp.Or(rest[0].Settle(), r.Task.Interrupted()); err != nil {
 			return err
+		}
+		if answer.Rows[0][0] == nil {
+			return errReadOnly
 		}
 		if hasPassed(answer) {
 			rest = rest[1:]

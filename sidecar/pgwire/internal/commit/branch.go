@@ -66,6 +66,8 @@ type BranchFacts struct {
 	Keys    int          // how many keys of such rows are known
 	AtRest  bool         // a fence keeps those rows on the shard (package rest)
 	Vouched bool         // its one write is fenced and plain, and reports nothing (plain.Branch.Vouch)
+	// Changed has the stripes of the rows that it may have changed. Zero says that they are not known.
+	Changed origin.Stripes
 }
 
 // State is what a session has told during a transaction that its commit needs. The zero value is that of a new one.

@@ -94,8 +94,10 @@ func scenarios() []scenario {
 		{name: "a reader is at the barrier", Facts: block, shards: on(
 			shardCase{BranchFacts: sentWrite, changes: true, busyBarrier: true}, writer)},
 		{name: "DDL in two phases", shards: on(definer, definer)},
-		{name: "DDL without prepared transactions", shards: on(
-			definer, shardCase{BranchFacts: sentDDL, changes: true, cached: true, noRoom: true}, definer)},
+		{name: "a superuser's DDL", shards: on(definer, shardCase{
+			BranchFacts: sentDDL, changes: true, cached: true, lacksGrant: "GRANT postgres TO ringside"}, definer)},
+		{name: "DDL without prepared transactions", refusal: sqlerr.NotSupported, shards: on(
+			definer, shardCase{BranchFacts: sentDDL, changes: true, noRoom: true})},
 		{name: "two writers without prepared transactions", refusal: sqlerr.NotSupported, shards: on(
 			writer, shardCase{BranchFacts: sentWrite, changes: true, noRoom: true})},
 		{name: "a serializable writer has read elsewhere", refusal: sqlerr.NotSupported, shards: on(

@@ -61,6 +61,7 @@ type shardCase struct {
 	confirmed            bool // its tables were checked before its writes, and it has drawn no ids
 	busyBarrier          bool // the first try fails
 	noRoom, serializable bool
+	lacksGrant           string // what ringside's role needs to finish the branch, once it is prepared
 }
 
 // fault is the one thing that goes wrong in a trial.
@@ -293,7 +294,7 @@ func (m *shardModel) apply(sql string) (reply scripted.Reply) {
 	case has("xact_id_if_assigned"):
 		return scripted.Row(wire.Bool(m.changes || m.serializable))
 	case has("describe_branch"):
-		return scripted.Row(letter[m.changes], letter[m.serializable], letter[!m.noRoom], "")
+		return scripted.Row(letter[m.changes], letter[m.serializable], letter[!m.noRoom], m.lacksGrant)
 	case has("pass_barrier"):
 		m.passedBarrier, m.busyBarrier = !m.busyBarrier, false
 		return scripted.Row(wire.Bool(m.passedBarrier))
@@ -344,7 +345,7 @@ func (m *shardModel) judgeCommit() {
 		}
 	}
 	writers := m.writers()
-	decides := m.changes && len(writers) > 1 && !m.prepared && !m.lacksRoom()
+	decides := m.changes && len(writers) > 1 && !m.prepared && !m.cannotPrepare()
 	forbid(decides && m.decisions != 1, "without exactly one decision")
 	forbid(!decides && m.decisions > 0, "a decision that was only guessed")
 	if !m.changes {
@@ -367,8 +368,8 @@ func (tr *trial) writers() []*shardModel {
 	return slices.DeleteFunc(slices.Clone(tr.on), func(m *shardModel) bool { return !m.changes })
 }
 
-func (tr *trial) lacksRoom() bool {
-	return slices.ContainsFunc(tr.on, func(m *shardModel) bool { return m.noRoom })
+func (tr *trial) cannotPrepare() bool {
+	return slices.ContainsFunc(tr.on, func(m *shardModel) bool { return m.noRoom || m.lacksGrant != "" })
 }
 
 func (tr *trial) update(name string, change func(*shardModel)) {

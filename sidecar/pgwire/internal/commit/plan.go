@@ -104,6 +104,8 @@ func (b observed) onlyDefines() bool {
 	return b.Effects.Has(bind.Alters) && !b.Effects.Has(bind.Writes)
 }
 
+func (b observed) lacksRoom() bool { return !b.HasRoom }
+
 // claimToDecide is highest for the branch that most likely cannot be prepared. PostgreSQL prepares no transaction that
 // has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table. Only a trigger does any of the
 // last three on another shard than the home shard.
@@ -218,7 +220,7 @@ func planByStates(branches []observed) (Plan, error) {
 		p.Kind, p.Way = OneWriter, AfterFence
 	case err == nil:
 		p.Kind = TwoPhases
-	case isDDL:
+	case isDDL && !slices.ContainsFunc(writers[1:], observed.lacksRoom): // only a grant is missing
 		p.Kind = OneByOne
 	default:
 		return Plan{}, err
@@ -238,7 +240,7 @@ func isMigration(writers []observed) bool {
 func refuseToPrepare(branches []observed) error {
 	for _, b := range branches {
 		switch {
-		case !b.HasRoom:
+		case b.lacksRoom():
 			return noRoomError{b.shard}
 		case b.LackingGrant != "":
 			return sqlerr.Refuse(sqlerr.NotSupported, fmt.Sprintf(`Run "%s" on every shard.`, b.LackingGrant),

@@ -40,7 +40,7 @@ func TestPlanCommit(t *testing.T) {
 		{"no room", "wh w w0", "no room"},
 		{"no right to finish", "wh wg", "0A000"},
 		{"DDL in two phases", "d dh", "[1 0] false"},
-		{"DDL without room", "d0 d dh", "[2 0 1] true"},
+		{"DDL without room", "d0 d dh", "no room"},
 		{"a migration that records itself", "dwh dg", "[0 1] true"},
 		{"a migration that changes sharded rows", "dh dw0", "no room"},
 		{"serializable readers", "hs s", "[] false"},

@@ -95,7 +95,7 @@ func (r *run) commitInTwoPhases(writers []*Branch) (err error) {
 	branches := make([]origin.Branch, len(writers))
 	for i, b := range writers {
 		tx := branchTx{clientTx{run: r, b: b, commit: "commit"}}
-		branches[i] = origin.Branch{Shard: b.Shard(), Tx: tx, Report: &b.report}
+		branches[i] = origin.Branch{Shard: b.Shard(), Tx: tx, Report: &b.report, Changed: b.Changed}
 	}
 	if slices.ContainsFunc(writers, (*Branch).HasReported) {
 		r.deps.Counts.InvalidatingCommits++

@@ -58,7 +58,7 @@ type Definition struct {
 	// function or DO block has already run the DDL.
 	begin *wire.Statement
 	// remoteEffects holds the flags that the transaction records for each session in which Spread repeats the
-	// statement, such as bind.Alters. It lacks bind.Writes, so that those shards need no two-phase commit.
+	// statement, such as bind.Alters. It has bind.Writes only for TRUNCATE, which then needs a two-phase commit.
 	remoteEffects bind.Effects
 	// mayFillSharded is true if the DDL statement may compute a column's values for the existing rows of a sharded
 	// table, as ADD COLUMN with a default does. It must then not call nextval outside the home shard, since each
@@ -75,8 +75,10 @@ func (c *Change) Define(home *backend.Backend, st *exec.Statement) *Definition {
 		backend.Query(s, st.SQL, backend.Discard)
 		return s.Settle()
 	}
-	// On the other shards the statement counts as no write, so that they can commit without prepared transactions.
-	remote := st.Plan.Effects &^ bind.Writes
+	remote := st.Plan.Effects
+	if remote.Has(bind.Opaque) { // What DDL computes on the other shards counts as no write, unlike TRUNCATE.
+		remote &^= bind.Writes
+	}
 	return &Definition{Statement: st, change: c, home: home, send: send, begin: beginDefinitionStatement, remoteEffects: remote}
 }
 

@@ -23,6 +23,9 @@ import (
 // snapshot, and opens each behind the snapshot there. That is two-phase locking, so the reader comes before or after
 // the whole commit. A prepared branch keeps its lock when its sidecar dies.
 //
+// Most queries at READ COMMITTED need no barrier, since they can show that no commit has overlapped them
+// (exec/snapshots.go).
+//
 // Both sides first try all shards at once. If that fails they wait in the order of the shards' names, and hold no later
 // shard meanwhile, so they cannot deadlock. Package commit implements the side of the commits.
 

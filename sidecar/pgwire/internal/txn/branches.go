@@ -9,6 +9,7 @@ import (
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
 )
 
 // This file gives a transaction its sessions, and keeps their savepoints and settings alike.
@@ -160,6 +161,9 @@ func (c *Client) acquireForTransaction(shard string, how acquireOptions) (*Sessi
 func (tx *Transaction) join(s *Session) {
 	s.branch = branch{claims: s.claims}
 	s.claims.Reset(tx.m.topology())
+	if tx.oneShard && tx.mayMissBranches() { // No barrier precedes its snapshot.
+		s.sendWaitApart(origin.AllStripes)
+	}
 	if tx.wrapped {
 		s.Post(beginStatement, wire.NoArguments)
 	}

@@ -109,6 +109,7 @@ func (s *Session) describe(t *topology.Topology) *commit.Branch {
 	return &commit.Branch{Backend: s.Backend, State: &s.State, Session: commitSession{s}, BranchFacts: commit.BranchFacts{
 		Effects: s.effects, Home: s.Shard() == t.Home(), Ran: s.ran, Undone: s.undone,
 		Claims: s.claims.Any(), Keys: len(s.claims.Keys), AtRest: s.holdsFence(), Vouched: s.plain.Vouched(),
+		Changed: s.changedStripes(),
 	}}
 }
 

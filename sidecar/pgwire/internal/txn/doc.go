@@ -70,8 +70,10 @@
 //   - P3: a commit returns only after the cached copies of the changed rows are deleted.
 //   - P4, P10: a statement on a sharded table runs behind a check that its shard owns its keys, unless the client has
 //     named the shard. While the shard is at rest, one fence replaces all checks of a transaction (package rest).
-//   - A commit on several shards passes the barrier on each before any commits. A READ ONLY transaction above READ
-//     COMMITTED, and with ConsistentReads any reader, takes its snapshots while the barrier is closed (barrier.go).
+//   - A commit on several shards passes the barrier on each before any commits. A transaction above READ COMMITTED
+//     takes its snapshots while the barrier is closed (barrier.go).
+//   - P10: with ConsistentReads, a statement on one shard first waits for the prepared branches there (visibility.go).
+//     One on several shows that no commit has overlapped it, or closes the barrier (package exec).
 //   - A batch is retried only if the client has seen nothing of it, and a rollback has undone all of it.
 //   - A session returns to the pool only when it is idle, no answer is outstanding, and no request to cancel is on its
 //     way. Before another client's statement it gets that client's settings, and loses what functions may have left.

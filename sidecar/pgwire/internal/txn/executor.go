@@ -10,6 +10,7 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
 	"ringside/sidecar/topology"
 )
 
@@ -146,16 +147,28 @@ func (e executor) Switch(shard string) (exec.Session, error) { return e.tx.Attac
 // each what the next statement may do there (effects), such as write or lock. If the statement must see the changes of
 // other transactions' unfinished two-phase commits, it has the sessions wait for those first.
 func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session, error) {
+	return e.enlist(effects, shards, func(s *Session) {
+		// Router.SendPreamble has already sent this wait to the session that Router.Choose returned.
+		if s != e.tx.visibility.chosen {
+			e.tx.awaitPrepared(s, true, origin.AllStripes)
+		}
+	})
+}
+
+// EnlistTogether is Enlist without that wait, for a statement that takes its snapshots while no such commit is under way.
+func (e executor) EnlistTogether(effects bind.Effects, shards ...string) ([]exec.Session, error) {
+	return e.enlist(effects, shards, func(*Session) {})
+}
+
+// enlist takes the sessions for Enlist and EnlistTogether, and calls prepare for each before it records the effects.
+func (e executor) enlist(effects bind.Effects, shards []string, prepare func(*Session)) ([]exec.Session, error) {
 	sessions := make([]exec.Session, len(shards))
 	for i, shard := range shards {
 		s, err := e.tx.include(shard)
 		if err != nil {
 			return nil, err
 		}
-		// Router.SendPreamble has already sent this wait to the session that Router.Choose returned.
-		if s != e.tx.visibility.chosen {
-			e.tx.awaitPrepared(s, true)
-		}
+		prepare(s)
 		s.Affect(effects)
 		sessions[i] = s
 	}
@@ -221,6 +234,9 @@ func (e executor) SettleAll() error { return settleAll(e.tx.sessions()) }
 func (e executor) Fetch(s exec.Session, st *wire.Statement, values ...[]byte) ([][][]byte, error) {
 	return s.(*Session).Fetch(st, values...)
 }
+
+// HasBlock reports whether a transaction block is open, be it the client's or the sidecar's own.
+func (e executor) HasBlock() bool { return e.tx.open() }
 
 // InBlock reports whether the client has opened a transaction block, or has sent several statements in one Query.
 func (e executor) InBlock() bool { return e.tx.explicit || e.tx.c.batch.MultiStatement }

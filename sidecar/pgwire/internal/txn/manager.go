@@ -57,7 +57,7 @@ type Config struct {
 	// unfinished two-phase commits, those between such commits and consistent readers (barrierLimits), and a
 	// statement's retries under a fixed snapshot.
 	LockWait time.Duration
-	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only READ ONLY
+	// ConsistentReads keeps every read from seeing half of a commit on several shards. Without it, only
 	// transactions above READ COMMITTED have that promise.
 	ConsistentReads bool
 }

@@ -259,8 +259,13 @@ func (pre *preamble) needsBlock() bool {
 // the sidecar itself executes the statement (package exec), and so chooses the sessions later. Before a write whose
 // unique values must be checked across shards, it may also send a SAVEPOINT.
 func (pre *preamble) assignToSession() {
-	if !pre.spansShards() {
-		pre.session.ran = true
+	if pre.spansShards() {
+		return
+	}
+	pre.session.ran = true
+	if changesOnlyItsKeys(&pre.router.route, pre.placement) {
+		pre.session.affectClaimed(pre.effects())
+	} else {
 		pre.session.Affect(pre.effects())
 	}
 }

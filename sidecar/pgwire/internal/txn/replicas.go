@@ -23,8 +23,6 @@ func (r *Router) ReplicaQuery(st *exec.Statement, params *bind.Params) (*replica
 	c := r.c
 	t := c.m.topology()
 	switch {
-	case c.m.cfg.ConsistentReads && !t.HomeOwnsAll(): // Only a primary can wait for a prepared branch.
-		return nil, ineligible("consistent_reads is on, and several shards have rows")
 	case st.ParsedUnder != "" && (!c.KnowsLiteralRules() || st.ParsedUnder != c.settings.literals):
 		return nil, ineligible("its literals were read under other settings")
 	case c.tx != nil && c.tx.settings.pathStale && !t.HomeOwnsAll():

@@ -107,6 +107,8 @@ type branch struct {
 	plain plain.Branch
 	// effects is the union of what the statements that were sent to this session may do.
 	effects bind.Effects
+	// writesAnyRow is true if one of those statements may change other rows than those of the claimed shard keys.
+	writesAnyRow bool
 	// inOwnSavepoint is true if the session may be inside a savepoint that the sidecar has set. It stays true until the
 	// transaction ends. Client.auditFailure also sets it, to have the failed session rolled back.
 	inOwnSavepoint bool
@@ -185,6 +187,12 @@ func (s *Session) postDeferred() {
 // may write values that must be checked for duplicates on other shards, Affect also has the shard record the written
 // rows, usually behind a savepoint.
 func (s *Session) Affect(effects bind.Effects) {
+	s.writesAnyRow = s.writesAnyRow || effects.Has(bind.Writes)
+	s.affectClaimed(effects)
+}
+
+// affectClaimed is Affect for a statement that changes only rows of the shard keys that it claims.
+func (s *Session) affectClaimed(effects bind.Effects) {
 	if s.effects |= effects; effects.Has(bind.Writes) {
 		s.client.batch.watch.arm(s)
 	}

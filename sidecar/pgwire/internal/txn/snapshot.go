@@ -40,17 +40,6 @@ var errOneShard = sqlerr.Refuse(sqlerr.NotSupported,
 	"Remove the comment from its BEGIN. Home tables, sequences, and reference tables by themselves need the home shard.",
 	"the transaction has begun with /* ringside: one shard */, and needs a second one")
 
-// needsFormat3 returns the error for consistent reads in a cluster whose format is below 3, and otherwise nil. Such a
-// cluster may have sidecars whose commits pass no barrier.
-func needsFormat3(t *topology.Topology) error {
-	if t.Format() >= topology.Format3 {
-		return nil
-	}
-	return sqlerr.Refuse(sqlerr.NotSupported, "Run ringside cluster upgrade, or turn the setting off.",
-		"postgres.consistent_reads needs cluster format 3 to read several shards, and this cluster has format %d",
-		t.Format())
-}
-
 // commonSnapshot is the one snapshot that a transaction above READ COMMITTED has of all its shards. The zero value
 // means that the transaction has none.
 type commonSnapshot struct {
@@ -100,17 +89,12 @@ func (tx *Transaction) shareSnapshot(st *plan.Statement, p exec.Placement) error
 		tx.snapshot.takenUnder = t
 		return nil
 	}
-	if tx.m.cfg.ConsistentReads {
-		if err := needsFormat3(t); err != nil {
-			return err
-		}
-	}
 	shards := exec.ShardsWith(t, nil)
 	if shards[0] != t.Home() {
 		shards = slices.Insert(shards, 0, t.Home())
 	}
 	switch {
-	case tx.oneShard && !tx.m.cfg.ConsistentReads:
+	case tx.oneShard:
 		return tx.keepToOneShard(p, t, shards)
 	case tx.snapshot.locksFirst && st.BlocksWriters:
 		return nil

@@ -1,12 +1,10 @@
 package txn
 
 import (
-	"strings"
 	"testing"
 
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
-	"ringside/internal/sql/sqlerr"
 	"ringside/sidecar/topology"
 )
 
@@ -49,19 +47,6 @@ func TestATransactionThatNeedsNoBarrierPaysNothing(t *testing.T) {
 		})
 		if allocations != 0 || err != nil {
 			t.Errorf("%s: %v allocations, %v", name, allocations, err)
-		}
-	}
-}
-
-// The sidecars of a release pass no barrier, and may be running until the cluster has format 3.
-func TestConsistentReadsAreRefusedBeforeFormat3(t *testing.T) {
-	for _, format := range []int{topology.Format1, topology.Format2} {
-		tx := transactionOn(t, format, true, plan.Modes{Isolation: plan.HigherIsolation}, "s1", "s2")
-		_, ofStatement := executor{tx}.CloseBarrier(nil)
-		for _, err := range []error{ofStatement, tx.shareSnapshot(&plan.Statement{}, exec.Placement{})} {
-			if sqlerr.StateOf(err) != sqlerr.NotSupported || !strings.Contains(sqlerr.ForClient(err).Hint, "cluster upgrade") {
-				t.Errorf("format %d: got %v", format, err)
-			}
 		}
 	}
 }

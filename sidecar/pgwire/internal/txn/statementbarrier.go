@@ -21,19 +21,16 @@ type statementBarrier struct {
 	timer *evloop.Timer
 }
 
-// NeedsBarrier reports whether a statement that reads several shards must block multi-shard commits while it takes its
-// snapshots, so that it sees each such commit on all shards or on none. It must if ConsistentReads is on, unless the
-// transaction already uses snapshots that were taken on all shards together.
-func (e executor) NeedsBarrier() bool { return e.tx.m.cfg.ConsistentReads && !e.tx.snapshot.fixed }
+// ReadsConsistently reports whether a statement that reads several shards must see each multi-shard commit on all of
+// them or on none, by means of its own. It must if ConsistentReads is on, unless the transaction already uses snapshots
+// that were taken on all shards together.
+func (e executor) ReadsConsistently() bool { return e.tx.m.cfg.ConsistentReads && !e.tx.snapshot.fixed }
 
 // CloseBarrier takes, in each of the sessions, the lock that blocks multi-shard commits on its shard, and returns when
 // no such commit is under way there. It first waits for the sessions' outstanding answers, and fails if it cannot get
 // the locks within barrierLimits.timeout. The caller must call End on the result, which releases the locks.
 func (e executor) CloseBarrier(on []exec.Session) (exec.Barrier, error) {
 	tx := e.tx
-	if err := needsFormat3(tx.m.topology()); err != nil {
-		return nil, err
-	}
 	sessions := each.Map(on, func(s exec.Session) *Session { return s.(*Session) })
 	// No shard may close its barrier while another one is busy with earlier messages. Those may wait for a prepared
 	// branch. The home shard's Bind may also wait for a migration whose commit needs the barrier. Once that Bind has
@@ -77,8 +74,8 @@ func (b *statementBarrier) End() {
 func (b *statementBarrier) expire() {
 	for _, s := range b.sessions {
 		if after, bound := b.bound[s]; s.client == b.c && s.Lost() == nil && (!bound || s.Answering() < after) {
-			s.Fail(errHeldTooLong(s.Shard(), b.limits.hold, "Repeat the transaction. Under REPEATABLE READ, a query "+
-				"that joins home or reference tables with gathered rows can take any time."))
+			s.Fail(errHeldTooLong(s.Shard(), b.limits.hold, "Repeat the transaction. Under REPEATABLE READ, a write "+
+				"or a cursor that joins home or reference tables with gathered rows can take any time."))
 			b.c.task.Wake()
 			return
 		}

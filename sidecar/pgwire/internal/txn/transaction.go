@@ -70,7 +70,7 @@ type Transaction struct {
 	// a comment.
 	override exec.Override
 	// oneShard is true if BEGIN had the hint "one shard". Above READ COMMITTED the transaction is then refused a second
-	// shard, and so needs no snapshot of the others. The hint has no effect if Config.ConsistentReads is on.
+	// shard, and so needs no snapshot of the others.
 	oneShard bool
 
 	// confirmed is the latest topology under which the rows that the transaction has changed were known to be still on

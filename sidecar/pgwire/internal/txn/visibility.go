@@ -5,6 +5,7 @@ import (
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
 	"ringside/internal/sql/wire"
+	"ringside/shard/origin"
 )
 
 // A commit on several shards frees its locks on one shard before it is visible on the next:
@@ -14,14 +15,17 @@ import (
 //
 // All branches of A are prepared before any frees a lock. So B's statement on s2 first waits for the branches that are
 // prepared there. The wait is sent in the same round trip as the statement, and holds up no commit.
+//
+// B may also have seen A's part on s1, or have heard of it from another client. So with ConsistentReads every statement
+// waits, unless it makes the snapshots of several shards agree (exec/snapshots.go).
 
 // locking are the effects of a statement that may wait for another transaction's lock.
 const locking = bind.Writes | bind.Locks | bind.Alters | bind.SessionState
 
 var (
-	// awaitPreparedStatement waits for the end of the branches that are prepared on the shard, for at most $1
-	// milliseconds.
-	awaitPreparedStatement = wire.Own("select ringside.await_prepared($1)")
+	// awaitPreparedStatement waits for the end of the branches that are prepared on the shard and may have changed rows
+	// in the stripes $2, for at most $1 milliseconds.
+	awaitPreparedStatement = wire.Own(origin.AwaitPreparedSQL)
 	// endWaitStatement ends the transaction of that wait, so that the client's statement takes a new snapshot.
 	endWaitStatement = wire.Own("commit")
 )
@@ -53,8 +57,8 @@ type visibility struct {
 	// chosen is the session to which the last statement was routed, or the first one if it runs on several shards.
 	// Whether that session must wait for half-done two-phase commits has already been decided for the statement.
 	chosen *Session
-	// awaited is the session that has already been sent the statement that waits for half-done two-phase commits on its
-	// shard, if no other session has run a statement since. Otherwise it is nil.
+	// awaited is the session that has already been sent the statement that waits for all half-done two-phase commits on
+	// its shard, if no other session has run a statement since. Otherwise it is nil.
 	awaited *Session
 	// lockPending is true if an earlier statement of the pipeline was unanswered, and perhaps waiting for a lock, when
 	// the last statement was routed. Nothing may go to other shards until it has ended, or their wait for the lock
@@ -91,12 +95,23 @@ func (v *visibility) mustWait(s *Session) bool {
 func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.Placement, route *plan.Route) {
 	spreads := p.Method != plan.NoMethod
 	tx.visibility.place(route, s, spreads && !p.Guess.Made())
-	if !st.Is(plan.Query) || p.Shard == "" {
+	switch {
+	case !st.Is(plan.Query) || p.Shard == "":
 		return
-	}
-	routed := spreads || p.Check != exec.CheckNothing || tx.onFallback
-	if tx.awaitPrepared(s, routed) {
-		tx.visibility.awaited = s
+	case st.Plan.IsLock() || route.Effects.Has(bind.NoTransaction): // It reads no rows, and no query may precede it.
+		tx.visibility.chosen = nil
+	case p.Method == plan.Scatter && !p.Guess.Made() && tx.m.cfg.ConsistentReads:
+		// The plan decides which shards it reads, and whether they must wait.
+		tx.visibility.chosen = nil
+	default:
+		stripes := origin.AllStripes // Without ConsistentReads, one wait serves all further statements in s.
+		if tx.mayMissBranches() {
+			stripes = stripesRead(p)
+		}
+		routed := spreads || p.Check != exec.CheckNothing || tx.onFallback
+		if tx.awaitPrepared(s, routed, stripes) && stripes == origin.AllStripes {
+			tx.visibility.awaited = s
+		}
 	}
 	if spreads {
 		tx.visibility.awaited = nil
@@ -104,22 +119,74 @@ func (tx *Transaction) awaitPreparedFor(s *Session, st *exec.Statement, p exec.P
 }
 
 // awaitPrepared sends s a statement that waits for the prepared transactions (half-done two-phase commits) on its
-// shard, at most for barrierLimits.timeout, and reports whether it has sent one. It does so if mustWait says so, or if
-// Config.ConsistentReads is on and routed is true. routed is false if the client has named the shard. Above READ
+// shard that may have changed rows in stripes, and reports whether it has sent one. It does so if mustWait says so, or
+// if Config.ConsistentReads is on and routed is true. routed is false if the client has named the shard. Above READ
 // COMMITTED it sends nothing once the transaction has a block or a snapshot.
-func (tx *Transaction) awaitPrepared(s *Session, routed bool) bool {
-	consistent := tx.m.cfg.ConsistentReads && routed && len(tx.m.topology().Shards) > 1
-	if !consistent && !tx.visibility.mustWait(s) {
+func (tx *Transaction) awaitPrepared(s *Session, routed bool, stripes origin.Stripes) bool {
+	if !(routed && tx.mayMissBranches()) && !tx.visibility.mustWait(s) {
 		return false
 	}
-	keepsSnapshot := tx.aboveReadCommitted()
-	if keepsSnapshot && (tx.open() || tx.snapshot.takenUnder != nil) {
+	switch {
+	case !tx.aboveReadCommitted():
+		s.sendWait(stripes)
+	case tx.open() || tx.snapshot.takenUnder != nil:
 		return false
-	}
-	s.Post(awaitPreparedStatement, wire.BinaryArguments(millisecondsOf(tx.m.cfg.barrierLimits().timeout)))
-	if keepsSnapshot { // The statement is a whole transaction, whose snapshot must follow the wait.
-		s.Post(beginStatement, wire.NoArguments)
-		s.Post(endWaitStatement, wire.NoArguments)
+	default: // The statement is a whole transaction.
+		s.sendWaitApart(stripes)
 	}
 	return true
+}
+
+// mayMissBranches reports whether a read of one shard must wait for the prepared branches there, whatever it has locked.
+func (tx *Transaction) mayMissBranches() bool {
+	return tx.m.cfg.ConsistentReads && len(tx.m.topology().Shards) > 1
+}
+
+// sendWait sends the wait for the prepared branches that may have changed rows in stripes. The wait fails after
+// barrierLimits.timeout.
+func (s *Session) sendWait(stripes origin.Stripes) {
+	limit := millisecondsOf(s.m.cfg.barrierLimits().timeout)
+	s.Post(awaitPreparedStatement, wire.BinaryArguments(limit, wire.Int8(int64(stripes))))
+}
+
+// sendWaitApart is sendWait in a transaction of its own, for a session whose next transaction keeps its first snapshot.
+func (s *Session) sendWaitApart(stripes origin.Stripes) {
+	s.sendWait(stripes)
+	s.Post(beginStatement, wire.NoArguments)
+	s.Post(endWaitStatement, wire.NoArguments)
+}
+
+// stripesRead returns the stripes of the sharded rows that a statement may read, if it runs where p says.
+func stripesRead(p exec.Placement) origin.Stripes {
+	switch {
+	case p.Method == plan.NoMethod && p.Check == exec.CheckKeys:
+		return stripesOf(p.Keys)
+	case p.Method == plan.NoMethod && p.Check == exec.CheckHome:
+		return 0
+	}
+	return origin.AllStripes
+}
+
+func stripesOf(keys []bind.Key) (stripes origin.Stripes) {
+	for _, key := range keys {
+		stripes = stripes.With(key.Vnode)
+	}
+	return stripes
+}
+
+// changesOnlyItsKeys reports whether a statement that runs on one shard, where p says, changes no rows but those of the
+// shard keys in p.
+func changesOnlyItsKeys(route *plan.Route, p exec.Placement) bool {
+	w := route.Plain
+	return p.Check == exec.CheckKeys && route.Target == plan.ByKey && !route.RunsTriggers && !route.CallsUsers &&
+		w != nil && w.ShardBy != "" && !w.MayUpdateOther(w.ShardBy)
+}
+
+// changedStripes returns the stripes of the rows that the transaction may have changed in the session, or zero if they
+// are not known.
+func (s *Session) changedStripes() origin.Stripes {
+	if s.writesAnyRow || s.claims.Many || s.claims.All || s.client.tx.effects.Has(bind.Alters) {
+		return 0
+	}
+	return stripesOf(s.claims.Keys)
 }
