@@ -65,20 +65,15 @@ var (
 			"quiet: insert into events (id, tenant) values (-1, 7)", "update events set kind = 'view' where id = -1",
 			"quiet: delete from events where tenant = 7",
 		}},
-		{"an update that may lock rows on three shards", 4, []string{"update orders set n = n + 1 where id = 3"}},
+		{"an update that may lock rows on three shards", 7, []string{"update orders set n = n + 1 where id = 3"}},
 		{"TPC-B on two shards", 9, tpcB("4", "3")},
+	}
+	// floorsWithoutConsistentReads has what takes no barrier then.
+	floorsWithoutConsistentReads = []floor{
+		{"an update that may lock rows on three shards", 4, []string{"update orders set n = n + 1 where id = 3"}},
 	}
 	floorsOnOneShard = []floor{
 		{"a snapshot", 2, []string{"begin isolation level repeatable read read only", "select count(*) from orders", "end"}},
-	}
-	// floorsOfConsistentReads has what postgres.consistent_reads leaves as it is, and what it costs.
-	floorsOfConsistentReads = []floor{
-		{"a read by shard key", 1, []string{"select * from users where id = 4"}},
-		{"a read of a home table", 1, []string{"select * from notes"}},
-		{"an update by shard key", 1, []string{"update users set n = n + 1 where id = 4"}},
-		{"TPC-B on one shard", 6, tpcB("4", "5")},
-		{"TPC-B on two shards", 9, tpcB("4", "3")},
-		{"a count", 4, []string{"select count(*) from orders"}},
 	}
 )
 

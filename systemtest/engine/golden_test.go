@@ -23,8 +23,12 @@ func TestGoldenOnThreeShards(t *testing.T) {
 		"shard users profiles tickets --by id", "shard orders items events --by tenant", "reference countries")
 	p.checkFiles(t, "sharded")
 	t.Run("floors", func(t *testing.T) { p.checkFloors(t, slices.Concat(floorsOnAnyCluster, floorsOnSeveralShards)) })
-	t.Run("floors of consistent reads", func(t *testing.T) { p.consistent(t).checkFloors(t, floorsOfConsistentReads) })
-	t.Run("a slow run gives the same results", p.checkSlowRun)
+	t.Run("without consistent reads", func(t *testing.T) {
+		p := p.withoutConsistentReads(t)
+		p.checkFiles(t, "inconsistent")
+		t.Run("floors", func(t *testing.T) { p.checkFloors(t, floorsWithoutConsistentReads) })
+		t.Run("a slow run gives the same results", p.checkSlowRun)
+	})
 }
 
 func TestGoldenOnOneShard(t *testing.T) {
@@ -32,9 +36,6 @@ func TestGoldenOnOneShard(t *testing.T) {
 	p := newPlayer(t, 1)
 	p.checkFiles(t, "single")
 	t.Run("floors", func(t *testing.T) { p.checkFloors(t, slices.Concat(floorsOnAnyCluster, floorsOnOneShard)) })
-	t.Run("floors of consistent reads", func(t *testing.T) {
-		p.consistent(t).checkFloors(t, slices.Concat(floorsOnAnyCluster[:5], floorsOnOneShard))
-	})
 }
 
 var keyspaces = []string{
@@ -88,10 +89,10 @@ func (p *player) awaitRest(t *testing.T, s *rig.Sidecar) {
 	}
 }
 
-// consistent returns a player on a further sidecar, which has postgres.consistent_reads.
-func (p *player) consistent(t *testing.T) *player {
+// withoutConsistentReads returns a player on a further sidecar, which has postgres.consistent_reads: false.
+func (p *player) withoutConsistentReads(t *testing.T) *player {
 	next := *p
-	p.cluster.Plan.SQL = append(p.cluster.Plan.SQL, "consistent_reads: true")
+	p.cluster.Plan.SQL = append(p.cluster.Plan.SQL, "consistent_reads: false")
 	s := p.cluster.Add().MustStart()
 	next.connect(t, s)
 	next.awaitRest(t, s)

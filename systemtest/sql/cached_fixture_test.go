@@ -35,7 +35,8 @@ insert into elsewhere.secrets values (1, 'elsewhere')`
 // cachedPlan has `invalidation: off`, so only the sidecars' own invalidation keeps its cache fresh.
 var cachedPlan = plan{
 	sidecars: 2, shards: 2, config: "invalidation: off", schema: cachedSchema,
-	sharded: map[string]string{"kinds": "id", "pairs": "tenant", "counters": "id", "hot": "id"},
+	endpoint: []string{"consistent_reads: false"}, // otherwise no cached row answers a SELECT on several shards
+	sharded:  map[string]string{"kinds": "id", "pairs": "tenant", "counters": "id", "hot": "id"},
 	keyspaces: []string{
 		cachedKeyspace("kinds", "{id:int}", "value: t"),
 		cachedKeyspace("pairs", "{tenant}:{id:uuid}", "shard_by: tenant"),

@@ -105,7 +105,7 @@ func TestStatementsUnderContention(t *testing.T) {
 	connect(t, all.endpoint()).exec(`alter table posts add foreign key (kind) references kinds on delete cascade;
 		insert into prices values (0)`)
 	plain := all.First().Postgres
-	consistent := addSidecar(all, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: true").Postgres
+	inconsistent := addSidecar(all, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: false").Postgres
 	keys := strings.NewReplacer("$a", fmt.Sprint(all.keysOn(0, 1, 1)[0]), "$b", fmt.Sprint(all.keysOn(1, 1, 1)[0]))
 	run := func(name, addr string, test func(contention)) {
 		t.Run(name, func(t *testing.T) {
@@ -116,14 +116,14 @@ func TestStatementsUnderContention(t *testing.T) {
 			test(c)
 		})
 	}
-	for suffix, addr := range map[string]string{"": plain, ", with consistent_reads": consistent} {
+	for suffix, addr := range map[string]string{"": plain, ", without consistent_reads": inconsistent} {
 		run("a statement locks shard by shard"+suffix, addr, locksShardByShard)
 		run("equal writes do not deadlock"+suffix, addr, equalWritesDoNotDeadlock)
 		run("a staged write is repeated"+suffix, addr, repeatsStagedWrite)
 	}
 	run("a write of one row goes to all shards at once", plain, writesOneRowAtOnce)
-	run("a role that may not lock rows deletes them", consistent, deletesWithoutRightToLock)
-	run("a write of a home table lets the holder of its row commit", consistent, homeWriteLetsHolderCommit)
+	run("a role that may not lock rows deletes them", plain, deletesWithoutRightToLock)
+	run("a write of a home table lets the holder of its row commit", plain, homeWriteLetsHolderCommit)
 	run("code does not lock on one shard only", plain, refusesLocksOfCode)
 	run("equal inserts do not deadlock", plain, equalInsertsDoNotDeadlock)
 	run("a locked parent gets no child", plain, lockedParentGetsNoChild)

@@ -39,6 +39,8 @@
 //     with one holder.
 //   - TestSnapshotsOfALedger takes 50 dumps and 10,000 sums during transfers and kills of sidecars. It also shows that
 //     they go wrong without the barrier.
+//   - TestNoReadIsTorn takes 100,000 sums, lists, joins, cursors, copies and reads by key at the settings of init,
+//     beside transfers through two sidecars that are killed again and again.
 //   - In TestRowLocksAcrossShards, eight workers take each of 10,000 jobs once.
 //   - TestDjangoOnTwoShards runs the application of TestDjango unchanged, with four sharded and five reference tables.
 //   - TestReportsOnManyEventsEqualTheSingleServers compares reports and pages of 300,000 rows.

@@ -36,19 +36,20 @@ func TestConcurrentHistories(t *testing.T) {
 		control.run(t, historyWorkloads)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		suite.runOnCluster(t, c.handle(t), workloadsWithout(readsConsistently))
+		suite.consistent = true
+		suite.runOnCluster(t, c.handle(t), historyWorkloads)
 	})
-	withSetting := rig.Size(workloadsWithout(readsByDefault), historyWorkloads)
-	t.Run("consistent_reads", func(t *testing.T) {
+	withoutSetting := rig.Size(workloadsOf(readsBothWays), workloadsOf(readsBothWays, readsByDefault))
+	t.Run("without consistent_reads", func(t *testing.T) {
 		c := c.handle(t)
-		c.Plan.SQL = append(c.Plan.SQL, "consistent_reads: true")
+		c.Plan.SQL = append(c.Plan.SQL, "consistent_reads: false")
 		for _, s := range c.Sidecars {
 			s.MustStop()
 			s.MustStart()
 		}
 		c.AwaitMembers()
-		suite.consistent = true
-		suite.runOnCluster(t, c, withSetting)
+		suite.consistent = false
+		suite.runOnCluster(t, c, withoutSetting)
 	})
 }
 

@@ -18,13 +18,14 @@ type historyWorkload struct {
 type workloadReads int
 
 const (
-	readsByDefault workloadReads = iota // without it, and in the soak also with it
+	readsByDefault workloadReads = iota // with it, and in the soak also without it
 	readsBothWays
 	readsConsistently // its invariants need the setting
 )
 
-func workloadsWithout(reads workloadReads) []historyWorkload {
-	return slices.DeleteFunc(slices.Clone(historyWorkloads), func(w historyWorkload) bool { return w.reads == reads })
+func workloadsOf(kinds ...workloadReads) []historyWorkload {
+	isOther := func(w historyWorkload) bool { return !slices.Contains(kinds, w.reads) }
+	return slices.DeleteFunc(slices.Clone(historyWorkloads), isOther)
 }
 
 var historyWorkloads = []historyWorkload{

@@ -421,14 +421,23 @@ func replicaIsPromoted(t *testing.T, c *cluster) {
 	})
 }
 
-// A standby does not wait for a prepared branch, so it could show half of a transaction.
-func TestConsistentReadsOfSeveralShardsStayOnThePrimary(t *testing.T) {
+// Guards P10: a standby does not show its prepared branches, so the primary waits for them before it gives its position.
+func TestAStandbyShowsNoHalfOfACommit(t *testing.T) {
 	t.Parallel()
-	p := replicaPlan(1, 2)
-	p.endpoint = append(p.endpoint, "consistent_reads: true")
-	r := newResultReader(t, install(t, p).First(), "app")
-	r.exec("insert into notes values (1, 'one')")
-	r.leftToPrimary("consistent_reads is on", "one", firstNote)
+	c := install(t, replicaPlan(1, 2))
+	r, id := newResultReader(t, c.First(), "app"), c.keysOn(1, 1, 1)[0]
+	read := fmt.Sprintf("select name from users where id = %d and", id)
+	r.exec(fmt.Sprintf("insert into users values (%d, 'old')", id))
+	r.onReplica("old", read)
+
+	branch := connect(t, c.direct(1, "ringside"))
+	branch.exec(fmt.Sprintf("begin; update users set name = 'new' where id = %d; prepare transaction 'ringside:by hand'", id))
+	answer := make(chan string, 1)
+	go func() { answer <- fmt.Sprint(r.try(read + " " + slowAndNew())) }()
+	halfCommit{cluster: c}.awaitReader(func() bool { return len(answer) > 0 })
+	branch.exec("commit prepared 'ringside:by hand'")
+	rig.Must(t, differ(read, <-answer, "new<nil>"))
+	r.onReplica("new", read)
 }
 
 // Guards P11: whatever becomes of a replica, the primary answers, and the replica serves again when it is back.

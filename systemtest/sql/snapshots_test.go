@@ -68,9 +68,9 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 		s.Binary = b.coordinator.Binary
 		b.launch(s)
 	}
-	plain := addSidecar(b.cluster, failing, "lock_wait: 60s")
-	consistent := addSidecar(b.cluster, failing, "lock_wait: 60s", "consistent_reads: true")
-	hasty := addSidecar(b.cluster, failing, "lock_wait: 1s", "consistent_reads: true")
+	plain := addSidecar(b.cluster, failing, "lock_wait: 60s", "consistent_reads: false")
+	consistent := addSidecar(b.cluster, failing, "lock_wait: 60s")
+	hasty := addSidecar(b.cluster, failing, "lock_wait: 1s")
 	for _, s := range b.Sidecars {
 		b.order(s, nil, failpoint.Resolver)
 	}
@@ -184,6 +184,42 @@ func TestNoReaderSeesHalfOfADeadSidecarsCommit(t *testing.T) {
 	}
 }
 
+// Guards P11: a branch that is in doubt holds up only the readers of rows that it may have changed.
+func TestABranchInDoubtHoldsUpOnlyItsRows(t *testing.T) {
+	t.Parallel()
+	b := openBank(t)
+	hasty := addSidecar(b.cluster, func(s *rig.Sidecar) {
+		s.Binary = b.coordinator.Binary
+		b.launch(s)
+	}, "lock_wait: 1s")
+	for _, s := range b.Sidecars {
+		b.order(s, nil, failpoint.Resolver)
+	}
+	c, changed := connect(t, dsn(hasty.Postgres, "app", "app")), b.accounts[1]
+	candidates := b.keysOn(1, 1000, 2)
+	other := b.admin(1, fmt.Sprintf(`select min(id) from unnest(array[%d, %d]) id
+		where ringside.vnode(id::text) %% 64 <> ringside.vnode('%d') %% 64`, candidates[0], candidates[1], changed))
+	c.exec("insert into accounts values (" + other + ", 5)")
+	transfer := b.beginTransfer()
+	b.order(b.coordinator, points{failpoint.Decided: dies}, failpoint.Resolver)
+	if commitLater(transfer)() == nil {
+		t.Fatal("the coordinator has survived")
+	}
+
+	c.want("6", "update accounts set balance = 6 where id = "+other+" returning balance")
+	c.want("6", "select balance from accounts where id = "+other)
+	rig.Must(t, differ("GET of another row", hasty.Try("GET", "account:"+other), "6"))
+	c.wantError("40001", fmt.Sprint("select balance from accounts where id = ", changed))
+	for _, command := range []string{"GET", "DEL"} {
+		if got := hasty.Try(command, fmt.Sprint("account:", changed)); !strings.Contains(got, "TRYAGAIN") {
+			t.Errorf("%s of the changed row: %s", command, got)
+		}
+	}
+	b.order(b.survivor, nil)
+	b.awaitResolved()
+	c.want("1", fmt.Sprint("select balance from accounts where id = ", changed))
+}
+
 // A commit that waits for a flush lets readers in meanwhile, and so has to pass the barrier a second time.
 func TestACommitThatWaitsForAFlushPassesTheBarrierAgain(t *testing.T) {
 	rig.Soak(t)
@@ -208,8 +244,8 @@ func TestACommitThatWaitsForAFlushPassesTheBarrierAgain(t *testing.T) {
 	rig.Must(t, answer())
 }
 
-// A ledger is a cluster whose accounts add up to 0. Its sidecars are one with the default reads, one with consistent
-// ones, and two that only write.
+// A ledger is a cluster whose accounts add up to 0. Its sidecars are one with consistent_reads: false, one with
+// the default, and two that only write.
 type ledger struct {
 	*cluster
 	plain, consistent *rig.Sidecar
@@ -226,14 +262,14 @@ func openLedger(t *testing.T) *ledger {
 			create table vault (cash int not null); insert into vault values (0);
 			create function nap(n int) returns int language plpgsql immutable as 'begin perform pg_sleep(n); return n; end'`,
 	})
-	consistent := addSidecar(c, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: true")
+	plain := addSidecar(c, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: false")
 	connect(t, c.endpoint()).exec(fmt.Sprintf("insert into accounts (id) select generate_series(1, %d)", ledgerAccounts))
-	return &ledger{cluster: c, plain: c.Sidecars[0], consistent: consistent, writers: c.Sidecars[1:3]}
+	return &ledger{cluster: c, plain: plain, consistent: c.Sidecars[0], writers: c.Sidecars[1:3]}
 }
 
 func (l *ledger) in(t *testing.T) *ledger {
 	c := l.handle(t)
-	return &ledger{cluster: c, plain: c.Sidecars[0], consistent: c.Sidecars[3], writers: c.Sidecars[1:3]}
+	return &ledger{cluster: c, plain: c.Sidecars[3], consistent: c.Sidecars[0], writers: c.Sidecars[1:3]}
 }
 
 func (l *ledger) connect(s *rig.Sidecar) *client { return connect(l, dsn(s.Postgres, "app", "app")) }
@@ -253,9 +289,9 @@ func randomTransfer() string {
 	return sql
 }
 
-// write has two clients of each writing sidecar run transactions until stop. With kills, a sidecar is killed and
-// started again each time that it has committed 100. Nothing but that may fail a transaction.
-func (l *ledger) write(transaction func() string, kills bool) (stop func() (commits, killed int64)) {
+// write has two clients of each writing sidecar run transactions until stop. Unless killAfter is 0, a sidecar is killed
+// and started again each time that it has committed so many. Nothing but that may fail a transaction.
+func (l *ledger) write(transaction func() string, killAfter int64) (stop func() (commits, killed int64)) {
 	var commits, killed atomic.Int64
 	var stopped atomic.Bool
 	var all sync.WaitGroup
@@ -284,7 +320,7 @@ func (l *ledger) write(transaction func() string, kills bool) (stop func() (comm
 						}
 					})
 				}
-				for !stopped.Load() && (!kills || own.Load() < 100) {
+				for !stopped.Load() && (killAfter == 0 || own.Load() < killAfter) {
 					time.Sleep(time.Millisecond)
 				}
 				if stopped.Load() {
@@ -374,7 +410,7 @@ func TestSnapshotsOfALedger(t *testing.T) {
 	run := func(name string, test func(*ledger)) { t.Run(name, func(t *testing.T) { test(all.in(t)) }) }
 
 	run("transfers and killed sidecars", func(l *ledger) {
-		stop, totals := l.write(randomTransfer, true), []func() (int, error){l.totals(), l.totals()}
+		stop, totals := l.write(randomTransfer, 100), []func() (int, error){l.totals(), l.totals()}
 		var readers sync.WaitGroup
 		readers.Go(func() { wantTotals(l, "pg_dump", rig.Size(2, 50), l.dumpedTotal) })
 		for _, total := range totals {
@@ -392,12 +428,17 @@ func TestSnapshotsOfALedger(t *testing.T) {
 			"select " + cash + " + (select cash from vault)":         "update vault set cash = cash + 1; update accounts set cash = cash - 1",
 		} {
 			ids := l.keysOn(0, 1, 3)
-			stop := l.write(func() string { return fmt.Sprint(transaction, " where id = ", ids[rand.N(len(ids))]) }, false)
+			stop := l.write(func() string { return fmt.Sprint(transaction, " where id = ", ids[rand.N(len(ids))]) }, 0)
 			wantTotals(l, "sum", rig.Size(30, 500), func() (int, error) { return sumOf(c, sql, "begin", sql, "commit") })
 			stop()
 			c.exec("update accounts set cash = 0, bank = 0; update vault set cash = 0")
 		}
 	})
+	// No stamp is quiet from here on, so each read of several shards takes the barrier.
+	for shard := range all.shards {
+		all.admin(shard, "create or replace function ringside.quiet_stamp() returns bytea return null::bytea")
+	}
+	all.connect(all.plain).exec("update accounts set bank = 0")
 	run("errors leave the barrier open", func(l *ledger) {
 		c := l.connect(l.consistent)
 		c.exec("begin; set local idle_in_transaction_session_timeout = '7min'; savepoint s")
@@ -459,20 +500,24 @@ func TestSnapshotsOfALedger(t *testing.T) {
 	})
 	run("holding is bounded", func(l *ledger) {
 		rig.Soak(l)
-		hasty := addSidecar(l.cluster, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: true", "lock_wait: 1s")
+		hasty := addSidecar(l.cluster, func(s *rig.Sidecar) { s.MustStart() }, "lock_wait: 1s")
 		defer hasty.MustStop()
 		c, writer, id := l.connect(hasty), l.connect(l.plain), l.keysOn(1, 1, 1)[0]
 		slow := fmt.Sprintf("select sum(a.cash) from accounts a, vault where nap((a.id = %d)::int) >= 0", id)
-		c.wantError("40001", slow)
-		c.want("0", "begin isolation level repeatable read; "+slow)
+		c.want("0", slow)
+		c.wantError("40001", "begin; declare slow cursor for "+slow)
+		c.want("0", "rollback; begin isolation level repeatable read; declare slow cursor for "+slow+"; fetch slow")
 		c.exec("commit")
 
 		// A sidecar stalls while it has the barrier closed.
 		blocker, home := connect(l, l.direct(1, "app")), connect(l, l.direct(0, "postgres"))
 		blocker.exec("begin; lock accounts")
-		stalled := addSidecar(l.cluster, func(s *rig.Sidecar) { s.MustStart() }, "consistent_reads: true", "lock_wait: 6s")
+		stalled := addSidecar(l.cluster, func(s *rig.Sidecar) { s.MustStart() }, "lock_wait: 6s")
 		reader, answer := l.connect(stalled), make(chan error)
-		go func() { _, err := reader.try("select sum(a.cash) from accounts a, vault"); answer <- err }()
+		go func() {
+			_, err := reader.try("begin; declare c cursor for table accounts union all select 0, cash, 0 from vault")
+			answer <- err
+		}()
 		home.await("1", barrierLocks)
 		rig.Must(l, stalled.Signal(syscall.SIGSTOP))
 		home.await("0", barrierLocks)
@@ -488,7 +533,7 @@ func TestSnapshotsOfALedger(t *testing.T) {
 		for shard := range l.shards {
 			l.admin(shard, "create or replace function ringside.pass_barrier(wait int) returns boolean return true")
 		}
-		l.write(randomTransfer, false)
+		l.write(randomTransfer, 0)
 		wantWrongTotal(l, "sum", l.totals())
 		if rig.Size(false, true) {
 			wantWrongTotal(l, "pg_dump", l.dumpedTotal)
