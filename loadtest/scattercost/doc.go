@@ -20,6 +20,8 @@
 //   - large sends lists from 10,000 elements up to the longest that is admitted, and a literal or gathered rows of 20
 //     to 60 MiB. The bound is a peak of 512 MiB, whether the statement is answered or refused. A list of 100,000
 //     elements may take 15 times as long as one of 10,000.
+//   - consistent sends prepared reads by key, and of ten rows on two shards, while nothing commits. The peer is a second
+//     sidecar with consistent_reads: false. The bound is 1.3 times the CPU time of its sessions on the shards.
 //
 // The program reaches the sidecar only over the network.
 // Everything runs on 127.0.0.1. When the program ends, it stops each process that it has started.

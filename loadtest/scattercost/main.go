@@ -19,6 +19,7 @@ func main() {
 		Measures: []gauge.Measure{
 			{Name: "aggregate", Run: r.aggregate}, {Name: "page", Run: r.page}, {Name: "copy", Run: r.copyIn},
 			{Name: "stream", Run: r.stream}, {Name: "collated", Run: r.streamCollated}, {Name: "large", Run: r.large},
+			{Name: "consistent", Run: r.consistent},
 		},
 	})
 }

@@ -88,12 +88,7 @@ func (r *rig) processorTimes(ctx context.Context, p proxy) (map[int]time.Duratio
 	if err != nil {
 		return nil, err
 	}
-	times := map[int]time.Duration{}
-	for _, pid := range sessions {
-		if used, err := childproc.ProcessorTime(pid); err == nil { // an idle session may just have been closed
-			times[pid] = used
-		}
-	}
+	times := bench.ProcessorTimes(sessions)
 	times[p.pid], err = childproc.ProcessorTime(p.pid)
 	return times, err
 }

@@ -28,6 +28,18 @@ func CPU(pid int, work func() error) (float64, error) {
 	return (after - before).Seconds() * 1e6, err
 }
 
+// ProcessorTimes returns the processor time that each of the processes has used so far. It leaves out those that have
+// ended.
+func ProcessorTimes(pids []int) map[int]time.Duration {
+	times := map[int]time.Duration{}
+	for _, pid := range pids {
+		if used, err := childproc.ProcessorTime(pid); err == nil {
+			times[pid] = used
+		}
+	}
+	return times
+}
+
 // Millis returns how long work takes, in milliseconds.
 func Millis(work func() error) (float64, error) {
 	began := time.Now()
