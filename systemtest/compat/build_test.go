@@ -17,14 +17,14 @@ type build struct {
 	version string // "present", or what a release's sidecars show in /members
 	source  string
 	binary  string
-	public  packages
+	types   packages
 }
 
 var (
 	buildRelease = releaseBuilders()
 	buildPresent = rig.Shared(func(t testing.TB) *build {
 		b := &build{version: "present", source: rig.Root(t), binary: rig.Program(t)}
-		b.public = b.load(t)
+		b.types = b.load(t)
 		return b
 	})
 )
@@ -38,7 +38,7 @@ func releaseBuilders() map[string]func(testing.TB) *build {
 			b := &build{release: r, version: r.name(), source: t.TempDir()}
 			rig.Must(t, extract(t, r.commit, b.source))
 			b.compile(t)
-			b.public = b.load(t)
+			b.types = b.load(t)
 			return b
 		})
 	}

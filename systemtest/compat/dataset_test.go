@@ -138,25 +138,6 @@ func (d dataset) write(t *testing.T, s *rig.Sidecar) {
 	})
 }
 
-// awaitServed returns when no read gets an error. A sidecar finds each shard back by a poll of its own.
-func (d dataset) awaitServed(t *testing.T, s *rig.Sidecar) {
-	t.Helper()
-	d.each(t, s, func(e entry, c *rig.RedisClient) {
-		t.Helper()
-		var got string
-		rig.Eventually(t, func() error {
-			got = send(c, e.read)
-			if isError(got) {
-				return fmt.Errorf("%q through %s: %s", e.read, s.Name, got)
-			}
-			return nil
-		})
-		if got != e.want {
-			t.Fatalf("%q through %s: got %s, want %s", e.read, s.Name, got, e.want)
-		}
-	})
-}
-
 // check reads everything once through each sidecar, which leaves the rows cached.
 func (d dataset) check(t *testing.T, sidecars ...*rig.Sidecar) {
 	t.Helper()

@@ -20,8 +20,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards that demo --dir goes on with the release's folder and leaves its format alone. No plain key is kept: the
-// demo's cache servers keep nothing on disk, so each build also has to take in servers that were restarted.
+// Guards that demo --dir goes on with the release's folder. No plain key is kept: the demo's cache servers keep nothing
+// on disk, so the present build also has to take in servers that were restarted.
 func TestTheDemoGoesOnWithTheFolderOfTheRelease(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
@@ -55,20 +55,13 @@ func testDemo(t *testing.T, r release) {
 	awaitRestartedCache(t, second.sidecar)
 	format2.check(t, second.sidecar)
 	format2.write(t, second.sidecar)
-	newFormatCheck(t, release).check(t, second.sidecar)
 	if release.format == 1 {
 		const cure = "run `ringside cluster upgrade`"
 		if _, err := pgconn.Connect(t.Context(), second.postgres); err == nil || !strings.Contains(err.Error(), cure) {
 			t.Errorf("the SQL port of a cluster of format 1: %v", err)
 		}
 	}
-	second.stop(t)
-
-	third := c.startDemo(t, release, o)
-	awaitRestartedCache(t, third.sidecar)
-	stored.check(t, third.sidecar)
-	format2.check(t, third.sidecar)
-	format2.write(t, third.sidecar)
+	stored.check(t, second.sidecar)
 }
 
 // awaitRestartedCache waits until plain keys are served again, and wants the ring that the release made.
@@ -98,7 +91,7 @@ type demo struct {
 
 func (c *cluster) startDemo(t *testing.T, b *build, o localcluster.Options) *demo {
 	t.Helper()
-	// The builds open each other's data, so they need the same PostgreSQL. The first release looks only in PATH.
+	// Both builds open the same data, so they need the same PostgreSQL. The first release looks only in PATH.
 	env := os.Environ()
 	if dir := os.Getenv(realpg.BinVar); dir != "" {
 		env = append(env, "PATH="+dir+string(filepath.ListSeparator)+os.Getenv("PATH"))

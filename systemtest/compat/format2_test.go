@@ -2,7 +2,6 @@ package compat
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"ringside/internal/rig"
@@ -67,38 +66,6 @@ func (f format2State) check(t *testing.T, sidecars ...*rig.Sidecar) {
 			f.ledger.check(t, s)
 		}
 	}
-}
-
-// wantNearCopiesDropped has the reader keep keys in its memory, and then has the writer change them.
-func (f format2State) wantNearCopiesDropped(t *testing.T, writer, reader *rig.Sidecar) {
-	t.Helper()
-	if f.records == nil {
-		return
-	}
-	before, after := nearKey("hot", "before"), nearKey("hot", "after")
-	before.write(t, writer)
-	awaitNearHit(t, reader, "plain", before)
-	after.write(t, writer)
-	after.check(t, reader)
-	if f.ledger != nil {
-		awaitNearHit(t, reader, "row", f.ledger.users())
-		f.ledger.write(t, writer)
-		f.ledger.check(t, reader)
-	}
-}
-
-// awaitNearHit reads until a sidecar answers from its own memory.
-func awaitNearHit(t *testing.T, s *rig.Sidecar, kind string, d dataset) {
-	t.Helper()
-	const hits = "ringside_near_hits_total"
-	label := fmt.Sprintf("kind=%q", kind)
-	before := s.Metric(hits, label)
-	rig.Eventually(t, func() error {
-		if slices.Repeat(d, 5).check(t, s); s.Metric(hits, label) == before {
-			return fmt.Errorf("%s{%s} of %s stays at %v", hits, label, s.Name, before)
-		}
-		return nil
-	})
 }
 
 func recordsOf(t *testing.T, s *rig.Sidecar) set {

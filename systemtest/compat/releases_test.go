@@ -21,7 +21,7 @@ type release struct {
 }
 
 // samples are items that a release was the first to have. See wantKept.
-type samples struct{ flag, key, field, metric, function string }
+type samples struct{ flag, key, field, metric string }
 
 // transientFields is release.transient from format 2 on.
 var transientFields = []string{
@@ -38,11 +38,10 @@ var releases = []release{
 		commit: "46e1ff9efaff26fa9c00ed262a47be29018baa89", format: 1, schema: 10,
 		metricsPage: "docs/OPERATIONS.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*? \\| "),
 		samples: samples{
-			flag:     "cache add: flag --wait-limit with a value",
-			key:      ".caches[].tls.server_name",
-			field:    "GET /ring/preview .servers[].vnodes_after",
-			metric:   "ringside_handover_step with the label from",
-			function: "s2: function ringside.attach(tbl regclass, shard_by name) returns void",
+			flag:   "cache add: flag --wait-limit with a value",
+			key:    ".caches[].tls.server_name",
+			field:  "GET /ring/preview .servers[].vnodes_after",
+			metric: "ringside_handover_step with the label from",
 		},
 	},
 	{
@@ -50,11 +49,10 @@ var releases = []release{
 		metricsPage: "docs/METRICS.md", metricsEntry: regexp.MustCompile("(?m)^- `.*?`:"),
 		transient: transientFields,
 		samples: samples{
-			flag:     "table shard: flag --by with a value",
-			key:      ".postgres.users[].pool_mode",
-			field:    "GET /pools .sql.pools[].user",
-			metric:   "ringside_balancer_load_ratio with the label shard",
-			function: "s2: function ringside.detach(tbl regclass) returns void",
+			flag:   "table shard: flag --by with a value",
+			key:    ".postgres.users[].pool_mode",
+			field:  "GET /pools .sql.pools[].user",
+			metric: "ringside_balancer_load_ratio with the label shard",
 		},
 	},
 	{
@@ -62,11 +60,10 @@ var releases = []release{
 		metricsPage: "docs/reference/metrics.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*?` "),
 		transient: transientFields,
 		samples: samples{
-			flag:     "table cache: flag --near with a value",
-			key:      ".postgres.result_ttl",
-			field:    "GET /tables .tables[].cache.state",
-			metric:   "ringside_sql_result_hits_total as a counter",
-			function: "s2: function ringside.end_token(id text) returns void",
+			flag:   "table cache: flag --near with a value",
+			key:    ".postgres.result_ttl",
+			field:  "GET /tables .tables[].cache.state",
+			metric: "ringside_sql_result_hits_total as a counter",
 		},
 	},
 	{
@@ -74,11 +71,10 @@ var releases = []release{
 		metricsPage: "docs/reference/metrics.md", metricsEntry: regexp.MustCompile("(?m)^\\| `.*?` "),
 		transient: slices.Concat(transientFields, []string{".invalidated_by", ".cache.keyed_only", ".cache.waiting"}),
 		samples: samples{
-			flag:     "table cache: flag --follow without a value",
-			key:      ".postgres.cache_new_tables",
-			field:    "GET /tables .tables[].cache.keyed_by",
-			metric:   "ringside_sql_plain_commits_total as a counter",
-			function: "s2: function ringside.end_tokens(ids text) returns void",
+			flag:   "table cache: flag --follow without a value",
+			key:    ".postgres.cache_new_tables",
+			field:  "GET /tables .tables[].cache.keyed_by",
+			metric: "ringside_sql_plain_commits_total as a counter",
 		},
 	},
 }

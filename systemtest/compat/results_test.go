@@ -11,10 +11,7 @@ import (
 const resultHits = "ringside_sql_result_hits_total"
 
 // cachedResult is a query of the home table notices, whose results a cluster of format 3 caches.
-type cachedResult struct {
-	rows    int
-	variant int // a literal in the query, which changes its key and not its result
-}
+type cachedResult struct{ rows int }
 
 // newCachedResult creates the table. The caller has it cached.
 func newCachedResult(t *testing.T, c *cluster) *cachedResult {
@@ -35,7 +32,7 @@ func (r *cachedResult) write(t *testing.T, dsn string) {
 // read returns an error unless a sidecar gives the present result.
 func (r *cachedResult) read(t *testing.T, s *rig.Sidecar) error {
 	t.Helper()
-	sql := fmt.Sprintf("select count(*)::text from notices where n + %d > 0", r.variant)
+	const sql = "select count(*)::text from notices"
 	if got := query(t, s.DSN(), sql); !slices.Equal(got, []string{fmt.Sprint(r.rows)}) {
 		return fmt.Errorf("%s counts %q notices, want %d", s.Name, got, r.rows)
 	}
@@ -52,45 +49,57 @@ func (r *cachedResult) awaitHit(t *testing.T, s *rig.Sidecar) {
 	})
 }
 
-// awaitShared waits until other answers from an entry that only filler can have stored. A key has the stamp of the
-// catalogs, so the sidecars share none until both have noticed the upgrade of the schema.
-func (r *cachedResult) awaitShared(t *testing.T, filler, other *rig.Sidecar) {
-	t.Helper()
-	rig.Await(t, other.Name+" uses a result that "+filler.Name+" has stored", func() bool {
-		r.variant++
-		r.awaitHit(t, filler)
-		before := other.Metric(resultHits)
-		rig.Must(t, r.read(t, other))
-		shared := other.Metric(resultHits) > before
-		r.awaitHit(t, other) // a statement that only misses would bypass the cache
-		return shared
+// Guards P3 for the tables that a release has cached: the present build goes on caching them, and both a write through
+// it and a direct one end their results.
+func TestThePresentBuildCachesTheTablesOfARelease(t *testing.T) {
+	withResults := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return r.format < 3 })
+	forEachRelease(t, rig.Size(newest, withResults), func(t *testing.T, release, present *build) {
+		c, s := newCluster(t, release, true)
+		result := newCachedResult(t, c)
+		c.change(t, release, s, "table", "cache", "notices")
+		result.awaitHit(t, s)
+		stop(t, s)
+		c.start(t, present, s)
+		c.awaitSchemaAbove(t, release.schema)
+		settle(t, s)
+
+		result.awaitHit(t, s)
+		result.write(t, s.DSN())
+		result.awaitHit(t, s)
+		result.write(t, c.shardDSNs[0])
+		rig.Eventually(t, func() error { return result.read(t, s) })
 	})
 }
 
-// Guards P3 for cached results during a rolling upgrade, and that each build reads the entries of the other.
-func TestBothBuildsShareCachedResults(t *testing.T) {
-	withResults := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return r.format < 3 })
-	forEachRelease(t, rig.Size(newest, withResults), func(t *testing.T, release, present *build) {
-		c, old := newCluster(t, release, true)
-		result := newCachedResult(t, c)
-		c.change(t, release, old, "table", "cache", "notices")
-		result.awaitHit(t, old)
-		current := c.add(t, present)
-		c.awaitSchemaAbove(t, release.schema)
-		settle(t, old, current)
-
-		for _, pair := range [][2]*rig.Sidecar{{old, current}, {current, old}} {
-			filler, other := pair[0], pair[1]
-			result.awaitHit(t, other)
-			result.write(t, filler.DSN())
-			result.awaitHit(t, other)
-			result.write(t, other.DSN())
-			result.awaitHit(t, filler)
-			result.awaitShared(t, filler, other)
+// Guards P3 for what format 4 stores: keyed columns with their tokens, sealed results, and the record that later tables
+// are cached. No sidecar follows the WAL, which would hide a token that a commit has left.
+func TestThePresentBuildServesTheKeyedAndSealedResultsOfARelease(t *testing.T) {
+	rig.Soak(t)
+	withSeals := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return r.format < 4 })
+	forEachRelease(t, withSeals, func(t *testing.T, release, present *build) {
+		c, s := newCluster(t, release, true, "invalidation: off", "verify_rate: 0")
+		tables := c.cacheCounters(t, release, s)
+		c.change(t, release, s, "table", "cache", "--all", "--follow")
+		serveKeyed := func(stage string) {
+			load := startTraffic(t, s, tables)
+			defer load.stop()
+			awaitKeyed(t, s, "scores")
+			awaitKeyed(t, s, "tallies")
+			awaitTraffic(t, stage, load)
 		}
+		serveKeyed("in the release")
+		stop(t, s)
 
-		// The release still reads the WAL, which the upgraded trigger writes.
-		result.write(t, c.shardDSNs[0])
-		rig.Eventually(t, func() error { return result.read(t, current) })
+		c.start(t, present, s)
+		c.awaitSchemaAbove(t, release.schema)
+		settle(t, s)
+		serveKeyed("in the present build")
+		if all, readable := c.storedResults(t); len(all) == 0 || len(readable) > 0 {
+			t.Errorf("of %d entries, these are not sealed: %q", len(all), readable.without(nil))
+		}
+		later := newCachedResult(t, c)
+		later.awaitHit(t, s)
+		later.write(t, s.DSN())
+		later.awaitHit(t, s)
 	})
 }

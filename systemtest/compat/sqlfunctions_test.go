@@ -39,7 +39,10 @@ func tryQuery(ctx context.Context, dsn string, statements ...string) (texts []st
 	return texts, nil
 }
 
-// sqlFunctions lists the ways to call a function of schema ringside, on each shard; s1 holds the catalog too.
+// sampleFunction is one that every release has. See wantKept.
+const sampleFunction = "s2: function ringside.attach(tbl regclass, shard_by name) returns void"
+
+// sqlFunctions lists the ways to call those functions of schema ringside that the manual shows, on each shard.
 // Parameters with defaults give a line for each number of arguments, so a function may gain them.
 func sqlFunctions(t *testing.T, c *cluster) set {
 	t.Helper()
@@ -48,7 +51,7 @@ select format('function ringside.%s(%s) returns %s', proname,
 	array_to_string((string_to_array(pg_get_function_identity_arguments(oid), ', '))[1:n], ', '),
 	pg_get_function_result(oid))
 from pg_proc, generate_series(pronargs::int - pronargdefaults, pronargs::int) n
-where pronamespace = 'ringside'::regnamespace`
+where pronamespace = 'ringside'::regnamespace and proname in ('attach', 'incarnation_id', 'vnode')`
 	functions := set{}
 	for _, shard := range c.Shards {
 		for _, function := range query(t, shard.DSN(), statement) {

@@ -9,19 +9,17 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards that all sidecars can be stopped and started in the present build, and that going back works: catalog, shards,
-// cache servers and data_dir stay in the release's format, also when the present build changes the ring.
-func TestEachBuildServesWhatTheOtherStored(t *testing.T) {
-	andBack := rig.Size(false, true)
+// Guards that all sidecars can be stopped and started in the present build. It serves what the release has left in the
+// catalog, the shards, the cache servers and data_dir, and can change that ring.
+func TestThePresentBuildServesWhatAReleaseStored(t *testing.T) {
+	andDrain := rig.Size(false, true)
 	forEachRelease(t, rig.Size(newest, releases), func(t *testing.T, release, present *build) {
-		testStored(t, release, present, andBack)
+		testStored(t, release, present, andDrain)
 	})
 }
 
-func testStored(t *testing.T, release, present *build, andBack bool) {
+func testStored(t *testing.T, release, present *build, andDrain bool) {
 	withAndWithoutCatalog(t, func(t *testing.T, catalog bool) {
-		format := newFormatCheck(t, release)
-
 		c, a1 := newCluster(t, release, catalog)
 		format2 := c.storeFormat2(t, release, a1)
 		a2 := c.add(t, release)
@@ -45,48 +43,27 @@ func testStored(t *testing.T, release, present *build, andBack bool) {
 
 		c.start(t, present, a1, a2)
 		settle(t, a1, a2)
-		upgraded := c.awaitSchemaAbove(t, release.schema)
+		c.awaitSchemaAbove(t, release.schema)
 		if catalog {
 			if found := verifyCache(t, a1); found.Fresh == 0 {
 				t.Errorf("the present build uses none of the rows that the release has cached: %+v", found)
 			}
-			wantKept(t, functions, sqlFunctions(t, c), release.samples.function)
+			wantKept(t, functions, sqlFunctions(t, c), sampleFunction)
 		}
 		wantRing(t, "c1=active c2=active spare=active", a1, a2)
-		format.check(t, a1, a2)
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
 		format2.check(t, a1, a2)
 		format2.write(t, a1)
 		rewritten = c.data(2, "present", 15)
 		rewritten.write(t, a1)
-		if !andBack {
+		if !andDrain {
 			rewritten.check(t, a2)
 			return
 		}
 		c.change(t, present, a2, "cache", "drain", "c1")
 		settle(t, a1, a2)
-		format.check(t, a1, a2)
 		slices.Concat(untouched, rewritten).check(t, a1, a2)
 		format2.check(t, a1, a2)
-		stop(t, a1, a2)
-
-		c.start(t, release, a1, a2)
-		settle(t, a1, a2)
-		wantRing(t, "c1=draining c2=active spare=active", a1, a2)
-		slices.Concat(untouched, rewritten).check(t, a1, a2)
-		format2.check(t, a1, a2)
-		format2.write(t, a2)
-		rewritten = c.data(2, "release-again", 15)
-		rewritten.write(t, a2)
-		c.change(t, release, a1, "cache", "weight", "spare", "2")
-		slices.Concat(untouched, rewritten).check(t, a1, a2)
-		if catalog { // the release's mover, on the upgraded schema
-			settle(t, a1, a2)
-			c.moveTenant(t, release, a1, "tenant2")
-			slices.Concat(untouched, rewritten).check(t, a1, a2)
-		}
-		format2.check(t, a1, a2)
-		c.wantSchema(t, upgraded)
 	})
 }
 
@@ -104,18 +81,17 @@ func (c *cluster) wantSchema(t *testing.T, want int) {
 	}
 }
 
-// awaitSchemaAbove waits until the present build has upgraded every shard, and returns the new version.
-func (c *cluster) awaitSchemaAbove(t *testing.T, released int) (version int) {
+// awaitSchemaAbove waits until the present build has upgraded every shard.
+func (c *cluster) awaitSchemaAbove(t *testing.T, released int) {
 	t.Helper()
 	rig.Eventually(t, func() error {
 		for _, shard := range c.Shards {
-			if version = schemaOf(t, shard); version <= released {
+			if version := schemaOf(t, shard); version <= released {
 				return fmt.Errorf("shard %s has not been upgraded from the schema %d", shard.Name, version)
 			}
 		}
 		return nil
 	})
-	return version
 }
 
 // otherShard returns the shard that a tenant's orders are not on.

@@ -48,8 +48,7 @@ func testSurface(t *testing.T, release, present *build) {
 	})
 	t.Run("JSON fields", func(t *testing.T) {
 		// What is optional in a topology, or in a list that happened to stay empty, depends on the moment of asking.
-		// TestExportedGoNamesAreStillThere has the JSON tags of those types.
-		for _, key := range topologyKeys(t, release) {
+		for _, key := range taggedKeys(release.typeOf(t, "ringside/sidecar/topology", "Content"), "json", taggedKey{}) {
 			if key.optional {
 				delete(before.fields, "GET /topology "+key.path)
 				delete(before.fields, "GET /topology "+key.path+"[]")
@@ -68,7 +67,7 @@ func testSurface(t *testing.T, release, present *build) {
 		wantKept(t, before.metrics, after.metrics, release.samples.metric)
 	})
 	t.Run("SQL functions", func(t *testing.T) {
-		wantKept(t, before.functions, after.functions, release.samples.function)
+		wantKept(t, before.functions, after.functions, sampleFunction)
 	})
 }
 

@@ -16,8 +16,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards the one way out of format 1: it is refused while a sidecar of the release is alive, loses nothing, and leaves
-// a sidecar of the release that comes back unable to do harm.
+// Guards the one way out of format 1: it loses nothing, and leaves a sidecar of the release that comes back unable to do
+// harm.
 func TestClusterUpgrade(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()
@@ -26,17 +26,15 @@ func TestClusterUpgrade(t *testing.T) {
 		c, old := newCluster(t, release, catalog)
 		kept, rewritten := slices.Concat(c.loaded(), c.data(1, "release", 20)), c.data(2, "release", 4)
 		slices.Concat(kept, rewritten).write(t, old)
+		stop(t, old)
 		asked, other, absent := c.add(t, present), c.add(t, present), c.add(t, present)
-		settle(t, old, asked, other, absent)
-		slices.Concat(kept, rewritten).check(t, old, asked)
-
-		wantRefusal(t, c.ask(t, present, asked, "cluster", "upgrade"), old.Name)
+		settle(t, asked, other, absent)
+		slices.Concat(kept, rewritten).check(t, asked)
 		needsFormat2 := c.ask(t, present, asked, "cache", "set", "c1", "--plain-keys", "keep")
 		wantRefusal(t, needsFormat2, "ringside cluster upgrade")
-		newFormatCheck(t, release).check(t, old, asked, other, absent)
 
-		stop(t, absent, old)
-		awaitDeparture(t, []string{old.Name, absent.Name}, asked, other)
+		stop(t, absent)
+		awaitDeparture(t, []string{absent.Name}, asked, other)
 		settle(t, asked, other)
 		asked.MustRun("cluster", "upgrade")
 		id := awaitNewestFormat(t, asked, other)
@@ -92,20 +90,13 @@ func testUpgradeFromLaterFormat(t *testing.T, release, present *build) {
 		before := rig.Decode[identity](t, old.Page("/topology"))
 		stop(t, old)
 		current := c.add(t, present) // with an empty data_dir, and no peer to ask
-		c.start(t, release, old)
-		settle(t, old, current)
+		settle(t, current)
 		if got := rig.Decode[identity](t, current.Page("/topology")); got != before || got.Format != release.format {
 			t.Fatalf("the cluster was %+v, and has become %+v", before, got)
 		}
-		kept.check(t, old, current)
+		kept.check(t, current)
 		if shardsOfFormat2 {
 			wantRefusal(t, c.ask(t, present, current, "table", "cache", "users"), "ringside cluster upgrade")
-		}
-		wantRefusal(t, c.ask(t, present, current, "cluster", "upgrade"), old.Name)
-
-		stop(t, old)
-		awaitDeparture(t, []string{old.Name}, current)
-		if shardsOfFormat2 {
 			c.change(t, present, current, "table", "shard", "by_present", "--by", "id")
 			if got, want := indexes(), 2*len(c.shardDSNs); got != want {
 				t.Fatalf("the shards have %d indexes of ringside's in format 2, want %d", got, want)

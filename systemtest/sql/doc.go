@@ -58,7 +58,7 @@
 //
 // rest_test.go starts moves and pins beside a transaction that holds the fence of a shard at rest. Meanwhile the client
 // frees its locks or rolls back, a branch is prepared, the mover is killed, a standby is promoted, or PgBouncer is in
-// between. TestTheMoverOfAReleaseWaitsForAFence has each release drive the move. These too must fail without the check.
+// between. These too must fail without the check.
 //
 // # Cached results
 //
