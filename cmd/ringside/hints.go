@@ -30,7 +30,7 @@ var hints = []hint{
 	{isCommand("serve", "doctor", "uninstall"), wholeMessage(configFlag + `|unexpected argument [^:=]*`),
 		"name the configuration file with -c FILE"},
 	{isCommand("serve", "doctor", "uninstall", "check-config"),
-		wholeMessage(`unknown flag --(redis|postgres|from-twemproxy)`),
+		wholeMessage(`unknown flag --(redis|postgres|keyspace|from-twemproxy)`),
 		"that is a flag of ringside init, which prints the configuration file that this command needs"},
 	{isCommand("ringside"), wholeMessage(configFlag + `|unexpected argument .*\.ya?ml`),
 		"the command comes first, as in ringside serve -c FILE"},

@@ -25,17 +25,21 @@ type sidecarFlags struct {
 
 type initCmd struct {
 	sidecarFlags
-	Postgres      string `placeholder:"DSN" help:"The application's database, or env:NAME. Each suitable table gets a keyspace."`
-	SQL           bool   `name:"sql" help:"For an application that sends its SQL through the sidecar: cached results in place of keyspaces."`
-	SQLListen     string `name:"sql-listen" placeholder:"IP:PORT" help:"With --sql, the address of the SQL port (default: 127.0.0.1:6432), or unix:/directory/."`
-	FromTwemproxy string `placeholder:"FILE" help:"Read servers and settings from twemproxy's nutcracker.yml instead of --redis."`
-	Pool          string `placeholder:"NAME" help:"The twemproxy pool to use, if the file has several."`
+	Postgres      string   `placeholder:"DSN" help:"The application's database, or env:NAME. Each suitable table gets a keyspace, as a comment."`
+	Keyspace      []string `placeholder:"TABLE" sep:"none" help:"Enable this table's keyspace: Redis commands then read, write and delete its rows. Repeatable."`
+	SQL           bool     `name:"sql" help:"For an application that sends its SQL through the sidecar: cached results in place of keyspaces."`
+	SQLListen     string   `name:"sql-listen" placeholder:"IP:PORT" help:"With --sql, the address of the SQL port (default: 127.0.0.1:6432), or unix:/directory/."`
+	FromTwemproxy string   `placeholder:"FILE" help:"Read servers and settings from twemproxy's nutcracker.yml instead of --redis."`
+	Pool          string   `placeholder:"NAME" help:"The twemproxy pool to use, if the file has several."`
 }
 
 // Run prints the configuration, and all else to standard error, so that the output can be saved as it is.
 func (c *initCmd) Run(ctx context.Context, env *environment) error {
 	quietRedis() // the error says why a server cannot be reached
-	from := propose.Sources{Postgres: c.Postgres, Twemproxy: c.FromTwemproxy, Pool: c.Pool, SQL: c.SQL, SQLListen: c.SQLListen}
+	from := propose.Sources{
+		Postgres: c.Postgres, Keyspaces: c.Keyspace, SQL: c.SQL, SQLListen: c.SQLListen,
+		Twemproxy: c.FromTwemproxy, Pool: c.Pool,
+	}
 	p, err := propose.Init(ctx, propose.Options(c.sidecarFlags), from, env.getenv)
 	if err != nil {
 		return blameInput(err)

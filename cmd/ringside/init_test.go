@@ -156,17 +156,25 @@ func TestInitForADatabase(t *testing.T) {
 		wantSaid(t, ringside(t, nil, "init", "--redis", existing, "--postgres", db.OtherDSN).stderr, "give the DSN of the primary")
 	})
 
-	s, path, got := proposed(t, nil, "--redis", "redis://"+existing+"/3", "--postgres", db.DSN)
+	flags := []string{"--postgres", db.DSN}
+	for table := range strings.FieldsSeq("Accounts coupon customer event public.film film_actor billing.invoice") {
+		flags = append(flags, "--keyspace", table)
+	}
+	s, path, got := proposed(t, nil, append(flags, "--redis", "redis://"+existing+"/3")...)
 	cfg, err := config.Load(path, func(string) string { return "" })
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The helpers below do not log in.
+	withoutPassword := regexp.MustCompile(`(?m)^  password: .*$`).ReplaceAllString(got.stdout, "")
+	rig.Must(t, os.WriteFile(path, []byte(withoutPassword), 0o600))
 	var keyspaces []string
 	for _, k := range cfg.Keyspaces {
 		keyspaces = append(keyspaces, fmt.Sprint(k.Table, " ", k.Pattern, " ", k.Sharded))
 	}
 	if want := []string{
-		"Accounts accounts:{Mail} false", "coupon coupon:{code} false", "event event:{id:int}:{region} false",
+		"Accounts accounts:{Mail} false", "coupon coupon:{code} false", "customer row:customer:{id:int} false",
+		"event event:{id:int}:{region} false",
 		"film film:{film_id:int} false", "film_actor film_actor:{actor_id:int}:{film_id:int} false",
 		"billing.invoice billing.invoice:{id:uuid} false",
 	}; !slices.Equal(keyspaces, want) {
@@ -177,8 +185,8 @@ func TestInitForADatabase(t *testing.T) {
 		"optional: key column id: it is part of the key and must be NOT NULL", "order items: the names of a table",
 		"private: the role of the dsn may not select", "has no replica identity", "is unlogged", "row security may hide rows",
 		`only the table's owner can publish it: alter table `, "plain_keys: keep")
-	wantSaid(t, got.stderr, "keyspace customer is commented out", "keeps its database number", "ringside doctor -c",
-		"4 keys (3 in database 0)", "Save the output as ringside.yaml")
+	wantSaid(t, got.stderr, `the keys of table customer begin with "row:customer:"`, "keeps its database number",
+		"ringside doctor -c", "4 keys (3 in database 0)", "Save the output as ringside.yaml")
 	if unlisted := regexp.MustCompile(`event_rest|films|of_extension`).FindString(got.stdout); unlisted != "" {
 		t.Errorf("%s is listed:\n%s", unlisted, got.stdout)
 	}
@@ -202,7 +210,7 @@ func TestInitForADatabase(t *testing.T) {
 	rig.Await(t, "the change is seen", func() bool { return commandIn(t, s.redis, 0, "HGET", "film:1", "title") == "Aliens" })
 	rig.Await(t, "all is well", func() bool { return ringside(t, nil, "status", "--admin", s.admin).code == 0 })
 
-	_, _, again := proposed(t, nil, "--redis", existing, "--postgres", db.DSN)
+	_, _, again := proposed(t, nil, append(flags, "--redis", existing)...)
 	wantSaid(t, again.stderr, "holds the catalog of a ringside cluster already", "16 tables, 7 of them")
 	refused := ringside(t, nil, slices.Concat([]string{"serve", "--redis", existing, "--data-dir", t.TempDir()}, s.listenFlags())...)
 	wantSaid(t, refused.stderr, "belongs to another ringside cluster")

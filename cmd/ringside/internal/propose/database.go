@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/deployment"
+	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
 	"ringside/shard"
@@ -47,7 +48,8 @@ type database struct {
 	port             uint16
 	passwordVariable string // that has the role's password, or is to have it
 
-	app *sqlApp // nil: without --sql
+	app   *sqlApp  // nil: without --sql
+	asked []string // the values of --keyspace
 
 	sessions   int                   // the shard's max_connections; 0 before the survey
 	cluster    *topology.Topology    // of the catalog that it holds; nil: none
@@ -136,7 +138,7 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 	if db.app != nil {
 		return d.surveySQL(ctx, conn, dsn)
 	}
-	if db.tables, db.unexamined, err = listTables(ctx, conn); err != nil {
+	if db.tables, db.unexamined, err = listTables(ctx, conn, db.asked); err != nil {
 		return err
 	}
 	nameTables(db.tables)
@@ -163,7 +165,7 @@ func (d *draft) surveyDatabase(ctx context.Context, dep *deployment.Deployment) 
 	}
 	avoidKeys(db.tables, use)
 	d.warnOfTables(use)
-	return nil
+	return checkAsked(db.tables)
 }
 
 // explainConnect returns one line for a failed connection, where the driver has one for each attempt.
@@ -230,20 +232,30 @@ func (d *draft) readSettings(ctx context.Context, conn *pgx.Conn) (err error) {
 	return err
 }
 
-// listTables returns the first maxTables of the user's tables, and how many more there are. Those that need no schema
-// in their name come first.
-func listTables(ctx context.Context, conn *pgx.Conn) (tables []table, more int, err error) {
+// listTables returns the first maxTables of the user's tables and all that are asked for, and how many more there are.
+// Those that need no schema in their name come first.
+func listTables(ctx context.Context, conn *pgx.Conn, asked []string) (tables []table, more int, err error) {
 	db, err := fetch.Definitions(ctx, conn, fetch.Parts{})
 	if err != nil {
 		return nil, 0, err
 	}
-	var qualified []table
-	for _, def := range db.Tables {
-		if !def.IsTable() && def.Kind != "f" || def.Partition || def.Extension || def.Schema == "ringside" {
-			continue
+	askedAs := map[*pgcatalog.Table]string{}
+	for _, name := range asked {
+		def := db.Find(name)
+		if def == nil {
+			return nil, 0, refuseKeyspace(name, "the database has no such table",
+				"write NAME or SCHEMA.NAME without quotes, as the file has it without this flag")
 		}
+		if !isUsersTable(def) {
+			return nil, 0, refuseKeyspace(name, "it is a view, a partition, or part of an extension or of ringside",
+				"name a table of the application")
+		}
+		askedAs[def] = name
+	}
+	var qualified []table
+	for _, def := range each.Filter(db.Tables, isUsersTable) {
 		writes := func(right string) bool { return right != "select" }
-		t := table{table: def.Name, readOnly: slices.ContainsFunc(def.Access.Lacks, writes)}
+		t := table{table: def.Name, asked: askedAs[def], readOnly: slices.ContainsFunc(def.Access.Lacks, writes)}
 		if !def.Access.UsesSchema {
 			t.unfit = "the role may not use its schema: grant usage on schema " + pgx.Identifier{def.Schema}.Sanitize()
 		}
@@ -255,7 +267,13 @@ func listTables(ctx context.Context, conn *pgx.Conn) (tables []table, more int, 
 		}
 	}
 	tables = append(tables, qualified...)
-	return tables[:min(len(tables), maxTables)], max(len(tables)-maxTables, 0), nil
+	first := min(len(tables), maxTables)
+	examined := slices.Concat(tables[:first], each.Filter(tables[first:], table.enabled))
+	return examined, len(tables) - len(examined), nil
+}
+
+func isUsersTable(def *pgcatalog.Table) bool {
+	return (def.IsTable() || def.Kind == "f") && !def.Partition && !def.Extension && def.Schema != "ringside"
 }
 
 // findKeys gives each table the fields of its best key, or the reason why it has none.
@@ -288,8 +306,8 @@ func (d *draft) warnOfTables(use prefixUse) {
 			"Then remove `invalidation: off`, and raise each ttl", shortTTL, db.unfollowed)
 	}
 	for _, t := range db.tables {
-		if t.collision != "" {
-			d.warnf("keyspace %s is commented out: %s", t.name, t.collision)
+		if t.enabled() && t.collision != "" {
+			d.warnf("the keys of table %s begin with %q: %s", t.table, t.prefix, t.collision)
 		}
 	}
 	if use.partial {

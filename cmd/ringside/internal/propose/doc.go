@@ -6,5 +6,6 @@
 //
 // It writes nothing to a server: its PostgreSQL sessions are read-only, and it sends Redis no write command. No
 // password that it is given is part of the text, a warning or an error; the text refers to environment variables
-// instead. Only --sql writes secrets: random ones, where the environment has none, so that the file is enough to start.
+// instead. The secrets in the text are random ones, where the environment has none, so that the file is enough to
+// start. No table has an active keyspace unless it is asked for.
 package propose

@@ -50,13 +50,14 @@ type draft struct {
 	database *database // nil: plain keys only
 	pool     *pool     // nil: not from twemproxy
 
-	password  string // the variable with the clients' password; empty: they need none
-	token     string // for the text, unless the environment has one; empty: the text has none
-	split     bool   // split_transactions: true
-	whole     bool   // database 0 is whole on the only server
-	stateDir  string // data_dir as it stands in the text, unless Options.DataDir is given; empty: the default
-	variables []variable
-	warnings  []string
+	password    string // the variable with the clients' password; empty: they need none
+	ownPassword string // the default of that variable in the text; empty: it has none
+	token       string // for the text, unless the environment has one; empty: the text has none
+	split       bool   // split_transactions: true
+	whole       bool   // database 0 is whole on the only server
+	stateDir    string // data_dir as it stands in the text, unless Options.DataDir is given; empty: the default
+	variables   []variable
+	warnings    []string
 
 	ringFound bool // see findRing
 }

@@ -26,6 +26,8 @@ type Sources struct {
 	// SQL says that the application sends its SQL through the sidecar, to SQLListen unless that is empty.
 	SQL       bool
 	SQLListen string
+	// Keyspaces are the tables whose rows the Redis port is to serve, each "name" or "schema.name".
+	Keyspaces []string
 }
 
 // Proposal is the outcome of Init.
@@ -85,7 +87,7 @@ func Init(ctx context.Context, o Options, from Sources, getenv func(string) stri
 	warnings := each.Map(d.warnings, printable)
 	return &Proposal{
 		Text: d.render(), File: d.fileName(), Summary: d.summary(), Warnings: warnings, Steps: d.steps(),
-		Secret: getenv(tokenVariable) == "" || d.app() != nil && d.app().madePassword,
+		Secret: getenv(tokenVariable) == "" || d.ownPassword != "" || d.app() != nil && d.app().madePassword,
 	}, nil
 }
 
@@ -96,6 +98,10 @@ func (d *draft) parseSources(from Sources) (err error) {
 		return inputErrorf("--sql needs the application's database: add --postgres DSN")
 	case from.SQLListen != "" && !from.SQL:
 		return inputErrorf("--sql-listen is the address of the SQL port: add --sql")
+	case len(from.Keyspaces) > 0 && from.Postgres == "":
+		return inputErrorf("--keyspace names a table of the application's database: add --postgres DSN")
+	case len(from.Keyspaces) > 0 && from.SQL:
+		return inputErrorf("--sql caches results in place of keyspaces: leave out --keyspace or --sql")
 	case from.Twemproxy != "" && len(d.Redis) > 0:
 		return inputErrorf("--from-twemproxy takes the servers from the file: leave out --redis")
 	case from.Twemproxy != "":
@@ -117,6 +123,7 @@ func (d *draft) parseSources(from Sources) (err error) {
 		if err := d.parseDatabase(from.Postgres); err != nil {
 			return err
 		}
+		d.database.asked = from.Keyspaces
 	}
 	if from.SQL {
 		if err := d.parseSQL(from.SQLListen); err != nil {
@@ -131,7 +138,13 @@ func (d *draft) parseSources(from Sources) (err error) {
 	// A stored topology goes before the file, so a proposal for other servers must not find this one's.
 	d.stateDir = `"${STATE_DIRECTORY:-ringside-` + d.digest() + `}"`
 	d.keepPassword()
-	return d.chooseListeners()
+	if err := d.chooseListeners(); err != nil {
+		return err
+	}
+	if len(from.Keyspaces) > 0 && d.password == "" { // PostgreSQL shows no row without a login either
+		d.password, d.ownPassword = passwordVariable, rand.Text()
+	}
+	return nil
 }
 
 func (d *draft) readPool(path, name string) error {
@@ -202,9 +215,8 @@ func (d *draft) summary() string {
 		text += fmt.Sprintf(", and %s, %d of them to be cached",
 			display.Count(db.app.cacheable+len(db.app.passed), "table"), db.cachedFromStart())
 	} else if db != nil {
-		enabled := slices.DeleteFunc(slices.Clone(db.tables), func(t table) bool { return !t.enabled() })
 		text += fmt.Sprintf(", and %s, %d of them with a keyspace",
-			display.Count(len(db.tables)+db.unexamined, "table"), len(enabled))
+			display.Count(len(db.tables)+db.unexamined, "table"), len(each.Filter(db.tables, table.enabled)))
 	}
 	return text + ". Nothing was changed."
 }
@@ -220,6 +232,8 @@ func (d *draft) steps() []Step {
 	adopt := d.needsAdoption() || d.hadOtherRing()
 	if d.database != nil && slices.ContainsFunc(d.database.tables, table.enabled) {
 		add("", "Read the keyspaces in the file: SET of such a key writes a row, and DEL deletes it.")
+	} else if d.database != nil && len(compileAll(d.database.tables)) > 0 {
+		add("", "To reach a table's rows as keys, repeat this command with --keyspace TABLE.")
 	}
 	steps = append(steps, d.preparationSteps()...)
 	if d.isCopy() {
@@ -249,7 +263,9 @@ func (d *draft) steps() []Step {
 	}
 	if host, port, err := net.SplitHostPort(d.clientAddr()); err == nil && host != "unix" {
 		cli := "redis-cli"
-		if d.password != "" {
+		if d.ownPassword != "" {
+			cli += " --askpass"
+		} else if d.password != "" {
 			cli = `REDISCLI_AUTH="$` + d.password + `" ` + cli
 		}
 		if key := d.database.exampleKey(); key != "" {
@@ -257,7 +273,9 @@ func (d *draft) steps() []Step {
 		}
 	}
 	target := d.clientURL()
-	if d.password != "" {
+	if d.ownPassword != "" {
+		target += ", with the password under redis in the file"
+	} else if d.password != "" {
 		target += ", with the password in " + d.password
 	}
 	add("", "Point the application at "+target+".")

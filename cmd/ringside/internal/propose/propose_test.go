@@ -134,6 +134,8 @@ func TestBadOptions(t *testing.T) {
 	}{
 		{Options{}, Sources{Postgres: "postgres://127.0.0.1/app"}, "name the Redis servers"},
 		{Options{Redis: one}, Sources{Twemproxy: "file"}, "leave out --redis"},
+		{Options{Redis: one}, Sources{Keyspaces: []string{"t"}}, "add --postgres DSN"},
+		{Options{Redis: one}, Sources{Keyspaces: []string{"t"}, Postgres: "host=h", SQL: true}, "leave out --keyspace or"},
 		{Options{Redis: one}, Sources{Pool: "alpha"}, "add --from-twemproxy"},
 		{Options{Redis: []string{"redis://127.0.0.1/1", "127.0.0.1:6379"}}, Sources{}, "127.0.0.1:6379 is given twice"},
 		{Options{Redis: []string{"redis://:zq7@127.0.0.1/16"}}, Sources{}, "serves the databases 0 to 15"},
@@ -173,7 +175,7 @@ func wantAll(t *testing.T, texts []string, parts ...string) {
 func tablesOf(names ...string) []table {
 	tables := make([]table, len(names))
 	for i, name := range names {
-		tables[i].table = name
+		tables[i].table, tables[i].asked = name, name
 	}
 	nameTables(tables)
 	for i := range tables {
@@ -207,7 +209,7 @@ func TestPatternsAvoidExistingKeys(t *testing.T) {
 		keys    string
 		partial bool
 		prefix  string
-		enabled bool
+		free    bool
 	}{
 		{"user users:1 x:user:1 row:user:1", false, "user:", true},
 		{"user:1", false, "row:user:", false},
@@ -224,7 +226,7 @@ func TestPatternsAvoidExistingKeys(t *testing.T) {
 		for key := range strings.FieldsSeq(test.keys) {
 			use.count(key)
 		}
-		if avoidKeys(tables, use); tables[0].prefix != test.prefix || tables[0].enabled() != test.enabled {
+		if avoidKeys(tables, use); tables[0].prefix != test.prefix || (tables[0].collision == "") != test.free {
 			t.Errorf("%+v: %+v", test, tables[0])
 		}
 	}
@@ -234,7 +236,7 @@ func TestVerdicts(t *testing.T) {
 	for _, test := range []struct {
 		outlook    cdc.Outlook
 		unfollowed string
-		enabled    []bool
+		unlimited  []bool
 	}{
 		{cdc.Outlook{}, "", []bool{true, true}},
 		{cdc.Outlook{Left: map[string]string{"b": "unlogged"}}, "", []bool{true, false}},
@@ -244,7 +246,8 @@ func TestVerdicts(t *testing.T) {
 	} {
 		tables := tablesOf("a", "b")
 		unfollowed := applyVerdicts(tables, compileAll(tables), make([]origin.TableReview, 2), test.outlook)
-		if unfollowed != test.unfollowed || !slices.Equal([]bool{tables[0].enabled(), tables[1].enabled()}, test.enabled) {
+		unlimited := []bool{tables[0].limited == "", tables[1].limited == ""}
+		if unfollowed != test.unfollowed || !slices.Equal(unlimited, test.unlimited) {
 			t.Errorf("%+v: %q, %+v", test, unfollowed, tables)
 		}
 	}

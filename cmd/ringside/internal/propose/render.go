@@ -104,7 +104,10 @@ func (d *draft) renderSidecar(p *page) {
 
 	p.section("The application connects here, as it did to Redis.")
 	p.linef("redis:\n  listen: %s", quote(d.Listen))
-	if d.password != "" {
+	if d.ownPassword != "" {
+		p.comment("  ", "Clients reach the rows of the keyspaces with this. The default is random: keep it secret.")
+		p.linef("  password: %s", withDefault(d.password, d.ownPassword))
+	} else if d.password != "" {
 		p.linef("  password: %s", reference(d.password))
 	}
 	if d.pool != nil && d.pool.socketMode != "" {
@@ -271,8 +274,9 @@ func (db *database) renderEndpoint(p *page) {
 
 func (db *database) renderKeyspaces(p *page, ttl string) {
 	p.section("A key that matches a pattern IS A ROW of the table. GET reads the row and caches it, SET and HSET write " +
-		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. Keep only the " +
-		"keyspaces that you want, and none whose keys the application uses for a cache of its own.")
+		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. `ringside init " +
+		"--keyspace TABLE` enables a keyspace, and so does removing its #. Enable none whose keys the application uses " +
+		"for a cache of its own. Without redis.password, every client of the Redis port reaches the rows.")
 	p.comment("", "`sharded: false` adds no index or column to a table, and triggers only if cascades reach it.")
 	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
@@ -288,24 +292,23 @@ func (db *database) renderKeyspaces(p *page, ttl string) {
 			word(t.name), quote(t.pattern()), word(t.table), placement, ttl)
 	}
 	for _, t := range db.tables {
-		if t.enabled() && t.readOnly {
-			p.linef("  %s  # the role may not write all of it", entry(t))
-		} else if t.enabled() {
-			p.linef("  %s", entry(t))
-		}
-	}
-	for _, t := range db.tables {
-		if t.unfit != "" || t.enabled() {
+		if t.unfit != "" {
 			continue
 		}
-		p.linef("")
-		if t.disabled != "" {
-			p.comment("  ", "Not enabled: "+t.disabled+".")
+		if t.limited != "" {
+			p.comment("  ", "Not advised for "+t.table+": "+t.limited+".")
 		}
 		if t.collision != "" {
-			p.comment("  ", "Not enabled: "+t.collision+". This pattern has another prefix.")
+			p.comment("  ", t.collision+". The next pattern has another prefix.")
 		}
-		p.linef("  # %s", entry(t))
+		line := entry(t)
+		if !t.enabled() {
+			line = "# " + line
+		}
+		if t.readOnly {
+			line += "  # the role may not write all of it"
+		}
+		p.linef("  %s", line)
 	}
 }
 
@@ -319,6 +322,6 @@ func (db *database) renderUnfit(p *page) {
 		}
 	}
 	if db.unexamined > 0 {
-		p.section(fmt.Sprintf("The first %d tables were examined, and %d more were not.", len(db.tables), db.unexamined))
+		p.section(fmt.Sprintf("%d tables were examined, and %d more were not.", len(db.tables), db.unexamined))
 	}
 }

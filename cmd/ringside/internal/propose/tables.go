@@ -1,6 +1,7 @@
 package propose
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -20,6 +21,8 @@ const (
 	longTTL, shortTTL = "10m", "10s"
 	// otherPrefix is put before a pattern that existing keys begin like.
 	otherPrefix = "row:"
+	// unchosenPrefix stands in a pattern if existing keys begin with otherPrefix too.
+	unchosenPrefix = "CHOOSE-A-PREFIX:"
 	// maxName leaves room in a keyspace's name for a number that tells equal ones apart.
 	maxName = 58
 )
@@ -29,17 +32,39 @@ type table struct {
 	table    string // as a keyspace names it
 	shardBy  string // the column by which an existing cluster has sharded it; empty: it is whole
 	readOnly bool   // the role may not insert, update or delete
+	asked    string // as --keyspace names it; empty: its keyspace is commented out
 
 	name   string // of the keyspace
 	prefix string // of its pattern
 	fields []keyspace.Field
 
-	unfit string // why no keyspace can be on it
-	// Why its keyspace is commented out: the sidecar would not serve it in full, or existing keys have its prefix.
-	disabled, collision string
+	unfit     string // why no keyspace can be on it
+	limited   string // why the sidecar would not serve its keyspace in full
+	collision string // why its prefix is not its name: existing keys begin so
 }
 
-func (t table) enabled() bool { return t.unfit == "" && t.disabled == "" && t.collision == "" }
+// enabled reports whether the file has the table's keyspace, rather than a comment.
+func (t table) enabled() bool { return t.asked != "" }
+
+// checkAsked returns an error for the first table that --keyspace names in vain.
+func checkAsked(tables []table) error {
+	for _, t := range tables {
+		switch {
+		case !t.enabled():
+		case t.unfit != "":
+			return refuseKeyspace(t.asked, t.unfit, "change that, or leave the flag out")
+		case t.limited != "":
+			return refuseKeyspace(t.asked, t.limited, "change that, or leave the flag out and write its keyspace by hand")
+		case t.prefix == unchosenPrefix:
+			return refuseKeyspace(t.asked, t.collision, "leave the flag out, and write its keyspace by hand with a free prefix")
+		}
+	}
+	return nil
+}
+
+func refuseKeyspace(table, reason, fix string) error {
+	return errors.New(printable(fmt.Sprintf("--keyspace %s: %s; %s", table, reason, fix)))
+}
 
 // nameTables gives each table a keyspace name of its own, and a prefix that no other one begins with.
 func nameTables(tables []table) {
@@ -103,7 +128,7 @@ func compileAll(tables []table) []*keyspace.Keyspace {
 	return keyspaces
 }
 
-// applyVerdicts disables the keyspaces that a sidecar would report as a problem. reviews belong to the keyspaces, which
+// applyVerdicts notes what a sidecar would report as a problem of each keyspace. reviews belong to the keyspaces, which
 // are those of compileAll. It returns why changes cannot be followed, with the cure, or "" if they can.
 func applyVerdicts(
 	tables []table, keyspaces []*keyspace.Keyspace, reviews []origin.TableReview, outlook cdc.Outlook,
@@ -120,9 +145,9 @@ func applyVerdicts(
 		case review.Refusal != nil:
 			t.unfit = review.Refusal.Reason
 		case len(review.Limits) > 0:
-			t.disabled = review.Limits[0].Reason
+			t.limited = review.Limits[0].Reason
 		case left != "" && unfollowed == "":
-			t.disabled = "its changes cannot be followed, so cached rows may be as old as their ttl: " + left
+			t.limited = "its changes cannot be followed, so cached rows may be as old as their ttl: " + left
 		}
 	}
 	return unfollowed
@@ -139,8 +164,8 @@ func prefixesOf(tables []table) []string {
 	return prefixes
 }
 
-// avoidKeys disables each keyspace whose prefix existing keys have, and gives it a pattern that none has. It goes by
-// the prefix rather than by the pattern: an application with "user:42:cart" today may write "user:42" tomorrow.
+// avoidKeys gives another prefix to each keyspace whose own one existing keys have. It goes by the prefix rather than
+// by the pattern: an application with "user:42:cart" today may write "user:42" tomorrow.
 func avoidKeys(tables []table, use prefixUse) {
 	for i := range tables {
 		t := &tables[i]
@@ -154,7 +179,7 @@ func avoidKeys(tables []table, use prefixUse) {
 		t.collision = fmt.Sprintf("Redis has %s beginning with %q. A pattern of that prefix would hide such keys, and the "+
 			"application's DEL would delete the row", display.Count(use.keys[used], "key"), used)
 		if t.prefix = other; use.keys[other] > 0 {
-			t.prefix = "CHOOSE-A-PREFIX:"
+			t.prefix = unchosenPrefix
 		}
 	}
 }
