@@ -107,9 +107,6 @@ func parseDSN(dsn string) (*pgxpool.Config, error) {
 	if err := dropLibpqKeywords(cc.RuntimeParams); err != nil {
 		return nil, fmt.Errorf("dsn %w", err)
 	}
-	if err := trustSystemIssuers(&cc.Config); err != nil {
-		return nil, fmt.Errorf("dsn %w", err)
-	}
 	cc.LookupFunc, cc.DialFunc = dial.Lookup, dial.Context
 	if cc.ConnectTimeout > 0 { // pgx does not apply it to a cancel request
 		cc.DialFunc = dial.Within(cc.ConnectTimeout, nil)

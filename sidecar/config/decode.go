@@ -237,8 +237,6 @@ func (d *decoder) dsn(n *yaml.Node, path string) DSN {
 	} else if isAmbiguous(dsn) {
 		d.doubts[path] = "its last @ is not taken for the end of the password: write any other @ as %40, " +
 			"and a / in the password as %2F"
-	} else if acceptsAnyHost(dsn, d.machine.getenv) {
-		d.doubts[path] = anyHostDoubt
 	}
 	return dsn
 }

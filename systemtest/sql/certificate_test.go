@@ -46,35 +46,6 @@ hostssl all all 127.0.0.1/32 cert map=sidecars
 	rig.Must(t, loginRefused(dsn(s.Postgres, "other", "app"), "28000", "pg_ident.conf"))
 }
 
-// A set-up that a release has served keeps starting: the system trusts the issuer, and the DSN has another host name.
-func TestVerifyCAWithoutAnIssuerConnectsWithAWarning(t *testing.T) {
-	t.Parallel()
-	c := startServers(t, plan{}, 1)
-	authority, err := realredis.NewAuthority(t.TempDir(), "authority")
-	rig.Must(t, err)
-	server, err := authority.Issue("server", "db.test")
-	rig.Must(t, err)
-	admin := connect(t, c.direct(0, "postgres"))
-	installCertificate(t, admin, authority, server)
-	admin.exec("select pg_reload_conf()")
-	withMode := func(mode string) string { return strings.Replace(c.shards[0].DSN(), "=disable", "="+mode, 1) }
-	rig.Eventually(t, func() error { return tryLogin(withMode("require")) })
-
-	initWith := func(mode string, env ...string) rig.Result {
-		args := []string{rig.Program(t), "init", "--redis", c.Plan.Caches[0].Addr, "--postgres", withMode(mode)}
-		return rig.Command{Env: env}.Run(t, args...)
-	}
-	trustsIssuer := "SSL_CERT_FILE=" + authority.CA
-	initWith("verify-ca").Fails("unknown authority")
-	initWith("verify-full", trustsIssuer).Fails("cannot validate certificate for 127.0.0.1")
-
-	c.Plan.Catalog, c.Plan.Shards[0].DSN = withMode("verify-ca"), withMode("verify-ca")
-	c.Plan.Env = append(c.Plan.Env, trustsIssuer)
-	s := c.Add().MustStart()
-	connect(t, dsn(s.Postgres, "app", "app")).want("t", "select ssl from pg_stat_ssl where pid = pg_backend_pid()")
-	s.Run("status").Succeeds("name the server's issuer in sslrootcert")
-}
-
 // installCertificate makes a server offer TLS after its next reload. The authority's certificate becomes root.crt.
 func installCertificate(t *testing.T, admin *client, authority *realredis.Authority, server realredis.Certificate) {
 	t.Helper()
