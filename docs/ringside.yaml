@@ -149,7 +149,7 @@ split_transactions: false
 view_ttl: 1s
 
 # docs/design/consistency.md explains these three.
-when_shard_unreachable: serve     # serve or refuse; `ringside init` writes refuse
+when_shard_unreachable: refuse    # refuse or serve
 when_cache_unreachable: auto      # auto, error or close: see docs/reference/redis.md
 consistency: bounded              # bounded or strict
 invalidation: wal                 # wal or off; the same on every sidecar

@@ -135,7 +135,7 @@ type proofKind int
 const (
 	plainProof proofKind = iota
 	nearProof
-	servingProof // with when_shard_unreachable: serve, the default, in place of init's refuse
+	servingProof // with when_shard_unreachable: serve in place of init's refuse
 )
 
 // prove runs one proof, for the time short unless RINGSIDE_PROOF asks for another.

@@ -37,7 +37,7 @@ type Config struct {
 	// ViewTTL is how long a shard's word about its view holds: how long a row may be served without asking. 100 ms to 1 min,
 	// the same on all sidecars. Default 1 s.
 	ViewTTL time.Duration `yaml:"view_ttl"`
-	// WhenShardUnreachable: "serve" what is cached for rows of a shard that cannot be asked, or "refuse". Default serve.
+	// WhenShardUnreachable: "refuse" the rows of a shard that cannot be asked (default), or "serve" what is cached.
 	WhenShardUnreachable string `yaml:"when_shard_unreachable"`
 	// WhenCacheUnreachable is what a client gets whose plain keys cannot be reached: "error", "close", or "auto", which
 	// closes where all of the client's plain keys are on one server. Default auto.
@@ -243,7 +243,7 @@ func Default() *Config {
 		PlainKeys:            "auto",
 		ViewTTL:              time.Second,
 		WhenCacheUnreachable: "auto",
-		WhenShardUnreachable: "serve",
+		WhenShardUnreachable: "refuse",
 		Consistency:          "bounded",
 		Invalidation:         "wal",
 		VerifyRate:           1,

@@ -243,7 +243,7 @@ keyspaces:
   - {name: user, pattern: 'user:{id:int}', table: users, value: row, shard_by: id, ttl: 10m, negative_ttl: 5s, sharded: true, sql_reads: shard, near: 0s}
   - {name: order, pattern: 'order:{tenant}:{id:int}', table: orders, value: row, shard_by: tenant, ttl: 1m, negative_ttl: 0s, sharded: true, sql_reads: shard, near: 0s}
 view_ttl: 2s
-when_shard_unreachable: serve
+when_shard_unreachable: refuse
 when_cache_unreachable: auto
 consistency: bounded
 invalidation: wal

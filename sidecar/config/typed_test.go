@@ -252,7 +252,7 @@ shards: [{ name: S1, dsn: host=s }]
 keyspaces: [{ name: User, table: u, ttl: 1D, pattern: "u:{id:Int}" }]
 consistency: STRICT
 invalidation: OFF
-when_shard_unreachable: Refuse
+when_shard_unreachable: Serve
 when_cache_unreachable: Close
 log: { level: WARNING, format: JSON, slow_requests: Masked }`
 	got, want := accepted(t, text, nil), accepted(t, strings.ToLower(text), nil)

@@ -24,7 +24,7 @@ func DefaultConfig() Config {
 		PrivateUpstreams: 1024, PrivateIdle: 10 * time.Second, QueuedCommands: 1 << 16, QueuedBytes: 64 << 20,
 		ConnectTimeout: 500 * time.Millisecond, ReplyTimeout: 3 * time.Second, RowTimeout: 5 * time.Second, RowOps: 8192,
 		SweepTimeout: time.Minute, UpstreamIdle: 5 * time.Minute, SlowFrom: 10 * time.Millisecond,
-		ViewTTL: time.Second, ServeUnconfirmed: true, NearMemory: 64 << 20,
+		ViewTTL: time.Second, NearMemory: 64 << 20,
 	}
 }
 

@@ -100,7 +100,7 @@ func TestNearCopiesAnswerAsTheServerDoes(t *testing.T) {
 
 func TestWhatIsNotServedFromMemory(t *testing.T) {
 	t.Parallel()
-	m := withNear(t, 1, endless, nil)
+	m := withNear(t, 1, endless, func(c *Config) { c.ServeUnconfirmed = true })
 	large, direct, w := strings.Repeat("v", 64<<10+1), m.direct[0], m.dial()
 	direct.want("MSET flags:a on other 1 flags:large "+large, replyOK)
 	direct.want("LPUSH flags:list 1", ":1\r\n")

@@ -147,7 +147,7 @@ func TestRowsThatTheCacheCannotAnswerAreAskedFor(t *testing.T) {
 
 func TestAnEntryCountsOnlyUnderAConfirmedViewAndTheNamedIncarnation(t *testing.T) {
 	t.Parallel()
-	b := start(t, 2, func(c *Config) { c.ServeUnconfirmed = false })
+	b := start(t, 2, nil)
 	b.rows.set("user:7", `{"from":"shard"}`)
 	b.put("user:7", `{"from":"cache"}`, cache.KindValue)
 	w := b.dial()
@@ -183,7 +183,7 @@ func TestAnEntryCountsOnlyUnderAConfirmedViewAndTheNamedIncarnation(t *testing.T
 func TestWhatIsServedUnconfirmedStillCounts(t *testing.T) {
 	t.Parallel()
 	for drained, from := range []string{"cache", "shard"} { // the server that has nothing to do with the row, and the one that has its copy
-		b := start(t, 2, nil)
+		b := start(t, 2, func(c *Config) { c.ServeUnconfirmed = true })
 		b.rows.set("user:7", `{"from":"shard"}`)
 		b.put("user:7", `{"from":"cache"}`, cache.KindValue)
 		expired := func() {

@@ -172,7 +172,7 @@ func TestRowsWhoseEntriesGoOutOfUse(t *testing.T) {
 // Guards P3: a client keeps no row that the sidecar itself has stopped serving.
 func TestALapsedConfirmationFlushesTrackedRows(t *testing.T) {
 	t.Parallel()
-	m := inMotion(t, 2, func(c *Config) { c.ServeUnconfirmed = false }).place(nil)
+	m := inMotion(t, 2, nil).place(nil)
 	m.put("user:1", trackedRow, cache.KindValue)
 	view, _ := m.shards.confirmation.View()
 	m.shards.confirmation.Forget()

@@ -34,7 +34,7 @@ func BenchmarkIdlePodsOnADefaultServer(b *testing.B) {
 		SQL: []string{
 			"database: app", "users: [{ name: app, password: sesame }]", "cached_tables: [users]", "query_wait: 60s",
 		},
-		Limits: rig.Patient(), Config: "when_shard_unreachable: refuse",
+		Limits: rig.Patient(),
 	})
 
 	began := time.Now()

@@ -12,10 +12,16 @@ import (
 	"ringside/internal/rig"
 )
 
+// servingPair is two sidecars that serve the cached rows of a shard that is down.
+var servingPair = plan{
+	schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, viewTTL: "1s",
+	config: "when_shard_unreachable: serve",
+}
+
 // Guards P3 and P11: when_shard_unreachable: serve is for a shard that is down, not for a sidecar that is cut off.
 func TestASidecarThatIsCutOffServesNoRows(t *testing.T) {
 	t.Parallel()
-	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, viewTTL: "1s"})
+	c := prepare(t, servingPair)
 	c.exec(`insert into users values (1, 'Ada')`)
 	paths := map[*sidecar]*rig.Relay{}
 	for _, s := range c.sidecars {
@@ -55,7 +61,7 @@ func TestASidecarThatIsCutOffServesNoRows(t *testing.T) {
 // it has heard from the shard or from a peer.
 func TestASidecarServesNoOldRowAfterAPause(t *testing.T) {
 	t.Parallel()
-	c := prepare(t, plan{schema: usersAndItems, keyspaces: []string{userNames}, sidecars: 2, viewTTL: "1s"})
+	c := prepare(t, servingPair)
 	c.exec(`insert into users values (1, 'Ada')`)
 	a1, a2 := c.sidecars[0], c.sidecars[1]
 	a2.MustStart()

@@ -63,7 +63,6 @@ func (p plan) withSettingsOfInit() plan {
 	p.defaultLimits = true
 	p.maxConnections = 79
 	p.endpoint = slices.Concat(p.endpoint, []string{"query_wait: 60s", "lock_wait: 3s", "result_ttl: 6h"})
-	p.config += "\nwhen_shard_unreachable: refuse"
 	return p
 }
 
