@@ -8,6 +8,7 @@ import (
 
 	"ringside/internal/each"
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 )
 
 // Carry is where the entry of a row was before the change of the ring that is being carried out. A reader that gets the lease of Item.Ref takes
@@ -21,7 +22,7 @@ type Carry struct {
 }
 
 // offered reports whether there is something that may be taken over now.
-func (c *Carry) offered(now time.Time) bool { return c.Ref.Server != "" && !now.After(c.Until) }
+func (c *Carry) offered(now time.Time) bool { return c.Ref.Server != "" && wait.Age(c.Until, now) <= 0 }
 
 // handed is what the former server had of a row.
 type handed struct {

@@ -11,10 +11,11 @@ import (
 // under the same process and the same connections, with entries that writers have deleted since (invariant I4).
 // Readers ask it when the server has answered. The zero value, and nil, allow all. Safe for concurrent use.
 type Trust struct {
-	from  atomic.Uint64             // the lowest generation that counts
-	until atomic.Int64              // the end of the lease, as time since trustEpoch; 0: it has none
-	guard atomic.Pointer[roleGuard] // nil: the server has none
-	used  atomic.Bool               // a reader has asked since the last call of wasUsed
+	from      atomic.Uint64             // the lowest generation that counts
+	until     atomic.Int64              // the end of the lease, as time since trustEpoch; 0: it has none
+	wallUntil atomic.Int64              // the same in Unix nanoseconds: the monotonic clock stops while the machine is suspended
+	guard     atomic.Pointer[roleGuard] // nil: the server has none
+	used      atomic.Bool               // a reader has asked since the last call of wasUsed
 }
 
 // trustEpoch makes times comparable as numbers on the monotonic clock.
@@ -36,7 +37,8 @@ func (t *Trust) Allows(generation uint64, now time.Time) bool {
 // holds reports whether the entries of the server's present generation may be read at the time now.
 func (t *Trust) holds(now time.Time) bool {
 	until := t.until.Load()
-	return (until == 0 || int64(now.Sub(trustEpoch)) < until) && t.roleHolds(now)
+	leased := until == 0 || int64(now.Sub(trustEpoch)) < until && now.UnixNano() < t.wallUntil.Load()
+	return leased && t.roleHolds(now)
 }
 
 // wasUsed reports whether Allows was called since the last call.
@@ -73,6 +75,7 @@ func (t *Trust) Grant(until time.Time) {
 		t.until.Store(0)
 		return
 	}
+	t.wallUntil.Store(until.UnixNano())
 	t.until.Store(max(1, int64(until.Sub(trustEpoch))))
 }
 

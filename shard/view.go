@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"ringside/internal/wait"
 )
 
 // Phase is how far a change of the ring has come on one shard (section "A ring change" of docs/design/architecture.md).
@@ -103,7 +105,7 @@ func (c *Confirmation) Learn(view View) {
 	}
 }
 
-// Forget makes the shard count as never heard, for instance after the machine was suspended. Safe for concurrent use.
+// Forget makes the shard count as never heard. Safe for concurrent use.
 func (c *Confirmation) Forget() { c.last.Store(nil) }
 
 // View returns the last view heard of and when the shard was last asked for all that counts; the zero View if it was never heard.
@@ -144,7 +146,7 @@ func (c *Confirmation) Trust(now time.Time, ttl time.Duration, vnode uint16) (Vi
 		return l.view, Unheard
 	case l.withheld.Has(vnode):
 		return l.view, Avoided
-	case now.Sub(l.asked) <= ttl:
+	case wait.Age(l.asked, now) <= ttl:
 		return l.view, Current
 	case c.distrust.Load():
 		return l.view, Unheard

@@ -74,7 +74,7 @@ func floors() map[string]place {
 		"ring/simulate":                    {2, []string{"ring"}, single + "; it works on paper"},
 		"resp":                             {0, nil, pure},
 		"shard/internal/pollsql":           {1, nil, pure},
-		"shard":                            {0, nil, pure},
+		"shard":                            {0, []string{"internal/wait"}, pure},
 		"shard/keyspace":                   {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":                  {1, nil, "the event loop knows no Redis and no ring"},
 		"internal/tabletoken":              {1, []string{"ring", "shard/keyspace"}, "readers, writers and the shards agree on its names"},

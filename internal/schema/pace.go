@@ -1,6 +1,10 @@
 package schema
 
-import "time"
+import (
+	"time"
+
+	"ringside/internal/wait"
+)
 
 // DDL that passes no sidecar ends no token, so what cached results rest on is checked every CheckEvery, and when
 // a poll tells of a change. A check that has to ask the shard, for want of polls, is made less often where it would
@@ -29,10 +33,10 @@ func FreshnessOf(asked, now time.Time, rest time.Duration) Freshness {
 }
 
 // Due reports whether it is time for the next check.
-func (f Freshness) Due(now time.Time) bool { return now.Sub(f.asked) >= f.interval }
+func (f Freshness) Due(now time.Time) bool { return wait.Age(f.asked, now) >= f.interval }
 
 // Valid reports whether the answer may still be used.
-func (f Freshness) Valid(now time.Time) bool { return now.Sub(f.asked) < f.interval*3/2 }
+func (f Freshness) Valid(now time.Time) bool { return wait.Age(f.asked, now) < f.interval*3/2 }
 
 // RestAfter returns the interval that follows a check which has found no change.
 func RestAfter(took time.Duration) time.Duration {

@@ -240,7 +240,7 @@ func degraded(role Role, asOf, now time.Time, complete bool, limit time.Duration
 	if role == Off {
 		return false
 	}
-	return !complete || asOf.IsZero() || now.Sub(asOf) > limit
+	return !complete || asOf.IsZero() || wait.Age(asOf, now) > limit
 }
 
 // snapshot returns the state at the time now.

@@ -71,7 +71,7 @@ func (g *catalogGate) stamps() *polledStamps {
 	if last == nil {
 		return nil
 	}
-	return &polledStamps{last.stamps, time.Since(last.asOf)}
+	return &polledStamps{last.stamps, wait.Since(last.asOf)}
 }
 
 // check follows a poll, in its session. The server ends a gate that waits, before the next poll is due.

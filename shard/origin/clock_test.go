@@ -11,7 +11,7 @@ import (
 
 // Guards P3 against clocks that are set: the age of a shard's word is measured on the monotonic clock, so that setting
 // the machine's clock back makes no old word count. (Set forward, it looks like a suspension:
-// every shard is asked anew, see wasSuspended.)
+// the word expires, see wait.Age.)
 func TestTheAgeOfAWordIsMonotonic(t *testing.T) {
 	f := newFixture(t, Config{ViewTTL: 300 * time.Millisecond}, usersTable)
 	f.run()

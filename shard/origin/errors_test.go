@@ -157,21 +157,3 @@ func TestNextQuestion(t *testing.T) {
 		}
 	}
 }
-
-func TestWasSuspended(t *testing.T) {
-	const tolerance = 250 * time.Millisecond
-	for _, c := range []struct {
-		wall, monotonic time.Duration
-		want            bool
-	}{
-		{250 * time.Millisecond, 250 * time.Millisecond, false},
-		{time.Minute, 250 * time.Millisecond, true},             // slept
-		{time.Minute, time.Minute, false},                       // this process was slow, the clock was not
-		{-time.Hour, 250 * time.Millisecond, false},             // set back
-		{490 * time.Millisecond, 250 * time.Millisecond, false}, // slewed
-	} {
-		if got := wasSuspended(c.wall, c.monotonic, tolerance); got != c.want {
-			t.Errorf("wall %v, monotonic %v: got %v", c.wall, c.monotonic, got)
-		}
-	}
-}

@@ -192,10 +192,6 @@ func (f *Fleet) Run(ctx context.Context) error {
 	var pollers sync.WaitGroup
 	defer pollers.Wait()
 	watched := map[*pool]bool{}
-	tick := f.cfg.ViewTTL / 4
-	ticker := wait.NewTicker(tick)
-	defer ticker.Stop()
-	last := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -213,26 +209,7 @@ func (f *Fleet) Run(ctx context.Context) error {
 				}
 			}
 			watched = current
-		case <-ticker.C:
-			now := time.Now()
-			if wasSuspended(now.Round(0).Sub(last.Round(0)), now.Sub(last), tick) {
-				f.log.Warn("the machine was suspended: asking every shard again")
-				f.forget()
-			}
-			last = now
 		}
-	}
-}
-
-// forget makes every shard count as unheard, and asks all of them.
-func (f *Fleet) forget() {
-	f.mu.RLock()
-	for _, w := range f.words {
-		w.forget()
-	}
-	f.mu.RUnlock()
-	for _, p := range f.all() {
-		p.askNow()
 	}
 }
 

@@ -423,10 +423,3 @@ type viewRow struct {
 func (r viewRow) view() shard.View {
 	return shard.View{Epoch: uint64(r.epoch), Phase: shard.Phase(r.phase), From: uint64(r.previous)}
 }
-
-// wasSuspended reports whether the wall clock went ahead of the monotonic clock by more than tolerance: the machine slept, and what was
-// confirmed before may have changed in a time that the monotonic clock did not count (promise P3). A wall clock that was set forward looks
-// the same and costs one question.
-func wasSuspended(wall, monotonic, tolerance time.Duration) bool {
-	return wall-monotonic > tolerance
-}

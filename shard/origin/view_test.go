@@ -36,7 +36,7 @@ func TestLateAnswersDoNotCount(t *testing.T) {
 	w.forget()
 	w.said(first, two, asked, outboxRow{})
 	w.repeated(first, one, asked)
-	expect("asked before the machine slept", shard.View{})
+	expect("asked before the word was forgotten", shard.View{})
 	w.repeated(first, one, time.Now())
 	expect("a write by the view known", one)
 	w.said(first, two, time.Now(), outboxRow{})

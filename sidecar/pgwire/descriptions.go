@@ -14,6 +14,7 @@ import (
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/sql/syntax"
 	"ringside/internal/sql/wire"
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -91,7 +92,7 @@ type descriptionEntry struct {
 // no longer relies on the old one (Config.ViewTTL). So a description from before that commit is never used after the
 // acknowledgement.
 func (d *description) freshness(epoch uint64, now time.Time) (valid, due bool) {
-	age := now.Sub(d.asked)
+	age := wait.Age(d.asked, now)
 	valid = d.Description != nil && d.epoch == epoch && age < descriptionLife
 	return valid, !valid || age >= renewAfter
 }
@@ -124,7 +125,7 @@ func (r *cachedRead) description(
 	now := time.Now()
 	view, confirmed := e.deps.Shards.Confirmation(shard).View()
 	switch {
-	case now.Sub(confirmed) >= e.cfg.ViewTTL:
+	case wait.Age(confirmed, now) >= e.cfg.ViewTTL:
 		return refused("the shard has not confirmed its view"), nil
 	case len(st.Types) > maxDeclared || slices.ContainsFunc(st.Types, wire.IsUserType):
 		return refused("the types of the parameters are not supported"), nil

@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/nearcache"
 	"ringside/internal/tabletoken"
+	"ringside/internal/wait"
 	"ringside/resp"
 	"ringside/ring"
 	"ringside/sidecar/topology"
@@ -22,7 +23,8 @@ import (
 
 // near is one worker's near cache. It is off until a topology has something near.
 type near struct {
-	worker *worker
+	worker     *worker
+	leaseClock wait.Clock
 
 	// Derived from the topology.
 	topologies uint32          // counts them
@@ -100,12 +102,18 @@ func (n *near) resize() {
 	}
 }
 
-// clock reads the time anew, on the scale of w.now. That one is of no use to a lease:
+// clock reads the time anew, on a scale that includes suspensions of the machine. w.now is of no use to a lease:
 //
 //  1. The loop takes w.now, and its process is stopped.
 //  2. A write is acknowledged, and a client sends a read.
 //  3. The loop goes on, and finds that read in its input.
-func (n *near) clock() time.Duration { return time.Since(n.worker.server.started) }
+func (n *near) clock() time.Duration { return n.leaseClock.Read(time.Now()) }
+
+// stalled reports whether the last reading of clock was long after the loop's time, which the freshness rule goes by.
+func (n *near) stalled() bool {
+	w := n.worker
+	return wait.Age(w.loop.Now(), n.leaseClock.Last()) > w.server.rule.ViewTTL/2
+}
 
 // mayBePlain reports whether a call has to go through begin, if there are prefixes.
 func (n *near) mayBePlain(cl *client, c *command, args [][]byte) bool {

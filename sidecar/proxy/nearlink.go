@@ -270,7 +270,7 @@ func copyLife(pttl int64) time.Duration {
 // resume goes on with the parked reads that the lease covers by now, or that have no renewal left to wait for.
 func (l *nearLink) resume() {
 	for l.parked.len() > 0 {
-		if p := l.parked.front(); !l.lease.Covers(p.at, p.lease) && l.renewing(time.Duration(l.worker.now)) {
+		if p := l.parked.front(); !l.lease.Covers(p.at, p.lease) && l.renewing(l.worker.near.clock()) {
 			return
 		}
 		l.worker.near.resumeRow(l.parked.pop())

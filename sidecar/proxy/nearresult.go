@@ -20,7 +20,7 @@ func (l *resultLink) findNear() bool {
 	}
 	w, q := l.worker, l.lookup
 	at := w.near.clock() // after the confirmations: see nearRow
-	found := at-time.Duration(w.now) <= w.server.rule.ViewTTL/2
+	found := !w.near.stalled()
 	for i := range q.Tokens {
 		found = l.stampNear(i, at) && found
 	}

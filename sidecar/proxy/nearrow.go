@@ -37,8 +37,7 @@ func (n *near) findRow(key []byte, row *nearRow) bool {
 		return false
 	}
 	row.link, row.at = l, n.clock()
-	stalled := row.at-time.Duration(w.now) > w.server.rule.ViewTTL/2 // the rule has judged by the loop's time
-	return row.at < c.Until && !stalled
+	return row.at < c.Until && !n.stalled()
 }
 
 func (row *nearRow) covered() bool { return row.link.covers(row.at, row.copy.Place.Lease) }

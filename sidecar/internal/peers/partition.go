@@ -116,7 +116,7 @@ func (d *partitionDetector) expiredShards() shardAges {
 			return 0 // no row is served anyway
 		}
 		_, asked := c.View()
-		return time.Since(asked) - d.viewTTL
+		return wait.Since(asked) - d.viewTTL
 	})
 }
 
@@ -127,7 +127,7 @@ func (d *partitionDetector) reachedShards() shardAges {
 		if asked.IsZero() || d.peers.fleet.Down(name) != nil {
 			return 0
 		}
-		return time.Since(asked)
+		return wait.Since(asked)
 	})
 }
 

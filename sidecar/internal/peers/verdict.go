@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 )
 
@@ -36,6 +37,6 @@ func (v *verdict) refuses(c *shard.Confirmation, expiry, now time.Time) bool {
 	if v.foundCutOff(c) {
 		return true
 	}
-	seemsDown := v != nil && slices.Contains(v.down, c) && now.Sub(v.asked) <= verdictTTL
-	return !seemsDown && now.Sub(expiry) > firstVerdictWait
+	seemsDown := v != nil && slices.Contains(v.down, c) && wait.Age(v.asked, now) <= verdictTTL
+	return !seemsDown && wait.Age(expiry, now) > firstVerdictWait
 }

@@ -3,6 +3,7 @@ package rowroute
 import (
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -37,7 +38,7 @@ type Partition interface {
 func (r *Rule) Lapsed(c *shard.Confirmation, now time.Time) bool {
 	_, asked := c.View()
 	_, standing := c.Trust(now, r.ViewTTL, 0) // Unheard while the shard is well, and sidecars take turns at it
-	return standing != shard.Unheard && now.Sub(asked) > r.ViewTTL && !r.servesExpired(c)
+	return standing != shard.Unheard && wait.Age(asked, now) > r.ViewTTL && !r.servesExpired(c)
 }
 
 func (r *Rule) servesExpired(c *shard.Confirmation) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/cache"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
@@ -148,7 +149,7 @@ const guardRounds = 3
 // the commit, because no entry reaches a new server sooner (rowroute.WarmAfter). It returns the last view's topology.
 func (c *commit) guard(ctx context.Context) (*topology.Topology, error) {
 	name, asOf, last, by := c.loc.shard, c.sentAt, c.loc.View, c.loc.By
-	for round := 0; time.Since(asOf) > c.Rule.ViewTTL; round++ {
+	for round := 0; wait.Since(asOf) > c.Rule.ViewTTL; round++ {
 		if round == guardRounds {
 			return nil, fmt.Errorf("%w: its cached copies may be in other places by now", shard.ErrOutcomeUnknown)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 	"ringside/shard/keyspace"
 	"ringside/shard/origin"
 )
@@ -71,7 +72,7 @@ func (s *Service) poisonGuess(ctx context.Context, name string, guess *origin.Re
 
 // takeFor gives c the keys and entries of the guess, if these are the ones that it would poison itself. e may be nil.
 func (e *earlyPoison) takeFor(c *commit, keys []keyspace.Key) bool {
-	if e == nil || e.taken || time.Since(e.asOf) > earlyFor || len(keys) != len(e.guess.keys) ||
+	if e == nil || e.taken || wait.Since(e.asOf) > earlyFor || len(keys) != len(e.guess.keys) ||
 		c.loc.View != e.guess.loc.View || c.loc.By != e.guess.loc.By {
 		return false
 	}

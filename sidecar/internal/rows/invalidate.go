@@ -9,6 +9,7 @@ import (
 
 	"ringside/cache"
 	"ringside/internal/failpoint"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
@@ -70,7 +71,7 @@ func (b *Backend) invalidate(
 			failed.Refs, failed.Err = append(failed.Refs, clean.Refs...), clean.Err
 		}
 		latest, _ := b.Fleet.Confirmation(name).View()
-		if !viewUnchanged(view, latest, time.Since(asked), b.Rule.ViewTTL) {
+		if !viewUnchanged(view, latest, wait.Since(asked), b.Rule.ViewTTL) {
 			continue
 		}
 		if failed.Err == nil {
@@ -102,7 +103,7 @@ func without(refs, cleaned []cache.Ref) []cache.Ref {
 // shard unless the last confirmation has half of view_ttl left.
 func (b *Backend) recentView(ctx context.Context, name string) (shard.View, *topology.Topology, time.Time, error) {
 	view, asked := b.Fleet.Confirmation(name).View()
-	if t := b.Rule.Topologies.At(view.Epoch); t != nil && time.Since(asked) <= b.Rule.ViewTTL/2 {
+	if t := b.Rule.Topologies.At(view.Epoch); t != nil && wait.Since(asked) <= b.Rule.ViewTTL/2 {
 		return view, t, asked, nil
 	}
 	asked = time.Now()

@@ -6,6 +6,7 @@ import (
 
 	"ringside/internal/sql/exec"
 	"ringside/internal/sql/plan"
+	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/sidecar/pgwire/internal/sqlpool"
 	"ringside/sidecar/topology"
@@ -162,7 +163,7 @@ func (r *Router) trustsCopies(t *topology.Topology, name string) bool {
 	m := r.c.m
 	confirms := func(name string) bool {
 		view, asked := m.deps.Shards.Confirmation(name).View()
-		return view.Epoch <= t.Epoch && m.now().Sub(asked) <= m.cfg.ViewTTL
+		return view.Epoch <= t.Epoch && wait.Age(asked, m.now()) <= m.cfg.ViewTTL
 	}
 	isRepaired := func(table topology.Table) bool { return table.MayHaveCopies() && table.Step != "" }
 	return t == m.topology() && confirms(t.Home()) && confirms(name) &&
