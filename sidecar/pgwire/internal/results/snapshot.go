@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ringside/internal/wait"
 	"ringside/sidecar/pgwire/internal/task"
 	"ringside/sidecar/topology"
 )
@@ -85,7 +86,7 @@ const degradedLife = 50 * time.Millisecond
 // anyDegraded reports whether the WAL reader of one of the current snapshot's shards is absent or lags, so that writes
 // which pass through no sidecar may be noticed late. The answer may be up to degradedLife old.
 func (s *snapshots) anyDegraded() bool {
-	if now := s.deps.Runner.Now(); now.Sub(s.degradedAsOf) >= degradedLife {
+	if now := s.deps.Runner.Now(); wait.Age(s.degradedAsOf, now) >= degradedLife {
 		s.degraded = slices.ContainsFunc(s.current.shards, s.deps.Degraded)
 		s.degradedAsOf = now
 	}
@@ -107,7 +108,7 @@ func (s *snapshots) get(t *topology.Topology, waiter *task.Task) (*snapshot, str
 		if valid {
 			changedAt, changed := s.deps.Catalogs.watcher.ChangedSince(last.checked)
 			wanted = wanted || changed
-			valid = !changed || now.Sub(changedAt) < changeGrace
+			valid = !changed || wait.Age(changedAt, now) < changeGrace
 		}
 		if wanted && !s.check.running() && !now.Before(s.retryAt) {
 			s.begin(t, now)
