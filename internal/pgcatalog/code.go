@@ -100,7 +100,7 @@ piece (rel, classid, objid, kind, name, events, more) as (
 	union all
 	select x.indrelid, c.tableoid, c.oid, 'index', c.relname, 20, null from pg_index x,
 		lateral (select i.tableoid, i.oid, i.relname from pg_class i where i.oid = x.indexrelid offset 0) c
-	where (x.indexprs is not null or x.indpred is not null) and c.relname !~ '_ringside_idx[0-9]*$'
+	where (x.indexprs is not null or x.indpred is not null) and c.relname !~ '_ringside_idx[0-9]*(_cc(new|old)[0-9]*)?$'
 ),
 code (rel, list) as materialized (
 	select rel, jsonb_agg(described order by described ->> 'name') from (

@@ -78,8 +78,8 @@ func (m *Mover) dropIndexes(ctx context.Context, needed indexesNeeded) error {
 	return errors.Join(errs...)
 }
 
-// transientIndexesSQL lists ringside's indexes on computed vnodes, with their tables. An index of another name is the
-// operator's own.
+// transientIndexesSQL lists ringside's indexes on computed vnodes, with their tables, and the copies that an
+// interrupted REINDEX CONCURRENTLY has left. An index of another name is the operator's own.
 const transientIndexesSQL = `
 select x.indrelid, (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, x.indrelid, 0)).identity,
 	(pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, c.oid, 0)).identity, c.relkind = 'I'
@@ -87,8 +87,8 @@ from pg_catalog.pg_depend d
 join pg_catalog.pg_class c on d.classid = 'pg_catalog.pg_class'::regclass and c.oid = d.objid
 join pg_catalog.pg_index x on x.indexrelid = c.oid
 where d.refclassid = 'pg_catalog.pg_proc'::regclass and d.refobjid = pg_catalog.to_regprocedure('ringside.vnode(text)')
-	and c.relname ~ '_ringside_idx[0-9]*$' and not c.relispartition and c.relpersistence <> 't'
-	and pg_catalog.pg_has_role(c.relowner, 'usage')
+	and c.relname ~ '_ringside_idx[0-9]*(_cc(new|old)[0-9]*)?$' and not c.relispartition
+	and c.relpersistence <> 't' and pg_catalog.pg_has_role(c.relowner, 'usage')
 order by 2, 3`
 
 // transientIndex is a row of transientIndexesSQL. Names are quoted.

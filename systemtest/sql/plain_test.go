@@ -208,7 +208,8 @@ func (r *plainRig) try(u upheaval) {
 	}
 	for shard := range r.shards {
 		const definitions = `select string_agg(pg_get_functiondef(oid), ';') || ';create or replace view ringside.held_view as '
-|| pg_get_viewdef('ringside.held_view') from pg_proc where proname in ('is_plain', 'rest_holder', 'name_rest')`
+|| pg_get_viewdef('ringside.held_view') from pg_proc
+where proname in ('is_plain', 'rest_holder', 'name_rest', 'await_rest_holders')`
 		defer r.admin(shard, r.admin(shard, definitions))
 		r.admin(shard, u.blind)
 	}

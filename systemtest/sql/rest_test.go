@@ -29,6 +29,9 @@ begin
 	if wanted <> 'rests_not' and to_regclass('ringside.' || wanted) is null then
 		execute format('create index %I on ringside.owner_digest (one) where false', wanted);
 	end if;
+end $$;
+do $$ begin -- nor is a name looked for that has stayed
+	execute replace(pg_get_functiondef('ringside.await_rest_holders'::regproc), '^rests_', '^none_');
 end $$`
 )
 

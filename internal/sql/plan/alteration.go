@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -36,11 +37,13 @@ type foreignKey struct {
 	columns, referred []string // the latter empty for the primary key
 }
 
-// dropsVnodeIndex reports whether all objects are indexes with the names that the mover gives.
+// vnodeIndex matches the names that the mover gives to its indexes, and that REINDEX CONCURRENTLY gives to their copies.
+var vnodeIndex = regexp.MustCompile(`_ringside_idx[0-9]*(_cc(new|old)[0-9]*)?$`)
+
+// dropsVnodeIndex reports whether all objects are indexes with such names.
 func dropsVnodeIndex(drop *ast.DropStmt) bool {
 	return drop.RemoveType == ast.ObjectType_OBJECT_INDEX && !slices.ContainsFunc(drop.Objects, func(o *ast.Node) bool {
-		name := bind.QualifiedName(o.GetList().GetItems()).Name
-		return !strings.HasSuffix(strings.TrimRight(name, "0123456789"), "_ringside_idx")
+		return !vnodeIndex.MatchString(bind.QualifiedName(o.GetList().GetItems()).Name)
 	})
 }
 

@@ -71,7 +71,7 @@ $body$;
 -- vnode_indexes(table) lists the indexes that begin with a vnode.
 --   shard_by  the column that it is computed from; null: it is the column ringside_vnode
 --   fits      the index is valid, and goes on with the present primary key
---   own       its name is one that ringside gives
+--   own       its name is one that ringside gives, or that REINDEX CONCURRENTLY gives to a copy of such an index
 create or replace function ringside.vnode_indexes(tbl regclass)
 returns table (idx regclass, shard_by name, fits boolean, own boolean)
 language sql stable rows 1 set search_path = pg_catalog, pg_temp set quote_all_identifiers = off as $$
@@ -82,7 +82,7 @@ language sql stable rows 1 set search_path = pg_catalog, pg_temp set quote_all_i
 				|| case when x.indcollation[n] = '"C"'::regcollation then ' collate "C"' else '' end
 				|| case when x.indoption[n] <> 0 then ' in another order' else '' end, ', ' order by n)
 			from generate_series(1, x.indnkeyatts - 1) n), false),
-		c.relname ~ '_ringside_idx[0-9]*$'
+		c.relname ~ '_ringside_idx[0-9]*(_cc(new|old)[0-9]*)?$'
 	from pg_index x join pg_class c on c.oid = x.indexrelid
 	cross join lateral pg_get_indexdef(x.indexrelid, 1, false) as d(first)
 	where x.indrelid = tbl and (d.first = 'ringside_vnode' or ringside.vnode_argument(d.first) is not null)

@@ -8,18 +8,34 @@
 -- The name is that of an index because a new function would end all cached results, and a rename of a table would wait
 -- for backups. These functions run as their caller and keep its search path, as those of 14-attach.sql do.
 
+-- rest_indexes() lists the indexes that are named rests_DIGEST or rests_not, the valid one first. An interrupted
+-- REINDEX CONCURRENTLY leaves an invalid copy whose name goes on with _ccnew or _ccold, and which a release may have
+-- renamed in place of the original.
+create or replace function ringside.rest_indexes() returns setof pg_catalog.regclass
+language sql volatile set search_path = pg_catalog, pg_temp as $$
+	select c.oid::regclass from pg_index x join pg_class c on c.oid = x.indexrelid
+	where x.indrelid = to_regclass('ringside.owner_digest') and c.relname ~ '^rests_(not|[0-9a-f]{32})$'
+	order by x.indisvalid desc, c.oid
+$$;
+
 -- rest_index() is the index that bears the name: rests_DIGEST at rest, and otherwise rests_not. It is null
 -- before the first rest.
 create or replace function ringside.rest_index() returns pg_catalog.regclass
 language sql volatile set search_path = pg_catalog, pg_temp as $$
-	select c.oid::regclass from pg_index x join pg_class c on c.oid = x.indexrelid
-	where x.indrelid = to_regclass('ringside.owner_digest') and c.relname ^@ 'rests_'
+	select i.idx from ringside.rest_indexes() i(idx) limit 1
 $$;
 
--- name_rest(name) renames that index, unless it has the name.
+-- name_rest(name) renames that index, unless it has the name. A copy that has got such a name too loses it, by a
+-- rename, since dropping it would wait for every reader of the table.
 create or replace function ringside.name_rest(wanted pg_catalog.text) returns void
 language plpgsql volatile as $$
+declare
+	leftover pg_catalog.regclass;
 begin
+	for leftover in select i.idx from ringside.rest_indexes() i(idx) offset 1 loop
+		execute pg_catalog.format('alter index if exists %s rename to rests_not_ccold%s',
+			leftover, leftover::pg_catalog.oid);
+	end loop;
 	if pg_catalog.to_regclass(pg_catalog.concat('ringside.', wanted)) is null and ringside.rest_index() is not null then
 		execute pg_catalog.format('alter index if exists %s rename to %I', ringside.rest_index(), wanted);
 	end if;
@@ -93,7 +109,8 @@ language sql volatile set search_path = pg_catalog, pg_temp as $$
 	where l.granted and l.pid is distinct from pg_backend_pid()
 		and l.database = (select d.oid from pg_database d where d.datname = current_database())
 		and (l.relation = to_regclass('ringside.rest')
-			or l.relation = (select ringside.rest_index()) and l.mode = 'ShareUpdateExclusiveLock')
+			or l.mode = 'ShareUpdateExclusiveLock' and l.relation in (
+				select x.indexrelid from pg_index x where x.indrelid = to_regclass('ringside.owner_digest')))
 	limit 1
 $$;
 
@@ -104,9 +121,18 @@ create or replace function ringside.await_rest_holders() returns void
 language plpgsql volatile set search_path = pg_catalog, pg_temp set lock_timeout = '100ms' as $$
 declare
 	holder text;
+	-- An old snapshot may show a name that has gone since, hence to_regclass.
+	open_fence regclass := (
+		select to_regclass('ringside.' || c.relname) from pg_class c
+		where c.relname ~ '^rests_[0-9a-f]{32}$' and c.relnamespace = 'ringside'::regnamespace order by 1 limit 1);
 begin
-	if exists (select from pg_locks l where l.pid = pg_backend_pid() and l.relation = (select ringside.rest_index())
-		and l.mode = 'ShareUpdateExclusiveLock') then
+	if open_fence is not null then
+		raise exception 'transactions can still rely on what the shard owns, since % exists', open_fence
+			using errcode = '55P03', hint = 'Drop it, or give it another name.';
+	end if;
+	if exists (select from pg_locks l join pg_index x on x.indexrelid = l.relation
+		where l.pid = pg_backend_pid() and x.indrelid = to_regclass('ringside.owner_digest')
+			and l.mode = 'ShareUpdateExclusiveLock') then
 		begin
 			lock table ringside.rest in access exclusive mode;
 			return;
