@@ -31,6 +31,7 @@ const (
 
 // ResolveTableSQL returns a scalar SQL expression for the relation that a keyspace's table text names: a regclass, or
 // null if there is none. param is an SQL expression for that text, "name" or "schema.name" without quotes, such as $1.
+// A text with more dots names no relation.
 //
 // A name without a schema is looked up along the role's search_path. The result is never one of ringside's own
 // relations, although the default path of a role named ringside has their schema first. An application's table that
@@ -41,7 +42,7 @@ from (select pg_catalog.string_to_array((` + param + `)::pg_catalog.text, '.')::
 join pg_catalog.pg_class rs_c on rs_c.relname = rs_t.parts[pg_catalog.cardinality(rs_t.parts)]
 join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_c.relnamespace
 where case pg_catalog.cardinality(rs_t.parts) when 2 then rs_n.nspname = rs_t.parts[1]
-	else rs_n.nspname = any (pg_catalog.current_schemas(false)) or rs_n.nspname = 'ringside' end
+	when 1 then rs_n.nspname = any (pg_catalog.current_schemas(false)) or rs_n.nspname = 'ringside' end
 and not (rs_n.nspname = 'ringside' and rs_c.relname = any (` + ownRelations + `))
 order by pg_catalog.array_position(pg_catalog.current_schemas(false), rs_n.nspname) limit 1)`
 }

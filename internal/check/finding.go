@@ -27,6 +27,7 @@ type Kind string
 const (
 	Missing      Kind = "missing"       // the layout names a table that the database lacks
 	NotATable    Kind = "not_a_table"   // it is a view, a partition or the like
+	DottedName   Kind = "dotted_name"   // see pgcatalog.Table.HasDot
 	Inheritance  Kind = "inheritance"   // or, for a reference table, partitioning
 	NoPrimaryKey Kind = "primary_key"   // or, for a reference table, a deferrable one
 	NoShardKey   Kind = "no_shard_key"  // the table lacks the column
@@ -98,7 +99,7 @@ func (f Finding) Blocks() bool { return f.Level >= Immovable }
 func (f Finding) BlocksSharding() bool {
 	switch f.Kind {
 	case Missing, NotATable, Inheritance, NoPrimaryKey, NoShardKey, ShardKeyType, NullShardKey, OtherGuard, NotOwned,
-		NoCreate:
+		NoCreate, DottedName:
 		return true
 	}
 	return false

@@ -34,12 +34,12 @@ type Reference struct {
 func Findings(db *pgcatalog.Definitions, l Layout) []Finding {
 	j := newJudge(db, l)
 	for _, s := range l.Sharded {
-		if t := j.find(s.Table); t != nil {
+		if t := j.find(s.Table); t != nil && j.hasUsableName(t) {
 			j.shardedTable(t, s)
 		}
 	}
 	for _, r := range l.Reference {
-		if t := j.find(r.Table); t != nil {
+		if t := j.find(r.Table); t != nil && j.hasUsableName(t) {
 			j.referenceTable(t, r)
 		}
 	}
@@ -90,6 +90,19 @@ func (j *judge) find(name string) *pgcatalog.Table {
 			Cure:    "create it as it is on the other shards (pg_dump --schema-only), or run " + DetachCommand(name)})
 	}
 	return t
+}
+
+// hasUsableName reports whether the cluster's records can name a table, and notes a finding if not.
+func (j *judge) hasUsableName(t *pgcatalog.Table) bool {
+	if t.HasDot() {
+		j.found = append(j.found, dottedName(t))
+	}
+	return !t.HasDot()
+}
+
+func dottedName(t *pgcatalog.Table) Finding {
+	return Finding{Kind: DottedName, Level: Wrong, Table: t.Plain(), Cure: pgcatalog.DotFix,
+		Message: fmt.Sprintf("table %s can be neither sharded nor copied, because %s", t.Quoted, pgcatalog.DotReason)}
 }
 
 // add notes a finding, and returns it for its cure. The pointer is valid until the next call.

@@ -71,6 +71,13 @@ func Migrated(before, after *Placed) []Finding {
 			found[i].Cure = cureToHome(before, f)
 		}
 	}
+	for _, r := range before.Layout.Reference { // after a rename, the layout of after lacks the table
+		if was := before.Find(r.Table); was != nil {
+			if t := after.Table(was.OID); t != nil && t.HasDot() && t.Plain() != was.Plain() {
+				found = append(found, dottedName(t))
+			}
+		}
+	}
 	released(before, after, func(t *pgcatalog.Table, _ string) {
 		found = append(found, Finding{Kind: Stranded, Level: Wrong, Table: t.Plain(),
 			Message: fmt.Sprintf("table %s has rows on several shards, and would no longer be sharded", t.Quoted),

@@ -39,6 +39,12 @@ func PlainName(text string) string {
 	})
 }
 
+// IsOneNameWithDot reports whether a text is a name in double quotes that has a dot, and no schema before it. Its
+// PlainName would read as a schema and another name.
+func IsOneNameWithDot(text string) bool {
+	return strings.Contains(text, ".") && sqlNamePart.FindString(text) == text
+}
+
 // lowerASCII folds a letter as PostgreSQL does in a name without quotes.
 func lowerASCII(r rune) rune {
 	if 'A' <= r && r <= 'Z' {

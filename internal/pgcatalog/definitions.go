@@ -157,25 +157,26 @@ func (d *Definitions) Table(oid uint32) *Table { return d.byOID[oid] }
 // maxName is the number of bytes to which the server cuts a name.
 const maxName = 63
 
-// Find returns the table that "schema.name" or "name" stands for, or nil. It agrees with shard.ResolveTableSQL. Without
-// Role, it finds a name without a schema only in the schema ringside.
+// Find returns the table that "schema.name" or "name" stands for, or nil. Without Role, it finds a name without a schema
+// only in the schema ringside. It agrees with shard.ResolveTableSQL, but also finds a table by its Plain name if it
+// HasDot, so that a check can refuse it.
 func (d *Definitions) Find(name string) *Table {
-	if t := d.byName[name]; t != nil { // also one whose own name has a dot
+	if t := d.byName[name]; t != nil {
 		return t
 	}
 	parts := strings.Split(name, ".")
 	for i, part := range parts {
 		parts[i] = strings.ToValidUTF8(part[:min(len(part), maxName)], "")
 	}
-	if len(parts) == 2 {
-		return d.byName[parts[0]+"."+parts[1]]
+	if len(parts) > 1 {
+		return d.byName[strings.Join(parts, ".")]
 	}
 	var path []string
 	if d.Role != nil {
 		path = d.Role.Path
 	}
 	for _, schema := range append(slices.Clip(path), "ringside") {
-		if t := d.byName[schema+"."+parts[len(parts)-1]]; t != nil {
+		if t := d.byName[schema+"."+parts[0]]; t != nil {
 			return t
 		}
 	}
@@ -195,6 +196,13 @@ func (d *Definitions) Short(t *Table) string {
 
 // Plain returns schema.name, as the cluster's records and ringside's commands have it.
 func (t *Table) Plain() string { return t.Schema + "." + t.Name }
+
+// HasDot reports whether its name or that of its schema has a dot. Plain is ambiguous then, so ringside neither places
+// nor caches such a table.
+func (t *Table) HasDot() bool { return strings.Contains(t.Schema+t.Name, ".") }
+
+// DotReason and DotFix are what every refusal of a table that HasDot says.
+const DotReason, DotFix = "its name or that of its schema has a dot", "rename it"
 
 // IsTable reports whether it is an ordinary or a partitioned table.
 func (t *Table) IsTable() bool { return t.Kind == "r" || t.Kind == "p" }

@@ -78,7 +78,7 @@ var OwnFunctions = strings.Fields(`admit(int,text) adopt_forwarding_object(boole
 	stage_references(bytea) staged_rows(oid,int) staged_statement() take_references(bytea[],bytea[])
 	unmute_reference(regclass) write_references() await_copies() change_copies(text) try_references(text)
 	await_rest_holders() begin_rest() end_rest() hold_rest(text) name_rest(text) rest_holder() rest_index() rest_name()
-	rest_indexes()
+	rest_indexes() check_name(regclass)
 	guards_at_commit(regclass) guards_at_once() prepare_rest() renew_guard(regclass) exact_collation(text)
 	load_ended() judge_null_key(regclass,text)`)
 

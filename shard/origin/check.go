@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/each"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard/keyspace"
 )
@@ -96,6 +97,9 @@ func (e *TableError) IsConflict() bool { return strings.HasSuffix(e.Reason, reas
 // unfitKey says why the fields of ks do not give each row exactly one key, and which column is at fault if one is. The
 // reason is empty if they do, and also if a column is missing, which every statement notices by itself.
 func (t *table) unfitKey(ks *keyspace.Keyspace) (column, reason string) {
+	if strings.Count(t.quoted, ".") > 1 { // the search path has led to such a schema
+		return "", pgcatalog.DotReason
+	}
 	var key []int16
 	for _, field := range ks.Fields {
 		c, ok := t.columns[field.Name]

@@ -137,7 +137,7 @@ func (f RelationFacts) Uncacheable() (reason, cure string) {
 	case f.Subscribed:
 		return "a subscription writes it, which fires no statement trigger", "take it out of the subscription"
 	case strings.Contains(f.Schema+f.Table, "."):
-		return "its name or that of its schema has a dot", "rename it"
+		return pgcatalog.DotReason, pgcatalog.DotFix
 	case f.Grant != "":
 		return "ringside's role may not put a trigger on it", `run "` + f.Grant + `" as an administrator`
 	}

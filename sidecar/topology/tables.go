@@ -207,7 +207,7 @@ func (t *Topology) indexTables() {
 			continue
 		}
 		t.tables[table.Name] = table
-		if _, bare, _ := strings.Cut(table.Name, "."); table.Visible {
+		if _, bare, _ := strings.CutLast(table.Name, "."); table.Visible { // a release took schemas with a dot
 			t.tables[bare] = table
 		}
 	}

@@ -2,6 +2,17 @@
 -- wait for their locks as long as the session allows; package mover takes the locks first, in short attempts. Those
 -- that run DDL keep the caller's search path, on which the application's event triggers and index functions may rely.
 
+-- check_name(table) raises an error for a table that the cluster's records, which have schema.name, cannot name.
+create or replace function ringside.check_name(tbl regclass) returns void
+language plpgsql stable set search_path = pg_catalog, pg_temp as $$
+begin
+	if exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
+		where c.oid = tbl and strpos(n.nspname || c.relname, '.') > 0) then
+		raise exception 'ringside cannot take table %, because its name or that of its schema has a dot: rename it', tbl
+			using errcode = '42602';
+	end if;
+end $$;
+
 -- check_table(table, column) raises why a table cannot be sharded by a column. It changes nothing.
 create or replace function ringside.check_table(tbl regclass, shard_by name) returns void
 language plpgsql stable set search_path = pg_catalog, pg_temp as $$
@@ -11,6 +22,7 @@ declare
 	present name;
 	unfit text := ringside.unfit_column(tbl, shard_by);
 begin
+	perform ringside.check_name(tbl);
 	-- Even to plan a query of sharded_table takes milliseconds.
 	if stored or exists (select from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard') then
 		present := coalesce(
@@ -211,6 +223,7 @@ language plpgsql volatile as $$
 declare
 	present name;
 begin
+	perform ringside.check_name(tbl);
 	if not exists (select from pg_catalog.pg_attribute a
 		where a.attrelid = tbl and a.attname = shard_by and a.attnum > 0) then
 		raise exception 'table % has no column %', tbl, shard_by using errcode = '42703';

@@ -158,6 +158,7 @@ language plpgsql stable set search_path = pg_catalog, pg_temp as $$
 declare
 	c pg_class := (select x from pg_class x where x.oid = tbl);
 begin
+	perform ringside.check_name(tbl);
 	if c.relkind = 'p' or exists (select from pg_inherits h where tbl in (h.inhrelid, h.inhparent)) then
 		raise exception 'table % takes part in partitioning or inheritance, which a reference table cannot', tbl
 			using errcode = '42809';

@@ -43,8 +43,8 @@ type CacheCandidate struct {
 func (r *Registry) SurveyCache(ctx context.Context, t *topology.Topology, names []string) CacheSurvey {
 	var bare []string
 	for _, name := range names {
-		if bare = append(bare, name); strings.Contains(name, ".") {
-			bare = append(bare, name[strings.Index(name, ".")+1:])
+		for more := true; more; _, name, more = strings.Cut(name, ".") { // the schema may end at any dot
+			bare = append(bare, name)
 		}
 	}
 	answers, errs := make([]origin.Relations, len(t.Shards)), make([]error, len(t.Shards))
@@ -122,7 +122,7 @@ func (s CacheSurvey) ApplicationTables() (all []CacheCandidate) {
 // Resolve finds a table of the home shard as a keyspace's table is found. The error is a *topology.Refusal.
 func (s CacheSurvey) Resolve(name string) (CacheCandidate, error) {
 	for _, c := range s.tables {
-		if _, bare, _ := strings.Cut(c.Name, "."); c.OnHome && (c.Name == name || c.visible && bare == name) {
+		if _, bare, _ := strings.CutLast(c.Name, "."); c.OnHome && (c.Name == name || c.visible && bare == name) {
 			return *c, nil
 		}
 	}

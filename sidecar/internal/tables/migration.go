@@ -51,6 +51,9 @@ func (f *Follower) Follow(ctx context.Context, vacated map[string]uint32) error 
 			if err != nil {
 				return nil, err
 			}
+			if err := checkNewNames(shards[0], vacated); err != nil {
+				return nil, err
+			}
 			records, err = f.plan(ctx, t, shards, slices.Sorted(maps.Keys(vacated)))
 			if err != nil {
 				return nil, err
@@ -70,6 +73,19 @@ func (f *Follower) Follow(ctx context.Context, vacated map[string]uint32) error 
 			return err
 		}
 	}
+}
+
+// checkNewNames returns an error if a sharded or a reference table has got a name that no record can have. Only while
+// the home shard has all rows does such a migration commit. Pure.
+func checkNewNames(home *pgcatalog.Definitions, vacated map[string]uint32) error {
+	for _, name := range slices.Sorted(maps.Keys(vacated)) {
+		now := home.Table(vacated[name])
+		if now != nil && now.HasDot() && !now.Partition && (now.HasGuard || now.HasReferenceGuard) {
+			return fmt.Errorf("ringside cannot take table %s, because %s: give it its former name back",
+				now.Quoted, pgcatalog.DotReason)
+		}
+	}
+	return nil
 }
 
 // plan returns the records of the next epoch; none if nothing is left to do.
@@ -145,7 +161,7 @@ func arrived(t *topology.Topology, shards []*pgcatalog.Definitions, served func(
 			return other == nil || other.HasGuard != table.HasGuard || other.HasReferenceGuard != table.HasReferenceGuard
 		}
 		switch record := t.Table(name); {
-		case table.Partition, record != nil && (record.Kind != topology.HomeTable || record.Step != ""):
+		case table.Partition, table.HasDot(), record != nil && (record.Kind != topology.HomeTable || record.Step != ""):
 		case served(name), slices.ContainsFunc(shards, differs):
 		case table.HasReferenceGuard:
 			next = append(next, topology.Table{Name: name, Kind: topology.ReferenceTable})
@@ -216,7 +232,7 @@ func followCached(t *topology.Topology, home *pgcatalog.Definitions, vacated map
 			continue
 		}
 		now := home.Table(oid)
-		renamed := now != nil && !now.Partition
+		renamed := now != nil && !now.Partition && !now.HasDot()
 		if renamed && !staysCached(t, now.Plain()) && !t.Results().Excludes(now.Plain()) {
 			return topology.CacheTables(t, cached.Near, now.Plain())
 		}

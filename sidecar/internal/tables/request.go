@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ringside/internal/display"
+	"ringside/internal/pgcatalog"
 	"ringside/shard/keyspace"
 	"ringside/shard/mover"
 	"ringside/shard/origin"
@@ -244,6 +245,8 @@ func (o order) distinct(t *topology.Topology, surveys []Survey) (distinct []Surv
 		case s.Name == "":
 			reason := fmt.Sprintf("shard %s has no table %s", t.Home(), o.tables[i])
 			return nil, &topology.Refusal{Unknown: true, Reason: reason}
+		case s.Root != "" && strings.Count(s.Name, ".") > 1: // once it is renamed, its former record can be detached
+			return nil, refuse("ringside cannot take table %s, because %s: %s", s.Name, pgcatalog.DotReason, pgcatalog.DotFix)
 		case !slices.ContainsFunc(distinct, func(other Survey) bool { return other.Name == s.Name }):
 			distinct = append(distinct, s)
 		}
@@ -267,7 +270,7 @@ func (r *Registry) keyspacesOf(s Survey) []*keyspace.Keyspace {
 
 // KeyspacesOf returns the keyspaces of a table. visible says that they may name it without its schema.
 func KeyspacesOf(set *keyspace.Set, table string, visible bool) []*keyspace.Keyspace {
-	_, bare, _ := strings.Cut(table, ".")
+	_, bare, _ := strings.CutLast(table, ".")
 	return slices.DeleteFunc(slices.Clone(set.Keyspaces()), func(ks *keyspace.Keyspace) bool {
 		return ks.Table != table && (!visible || ks.Table != bare)
 	})

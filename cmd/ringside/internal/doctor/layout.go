@@ -230,6 +230,8 @@ func whyUnfit(c columnOf) string {
 		return "it has no primary key"
 	case len(check.EndInheritance(c.table)) > 0:
 		return "it takes part in inheritance"
+	case c.table.HasDot():
+		return pgcatalog.DotReason
 	}
 	return ""
 }
