@@ -17,13 +17,15 @@ func (s selection) has(file, test string) bool {
 // basicSystemTests are the system tests that `make test` runs. Most share a cluster. None may need git's history or
 // failpoints.
 var basicSystemTests = selection{
-	"systemtest":      {"clients", "commands", "config", "goredis", "rows"},
-	"systemtest/keys": {"database"}, // a ring change
+	"systemtest":       {"clients", "commands", "config", "goredis", "rows"},
+	"systemtest/guest": {"unreachable"},
+	"systemtest/keys":  {"database"}, // a ring change
 	"systemtest/sql": {
 		"differential_answer", "idorder", "move_traffic", "pgx", "protocol", // the SQL port, and a move
 		"idle", // a sidecar at rest
 		"results_lives", "halfcommit", "barred",
-		"TestAMoveWaitsForAFencedTransaction",
+		"TestAMoveWaitsForAFencedTransaction", "TestNoOwnerChangesWhileTheFenceCanBeTaken",
+		"TestADotInATablesNameIsRefusedAlike",
 		"TestMissesRunOnReplicas",
 		"TestTextsAndEpochsLeaveASidecarSmall",
 
