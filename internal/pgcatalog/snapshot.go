@@ -7,7 +7,8 @@ const FirstUserOID = 16384
 type Snapshot struct {
 	Relations []Relation `json:"relations,omitzero"`
 	Functions []Function `json:"functions,omitzero"`
-	Setters   []Setter   `json:"setters,omitzero"`
+
+	Expressions []Expression `json:"setters,omitzero"`
 
 	// The rest is zero in a description from ClientSQL.
 	Identifiers *Identifiers `json:"identifiers,omitzero"`

@@ -209,5 +209,5 @@ select (` + WholeStampSQL + `), json_build_object('relations', (select json_agg(
 		'of_value', bool_or(` + ofValueSQL + `), 'of_row', bool_or(` + ofRowSQL + `))
 	from pg_proc p join pg_namespace n on n.oid = p.pronamespace
 	where (table with_fixed) and p.oid < 16384 group by n.nspname, p.proname
-) functions (described)), 'setters', (` + settersSQL + `),
+) functions (described)), 'setters', (` + expressionsSQL + `),
 	'identifiers', parts.identifiers, 'results', parts.results, 'fixed', parts.fixed) from parts`

@@ -51,6 +51,9 @@ func (w *worker) startWith(st *exec.Statement, b *wire.Binding, use backend.Use)
 		st, err = router.WithHomeRows(s, st, p)
 	}
 	if err == nil {
+		st, err = router.WithCheckedSizes(st, p, arguments)
+	}
+	if err == nil {
 		st, err = s.AsPrepared(st)
 	}
 	if err != nil {

@@ -57,6 +57,8 @@ func BuiltinOf(f Name) Builtin {
 	case "pg_advisory_xact_lock", "pg_advisory_xact_lock_shared", "pg_try_advisory_xact_lock",
 		"pg_try_advisory_xact_lock_shared":
 		return Builtin{Home: HomeAdvisoryLocks}
+	case "pg_relation_size", "pg_table_size", "pg_indexes_size", "pg_total_relation_size", "pg_database_size":
+		return Builtin{Home: HomeSizes}
 	case "pg_notify", "pg_listening_channels", "pg_notification_queue_usage":
 		return Builtin{Home: HomeNotifications}
 	case "lo_open", "lo_close", "lo_get", "loread", "lo_lseek", "lo_lseek64", "lo_tell", "lo_tell64", "lo_export":

@@ -25,10 +25,10 @@ const callableFunctions = `
 // These are volatile only because their results vary.
 const harmlessVolatile = `array_sample array_shuffle clock_timestamp current_query gen_random_uuid pg_blocking_pids
 	pg_collation_actual_version pg_current_wal_flush_lsn pg_current_wal_insert_lsn pg_current_wal_lsn
-	pg_database_collation_actual_version pg_database_size pg_export_snapshot pg_indexes_size pg_is_in_recovery
+	pg_database_collation_actual_version pg_export_snapshot pg_is_in_recovery
 	pg_jit_available pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp pg_partition_ancestors
-	pg_partition_tree pg_relation_size pg_sleep pg_sleep_for pg_sleep_until pg_table_size pg_tablespace_size
-	pg_total_relation_size pg_xact_commit_timestamp pg_xact_status random random_normal timeofday txid_status uuidv4 uuidv7`
+	pg_partition_tree pg_sleep pg_sleep_for pg_sleep_until pg_tablespace_size
+	pg_xact_commit_timestamp pg_xact_status random random_normal timeofday txid_status uuidv4 uuidv7`
 
 func TestHarmlessFunctionsMatchTheServer(t *testing.T) {
 	conn, err := pgconn.Connect(t.Context(), rig.Postgres(t).Database(t))

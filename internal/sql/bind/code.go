@@ -95,12 +95,14 @@ type CodeRun struct {
 	MayLock     HiddenLocks
 	// Signals says that a function which the statement calls by name may signal a server process.
 	Signals bool
+	// Measures says that a function or a view which the statement names may ask for the size of a table.
+	Measures bool
 }
 
 // Empty reports whether the code gives no reason to look at the statement again.
 func (r *CodeRun) Empty() bool {
 	return len(r.Needs) == 0 && len(r.Called) == 0 && !r.Dynamic && !r.Defines && r.Effects == 0 &&
-		r.LocksCopy == "" && r.LocksParent == "" && r.MayLock == 0
+		r.LocksCopy == "" && r.LocksParent == "" && r.MayLock == 0 && !r.Measures
 }
 
 // Change is a statement's write of one relation.
@@ -126,8 +128,10 @@ type conduct struct {
 	once                    string // what it does that is not a sum over the shard keys of its statement's rows
 	sequences               []string
 	defines                 bool
-	byKey                   bool // it may use sharded rows that have the key of its own row
-	catches, signals        bool // see CodeRun
+	byKey                   bool   // it may use sharded rows that have the key of its own row
+	catches, signals        bool   // see CodeRun
+	measures                bool   // likewise
+	locked                  *Table // a sharded table that it locks against others who do the same
 	effects                 Effects
 	mayLock                 HiddenLocks
 	changes                 []change
@@ -218,6 +222,7 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 	for _, name := range st.Relations {
 		if r := s.relation(path, name.Schema, name.Name); r != nil {
 			w.Dynamic = w.Dynamic || r.dynamic
+			w.Measures = w.Measures || r.measures && (r.row.Kind != "m" || st.Refreshes)
 		}
 	}
 	for _, name := range st.Locked {
@@ -235,7 +240,7 @@ func (s *Schema) CodeOf(st *Names, path []string) CodeRun {
 		for _, overload := range f.overloads {
 			if did := s.conducts[overload]; did != nil {
 				w.add(did, did.needs(Code{Kind: "function", Name: overload.Name, Sharded: true}))
-				w.Signals = w.Signals || did.signals
+				w.Signals, w.Measures = w.Signals || did.signals, w.Measures || did.measures
 				w.CallsDynamic = w.CallsDynamic || did.dynamic != ""
 			}
 		}
@@ -261,11 +266,16 @@ func (s *Schema) referenceIn(row *pgcatalog.Relation, seen map[uint32]bool) (nam
 	return name
 }
 
-// CodeOfTable returns the needs of what a write of a table may run, if it leaves any column to its default.
+// CodeOfTable returns the needs of what a write of a table may run, if it leaves any column to its default. It is
+// for a write that no audit follows, so dynamic SQL that may take a lock needs all rows.
 func (s *Schema) CodeOfTable(oid uint32, events pgcatalog.Events) []Code {
 	w := codeWalk{schema: s}
 	if row := s.rows[oid]; row != nil {
 		w.change(change{s.relations[Name{row.Schema, row.Name}], Change{Events: events}}, false)
+		if w.Dynamic && w.MayLock.Complete() != 0 {
+			return append(w.Needs, Code{Kind: "code", Name: "on writes", Table: row.Schema + "." + row.Name,
+				Sharded: true, Uses: "a lock on any table, by dynamic SQL"})
+		}
 	}
 	return w.Needs
 }

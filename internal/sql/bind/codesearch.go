@@ -17,6 +17,7 @@ type codeSearch struct {
 	routines map[*object]*routine
 	called   map[call]bool
 	own      *relation // the sharded table whose code is being read; nil: it is other code
+	ofTable  bool      // that code is a trigger or other code of any table
 	did      conduct
 }
 
@@ -38,10 +39,38 @@ func (b *schemaBuilder) markCode() {
 			s.markRelation(o)
 		}
 	}
+	for _, e := range b.aliased {
+		s.begin()
+		s.expression(e)
+		if did := s.did.unaudited(); !did.trivial() {
+			needs := did.needs(Code{Kind: e.Kind, Name: e.Name, Sharded: true})
+			s.schema.indirect = append(s.schema.indirect, indirectCall{foldText([]byte(*e.Alias)), needs})
+		}
+	}
+}
+
+// expression takes the calls of built-in functions in a stored expression. Those of set_config are left to the
+// setterIndex, which knows their arguments.
+func (s *codeSearch) expression(e pgcatalog.Expression) {
+	for _, name := range e.Calls {
+		if !e.Local && !BuiltinOf(Name{Name: name}).SetsConfig() {
+			s.builtin(name, nil, nil)
+		}
+	}
+}
+
+// readExpressions takes those that any use of a relation may evaluate: the query of a view, and policies.
+func (s *codeSearch) readExpressions(o *object) {
+	for _, e := range o.expressions {
+		if !e.OnWrite {
+			s.expression(e)
+		}
+	}
 }
 
 func (s *codeSearch) begin() {
-	s.own, s.did, s.called, s.visited = nil, conduct{}, map[call]bool{}, map[*object]bool{}
+	s.own, s.ofTable, s.did = nil, false, conduct{}
+	s.called, s.visited = map[call]bool{}, map[*object]bool{}
 }
 
 func (s *codeSearch) markFunction(o *object) {
@@ -60,8 +89,8 @@ func (s *codeSearch) markFunction(o *object) {
 	// IMMUTABLE is only a promise.
 	o.function.needsHome = o.function.needsHome || did.home != "" || did.dynamic != ""
 
-	indirect := did
-	indirect.sharded = cmp.Or(did.sharded, did.dynamic)
+	indirect := did.unaudited()
+	indirect.sharded = cmp.Or(indirect.sharded, did.dynamic)
 	if needs := indirect.needs(Code{Kind: "function", Name: f.Name, Sharded: true}); needs != nil {
 		for _, name := range indirectNames(f) {
 			s.schema.indirect = append(s.schema.indirect, indirectCall{name, needs})
@@ -71,7 +100,7 @@ func (s *codeSearch) markFunction(o *object) {
 
 func (c *conduct) trivial() bool {
 	return c.sharded+c.home+c.dynamic+c.once == "" && len(c.sequences)+len(c.changes)+len(c.keyLocked) == 0 &&
-		!c.defines && !c.signals && c.effects == 0 && c.mayLock == 0
+		!c.defines && !c.signals && !c.measures && c.locked == nil && c.effects == 0 && c.mayLock == 0
 }
 
 func (s *codeSearch) markRelation(o *object) {
@@ -83,7 +112,12 @@ func (s *codeSearch) markRelation(o *object) {
 	if o.row.Kind == "v" {
 		s.begin()
 		s.relation(o)
-		r.dynamic = s.did.dynamic != ""
+		r.dynamic, r.measures = s.did.dynamic != "", s.did.measures
+	} else if o.row.Kind == "m" || len(o.expressions) > 0 {
+		s.begin()
+		s.readExpressions(o)
+		s.uses(o.row.Uses)
+		r.measures = s.did.measures
 	}
 	for _, p := range o.row.Policies {
 		s.begin()
@@ -102,6 +136,7 @@ func (s *codeSearch) markRelation(o *object) {
 		if s.begin(); r.kind == shardedRelation {
 			s.own = r
 		}
+		s.ofTable = true
 		s.tableCode(o, &code[i])
 		if c := &code[i]; s.did.byKey && c.Events&pgcatalog.OnInsert != 0 && (c.Kind != "trigger" || c.Before) {
 			r.beforeInsert = "the " + c.Kind + " " + c.Name
@@ -109,9 +144,15 @@ func (s *codeSearch) markRelation(o *object) {
 		if s.did.trivial() {
 			continue
 		}
-		found := &tableCode{Code: &code[i], conduct: s.did}
-		r.code = append(r.code, found)
+		r.code = append(r.code, &tableCode{Code: &code[i], conduct: s.did.unaudited()})
 		s.schema.notifies = s.schema.notifies || s.did.effects.Has(Notifies)
+	}
+	for _, e := range o.expressions {
+		s.begin()
+		if s.expression(e); e.OnWrite && !s.did.trivial() {
+			code := &pgcatalog.Code{Kind: e.Kind, Name: e.Name, Events: e.Events}
+			r.code = append(r.code, &tableCode{Code: code, conduct: s.did.unaudited()})
+		}
 	}
 }
 
@@ -243,6 +284,9 @@ func (s *codeSearch) relation(o *object) {
 	}
 	s.visited[o] = true
 	s.policies(o.relation)
+	if o.row.Kind != "m" {
+		s.readExpressions(o)
+	}
 	switch r := o.relation; {
 	case r.kind == catalogRelation, r.kind == indexRelation, r.kind == referenceRelation:
 	case o.row.Kind == "v":
@@ -259,10 +303,13 @@ func (s *codeSearch) relation(o *object) {
 // policies takes those of a relation that the code uses. Which role it runs as is unknown.
 func (s *codeSearch) policies(r *relation) {
 	for _, p := range r.policies {
-		if p.RightOnHome() {
-			s.needHomeTable(p.reads.home)
-		} else {
+		switch {
+		case !p.RightOnHome():
 			s.did.sharded = cmp.Or(s.did.sharded, p.reads.sharded)
+		case p.reads.home != "":
+			s.needHomeTable(p.reads.home)
+		default:
+			s.needHome(homeState)
 		}
 	}
 }
@@ -339,6 +386,7 @@ func (s *codeSearch) body(o *object, in *frame) {
 		if strings.Contains(strings.ToLower(f.Source), "notify") {
 			s.did.effects |= Notifies
 		}
+		s.did.measures = s.did.measures || MayMeasure([]byte(f.Source))
 	}
 	in.columnsFirst = f.Language == "sql" || r.ColumnsFirst
 	if in.path = ParseSearchPath(f.Path, ""); s.own != nil {
@@ -354,9 +402,7 @@ func (s *codeSearch) body(o *object, in *frame) {
 			s.statement(tree, r.Statements[i], in)
 		}
 	}
-	if s.own == nil { // the code of a sharded table keeps to its shard, so a lock there covers all that it uses
-		s.did.mayLock |= r.hiddenLocks(f.Source, s.did.dynamic != "")
-	}
+	s.did.mayLock |= r.hiddenLocks(f.Source, s.did.dynamic != "", !s.ofTable)
 }
 
 // words takes code that is not parsed.

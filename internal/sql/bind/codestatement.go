@@ -13,6 +13,9 @@ import (
 
 // This file reads one statement of a function.
 
+// CursorWithHold is the bit of WITH HOLD in the options of a parsed DECLARE.
+const CursorWithHold = 0x20
+
 // statement takes one statement of a function.
 func (s *codeSearch) statement(tree *ast.Node, text string, in *frame) {
 	switch n := tree.Node.(type) {
@@ -25,6 +28,15 @@ func (s *codeSearch) statement(tree *ast.Node, text string, in *frame) {
 	case *ast.Node_ListenStmt, *ast.Node_UnlistenStmt:
 		s.needHome("LISTEN")
 		return
+	case *ast.Node_LockStmt:
+		s.lock(n.LockStmt, in)
+		return
+	case *ast.Node_PrepareStmt, *ast.Node_DeallocateStmt:
+		s.needHome("PREPARE")
+	case *ast.Node_DeclareCursorStmt:
+		if n.DeclareCursorStmt.Options&CursorWithHold != 0 {
+			s.needHome("a cursor WITH HOLD")
+		}
 	}
 	if !runsQuery(tree) {
 		return
@@ -147,6 +159,8 @@ func (s *codeSearch) builtin(name string, arguments []*ast.Node, in *frame) {
 		}
 	case b.Queries:
 		s.did.dynamic = cmp.Or(s.did.dynamic, "any table, by "+name)
+	case b.Home == HomeSizes:
+		s.did.measures = true
 	case b.Home != "":
 		s.needHome(name + ", and " + b.Home)
 	}

@@ -39,7 +39,7 @@ type Outdated struct {
 }
 
 // Outdates returns what DDL outdates of s, after the earlier DDL of some lags, which may be nil. It reports false if s
-// must be replaced at once: the DDL may change how a statement is routed, or may lead to code that changes a setting.
+// must be replaced at once: the DDL may change how a statement is routed, or may lead to code that changes the session.
 // spread says that there are several shards.
 func (s *Schema) Outdates(d *Definition, path []string, spread bool, earlier ...*Lag) (Outdated, bool) {
 	j := definitionJudge{Definition: d, schema: s, index: &s.behavior.users, path: path, earlier: earlier}
@@ -95,20 +95,22 @@ func (j definitionJudge) isKnown(name Name) bool {
 	return name == j.Created || len(j.schemasOf(name.Name)) > 0
 }
 
-// mayAddSetter reports whether the use of some relation may change a setting after the DDL, without the schema knowing.
+// mayAddSetter reports whether the use of some relation may change the session after the DDL, without the schema
+// knowing.
 func (j definitionJudge) mayAddSetter() bool {
 	setters := &j.schema.behavior.setters
 	if len(setters.known) == 0 { // there is no catalog
 		return true
 	}
-	changes, missing := j.schema.SettingChangesOf(&Names{Functions: j.Functions})
-	if len(missing) > 0 {
+	changes, missing := j.schema.SessionChangesOf(&Names{Functions: j.Functions})
+	isWatched := func(f Name) bool { return BuiltinOf(f).Home == HomeAdvisoryLocks || Measures(f) }
+	if len(missing) > 0 || slices.ContainsFunc(j.Functions, isWatched) {
 		return true
 	}
 	if !setters.all.Any() {
 		return false
 	}
-	j.schema.AddIndirectSettingChanges(&changes, j.indirectText())
+	j.schema.AddIndirectSessionChanges(&changes, j.indirectText())
 	if changes.Any() || j.Enables || j.index.hasEventTrigger {
 		return true
 	}

@@ -23,6 +23,7 @@ const (
 	Traces                              // leaves a value in the session that the next client could read, as nextval does
 	Notifies                            // code that it runs may send a notification
 	UnnamedSettings                     // code that it runs may change a setting whose name it computes
+	HiddenState                         // code that it runs without naming it may change what SessionState is about
 )
 
 // Has reports whether e has any of the given effects.

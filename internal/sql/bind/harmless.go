@@ -212,7 +212,7 @@ func (s *harmSearch) noteOperators(f *pgcatalog.Function) {
 // harmOfBuiltIn returns that of the built-in functions with a name, if there are any.
 func (s *harmSearch) harmOfBuiltIn(name string) Harm {
 	switch b := BuiltinOf(Name{Name: name}); {
-	case b == harmless, b.Unlisted() && (s.builtIn[name] == nil || s.builtIn[name].Volatility == "i"):
+	case b == harmless, b.Home == HomeSizes, b.Unlisted() && (s.builtIn[name] == nil || s.builtIn[name].Volatility == "i"):
 		return 0
 	case b.SetsConfig():
 		return Volatile | MayLeaveState

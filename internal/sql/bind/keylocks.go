@@ -31,6 +31,7 @@ const (
 	hiddenForUpdate
 
 	HiddenRowLock = hiddenQuery | hiddenForUpdate
+	AnyHiddenLock = HiddenTableLock | HiddenRowLock
 )
 
 // Complete returns the kinds of which l has all parts.
@@ -75,19 +76,23 @@ func LocksInStrings(source []byte) HiddenLocks {
 	return LocksIn(all)
 }
 
-// hiddenLocks returns those of the routine's LOCK statements, and of its strings if any code may run them.
-func (r *routine) hiddenLocks(source string, runsStrings bool) (locks HiddenLocks) {
+// hiddenLocks returns those of the SQL that the routine reads from tables, of its strings if any code may run them, and
+// of its LOCK statements if the shard is to tell which of them have run.
+func (r *routine) hiddenLocks(source string, runsStrings, ofStatements bool) (locks HiddenLocks) {
+	if r.executesData(source) {
+		return AnyHiddenLock
+	}
 	if runsStrings {
 		locks = LocksInStrings([]byte(source))
 	}
-	if slices.ContainsFunc(r.trees, func(tree *ast.Node) bool { return tree.GetLockStmt() != nil }) {
+	if ofStatements && slices.ContainsFunc(r.trees, func(tree *ast.Node) bool { return tree.GetLockStmt() != nil }) {
 		locks |= HiddenTableLock
 	}
 	return locks
 }
 
-// keyLocksOfTables returns Names.KeyLocked for the routine's LOCK statements. It leaves out code with DDL, which runs
-// on every shard.
+// keyLocksOfTables returns Names.KeyLocked for the routine's LOCK statements. It leaves out code with DDL, which may
+// run on every shard, and whose locks the shards compare afterwards.
 func (r *routine) keyLocksOfTables(source string) (locked []Name) {
 	for _, tree := range r.trees {
 		locked = append(locked, KeyLocksOf(tree.GetLockStmt())...)

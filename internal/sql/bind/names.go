@@ -40,6 +40,7 @@ type Names struct {
 	Body      string // code that is not parsed, and so is searched for names
 	Changes   []Change
 	MayLock   HiddenLocks // of a DO block
+	Refreshes bool        // it computes the materialized view that it names
 }
 
 // NoteChange takes each node of a statement, and notes those that write or lock.

@@ -23,16 +23,21 @@ type Policy struct {
 const PolicyCure = "Let it read only reference tables and rows of the same shard key. If it does already, " +
 	"say so with the comment 'ringside: local' on the policy or on its function."
 
+// homeState is reads.state, as a message names it.
+const homeState = "advisory locks or other state of a session, which are on the home shard"
+
 // RightOnHome reports whether the home shard has all that the policy reads.
 func (p Policy) RightOnHome() bool { return p.reads.sharded == "" }
 
 // String says what is wrong with the policy.
 func (p Policy) String() string {
-	what := p.reads.sharded
-	if p.RightOnHome() {
-		what = "the home table " + p.reads.home
+	does := "use " + homeState
+	if !p.RightOnHome() {
+		does = "read " + p.reads.sharded
+	} else if p.reads.home != "" {
+		does = "read the home table " + p.reads.home
 	}
-	return fmt.Sprintf("the policy %s of %s.%s may read %s", p.Name, p.Schema, p.Table, what)
+	return fmt.Sprintf("the policy %s of %s.%s may %s", p.Name, p.Schema, p.Table, does)
 }
 
 // Policies returns those of all tables. The result is shared: read only.
@@ -94,7 +99,7 @@ func (b *schemaBuilder) markPolicies() {
 		for _, row := range o.row.Policies {
 			found := search.ofPolicy(o, row)
 			if kind := o.relation.kind; kind != shardedRelation && kind != referenceRelation {
-				found.home = "" // the table's own rows are on the home shard too
+				found.home, found.state = "", false // the table's own rows are on the home shard too
 			}
 			if found != (reads{}) {
 				p := Policy{Schema: o.name.Schema, Table: o.name.Name, Name: row.Name, reads: found, writesOnly: row.WritesOnly}

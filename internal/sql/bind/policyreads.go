@@ -13,6 +13,7 @@ import (
 // reads names something of each sort that code may read, and that not every shard has.
 type reads struct {
 	home    string // a home table
+	state   bool   // advisory locks or other state of a session, which belong on the home shard
 	sharded string // rows that may be on any shard, as a message names them
 }
 
@@ -45,7 +46,16 @@ func (s *readSearch) ofPolicy(table *object, p pgcatalog.Policy) reads {
 		})
 	}
 	s.visitAll(p.Uses)
+	s.found.state = s.found.state || slices.ContainsFunc(table.expressions, func(e pgcatalog.Expression) bool {
+		return e.Kind == "policy" && e.Name == p.Name && takesAdvisoryLock(e)
+	})
 	return s.found
+}
+
+func takesAdvisoryLock(e pgcatalog.Expression) bool { return slices.ContainsFunc(e.Calls, isAdvisory) }
+
+func isAdvisory(function string) bool {
+	return BuiltinOf(Name{Name: function}).Home == HomeAdvisoryLocks
 }
 
 func (s *readSearch) visitAll(uses pgcatalog.Uses) {
@@ -67,6 +77,7 @@ func (s *readSearch) visit(o *object) {
 		s.visitFunction(o)
 	case r.kind == catalogRelation, r.kind == indexRelation, r.kind == referenceRelation:
 	case o.row.Kind == "v":
+		s.found.state = s.found.state || slices.ContainsFunc(o.expressions, takesAdvisoryLock)
 		s.visitAll(o.row.Uses)
 	case r.kind == shardedRelation, r.kind == dependentRelation:
 		s.found.sharded = cmp.Or(s.found.sharded, otherKeysOf(r.table))
@@ -96,6 +107,8 @@ func (s *readSearch) visitFunction(o *object) {
 	if dynamicSQL.MatchString(source) || BuiltinOf(o.name).Queries {
 		s.found.sharded = cmp.Or(s.found.sharded, "any table, by the dynamic SQL of "+o.name.String())
 	}
+	s.found.state = s.found.state || isAdvisory(o.name.Name) || slices.ContainsFunc(f.Calls, isAdvisory) ||
+		readSettings(f.Source, nil, false).lasting.State.certain()
 	s.visitAll(f.Uses)
 	inSource := func(name string) bool { return strings.Contains(source, name) }
 	for _, called := range s.operators {

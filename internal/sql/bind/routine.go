@@ -53,7 +53,7 @@ func runsQuery(tree *ast.Node) bool {
 func (st *Names) NoteBlock(body string) (unread string) {
 	r := readRoutine(body)
 	st.KeyLocked = append(st.KeyLocked, r.keyLocksOfTables(body)...)
-	st.MayLock |= r.hiddenLocks(body, true)
+	st.MayLock |= r.hiddenLocks(body, true, true)
 	for i, tree := range r.trees {
 		if tree == nil {
 			unread += r.Statements[i] + "\n"

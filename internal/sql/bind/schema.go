@@ -63,6 +63,7 @@ type relation struct {
 	code     []*tableCode
 	children []*relation // by partitioning or inheritance
 	dynamic  bool        // it is a view that may run dynamic SQL
+	measures bool        // its query or its policies may ask for the size of a table
 }
 
 type relationKind uint8

@@ -47,6 +47,8 @@ type object struct {
 	relation *relation // nil for a function
 	row      *pgcatalog.Relation
 	children []*object
+	// expressions are those of the relation that call built-in functions of note.
+	expressions []pgcatalog.Expression
 
 	function  function
 	immutable bool
@@ -60,6 +62,8 @@ type schemaBuilder struct {
 	functions map[uint32]*object
 	mentions  map[string][]*object // the functions that have a word in their source
 	byWord    map[string][]*object // see named
+	// aliased are the expressions of domains, operators and casts that call built-in functions of note.
+	aliased []pgcatalog.Expression
 }
 
 // named returns the objects whose names begin with a word. Only a schema with code or policies pays for the index.
@@ -97,6 +101,13 @@ func newSchemaBuilder(c pgcatalog.Snapshot) *schemaBuilder {
 	}
 	for i := range c.Functions {
 		b.functions[c.Functions[i].OID] = b.addFunction(&c.Functions[i])
+	}
+	for _, e := range c.Expressions {
+		if o := b.relations[e.Relation]; o != nil {
+			o.expressions = append(o.expressions, e)
+		} else if e.Alias != nil {
+			b.aliased = append(b.aliased, e)
+		}
 	}
 	link := func(user *object, used []uint32, among map[uint32]*object) {
 		for _, oid := range used {

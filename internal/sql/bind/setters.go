@@ -8,14 +8,17 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// setterIndex tells which settings the use of an object may change, through all code that it leads to. A name stands
+// setterIndex tells what the use of an object may do to the session, through all code that it leads to. A name stands
 // for all objects of that name, since code can change the search path.
 type setterIndex struct {
-	changes  map[objectUse]SettingChanges
+	changes  map[objectUse]SessionChanges
 	known    map[objectUse]bool // the calls and reads of all objects
 	indirect []indirectSetter
-	onDDL    SettingChanges // by event triggers
-	all      SettingChanges
+	onDDL    SessionChanges // by event triggers
+	all      SessionChanges
+	// anywhere is CommittedState if an operator, a cast or a domain changes state. Code and views may use those without
+	// a trace in their dependencies, so the session is then asked after every statement.
+	anywhere State
 }
 
 // objectUse is a call of a function, or a read or a write of a relation.
@@ -32,10 +35,10 @@ const (
 	writeUse
 )
 
-// indirectSetter is an operator or a cast whose function changes settings.
+// indirectSetter is an operator, a cast or a domain that changes the session.
 type indirectSetter struct {
 	name    indirectName
-	changes SettingChanges
+	changes SessionChanges
 }
 
 // useGraph has for each use those that may lead to it.
@@ -104,7 +107,7 @@ func (g useGraph) linkAll(user objectUse, uses pgcatalog.Uses, ofRelations useKi
 }
 
 func newSetterIndex(c pgcatalog.Snapshot, objects *drawIndex) setterIndex {
-	x := setterIndex{changes: map[objectUse]SettingChanges{}}
+	x := setterIndex{changes: map[objectUse]SessionChanges{}}
 	x.known = make(map[objectUse]bool, len(c.Relations)+len(c.Functions))
 	g := newUseGraph(objects)
 	for i := range c.Relations {
@@ -119,54 +122,69 @@ func newSetterIndex(c pgcatalog.Snapshot, objects *drawIndex) setterIndex {
 			x.addSource(g, &c.Functions[i], true)
 		}
 	}
-	for _, setter := range c.Setters {
-		x.addStored(g, setter)
+	for _, e := range c.Expressions {
+		x.addStored(g, e)
 	}
 	for _, f := range objects.functions {
 		if changes := x.changes[objectUse{callUse, f.Name}]; changes.Any() {
 			for _, name := range indirectNames(f.Function) {
-				x.indirect = append(x.indirect, indirectSetter{name, changes})
+				x.addIndirect(name, changes)
 			}
 			if f.OnDDL { // it has no caller that could give it SQL
-				x.onDDL = x.onDDL.With(SettingChanges{Names: changes.Names, Computed: changes.Computed})
+				x.onDDL = x.onDDL.With(SessionChanges{State: changes.State, Names: changes.Names, Computed: changes.Computed})
 			}
 		}
 	}
 	return x
 }
 
+func (x *setterIndex) addIndirect(name indirectName, changes SessionChanges) {
+	x.indirect = append(x.indirect, indirectSetter{name, changes})
+	x.all = x.all.With(changes)
+	if changes.State.certain() {
+		x.anywhere = CommittedState
+	}
+}
+
 func (x *setterIndex) addSource(g useGraph, f *pgcatalog.Function, runsStrings bool) {
-	if f.Source == "" {
+	if g.objects.functions[f.OID] == nil { // it is built in, or ringside's
 		return
 	}
 	parameters := each.Map(f.Arguments, func(a pgcatalog.Argument) string { return syntax.LowerASCII(a.Name) })
 	changes := readSettings(f.Source, parameters, runsStrings).lasting
 	if changes.hasSQL && !runsStrings { // its caller may execute what it returns
-		changes.hasSQL = !readSettings(f.Source, parameters, true).lasting.Any()
+		given := readSettings(f.Source, parameters, true).lasting
+		changes.hasSQL = !given.Settings()
+		if given.State != 0 {
+			changes.State |= UnknownState
+		}
 	}
+	changes.State |= stateBesideSource(f)
 	if f.Local {
 		changes.Computed, changes.RunsGivenSQL = false, false
 	}
 	x.spread(g, objectUse{callUse, f.Name}, changes)
 }
 
-func (x *setterIndex) addStored(g useGraph, setter pgcatalog.Setter) {
-	var changes SettingChanges
-	for _, name := range setter.LastingNames() {
+func (x *setterIndex) addStored(g useGraph, e pgcatalog.Expression) {
+	changes := SessionChanges{State: stateOfCalls(e.Calls)}
+	for _, name := range e.LastingNames() {
 		changes.add(syntax.LowerASCII(name))
 	}
-	switch f, r := g.objects.functions[setter.Function], g.objects.relations[setter.Relation]; {
+	switch f, r := g.objects.functions[e.Function], g.objects.relations[e.Relation]; {
 	case f != nil:
 		x.spread(g, objectUse{callUse, f.Name}, changes)
-	case r != nil && setter.OnWrite:
+	case r != nil && e.OnWrite:
 		x.spread(g, objectUse{writeUse, r.Name}, changes)
 	case r != nil:
 		x.spread(g, objectUse{readUse, r.Name}, changes)
+	case e.Alias != nil && changes.Any():
+		x.addIndirect(foldText([]byte(*e.Alias)), changes)
 	}
 }
 
 // spread gives changes to a use, and to all that lead to it.
-func (x *setterIndex) spread(g useGraph, from objectUse, changes SettingChanges) {
+func (x *setterIndex) spread(g useGraph, from objectUse, changes SessionChanges) {
 	if !changes.Any() && !changes.hasSQL {
 		return
 	}
@@ -175,7 +193,7 @@ func (x *setterIndex) spread(g useGraph, from objectUse, changes SettingChanges)
 		was := x.changes[pending[0]]
 		is := was.With(changes)
 		grown := len(is.Names) > len(was.Names) || is.Computed != was.Computed || is.RunsGivenSQL != was.RunsGivenSQL ||
-			is.hasSQL != was.hasSQL
+			is.hasSQL != was.hasSQL || is.State != was.State
 		if grown {
 			x.changes[pending[0]] = is
 			pending = append(pending, g.users[pending[0]]...)
@@ -183,9 +201,10 @@ func (x *setterIndex) spread(g useGraph, from objectUse, changes SettingChanges)
 	}
 }
 
-// SettingChangesOf returns what the code behind a statement's names may change, and the names that the schema lacks.
-func (s *Schema) SettingChangesOf(st *Names) (changes SettingChanges, missing []string) {
+// SessionChangesOf returns what the code behind a statement's names may change, and the names that the schema lacks.
+func (s *Schema) SessionChangesOf(st *Names) (changes SessionChanges, missing []string) {
 	x := &s.behavior.setters
+	changes.State = x.anywhere
 	for _, name := range st.Relations {
 		read := objectUse{readUse, name.Name}
 		changes = changes.With(x.changes[read])
@@ -209,9 +228,19 @@ func (s *Schema) SettingChangesOf(st *Names) (changes SettingChanges, missing []
 	return changes, missing
 }
 
-// SettingChangesIn returns what SQL may change if its strings are executed too, with all objects that it has the names
+// ChangesSession reports whether a write and a read of a relation may change the session. Both may if it is unknown.
+func (s *Schema) ChangesSession(relation uint32) (onWrite, onRead bool) {
+	r, x := s.behavior.draws.relations[relation], &s.behavior.setters
+	if r == nil {
+		return true, true
+	}
+	onRead = x.anywhere != 0 || x.changes[objectUse{readUse, r.Name}].Any()
+	return onRead || x.changes[objectUse{writeUse, r.Name}].Any(), onRead
+}
+
+// SessionChangesIn returns what SQL may change if its strings are executed too, with all objects that it has the names
 // of.
-func (s *Schema) SettingChangesIn(sql string) SettingChanges {
+func (s *Schema) SessionChangesIn(sql string) SessionChanges {
 	changes := readSettings(sql, nil, true).lasting
 	for word := range wordsOf(sql) {
 		for _, kind := range []useKind{callUse, readUse, writeUse} {
@@ -221,20 +250,20 @@ func (s *Schema) SettingChangesIn(sql string) SettingChanges {
 	return changes
 }
 
-// SettingChangesBy is SettingChangesIn for a parameter, which counts only if it is a statement.
-func (s *Schema) SettingChangesBy(value []byte) SettingChanges {
+// SessionChangesBy is SessionChangesIn for a parameter, which counts only if it is a statement.
+func (s *Schema) SessionChangesBy(value []byte) SessionChanges {
 	const head = 1 << 10
 	if !commandStart.MatchString(syntax.LowerASCII(string(value[:min(len(value), head)]))) {
-		return SettingChanges{}
+		return SessionChanges{}
 	}
-	return s.SettingChangesIn(string(value)).With(SettingChanges{hasSQL: true})
+	return s.SessionChangesIn(string(value)).With(SessionChanges{hasSQL: true})
 }
 
 // ComputesSettingName reports whether a statement itself sets a setting for the session whose name is no constant.
 func ComputesSettingName(sql string) bool { return readSettings(sql, nil, false).lasting.Computed }
 
-// AddIndirectSettingChanges adds those of the operators and casts that a statement's text may have.
-func (s *Schema) AddIndirectSettingChanges(changes *SettingChanges, text []byte) {
+// AddIndirectSessionChanges adds those of the operators, casts and domains that a statement's text may have.
+func (s *Schema) AddIndirectSessionChanges(changes *SessionChanges, text []byte) {
 	if len(s.behavior.setters.indirect) == 0 {
 		return
 	}
@@ -246,8 +275,8 @@ func (s *Schema) AddIndirectSettingChanges(changes *SettingChanges, text []byte)
 	}
 }
 
-// SettingChangesOnDDL returns what event triggers may change.
-func (s *Schema) SettingChangesOnDDL() SettingChanges { return s.behavior.setters.onDDL }
+// SessionChangesOnDDL returns what event triggers may change.
+func (s *Schema) SessionChangesOnDDL() SessionChanges { return s.behavior.setters.onDDL }
 
-// AllSettingChanges returns what any code of the schema may change.
-func (s *Schema) AllSettingChanges() SettingChanges { return s.behavior.setters.all }
+// AllSessionChanges returns what any code of the schema may change.
+func (s *Schema) AllSessionChanges() SessionChanges { return s.behavior.setters.all }

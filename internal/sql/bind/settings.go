@@ -13,9 +13,12 @@ import (
 // This file reads from code which settings it changes. No catalog lists a session's custom settings, such as
 // app.tenant, so the sidecar can ask a session only for those whose names it has found.
 
-// SettingChanges is what code may do to settings beyond the end of its transaction. It is immutable.
-type SettingChanges struct {
-	Names []string // in lower case; "*" stands for settings that a session can list, or is known to have
+// SessionChanges is what code may do to its session beyond the end of its transaction. It is immutable.
+type SessionChanges struct {
+	State State
+	// Names are the settings that it changes, in lower case. "*" stands for those that a session can list, or is known
+	// to have.
+	Names []string
 	// Computed says that it computes the name of a setting.
 	Computed bool
 	// RunsGivenSQL says that it executes a text that is not in its own source.
@@ -29,17 +32,24 @@ const listedSettings = "*"
 // modeSettings are ringside's settings that turn triggers off.
 var modeSettings = []string{"ringside.endpoint", "ringside.loading", "ringside.load_open"}
 
-// Unnamed reports whether the code may change a custom setting that is not among Names.
-func (c SettingChanges) Unnamed() bool { return c.Computed || (c.RunsGivenSQL && !c.hasSQL) }
+// RunsUnseenSQL reports whether the code executes a text that neither its source nor its caller shows.
+func (c SessionChanges) RunsUnseenSQL() bool { return c.RunsGivenSQL && !c.hasSQL }
 
-// Any reports whether the code may change a setting.
-func (c SettingChanges) Any() bool { return len(c.Names) > 0 || c.Unnamed() }
+// Unnamed reports whether the code may change a custom setting that is not among Names.
+func (c SessionChanges) Unnamed() bool { return c.Computed || c.RunsUnseenSQL() }
+
+// Settings reports whether the code may change a setting.
+func (c SessionChanges) Settings() bool { return len(c.Names) > 0 || c.Unnamed() }
+
+// Any reports whether the code may change a setting or other state.
+func (c SessionChanges) Any() bool { return c.Settings() || c.State != 0 }
 
 // With returns the union.
-func (c SettingChanges) With(d SettingChanges) SettingChanges {
+func (c SessionChanges) With(d SessionChanges) SessionChanges {
 	for _, name := range d.Names {
 		c.add(name)
 	}
+	c.State |= d.State
 	c.Computed = c.Computed || d.Computed
 	c.RunsGivenSQL = c.RunsGivenSQL || d.RunsGivenSQL
 	c.hasSQL = c.hasSQL || d.hasSQL
@@ -47,7 +57,7 @@ func (c SettingChanges) With(d SettingChanges) SettingChanges {
 }
 
 // add takes a setting, or "" for one whose name is computed.
-func (c *SettingChanges) add(name string) {
+func (c *SessionChanges) add(name string) {
 	if name == "" {
 		c.Computed = true
 	} else if slices.Contains(modeSettings, name) {
@@ -77,7 +87,7 @@ func (s *Schema) Settings() []string { return s.settings }
 
 // settingReader goes by tokens, since dynamic SQL comes in pieces that do not parse.
 type settingReader struct {
-	lasting, local SettingChanges
+	lasting, local SessionChanges
 	listsSettings  bool // the code names pg_settings
 	buildsUpdate   bool // a string has UPDATE, so that another which begins with SET may be its clause
 }
@@ -125,6 +135,7 @@ func readSettings(code string, parameters []string, runsStrings bool) settingRea
 func (r *settingReader) read(all tokens, depth int) {
 	for i, t := range all {
 		begins := i == 0 || all.is(i-1, ";", "begin", "then", "else", "loop")
+		r.lasting.State |= all.stateAt(i, begins)
 		switch text, isString := stringOf(t); {
 		case isString && depth > 0 && strings.ContainsAny(text, " \t\n("): // a single word is data
 			r.read(tokensOf(text), depth-1)

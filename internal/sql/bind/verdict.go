@@ -50,6 +50,7 @@ const (
 	HomeLargeObjects      = "large objects are on the home shard"
 	HomeTemporaryObjects  = "temporary objects are on the home shard"
 	HomeMaterializedViews = "materialized views are on the home shard"
+	HomeSizes             = "sizes are those of the home shard"
 )
 
 // ReservedSetting returns the refusal of a setting, named in lower case, if it is one of ringside's own.

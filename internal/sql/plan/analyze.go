@@ -24,6 +24,7 @@ func Analyze(text *syntax.Scanned) *Statement {
 	a.repeats = repeats
 	a.statement(tree)
 	a.noteComputedSetting()
+	a.noteSizes(tree)
 	a.Reset = resetOf(tree)
 	if query := tree.GetSelectStmt(); query != nil {
 		a.noteSetConfig(query)
@@ -45,9 +46,8 @@ type analyzer struct {
 }
 
 const (
-	cursorWithHold = 0x20 // in DeclareCursorStmt.Options
-	shareLock      = 5    // LockStmt.Mode
-	wholeLock      = 8    // likewise: ACCESS EXCLUSIVE
+	shareLock = 5 // LockStmt.Mode
+	wholeLock = 8 // likewise: ACCESS EXCLUSIVE
 )
 
 func (a *analyzer) statement(tree *ast.Node) {
@@ -91,7 +91,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		a.query(n.DeclareCursorStmt.Query)
 		a.Name = n.DeclareCursorStmt.Portalname
 		a.Effects |= bind.DeclaresCursor
-		if n.DeclareCursorStmt.Options&cursorWithHold != 0 {
+		if n.DeclareCursorStmt.Options&bind.CursorWithHold != 0 {
 			a.Effects |= bind.SessionState
 		}
 	case *ast.Node_FetchStmt:
@@ -124,7 +124,7 @@ func (a *analyzer) statement(tree *ast.Node) {
 		}
 	case *ast.Node_RefreshMatViewStmt:
 		a.collect(tree, nil)
-		a.Effects, a.refreshes, a.home = bind.Writes, true, bind.HomeMaterializedViews
+		a.Effects, a.names.Refreshes, a.home = bind.Writes, true, bind.HomeMaterializedViews
 	case *ast.Node_LockStmt:
 		a.collect(tree, nil)
 		a.Effects, a.unconfined, a.method = bind.Locks, lockedTable, Lock

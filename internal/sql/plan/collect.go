@@ -28,6 +28,8 @@ func (a *analyzer) collect(tree syntax.Message, o *bind.Outliner) {
 			a.call(name, n.Args)
 			a.usesOIDs = a.usesOIDs || strings.HasPrefix(name.Name, "to_reg") || name.Name == "format_type" ||
 				name.Name == "pg_typeof"
+		case *ast.A_Indirection:
+			a.noteSizeField(n)
 		case *ast.TypeName:
 			a.usesOIDs = a.usesOIDs || strings.HasPrefix(bind.QualifiedName(n.Names).Name, "reg")
 		case *ast.ParamRef:

@@ -83,8 +83,8 @@ var enablingCommands = []ast.AlterTableType{
 // noCatalog is a schema that knows no name.
 var noCatalog = bind.NewSchema(pgcatalog.Snapshot{}, nil)
 
-// Doubt corrects r, as Route has filled it, for a schema that may be wrong about the statement's names. It keeps the
-// settings that their code changes, since DDL which adds to those has the schema replaced at once.
+// Doubt corrects r, as Route has filled it, for a schema that may be wrong about the statement's names. It keeps what
+// their code does to the session, since DDL which adds to that has the schema replaced at once.
 func (s *Statement) Doubt(path []string, r *Route) {
 	assumed := reachOf(s, noCatalog, path)
 	assumed.Sets, assumed.Missing = r.Sets, r.Missing

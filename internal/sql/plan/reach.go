@@ -32,8 +32,8 @@ type Reach struct {
 	Plain *bind.PlainWrite
 	// Draws are the sequences that it may use besides those of its own calls of nextval and setval. nil: none.
 	Draws *bind.Draws
-	// Sets and Missing are the results of Statement.SettingChanges.
-	Sets    bind.SettingChanges
+	// Sets and Missing are the results of Statement.SessionChanges.
+	Sets    bind.SessionChanges
 	Missing []string
 }
 
@@ -46,7 +46,7 @@ func reachOf(s *Statement, schema *bind.Schema, path []string) Reach {
 		Tables: qualified(s.names.Relations, schema, path), Written: qualified(s.names.Written, schema, path),
 	}
 	r.Draws = drawsOf(s, schema, path)
-	r.Sets, r.Missing = s.SettingChanges(schema)
+	r.Sets, r.Missing = s.SessionChanges(schema)
 	r.CallsUsers = s.Effects.Has(bind.Executes) || s.Kind == Query && s.names.Body != ""
 	triggered := slices.ContainsFunc(s.names.Written, func(name bind.Name) bool { return schema.RunsTriggers(path, name) })
 	if s.fromCalls != 0 {

@@ -129,7 +129,7 @@ func (p *planner) relation(s *Statement, name bind.Name) *bind.Table {
 		return r.Table
 	case r.Placement == bind.PlacedDependent:
 		p.refuse(throughRelation, r.Table, name.String())
-	case r.Kind == "m" && r.Table != nil && s.refreshes:
+	case r.Kind == "m" && r.Table != nil && s.names.Refreshes:
 		p.refuse(refreshed, r.Table, name.String())
 	case r.Placement == bind.PlacedReference:
 		p.copied = cmp.Or(p.copied, name.String())

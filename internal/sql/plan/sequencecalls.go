@@ -35,7 +35,7 @@ var unknownCode = &bind.Draws{Any: true, ByCode: true, Reads: true}
 // DrawsUnseen reports whether the statement evaluates expressions that it need not show: those of a cursor, of a
 // materialized view, or of the columns that DDL fills. DDL that needs to be outside a transaction fills none.
 func (s *Statement) DrawsUnseen() bool {
-	return s.Kind == DDL && !s.Effects.Has(bind.NoTransaction) || s.refreshes || s.Effects.Has(bind.UsesCursor)
+	return s.Kind == DDL && !s.Effects.Has(bind.NoTransaction) || s.names.Refreshes || s.Effects.Has(bind.UsesCursor)
 }
 
 // drawsOf leaves out the statement's own calls of nextval and setval.

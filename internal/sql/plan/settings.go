@@ -7,9 +7,9 @@ import (
 	"ringside/internal/sql/syntax"
 )
 
-// SettingChanges returns what the code that the statement runs may do to the session's settings, whatever its values,
+// SessionChanges returns what the code that the statement runs may do to the session, whatever its values,
 // and the names in it that the schema lacks.
-func (s *Statement) SettingChanges(schema *bind.Schema) (changes bind.SettingChanges, missing []string) {
+func (s *Statement) SessionChanges(schema *bind.Schema) (changes bind.SessionChanges, missing []string) {
 	defines := s.Effects.Has(bind.Alters) && !s.Effects.Has(bind.Writes)
 	switch {
 	case defines || s.Effects.Has(bind.Prepares):
@@ -19,20 +19,21 @@ func (s *Statement) SettingChanges(schema *bind.Schema) (changes bind.SettingCha
 		for _, name := range s.names.Relations {
 			truncated.Changes = append(truncated.Changes, bind.Change{Relation: name})
 		}
-		return schema.SettingChangesOf(&truncated)
+		return schema.SessionChangesOf(&truncated)
 	}
-	changes, missing = schema.SettingChangesOf(&s.names)
+	changes, missing = schema.SessionChangesOf(&s.names)
 	changes.Computed = changes.Computed || s.computesSetting
 	if s.IsBlock() { // for what its dynamic SQL calls
-		changes = changes.With(bind.SettingChanges{Names: schema.SettingChangesIn(s.names.Body).Names})
+		called := schema.SessionChangesIn(s.names.Body)
+		changes = changes.With(bind.SessionChanges{State: called.State, Names: called.Names})
 	}
 	return changes, missing
 }
 
 // AddVariant adds to r what the statement's code may leave in its session on a shard that has another schema.
 func (s *Statement) AddVariant(variant *bind.Schema, path []string, text *syntax.Scanned, r *Route) {
-	sets, _ := s.SettingChanges(variant)
-	variant.AddIndirectSettingChanges(&sets, text.Shape)
+	sets, _ := s.SessionChanges(variant)
+	variant.AddIndirectSessionChanges(&sets, text.Shape)
 	r.Sets = r.Sets.With(sets)
 	leavesState := func(f bind.Name) bool { return variant.CallHarm(path, f)&bind.MayLeaveState != 0 }
 	if slices.ContainsFunc(s.names.Functions, leavesState) {
@@ -51,19 +52,19 @@ func (a *analyzer) noteComputedSetting() {
 
 // addGivenSettings adds to r.Sets what only the text and the parameters of a query show.
 func (r *Route) addGivenSettings(schema *bind.Schema, text *syntax.Scanned, params *bind.Params) {
-	schema.AddIndirectSettingChanges(&r.Sets, text.Shape)
+	schema.AddIndirectSessionChanges(&r.Sets, text.Shape)
 	if !r.Sets.RunsGivenSQL {
 		return
 	}
 	for i, literal := range text.Literals {
 		if literal.Kind >= syntax.StringLiteral {
 			value, _ := syntax.AppendString(nil, text.LiteralText(int32(i)), literal.Kind)
-			r.Sets = r.Sets.With(schema.SettingChangesBy(value))
+			r.Sets = r.Sets.With(schema.SessionChangesBy(value))
 		}
 	}
 	if params != nil {
 		for _, value := range params.Values {
-			r.Sets = r.Sets.With(schema.SettingChangesBy(value))
+			r.Sets = r.Sets.With(schema.SessionChangesBy(value))
 		}
 	}
 }

@@ -87,13 +87,13 @@ type Statement struct {
 	rowCalls     []bind.Name  // in the only row of an INSERT's VALUES, which they may turn into several
 	created      bind.Name    // the relation that DDL creates, which is among relations too
 	dependencies dependencies
-	outline      *bind.Outline  // nil if no key can confine the statement
-	unconfined   bind.Verdict   // why none can, with %s for the table
-	home         string         // what needs the home shard, whatever the names stand for
-	temporary    string         // the name of the temporary relation that it creates
-	usesOIDs     bool           // it casts to a type such as regclass, or calls a function that takes or gives one
-	explains     bool           // EXPLAIN without ROUTE
-	refreshes    bool           // REFRESH MATERIALIZED VIEW
+	outline      *bind.Outline // nil if no key can confine the statement
+	unconfined   bind.Verdict  // why none can, with %s for the table
+	home         string        // what needs the home shard, whatever the names stand for
+	temporary    string        // the name of the temporary relation that it creates
+	usesOIDs     bool          // it casts to a type such as regclass, or calls a function that takes or gives one
+	explains     bool          // EXPLAIN without ROUTE
+	sizes        sizeCalls
 	settings     []string       // those that it changes, as far as no operand names them
 	settingNames []bind.Operand // the first arguments of set_config
 	signals      bool           // it names a function that signals a server process
@@ -149,5 +149,5 @@ func (s *Statement) IsBlock() bool { return s.unconfined == inBlock }
 
 // ChangesCatalogs reports whether a statement of the kind Query may itself write the system catalogs.
 func (s *Statement) ChangesCatalogs() bool {
-	return s.Effects.Has(bind.Alters|bind.SessionState|bind.Executes) || s.created.Name != "" || s.refreshes
+	return s.Effects.Has(bind.Alters|bind.SessionState|bind.Executes) || s.created.Name != "" || s.names.Refreshes
 }

@@ -203,6 +203,28 @@ begin
 	end if;
 end $$;
 
+-- new_table_locks() lists the table locks among shared_locks that the statement has taken, as "table in mode".
+create or replace function ringside.new_table_locks() returns text[]
+language sql volatile set search_path = pg_catalog, pg_temp as $$
+	select array(select concat(l.tbl, ' in ', ltrim(l.version, '0123456789')) from ringside.shared_locks() l
+		where not l.of_rows
+			and l.version <> all (coalesce(nullif(current_setting('ringside.locks', true), ''), '{}')::text[]))
+$$;
+
+-- require_locks(wanted) raises 0A000 unless the transaction has what new_table_locks has listed on the home shard.
+create or replace function ringside.require_locks(wanted text[]) returns void
+language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
+declare
+	lacking text := (select w from unnest(wanted) w
+		except select concat(l.tbl, ' in ', ltrim(l.version, '0123456789')) from ringside.shared_locks() l limit 1);
+begin
+	if lacking is not null then
+		raise feature_not_supported using
+			message = format('the statement needs several shards: its code has locked %s on one shard only', lacking),
+			hint = 'Take the lock by a LOCK statement of its own, before the code.';
+	end if;
+end $$;
+
 -- resume_definition() is begin_definition() after the DDL of a marked statement.
 create or replace function ringside.resume_definition() returns bytea
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
@@ -252,4 +274,5 @@ grant execute on function ringside.table_use(oid[]), ringside.row_changes(), rin
 	ringside.catalog_changes(boolean), ringside.shared_tables(), ringside.definition_stamps(),
 	ringside.mark(oid[], boolean), ringside.refuse_use(regclass, boolean), ringside.judge_use(oid[], boolean),
 	ringside.judge_definitions(oid[]), ringside.resume_definition(), ringside.judge_sequences(),
-	ringside.shared_locks(), ringside.mark_locks(), ringside.judge_locks(boolean, boolean) to public;
+	ringside.shared_locks(), ringside.mark_locks(), ringside.judge_locks(boolean, boolean),
+	ringside.new_table_locks(), ringside.require_locks(text[]) to public;

@@ -51,7 +51,7 @@ type Audit struct {
 	// does not have in full, and so may fail for the lack of other shards' rows.
 	mayMisread bool
 	// showsDDL is true if the text of a function or DO block that the statement runs may contain DDL. The statement's
-	// table locks, and its scans before a failure, may then be those of the DDL, and so prove no forbidden use.
+	// scans before a failure may then be those of the DDL, and so prove no forbidden use.
 	showsDDL bool
 	// locks fails the statement if its functions have locked a sharded table, or rows of a reference table, on one
 	// shard only, which would not block the other shards' writers. It is nil if the statement needs no such check.
@@ -103,7 +103,7 @@ func NewAudit(st *exec.Statement, code *bind.CodeRun, method plan.Method, verdic
 	watches := verdict.Audit == exec.AuditSharded || verdict.Audit == exec.AuditHome
 	a.mayMisread = watches && (!code.Empty() || st.Plan.IsBlock() || st.Plan.Effects.Has(bind.Executes))
 	a.showsDDL = code.Defines || (st.Plan.IsBlock() && bind.MayDefine(string(st.SQL)))
-	a.locks = newLockAudit(verdict.Locks, a.showsDDL)
+	a.locks = newLockAudit(verdict.Locks)
 	a.hidden = !st.Plan.ChangesCatalogs()
 	a.catches = code.Catches || (st.Plan.IsBlock() && bind.CatchesViolations(string(st.SQL)))
 	return &a
@@ -178,6 +178,8 @@ type Finding struct {
 
 	// statementChanges says whether the statement has changed definitions or rows on its shard.
 	statementChanges
+	// locks are the table locks that the statement has taken, and that the other shards must take too.
+	locks tableLocks
 	// audit is the check of the statement's effects that has produced the finding. It holds a copy of the statement for
 	// the other shards.
 	audit *Audit
@@ -202,11 +204,15 @@ func (as *Audits) End(s *backend.Backend, st *exec.Statement) (Finding, error) {
 	as.last = nil
 	as.endRun()
 	held := s.HoldCompletion()
-	a.locks.judge(s)
 	if a.defines {
-		did, err := a.judgeDefinitions(s)
-		return Finding{Held: held, statementChanges: did, audit: a, session: s, plan: st.Plan}, err
+		found := Finding{Held: held, locks: a.locks.judgeRows(s), audit: a, session: s, plan: st.Plan}
+		var err error
+		if found.statementChanges, err = a.judgeDefinitions(s); err == nil && !found.Defined() {
+			err = found.locks.refuse()
+		}
+		return found, err
 	}
+	a.locks.judge(s)
 	use := backend.Discard
 	if held {
 		use = backend.Confirm
@@ -255,27 +261,28 @@ func (c *Change) DefineAudited(f Finding, t *topology.Topology) (*Definition, er
 		return nil, sqlerr.Refuse(sqlerr.NotSupported, "Send it without a shard key, or name the shard.",
 			"the statement has run DDL on shard %s, which would leave the shards different", f.session.Shard())
 	case f.wrote && (!f.shared || t.HomeOwnsAll()): // The other shards may do without a home table.
-		return nil, nil
+		return nil, f.locks.refuse()
 	case f.wrote:
 		return nil, errDefinesAndWrites
 	}
 	return &Definition{
-		Statement: &exec.Statement{Statement: *f.audit.request.Statement, Plan: f.plan}, Required: f.shared,
-		change: c, home: f.session, send: f.audit.runOnOtherShard, begin: resumeDefinitionStatement,
-		remoteEffects: bind.Alters, mayFillSharded: f.shared,
+		Statement: &exec.Statement{Statement: *f.audit.request.Statement, Plan: f.plan},
+		Required:  f.shared || f.locks.exist(), change: c, home: f.session, send: f.runOnOtherShard,
+		begin: resumeDefinitionStatement, remoteEffects: bind.Alters, mayFillSharded: f.shared,
 	}, nil
 }
 
 // runOnOtherShard repeats in s, a session on another shard, the statement whose functions have run DDL on the home
-// shard. It fails if the statement changes rows there.
-func (a *Audit) runOnOtherShard(s *backend.Backend) error {
+// shard. It fails if the statement changes rows there, or does not take the table locks that it has taken at home.
+func (f Finding) runOnOtherShard(s *backend.Backend) error {
 	again := Audit{tables: noTables, defines: true}
 	again.mark(s)
-	cursor, err := s.Send(a.request)
+	cursor, err := s.Send(f.audit.request)
 	if err != nil {
 		return err
 	}
 	cursor.Ignore()
+	f.locks.require(s)
 	did, err := again.judgeDefinitions(s)
 	if err == nil && did.wrote {
 		return errDefinesAndWrites

@@ -347,13 +347,13 @@ func vacated(t *topology.Topology, before, after *bind.Schema) map[string]uint32
 
 // publish makes the other sidecars reload their schemas and let the statements run that the migration has blocked, and
 // waits for them. Without a fence it tells them nothing unless the schema has changed, and there are several shards or
-// some code changes settings. It also warns the client of each new row security policy for which statements may be
+// some code changes its session. It also warns the client of each new row security policy for which statements may be
 // refused. Call it after this sidecar has reloaded its own schema.
 func (c *Change) publish(env Env) {
 	t := env.Topology.Current()
 	before := env.Schema
 	after := env.Schemas.Current(t)
-	concernsOthers := len(t.Shards) > 1 || (after != nil && after.AllSettingChanges().Any())
+	concernsOthers := len(t.Shards) > 1 || (after != nil && after.AllSessionChanges().Any())
 	changed := c.mayReroute && after != before && concernsOthers
 	if changed && len(t.Shards) > 1 && before != nil && after != nil {
 		for _, p := range after.Policies() {

@@ -28,8 +28,7 @@ func (r *Router) validateUserCode(
 	t := r.c.m.topology()
 	own := exec.OverrideOf(st.Scanned.Hint)
 	standing := tx.standingOverride()
-	namesShard := own.Shard != "" || (own.Key == nil && standing.Shard != "")
-	if len(t.Shards) == 1 || namesShard || st.Is(plan.DDL) || route.Effects.Has(bind.NoTransaction) {
+	if len(t.Shards) == 1 || tx.namesShard(st) || st.Is(plan.DDL) || route.Effects.Has(bind.NoTransaction) {
 		return p, nil, nil
 	}
 	fetches := tx.audits.MayHaveCursors() && st.Plan.Effects == bind.UsesCursor && r.c.cursors[st.Plan.Name] == ""
@@ -46,6 +45,10 @@ func (r *Router) validateUserCode(
 	mayRunArguments := route.Code.CallsDynamic || (route.Code.Dynamic && len(route.Written) == 0)
 	if mayRunArguments && !st.Plan.IsBlock() {
 		route.Code.MayLock |= bind.LocksInStrings(st.SQL) | bind.LocksIn(arguments)
+	}
+	// The SQL that the code is given is neither a literal nor a parameter, so it may come from a table.
+	if route.Code.Dynamic && route.Sets.RunsUnseenSQL() {
+		route.Code.MayLock = bind.AnyHiddenLock
 	}
 	route.Effects |= route.Code.Effects
 	at := exec.CodeSite{
@@ -68,6 +71,12 @@ func (r *Router) validateUserCode(
 	}
 	schema := cmp.Or(tx.ddl.OwnSchema(), tx.m.Schemas.Current(tx.m.topology()), tx.schema)
 	return p, ddl.NewAudit(st, &route.Code, p.Method, verdict, schema), nil
+}
+
+// namesShard reports whether the client has named the shard of st: in st, in the transaction's BEGIN, or at its login.
+func (tx *Transaction) namesShard(st *exec.Statement) bool {
+	own := st.Scanned.Hint
+	return len(own.Shard) > 0 || own.Key == nil && tx.standingOverride().Shard != ""
 }
 
 // endAudit ends the audit of st, the queries that ask s what the statement's functions, triggers or DO block have done.

@@ -46,7 +46,7 @@ func (tx *Transaction) onlyCalls() bool {
 // that the client keeps, where a name in a function's source may be that of a temporary relation.
 func (tx *Transaction) trustsCalls(s *Session) bool {
 	return tx.effects.Has(bind.Opaque) && !tx.calls.mayLeaveState && len(tx.others) == 0 && !s.kept &&
-		!tx.effects.Has(bind.Alters|bind.SessionState)
+		!tx.effects.Has(bind.Alters|bind.SessionState|bind.HiddenState)
 }
 
 // confirmCalls reports whether the functions on the shard of s are still defined as when the sidecar judged that the

@@ -122,7 +122,7 @@ type Client struct {
 	preparedOnAll bool
 	// sessionCode has the settings that the client's PREPARE statements and temporary objects may change when they run.
 	// The sidecar's copy of the system catalogs lacks that code.
-	sessionCode bind.SettingChanges
+	sessionCode bind.SessionChanges
 	// dump recognizes from the client's SET statements that it is restoring a dump.
 	dump dumpHeader
 	// lastShard is the shard of the client's last statement that was routed to one shard by its shard keys, or that
@@ -242,7 +242,7 @@ func (c *Client) forgetSessionState() {
 	c.cursors = nil
 	c.hasPreparedInSQL = false
 	c.preparedOnAll = false
-	c.sessionCode = bind.SettingChanges{}
+	c.sessionCode = bind.SessionChanges{}
 }
 
 // reloadSchema waits while the sidecar reads the schema from the system catalogs again. If the client's transaction has

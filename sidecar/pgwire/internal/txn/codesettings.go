@@ -12,15 +12,17 @@ import (
 	"ringside/sidecar/pgwire/internal/ddl"
 )
 
-// This file tracks the settings that functions, triggers and views change. The schema tells their names, and the
-// sidecar reads their values from the session after the transaction. If code computes a setting's name, the sidecar
-// cannot read it, so the client keeps the session until RESET ALL or DISCARD ALL.
+// This file tracks what functions, triggers and views do to a session. The schema tells the names of the settings that
+// they change, and whether they may leave other state, such as a lock. The sidecar reads both from the session after
+// the transaction. If code computes a setting's name, the sidecar cannot read it, so the client keeps the session until
+// RESET ALL or DISCARD ALL.
 
-// noteCodeSettings adds to the route of st, which s is about to run, the settings that its functions, triggers and
-// views may change. If there are any, the transaction can no longer be restarted on another shard. It also records the
-// names in st that the sidecar's copy of the system catalogs lacks, so that the copy is reloaded after the commit. If
-// st is a PREPARE or defines a temporary object, the settings that its code may change go to Client.sessionCode.
-func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
+// noteSessionChanges adds to the route of st, which s is about to run, the settings and the other state that its
+// functions, triggers and views may change. If there are any, the transaction can no longer be restarted on another
+// shard. It also records the names in st that the sidecar's copy of the system catalogs lacks, so that the copy is
+// reloaded after the commit. If st is a PREPARE or defines a temporary object, what its code may change goes to
+// Client.sessionCode.
+func (r *Router) noteSessionChanges(s *Session, st *exec.Statement) {
 	c := r.c
 	tx := c.tx
 	route := &r.route
@@ -28,9 +30,12 @@ func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	effects := st.Plan.Effects
 	switch definesTemporary := effects.Has(bind.SessionState) && effects.Has(bind.Alters); {
 	case effects.Has(bind.Prepares), definesTemporary && !st.Plan.IsBlock():
-		c.sessionCode = c.sessionCode.With(tx.schema.SettingChangesIn(string(st.SQL)))
+		c.sessionCode = c.sessionCode.With(tx.schema.SessionChangesIn(string(st.SQL)))
 	case effects.Has(bind.Executes) || len(route.Missing) > 0:
 		sets = sets.With(c.sessionCode)
+	}
+	if effects.Has(bind.Alters) {
+		sets.State |= tx.schema.SessionChangesOnDDL().State
 	}
 	for _, name := range route.Missing {
 		explained := s.HasTemporary(name) || c.m.code.absent[name] || r.isNewTable(name)
@@ -44,13 +49,16 @@ func (r *Router) noteCodeSettings(s *Session, st *exec.Statement) {
 	if !sets.Any() {
 		return
 	}
+	tx.pinned = true
+	if route.Effects |= sets.State.Effects(); !sets.Settings() {
+		return
+	}
 	route.Effects |= bind.ChangesSettings
 	route.Settings = append(route.Settings, sets.Names...)
 	if sets.Computed {
 		route.Effects |= bind.UnnamedSettings
 	}
 	s.setsUnnamed = s.setsUnnamed || sets.Unnamed()
-	tx.pinned = true
 }
 
 // functionStampStatement returns a shard's function stamp, a value that changes when its functions do.
@@ -111,10 +119,10 @@ func (v *codeVersions) refresh(tx *Transaction, s *Session) bool {
 	return true
 }
 
-// reviewCode finds the settings that functions or triggers may have changed in s although the sidecar's copy of the
-// system catalogs did not say so, and has them read from the session. If their names cannot be known, it marks s so
-// that the client keeps it. Call it after the commit. It reloads an outdated copy, and examines the statements again by
-// the new one. Without that:
+// reviewCode finds the settings and the other state that functions or triggers may have changed in s although the
+// sidecar's copy of the system catalogs did not say so, and has them read from the session. If the names of the
+// settings cannot be known, it marks s so that the client keeps it. Call it after the commit. It reloads an outdated
+// copy, and examines the statements again by the new one. Without that:
 //
 //  1. A migration that passes no sidecar creates or replaces set_tenant.
 //  2. A client calls it. The schema knows of no setting there, so the sidecar does not read app.tenant.
@@ -134,22 +142,23 @@ func (tx *Transaction) reviewCode(s *Session) {
 	// tx.routed may lack what was run: EXECUTE runs a statement of an earlier transaction, and a FunctionCall has no
 	// text.
 	unlisted := overflowed || tx.effects.Has(bind.Executes) || tx.lastPlan == functionCall.Plan
-	var sets bind.SettingChanges
+	var sets bind.SessionChanges
 	if unlisted {
-		sets.Names = schema.AllSettingChanges().Names
+		all := schema.AllSessionChanges()
+		sets = bind.SessionChanges{State: all.State, Names: all.Names}
 	}
 	if tx.effects.Has(bind.Alters) {
-		sets = sets.With(schema.SettingChangesOnDDL())
+		sets = sets.With(schema.SessionChangesOnDDL())
 	} else if tx.effects.Has(bind.Opaque) {
 		// A function may have run DDL. Only the named settings count, since that is too little reason to make each
 		// caller keep its session.
-		sets = sets.With(bind.SettingChanges{Names: schema.SettingChangesOnDDL().Names})
+		sets = sets.With(bind.SessionChanges{Names: schema.SessionChangesOnDDL().Names})
 	}
 	if schema != tx.schema || hadMissing {
 		for _, st := range tx.routed.Statements() {
-			was, _ := st.SettingChanges(tx.schema)
-			is, missing := st.SettingChanges(schema)
-			// noteCodeSettings has already handled what the old schema knew.
+			was, _ := st.SessionChanges(tx.schema)
+			is, missing := st.SessionChanges(schema)
+			// noteSessionChanges has already handled what the old schema knew.
 			is.RunsGivenSQL = is.RunsGivenSQL && !was.RunsGivenSQL
 			is.Computed = is.Computed && !was.Computed
 			sets = sets.With(is)
@@ -160,7 +169,10 @@ func (tx *Transaction) reviewCode(s *Session) {
 			}
 		}
 	}
-	if !sets.Any() {
+	if sets.State != 0 {
+		tx.effects |= bind.HiddenState
+	}
+	if !sets.Settings() {
 		return
 	}
 	asked := len(tx.settings.custom)

@@ -31,7 +31,7 @@ func (tx *Transaction) runDDL(st *exec.Statement) error {
 		return err
 	}
 	d := tx.ddl.Define(home.Backend, st)
-	mayHaveTemporary := home.kept || tx.effects.Has(bind.SessionState|bind.Opaque)
+	mayHaveTemporary := home.kept || tx.effects.Has(mayChangeState)
 	if p.Every && mayHaveTemporary {
 		temporary, err := d.NamesTemporary()
 		if err != nil {

@@ -119,7 +119,7 @@ func (pre *preamble) completeRoute() error {
 	}
 	// A shard's own version of a function may change further settings, so the settings are collected last.
 	r.applyVariants(s, st, pre.placement)
-	r.noteCodeSettings(s, st)
+	r.noteSessionChanges(s, st)
 	return nil
 }
 

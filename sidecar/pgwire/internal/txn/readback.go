@@ -53,12 +53,16 @@ func standsAlone(name string) bool {
 
 // mayLeaveState reports whether the transaction may have changed state in s that cannot move to another session, such
 // as temporary tables or advisory locks. The sidecar must then query that state before s can go back to the pool.
-func (tx *Transaction) mayLeaveState(s *Session) bool { return needsInspection(s, tx.effects) }
+// It also asks after code that the schema lacks. No later schema can clear such code if the transaction has rolled its
+// definition back, and a session lock outlasts that.
+func (tx *Transaction) mayLeaveState(s *Session) bool {
+	return needsInspection(s, tx.effects) || tx.settings.ranNewCode || len(tx.settings.missing) > 0
+}
 
 // needsInspection reports whether statements with these effects may have changed the state that ties a client to s, or
 // may have released the advisory lock by which s counts against the limit of connections.
 func needsInspection(s *Session, effects bind.Effects) bool {
-	return effects.Has(bind.Opaque|bind.SessionState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
+	return effects.Has(mayChangeState|bind.Unlocks) || s.kept && effects.Has(bind.Alters)
 }
 
 // effectsToReadBack returns what the transaction may have done, as far as that decides which queries s gets afterwards

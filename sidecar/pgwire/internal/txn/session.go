@@ -266,7 +266,7 @@ func (l *listener) Receive(m wire.Message) {
 		l.relay(m)
 	case c == nil: // No client has the session, as while its sequence values are being read.
 	case m.Kind() == wire.Notification:
-		if l.kept || c.tx != nil && c.tx.effects.Has(bind.SessionState|bind.Opaque) {
+		if l.kept || c.tx != nil && c.tx.effects.Has(mayChangeState) {
 			c.listening.Receive(l.Backend, m)
 		}
 	case m.Kind() == wire.Notice && l.hidesNotice(m):

@@ -20,6 +20,10 @@ import (
 // maySet are the effects that may change a session's settings, so that the sidecar reads those after the transaction.
 const maySet = bind.ChangesSettings | bind.Opaque
 
+// mayChangeState are the effects that may change other state of a session, such as its locks, channels and temporary
+// tables.
+const mayChangeState = bind.SessionState | bind.HiddenState | bind.Opaque
+
 // A session's connection slot is an advisory lock, which pg_advisory_unlock_all() would release. So before such a
 // statement the session takes the lock for the transaction too. Afterwards it takes the session lock again, together
 // with its mark, a second lock that identifies the session.
@@ -38,18 +42,19 @@ var (
 )
 
 // inspectStatement returns one row that describes what a client has left in the session. Its columns are: whether the
-// session has its connection slot; whether it has client state other than channels; the names of its temporary
-// relations; and the names of its channels. Zero bytes separate the names.
+// session has its connection slot; whether it has cursors, temporary objects or locks; the names of its temporary
+// relations; the names of its channels; and whether it has statements that PREPARE has made. Zero bytes separate the
+// names.
 var inspectStatement = wire.Own(fmt.Sprintf(`select %s,
 exists (select from pg_catalog.pg_cursors where is_holdable)
-or exists (select from pg_catalog.pg_prepared_statements where from_sql)
 or exists (`+pgcatalog.TemporaryObjectsSQL+`)
 or exists (select from pg_catalog.pg_locks where locktype = 'advisory' and pid = pg_catalog.pg_backend_pid()
 	and (classid, objid::pg_catalog.int8, objsubid) not in ((%d, $1, 2), (%d, $2, 2))),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c.relname::pg_catalog.text, 'UTF8'), pg_catalog.decode('00', 'hex'))
 	`+pgcatalog.TemporaryRelationsSQL+`),
 (select pg_catalog.string_agg(pg_catalog.convert_to(c, pg_catalog.pg_client_encoding()), pg_catalog.decode('00', 'hex'))
-	from pg_catalog.pg_listening_channels() c)`,
+	from pg_catalog.pg_listening_channels() c),
+exists (select from pg_catalog.pg_prepared_statements where from_sql)`,
 	retakeSlotSQL, pgpool.LockSlot, pgpool.LockOwner))
 
 // slot returns the number of the session's connection slot, encoded as an int4 parameter. The slot is the advisory lock
@@ -75,13 +80,25 @@ func (s *Session) inspect() {
 	case !wire.IsTrue(rows[0][0]):
 		s.End(errors.New("a function has released its slot of the budget"))
 	default:
-		otherState := wire.IsTrue(rows[0][1]) || s.hasUnnamed
+		prepared := wire.IsTrue(rows[0][4])
+		c.hasPreparedInSQL = c.hasPreparedInSQL || prepared
+		otherState := wire.IsTrue(rows[0][1]) || prepared || s.hasUnnamed
 		channels := splitNames(rows[0][3])
 		s.kept = otherState || len(channels) > 0
 		s.temporary = splitNames(rows[0][2])
 		if s.Shard() == c.m.topology().Home() {
 			c.listening.Learn(s.Backend, channels, otherState)
 		}
+	}
+}
+
+// keepOrDropState has the client keep the session if the ended transaction has left state there. The exception is a
+// session that has only repeated the home shard's DDL. What triggers have left there repeats what the client has on the
+// home shard, and none of its statements would release it, so it is removed at once.
+func (s *Session) keepOrDropState() {
+	repeats := !s.kept && !s.ran && !s.onHome() && s.effects.Has(bind.Alters)
+	if s.inspect(); s.kept && repeats && !s.hasUnnamed {
+		s.client.discardState(s)
 	}
 }
 

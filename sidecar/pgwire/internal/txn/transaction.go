@@ -302,7 +302,7 @@ func (tx *Transaction) giveBack(s *Session) {
 		s.settings = unknownSettings
 	}
 	if tx.mayLeaveState(s) && s.Lost() == nil {
-		s.inspect()
+		s.keepOrDropState()
 	}
 	if adopted := tx.c.handOverChannels(s); adopted {
 		return
