@@ -54,8 +54,10 @@ type link struct {
 	proxied  bool     // the process id that the connection was given is not the server's
 	shared   bool     // each transaction may run in another session of the server
 	settings settings // that the component has asked for
+	applied  settings // all that a session of its own was given
 
 	slot       int         // that the session holds; 0 if it has none
+	owner      int         // the key of its lock of class lockPoolOwner
 	translator *translator // of a shared connection in a pool
 	server     string      // the value of ServerSQL; empty until it is needed
 
@@ -132,5 +134,6 @@ func (h *handshake) finish(ctx context.Context, conn *pgconn.PgConn) error {
 	if h.options.UTF8 && conn.ParameterStatus("client_encoding") != "UTF8" { // a proxy has dropped the parameter
 		all["client_encoding"] = "UTF8"
 	}
+	l.applied = all
 	return conn.Exec(ctx, NoSlotYet+" "+readCommittedSQL+"; "+all.sql(false)).Close()
 }

@@ -199,6 +199,7 @@ func (p *Pool) trySlot(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	l, count := linkOf(conn.PgConn()), int32(p.slots.count())
 	err := conn.QueryRow(ctx, slotSQL, pgx.QueryExecModeExec, int32(LockSlot), count, int32(lockPoolOwner), p.owner).
 		Scan(&l.slot)
+	l.owner = p.owner
 	return l.slot != 0, err
 }
 

@@ -203,6 +203,7 @@ func (f *Fleet) Run(ctx context.Context) error {
 				if !watched[p] {
 					pollers.Go(func() { p.watch(ctx) })
 					pollers.Go(func() { p.recheckTables(ctx) })
+					pollers.Go(func() { p.keepVerdicts(ctx) })
 					for _, r := range p.replicas {
 						pollers.Go(func() { r.pool.watch(ctx) })
 					}

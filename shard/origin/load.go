@@ -155,6 +155,28 @@ func (p *pool) requireValueColumn(t *table, ks *keyspace.Keyspace, rows []Row) (
 	return lacking
 }
 
+// runLoad runs the statement of a load, and cleans the session if a view or a policy may have left state there.
+func (p *pool) runLoad(
+	ctx context.Context, conn *pgx.Conn, t *table, q query, keys []keyspace.Key, keyed bool,
+) (loaded, error) {
+	if p.loadLeavesState(t) {
+		if _, err := conn.Exec(ctx, beginSQL); err != nil { // so that a transaction pooler keeps the session
+			return loaded{}, err
+		}
+		defer rollbackAndClean(conn)
+	}
+	var got loaded
+	var batch pgx.Batch
+	left := p.queueWait(&batch, stripesOf(keys...))
+	batch.Queue(q.sql, q.args...).Query(func(result pgx.Rows) (err error) {
+		got, err = p.scanLoad(result, t, keys, keyed)
+		return err
+	})
+	err := conn.SendBatch(ctx, &batch).Close()
+	p.refusePrepared(got.rows, keys, *left)
+	return got, err
+}
+
 // queryApart sends the statement. A key that the database's encoding cannot hold, or a row that is not UTF-8, fails it
 // for all keys, which may be those of many clients. So it is then sent for each half of them, until that key is alone.
 func (p *pool) queryApart(
@@ -164,15 +186,8 @@ func (p *pool) queryApart(
 	if err != nil {
 		return loaded{}, err
 	}
-	var got loaded
-	var batch pgx.Batch
-	left := p.queueWait(&batch, stripesOf(keys...))
-	batch.Queue(sql, args...).Query(func(result pgx.Rows) (err error) {
-		got, err = p.scanLoad(result, t, keys, keyed)
-		return err
-	})
-	if err = conn.SendBatch(ctx, &batch).Close(); !isEncodingError(err) {
-		p.refusePrepared(got.rows, keys, *left)
+	got, err := p.runLoad(ctx, conn, t, query{sql, args}, keys, keyed)
+	if !isEncodingError(err) {
 		return got, err
 	}
 	if len(keys) == 1 {

@@ -65,6 +65,8 @@ type pool struct {
 	uniques uniqueState
 	copies  *sequenceCopies
 
+	verdicts stateVerdicts
+
 	batchers  batchers
 	rowQueues rowQueues
 	summary   summary
@@ -87,6 +89,7 @@ func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimin
 		poke: wait.NewTrigger(),
 		stop: make(chan struct{}),
 	}
+	p.verdicts.wanted = wait.NewTrigger()
 	p.tables.byName = map[string]*table{}
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
 	connection, err := p.configure(conf.DSN)

@@ -49,6 +49,14 @@ const writingTriggerSQL = `g.tgenabled <> 'D' and case
 	when ` + tokenTriggerSQL + ` then true
 	else not (g.tgname ^@ 'ringside_guard' or g.tgname ^@ 'ringside_report_') end`
 
+// callsOnSessionSQL is the condition that a default, a constraint or a policy of the relations own.ids calls set_config
+// or a function for advisory locks or sizes. pg_depend lacks built-in functions, whose OIDs PostgreSQL keeps fixed.
+const callsOnSessionSQL = `exists (select from (
+		select adbin::text from pg_catalog.pg_attrdef where adrelid = any (own.ids)
+		union all select conbin::text from pg_catalog.pg_constraint where conrelid = any (own.ids)
+		union all select pg_catalog.concat(polqual, polwithcheck) from pg_catalog.pg_policy where polrelid = any (own.ids)
+	) e(tree) where e.tree collate "C" ~ 'funcid (2078|288[0-9]|289[0-2]|3089|309[0-6]|2286|2325|2332|299[78]) ')`
+
 // reachSQL is the reach of the table $1 among the tables $2, as JSON. It locks none of them.
 var reachSQL = `with recursive tree (name, id) as (
 	select u.name, ` + shard.ResolveTableSQL("u.name") + `::oid from pg_catalog.unnest($2::text[] || $1::text) u(name)
@@ -58,7 +66,7 @@ var reachSQL = `with recursive tree (name, id) as (
 select pg_catalog.json_build_object(
 	'triggered', (select pg_catalog.bit_or(g.tgtype) from pg_catalog.pg_trigger g
 		where g.tgrelid = any (own.ids) and ` + writingTriggerSQL + `),
-	'volatile', called.volatile is true, 'runsCode', called.functions > 0
+	'volatile', called.volatile is true, 'runsCode', called.functions > 0 or ` + callsOnSessionSQL + `
 		or exists (select from pg_catalog.pg_attribute a where a.attrelid = any (own.ids) and a.atttypid >= 16384)
 		or exists (select from pg_catalog.pg_trigger g
 			where g.tgrelid = any (own.ids) and not ` + tokenTriggerSQL + ` and ` + writingTriggerSQL + `),

@@ -175,6 +175,9 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name)
 // The statements are one transaction, so that no pooler sends them to different servers, and one round trip. Under READ COMMITTED the snapshot of the rows is
 // younger than the look at the position; in one statement, or at a higher level, it would be older.
 func (r *replica) load(ctx context.Context, primary *pool, mark position, earlier int64, view shard.View, t *table, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, error) {
+	if primary.loadLeavesState(t) {
+		return nil, errUnusual
+	}
 	keyed := primary.keyed.Load()
 	sql, args, err := primary.loadStatement(t, ks, keys, keyed)
 	if err != nil {

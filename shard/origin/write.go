@@ -68,6 +68,7 @@ type write struct {
 	taken     []byte  // the answer to UniqueWatch.Take
 	awaited   bool    // await has read the answers
 	withholds bool    // they say that the shard's outbox has rows
+	unclean   bool    // its code may leave state in the session, which has not been cleaned yet
 
 	executed bool // the statement has succeeded, and COMMIT may have too: an error must not lead to a repetition
 	outcome  keyspace.Outcome
@@ -159,6 +160,7 @@ func (w *write) send() error {
 	}
 	lock.args[0] = milliseconds(w.timeLeft()) // only now, since preparing may have waited
 
+	w.unclean = w.pool.writeLeavesState(w.statement.table)
 	w.sent, w.pipeline = time.Now(), newPipeline(ctx, conn)
 	if w.report != nil {
 		conn.PgConn().CustomData()[reportKey] = w.report
@@ -183,8 +185,7 @@ func (w *write) send() error {
 //  3. The pooler passes the transaction on, and it commits.
 func (w *write) finish(how ending) error {
 	defer w.cleanUp()
-	conn := w.session.Conn()
-	if how == endCommit && !w.awaited && !pgpool.Shared(conn) {
+	if how == endCommit && !w.awaited && !w.unclean && !pgpool.Shared(w.session.Conn()) {
 		return w.commitAtOnce()
 	}
 	if err := w.await(); err != nil || how == endRollback {
@@ -193,8 +194,7 @@ func (w *write) finish(how ending) error {
 	if how == endCommitWithOutbox {
 		return w.commitWithOutbox()
 	}
-	failpoint.At(failpoint.Committing)
-	err := w.committed(conn.Exec(w.session.ctx, commitSQL))
+	err := w.commitAnswered()
 	if err == nil && !w.withholds {
 		w.pool.word.repeated(w.pool, w.view, w.sent)
 	}
@@ -254,14 +254,28 @@ func (w *write) commitWithOutbox() error {
 	case err != nil:
 		return err
 	}
+	return w.commitAnswered()
+}
+
+// commitAnswered commits a transaction whose answers have been read.
+func (w *write) commitAnswered() error {
 	failpoint.At(failpoint.Committing)
-	return w.committed(conn.Exec(ctx, commitSQL))
+	ctx, conn := w.session.ctx, w.session.Conn()
+	if !w.unclean {
+		return w.committed(conn.Exec(ctx, commitSQL))
+	}
+	w.unclean = false
+	return w.committed(pgpool.EndAndClean(ctx, conn, commitSQL))
 }
 
 // cleanUp reads the answers that are left, and rolls back if the transaction is still open.
 func (w *write) cleanUp() {
 	_ = w.pipeline.Close() // its error has been reported before, or is of no interest
 	delete(w.session.Conn().PgConn().CustomData(), reportKey)
+	if w.unclean {
+		w.unclean = false
+		rollbackAndClean(w.session.Conn())
+	}
 	rollback(w.session.Conn())
 }
 
@@ -381,6 +395,14 @@ func rollback(conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
 	defer cancel()
 	_, _ = conn.Exec(ctx, "rollback") // if it fails the connection is broken, and the shard rolls back by itself
+}
+
+// rollbackAndClean is rollback for a transaction whose code may have left state in the session, which outlasts a
+// rollback if it is a lock.
+func rollbackAndClean(conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
+	defer cancel()
+	_, _ = pgpool.EndAndClean(ctx, conn, "rollback") // if it fails the connection is closed, which has the same effect
 }
 
 // commitError tells apart a COMMIT that certainly failed from one whose outcome is not known. Certain are: it was never sent, or the
