@@ -2,7 +2,7 @@ package shard
 
 // ownRelations are the tables and views that ringside keeps in its schema, on a shard or in the catalog.
 const ownRelations = `'{balancer,catalog,cdc,change,decision,driver,fingerprint,forwarding,key_ownership,load,move,` +
-	`incarnation,restore_point,home_catalog,owner_moving,result_secret,held_view,unguarded_vnode,` +
+	`incarnation,restore_point,home_catalog,home_defaults,owner_moving,result_secret,held_view,unguarded_vnode,` +
 	`move_part,muted_trigger,outbox,override,owner,owner_changed,owner_digest,owner_summary,ownership,part,` +
 	`plain_vnode,reference_change,reference_copy,reference_version,schema_version,served_keyspace,sharded_table,` +
 	`key_stamp,rest,shard_column_number,table_change,view,watcher,` +
