@@ -121,6 +121,8 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 		return nil, err
 	}
 	originCfg.Keyspaces, originCfg.ShardKeys = cfg.Set(), rows.ShardKeys{Topologies: held}
+	originCfg.Home = rows.Layout{Topologies: held}.Home
+	originCfg.SQLUsers = operator.SQLLogins(loaded.current)
 	catalogs := schema.Shared{Watcher: &schema.Watcher{FollowsPolls: cfg.Postgres != nil}}
 	s.relay = s.wireRelay()
 	probation := &deployment.Probation{Config: loaded.current}

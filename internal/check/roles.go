@@ -1,7 +1,6 @@
 package check
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,9 @@ import (
 
 // RolesDiffer is the kind of the findings of RoleDifferences. They have no Table, and their Object is the role.
 const RolesDiffer Kind = "roles"
+
+// DefaultsDiffer is the kind of a finding that a shard's sessions cannot be given the home shard's defaults.
+const DefaultsDiffer Kind = "defaults"
 
 // RoleDifferences returns how the roles on another shard differ from those on the home shard, with the SQL by which a
 // superuser makes them equal. Run it in the order of the findings. It compares the users of the SQL port, the roles
@@ -37,7 +39,6 @@ func RoleDifferences(home, other pgcatalog.ServerRoles, users []string) []Findin
 	}
 	for _, r := range roles { // all of them exist by now
 		c.compareMemberships(r)
-		c.compareSettings(r)
 	}
 	return c.found
 }
@@ -227,54 +228,6 @@ func (c *roleComparison) revokeExcess(f *Finding, member pgcatalog.ServerRole, w
 		}
 		if g.Admin && !want.Admin {
 			f.sql("revoke admin option for %s cascade", grant)
-		}
-	}
-}
-
-// decidesAccess reports whether a setting can change what a statement reads or may do. Policies may read the
-// application's own settings. Others, such as work_mem, may be tuned for each server.
-func decidesAccess(s pgcatalog.RoleSetting) bool {
-	builtIn := []string{
-		"role", "session_authorization", "search_path", "row_security", "default_transaction_read_only",
-		"session_replication_role", "lo_compat_privileges",
-	}
-	return slices.Contains(builtIn, s.Name) || s.IsCustom() && !s.OfExtension
-}
-
-// effectiveSettings returns the settings that decide a role's access in the database, by name.
-func effectiveSettings(r pgcatalog.ServerRole) map[string]pgcatalog.RoleSetting {
-	effective := map[string]pgcatalog.RoleSetting{}
-	for _, s := range r.Settings {
-		if decidesAccess(s) && !effective[s.Name].InDatabase {
-			effective[s.Name] = s
-		}
-	}
-	return effective
-}
-
-func (c *roleComparison) compareSettings(r pgcatalog.ServerRole) {
-	twin := c.other.byName[r.Name]
-	wanted, present := effectiveSettings(r), effectiveSettings(twin)
-	either := maps.Clone(wanted)
-	maps.Copy(either, present)
-	for _, name := range slices.Sorted(maps.Keys(either)) {
-		want, has := wanted[name], present[name]
-		if want.Name == has.Name && want.Value == has.Value {
-			continue
-		}
-		f := c.add(r.Name, name == "role" || name == "session_authorization", "has another default of %s", name)
-		switch {
-		case want.Name == "":
-			for _, s := range twin.Settings {
-				if s.Name == name {
-					f.sql("%s", s.ResetSQL(r.Name, c.other.Database))
-				}
-			}
-		case want.IsCustom():
-			f.cure("give %s the value of %s that psql's \\drds shows on the home shard", f.Object, name)
-		default:
-			want.InDatabase = cmp.Or(want.InDatabase, has.InDatabase)
-			f.sql("%s", want.SetSQL(r.Name, c.other.Database))
 		}
 	}
 }

@@ -62,13 +62,3 @@ func TestRoleDifferencesBetweenUnlikeServers(t *testing.T) {
 		}
 	}
 }
-
-// Guards that the value of an application's setting, which may be a secret, is compared and never shown.
-func TestRoleDifferencesShowNoCustomSetting(t *testing.T) {
-	home, other := rolesOf(18), rolesOf(18)
-	home.Roles[0].Settings = []pgcatalog.RoleSetting{{Name: "app.key", Value: "sesame"}, {Name: "work_mem", Value: "1GB"}}
-	found := RoleDifferences(home, other, []string{"clerk"})
-	if text := fmt.Sprintf("%#v", found); len(found) != 1 || !strings.Contains(text, "app.key") || strings.Contains(text, "sesame") {
-		t.Errorf("got %s", text)
-	}
-}

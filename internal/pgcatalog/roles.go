@@ -51,7 +51,6 @@ type RoleGrant struct {
 type RoleSetting struct {
 	Name, Value string
 	InDatabase  bool // it applies only in this database, and there overrides the role's other default
-	OfExtension bool // a loaded module defines it
 }
 
 // Has reports whether the role has one of RoleAttributes.
@@ -136,11 +135,6 @@ func (s RoleSetting) SetSQL(role, database string) string {
 		Literal(s.Name), Literal(s.Value), set))
 }
 
-// ResetSQL returns the statement that undoes SetSQL.
-func (s RoleSetting) ResetSQL(role, database string) string {
-	return s.alter(role, database) + " reset " + Identifier(s.Name)
-}
-
 func (s RoleSetting) alter(role, database string) string {
 	if s.InDatabase {
 		return "alter role " + Identifier(role) + " in database " + Identifier(database)
@@ -177,8 +171,7 @@ const (
 			'admin', m.admin_option) order by pg_get_userbyid(m.roleid), m.grantor)
 		from pg_auth_members m where m.member = r.oid),
 	'settings', (select json_agg(json_build_object('name', n, 'value', substr(c, length(n) + 2),
-			'inDatabase', s.setdatabase <> 0,
-			'ofExtension', case when n ~ '[.]' then n in (select name from pg_settings) end) order by s.setdatabase, n)
+			'inDatabase', s.setdatabase <> 0) order by s.setdatabase, n)
 		from pg_db_role_setting s, unnest(s.setconfig) c, split_part(c, '=', 1) n
 		where s.setrole = r.oid and s.setdatabase in (0, (select oid from pg_database where datname = current_database()))),
 	'named', r.oid in (select refobjid from pg_shdepend where refclassid = 'pg_authid'::regclass

@@ -19,6 +19,7 @@ const (
 		|| case j ->> 'datlocprovider'
 			when 'i' then format(' locale_provider icu icu_locale %L', coalesce(j ->> 'datlocale', j ->> 'daticulocale'))
 			when 'b' then format(' locale_provider builtin builtin_locale %L', j ->> 'datlocale') else '' end
+		|| coalesce(' icu_rules ' || quote_literal(j ->> 'daticurules'), '')
 		from pg_database d, to_jsonb(d) j where d.datname = current_database())`
 
 	// ObjectsSQL lists what is in the user's schemas, apart from extensions.

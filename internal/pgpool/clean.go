@@ -27,9 +27,9 @@ select pg_catalog.pg_try_advisory_lock(%[1]d, %[2]d) and pg_catalog.pg_try_advis
 // slotSettings are those that slotSQL makes.
 var slotSettings = settings{"tcp_user_timeout": "30000"}
 
-// EndAndClean ends the transaction of a pool's connection by end, which is COMMIT or ROLLBACK, and returns the answer to
-// that. It also removes what a user's code has left in the session, such as locks, settings and temporary tables. Both
-// are one message, so that a transaction pooler gives the session to nobody in between. If the session cannot be
+// EndAndClean ends the transaction of a pool's connection by end, which is COMMIT or ROLLBACK, and returns the answer
+// to that. It also removes what a user's code has left in the session, such as locks, settings and temporary tables.
+// Both are one message, so that a transaction pooler gives the session to nobody in between. If the session cannot be
 // cleaned, it is closed.
 func EndAndClean(ctx context.Context, conn *pgx.Conn, end string) (pgconn.CommandTag, error) {
 	clean := linkOf(conn.PgConn()).cleaning(conn)
@@ -62,7 +62,7 @@ func (l *link) cleaning(conn *pgx.Conn) string {
 		}
 		return cleanSQL + tracked.sql(false) + "; select true from pg_catalog.pg_advisory_unlock_all()"
 	}
-	all := maps.Clone(l.applied)
+	all := l.all()
 	maps.Copy(all, slotSettings)
 	return cleanSQL + all.sql(false) + "; " + fmt.Sprintf(unlockSQL, LockSlot, l.slot, lockPoolOwner, l.owner)
 }

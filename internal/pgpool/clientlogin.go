@@ -13,6 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgcatalog"
 )
 
 // ClientApplicationName is the application_name of a client session whose client has set none.
@@ -38,6 +40,10 @@ type Login struct {
 	User, Password string
 	// IdleInTransactionTimeout is the server's idle_in_transaction_session_timeout. Zero leaves the role's default.
 	IdleInTransactionTimeout time.Duration
+	// Defaults are those of the role on the home shard, or nil to leave the server's own. Clients fills them in.
+	Defaults *pgcatalog.Defaults
+
+	also []string // the names of the Defaults to pass besides the pinned ones
 }
 
 // parameters returns the start-up parameters, with the settings inside "options" or each as a parameter of its own.
@@ -45,7 +51,8 @@ type Login struct {
 // session, this one has no tcp_user_timeout: that would end it when its client reads a large result slowly.
 // stranded.go and deadpath.go end the sessions whose connections have died.
 func (l Login) parameters(inOptions bool) map[string]string {
-	params := map[string]string{"ringside.endpoint": "on"}
+	params := l.passed()
+	params["ringside.endpoint"] = "on"
 	maps.Copy(params, keepalives)
 	if l.IdleInTransactionTimeout > 0 {
 		params["idle_in_transaction_session_timeout"] = milliseconds(l.IdleInTransactionTimeout)

@@ -20,6 +20,8 @@ type Clients struct {
 	inOptions      atomic.Bool   // see clientDialer
 	replicas       []Replica
 
+	defaultsChangedAt atomic.Pointer[time.Time] // see OutdateDefaults; nil: never
+
 	mu           sync.Mutex
 	dsn          string
 	server       string    // see Grant.Server

@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgcatalog"
 )
 
 // ClientSession is a new session for SQL clients. It has no setting but those of its start-up message, no prepared
@@ -31,7 +33,9 @@ type ClientSession struct {
 	HasPlainWrites bool
 
 	source     *Clients
-	addr       net.Addr // of the server, or of a proxy
+	user       string
+	inherited  *pgcatalog.Defaults // nil: it has its own server's
+	addr       net.Addr            // of the server, or of a proxy
 	proxied    bool
 	process    string                    // on the server; behind a proxy it is not PID
 	closedAt   atomic.Pointer[time.Time] // see NoteClosed
@@ -65,7 +69,7 @@ func (s *ClientSession) Ping(ctx context.Context) error {
 func (c *Clients) open(ctx context.Context, login Login, a attempt) (*ClientSession, error) {
 	generation := c.generation.Load() // first, so that a change in between outdates the session
 	d := c.dialer()
-	conn, err := d.connect(ctx, login)
+	conn, inherited, err := c.logIn(ctx, d, login)
 	var s *ClientSession
 	if err == nil {
 		if s, err = c.admit(ctx, conn, login.User, a); err != nil {
@@ -76,6 +80,7 @@ func (c *Clients) open(ctx context.Context, login Login, a attempt) (*ClientSess
 		return nil, err
 	}
 	s.Server, s.source, s.generation = d.server, c, generation
+	s.user, s.inherited = login.User, inherited
 	return s, nil
 }
 
@@ -102,7 +107,7 @@ func (c *Clients) admit(ctx context.Context, conn *pgx.Conn, user string, a atte
 	}
 	s := &ClientSession{
 		Conn: raw.Conn, Parameters: raw.ParameterStatuses, PID: raw.PID, Slot: l.slot,
-		Owner: p.owner + l.slot, Defaults: role.Defaults, addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
+		Owner: p.owner + l.slot, Defaults: role.defaultsOf(conn), addr: raw.Conn.RemoteAddr(), proxied: l.proxied,
 		HasPlainWrites: l.hasPlainWrites, process: l.pid, waited: waited, hijacked: conn.PgConn(),
 	}
 	if gated, ok := s.Conn.(*gatedConn); ok {

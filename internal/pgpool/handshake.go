@@ -54,7 +54,9 @@ type link struct {
 	proxied  bool     // the process id that the connection was given is not the server's
 	shared   bool     // each transaction may run in another session of the server
 	settings settings // that the component has asked for
-	applied  settings // all that a session of its own was given
+	applied  settings // all that a session of its own was given at its start
+
+	inherited inheritance
 
 	slot       int         // that the session holds; 0 if it has none
 	owner      int         // the key of its lock of class lockPoolOwner
@@ -62,6 +64,7 @@ type link struct {
 	server     string      // the value of ServerSQL; empty until it is needed
 
 	hasPlainWrites bool     // see ClientSession
+	also           []string // of a client session: see Login.also
 	formerHolders  []uint32 // of a client session: the processes that had a slot when it began to wait for one
 }
 

@@ -3,17 +3,20 @@ package pgpool
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"ringside/internal/pgcatalog"
 )
 
 // The SQLSTATEs by which a server refuses a login.
 const (
 	codeInvalidAuthorization = "28000"
 	codeInvalidPassword      = "28P01"
-	codeNoConnectPrivilege   = "42501"
+	codeNoPrivilege          = "42501"
 	codeDatabaseClosed       = "55000"
 )
 
@@ -39,13 +42,20 @@ type LoginCheck struct {
 	// Barred says that another password would not help.
 	Barred bool
 
+	ofRole       string    // the part of Defaults that needs no login
 	at, reloaded time.Time // by the server's clock
+}
+
+// defaultsOf returns Defaults for a session of the role that readRole has described. It adds the settings that the
+// server's configuration has made the login pass.
+func (c LoginCheck) defaultsOf(conn *pgx.Conn) string {
+	return c.Defaults + strings.Join(linkOf(conn.PgConn()).also, " ")
 }
 
 // IsLoginRefusal reports whether err is a server's refusal of a role, rather than a lack of room or an outage.
 func IsLoginRefusal(err error) bool {
 	switch fatalCode(err) {
-	case codeInvalidAuthorization, codeInvalidPassword, codeNoConnectPrivilege, codeDatabaseClosed:
+	case codeInvalidAuthorization, codeInvalidPassword, codeNoPrivilege, codeDatabaseClosed:
 		return true
 	}
 	return false
@@ -69,13 +79,16 @@ func (c *Clients) CheckLogin(ctx context.Context, login Login) LoginCheck {
 	d.trustsProxy = true
 	ctx, cancel := context.WithTimeout(ctx, c.pool.ConnectTimeout()+c.pool.cfg.SlotTimeout)
 	defer cancel()
-	conn, err := d.connect(ctx, login)
+	conn, _, err := c.logIn(ctx, d, login)
+	if difference, differs := errors.AsType[*pgcatalog.Difference](err); differs {
+		return LoginCheck{Admitted: true, Defaults: difference.What} // the sessions are renewed, and the next one fails
+	}
 	if err != nil {
 		return c.explainRefusal(ctx, login.User, err)
 	}
 	defer conn.Close(ctx)
 	role := readRole(ctx, conn, NoSlotYet, login.User)
-	return LoginCheck{Admitted: true, Defaults: role.Defaults, at: role.at}
+	return LoginCheck{Admitted: true, Defaults: role.defaultsOf(conn), ofRole: role.Defaults, at: role.at}
 }
 
 // Unchanged reports whether a login that was admitted would give the same again, unless the password has changed. It
@@ -94,7 +107,7 @@ func (c *Clients) Unchanged(ctx context.Context, user string, last LoginCheck) b
 	defer session.Release()
 	role := readRole(ctx, session.Conn(), "", user)
 	// A login goes by the pg_hba.conf of its beginning.
-	return role.Defaults == last.Defaults && !role.Barred && role.reloaded.Before(last.at.Add(-longestLogin))
+	return role.Defaults == last.ofRole && !role.Barred && role.reloaded.Before(last.at.Add(-longestLogin))
 }
 
 // explainRefusal asks the catalogs where the SQLSTATE is ambiguous. A role that is dropped or has expired gets that of

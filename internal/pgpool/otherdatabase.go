@@ -108,7 +108,7 @@ func checkOther(ctx context.Context, conn *pgconn.PgConn, hello, database string
 		return pgconn.ErrReadOnlyConnection
 	case string(row[1]) != "f":
 		return &pgconn.PgError{
-			Severity: "FATAL", Code: codeNoConnectPrivilege,
+			Severity: "FATAL", Code: codeNoPrivilege,
 			Message: fmt.Sprintf("database %q is a shard or a catalog of ringside, or a copy of one", database),
 			Hint:    "Ask for the database that this port serves. From a copy, drop the schema ringside.",
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,8 @@ type Config struct {
 	// Verify checks a new session before it takes a slot; an error closes it. Its statements must begin with
 	// NoSlotYet, and it must bound its own time. It may be nil.
 	Verify func(ctx context.Context, conn *pgx.Conn) error
+	// Home gives the sessions of SQL clients the home shard's defaults. It may be nil.
+	Home HomeDefaults
 	// Patience scales the connect timeout. The pool only reads it: the owner adjusts it by what its probes find.
 	Patience *shard.Patience
 	// WakeMonitor asks the owner to probe the server soon. It must not block or call the pool.
@@ -66,6 +69,8 @@ type Pool struct {
 	closing   closing
 	clients   Clients
 	stranded  strandedSessions
+
+	differences sync.Map // of *pgcatalog.Difference, by role; see NoteDifference
 
 	contention     contention
 	owner          int           // see LockOwner
@@ -99,6 +104,7 @@ func New(conf *pgxpool.Config, cfg Config) (*Pool, error) {
 	p.admission.growth.usable = p.Usable
 	conf.MaxConnLifetimeJitter = connLifetimeJitter
 	conf.BeforeConnect, conf.AfterConnect, conf.ShouldPing = p.beforeConnect, p.afterConnect, needsPing
+	conf.PrepareConn = isFit
 	var err error
 	if p.db, err = newPgxPool(conf, maxPoolSize); err != nil {
 		return nil, err

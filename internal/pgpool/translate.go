@@ -83,9 +83,7 @@ func translateIfShared(cc *pgx.ConnConfig) {
 		}
 		if l := linkOf(conn); l.shared {
 			t.enabled, t.statements, l.translator = true, map[string]*pgproto3.Parse{}, t
-			if len(l.settings) > 0 || !l.defaults.harmless() {
-				t.prelude = []string{readCommittedSQL, l.settings.over(l.defaults).sql(true)}
-			}
+			t.prelude = l.prelude()
 		}
 		return nil
 	}

@@ -34,7 +34,7 @@ func TryClient(ctx context.Context, dsn, server string, connectTimeout time.Dura
 }
 
 func (d clientDialer) try(ctx context.Context, login Login, sql string) (t Trial) {
-	conn, err := d.connect(ctx, login)
+	conn, err := d.connectAlike(ctx, login)
 	if err != nil {
 		return Trial{Login: err}
 	}

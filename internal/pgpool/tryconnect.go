@@ -12,6 +12,11 @@ import (
 // whether the server lets new ones in. The session counts against the budget as one that is being opened: it holds a
 // connect permit until the server has ended it. The wait for the permit is no part of cc's connect timeout.
 func (p *Pool) TryConnect(ctx context.Context, cc *pgconn.Config) error {
+	return p.visit(ctx, cc, func(*pgconn.PgConn) error { return nil })
+}
+
+// visit is TryConnect that calls do with the session.
+func (p *Pool) visit(ctx context.Context, cc *pgconn.Config, do func(*pgconn.PgConn) error) error {
 	if p.cfg.Semaphore != nil && !p.slots.behindPooler.Load() {
 		release, err := p.connectPermit(ctx)
 		if err != nil {
@@ -22,10 +27,11 @@ func (p *Pool) TryConnect(ctx context.Context, cc *pgconn.Config) error {
 		}
 	}
 	conn, err := pgconn.ConnectConfig(ctx, cc)
-	if err == nil {
-		_ = conn.Close(ctx) // it has done nothing
+	if err != nil {
+		return err
 	}
-	return err
+	defer func() { _ = conn.Close(ctx) }() // it has only read
+	return do(conn)
 }
 
 // holdPermit calls release once done has been called and the server has ended every connection that cc has dialled.

@@ -55,14 +55,8 @@ func (m *Mover) Admit(ctx context.Context, name, dsn string, keyspaces []*keyspa
 
 // AdmitWarnings says what will not work on a database that Admit has taken, each with its cure.
 func (m *Mover) AdmitWarnings(ctx context.Context, name, dsn string) (warnings []string, err error) {
-	other, theirs := m.encodingOfShards(ctx, name)
 	err = onShard(ctx, name, m.candidate(dsn), func(ctx context.Context, conn *pgx.Conn) error {
 		warnings, err = origin.Warnings(ctx, conn)
-		if its := serverEncoding(conn); theirs != "" && its != theirs {
-			warnings = append(warnings, fmt.Sprintf("its encoding is %s, and that of shard %s is %s: a row with a "+
-				"character that one of them lacks can be neither written nor moved there; create the database with "+
-				"encoding %[3]s", its, other, theirs))
-		}
 		return err
 	})
 	return warnings, err
@@ -122,25 +116,9 @@ func checkKeyspaceTables(ctx context.Context, conn *pgx.Conn, keyspaces []*keysp
 	return nil
 }
 
-// encodingOfShards returns the first shard other than the named one that can be reached, and its encoding.
-func (m *Mover) encodingOfShards(ctx context.Context, but string) (name, encoding string) {
-	for _, name := range m.deps.Ring().Shards {
-		if name == but {
-			continue
-		}
-		if conn, err := dial(ctx, name, m.deps.DSN); err == nil {
-			defer hangUp(ctx, conn)
-			return name, serverEncoding(conn)
-		}
-	}
-	return "", ""
-}
-
-func serverEncoding(conn *pgx.Conn) string { return conn.PgConn().ParameterStatus("server_encoding") }
-
 // onShard runs do with a session on a shard.
 func onShard(ctx context.Context, name string, deps Deps, do func(ctx context.Context, conn *pgx.Conn) error) error {
-	conn, err := dialOwned(ctx, name, deps.DSN, deps.Owns)
+	conn, err := deps.access().dialOwned(ctx, name)
 	if err != nil {
 		return err
 	}

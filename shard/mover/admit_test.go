@@ -52,8 +52,7 @@ func TestAdmitTakesWhatCanWork(t *testing.T) {
 	t.Parallel()
 	server := rig.Postgres(t)
 	s := newSoleShard(t, server, ``)
-	s.deps.Ring = func() Ring { return Ring{Shards: []string{"s1"}} }
-	db := server.OwnedDatabase(t, realpg.OwnedOptions{With: "ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0"})
+	db := server.OwnedDatabase(t, realpg.OwnedOptions{})
 	of := func(table string, home bool) []*keyspace.Keyspace {
 		ks, err := keyspace.Compile(
 			keyspace.Spec{Name: "k", Pattern: "k:{id:int}", Table: table, Home: home, TTL: time.Minute})
@@ -77,8 +76,4 @@ func TestAdmitTakesWhatCanWork(t *testing.T) {
 		}
 	}
 	s.in(s.session(db.DSN, ``), `create schema ringside`) // Admit has left none
-	warnings, err := s.AdmitWarnings(t.Context(), "s2", db.DSN)
-	if want := "its encoding is LATIN1, and that of shard s1 is UTF8"; !strings.Contains(strings.Join(warnings, ""), want) {
-		t.Errorf("%q, %v, want %q", warnings, err, want)
-	}
 }

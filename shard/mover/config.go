@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"ringside/internal/pgcatalog"
 	"ringside/ring"
 	"ringside/shard"
 	"ringside/shard/catalog"
@@ -115,6 +116,9 @@ type Deps struct {
 	// Owns is given a database's copy of the topology, if it has one, whenever a session is opened there. After an
 	// error the session is not used, and the caller's error wraps an *origin.ForeignShardError. nil: no check.
 	Owns func(topology []byte) error
+	// Defaults returns the home shard's default settings for a session on a shard, or nil if it needs none. Values are
+	// read, checked and compared by them. nil: each shard keeps its own.
+	Defaults func(ctx context.Context, name string) (*pgcatalog.Defaults, error)
 	// View returns the last view that was confirmed by a shard, and when it was asked for.
 	View func(name string) (shard.View, time.Time)
 	// Publish makes the shard map give vnodes to a shard, or sets or clears the override of a key, by a topology of the next epoch, if it is not so already. It

@@ -109,7 +109,7 @@ type indexDropper struct {
 // open replaces the session after a drop that was given up.
 func (d *indexDropper) open(ctx context.Context) (err error) {
 	if d.conn == nil || d.conn.IsClosed() {
-		d.conn, err = dialOwned(ctx, d.shard, d.deps.DSN, d.deps.Owns)
+		d.conn, err = d.deps.access().dialOwned(ctx, d.shard)
 	}
 	return err
 }

@@ -34,9 +34,9 @@ type part struct {
 
 func (m *Mover) newPart(spec catalog.Part, token uint64, t *turn) *part {
 	from := &side{
-		shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns,
+		shard: spec.From, peer: spec.To, source: true, part: spec.ID, token: token, access: m.deps.access(),
 	}
-	to := &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, dsn: m.deps.DSN, owns: m.deps.Owns}
+	to := &side{shard: spec.To, peer: spec.From, part: spec.ID, token: token, access: m.deps.access()}
 	j := &job{
 		cfg: m.cfg, deps: m.deps, spec: spec, token: token, from: from, to: to, standbys: &m.standbys, met: m.met,
 		log: m.log.With("part", spec.ID, "from", spec.From, "to", spec.To), block: writeBlock{most: m.cfg.Block},

@@ -33,7 +33,7 @@ type shardSession struct {
 
 // withSession runs do with a session on a shard.
 func (d Deps) withSession(ctx context.Context, name string, do func(shardSession) error) error {
-	conn, err := dialOwned(ctx, name, d.DSN, d.Owns)
+	conn, err := d.access().dialOwned(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -260,7 +260,7 @@ func (r *repair) onEachShard(ctx context.Context, queue func(*pgx.Batch, *owners
 			b.Queue(`update ringside.owner set overrides = exists (select from ringside.override k where k.vnode = $1)
 where vnode = $1`, int32(k.Vnode))
 		}
-		s := &side{shard: of.Name, dsn: r.deps.DSN, owns: r.deps.Owns}
+		s := &side{shard: of.Name, access: r.deps.access()}
 		err := s.exclusively(ctx, func(ctx context.Context, tx pgx.Tx) error {
 			if err := tx.SendBatch(ctx, &b).Close(); err != nil {
 				return err

@@ -45,8 +45,7 @@ type side struct {
 	source bool
 	part   int64
 	token  uint64
-	dsn    func(name string) (string, bool)
-	owns   func(topology []byte) error
+	access
 
 	conn     *pgx.Conn     // nil: none
 	pid      int32         // of the last session's process
@@ -93,19 +92,47 @@ func dial(ctx context.Context, name string, dsn func(string) (string, bool)) (*p
 	return conn, nil
 }
 
-// dialOwned is dial that refuses the database of another cluster: see Deps.Owns.
-func dialOwned(ctx context.Context, name string, dsn func(string) (string, bool), owns func([]byte) error) (*pgx.Conn, error) {
-	conn, err := dial(ctx, name, dsn)
-	if err != nil || owns == nil {
-		return conn, err
+// access is how sessions on the shards are opened: the fields of Deps that have these names.
+type access struct {
+	dsn      func(name string) (string, bool)
+	owns     func(topology []byte) error
+	defaults func(ctx context.Context, name string) (*pgcatalog.Defaults, error)
+}
+
+func (d Deps) access() access { return access{d.DSN, d.Owns, d.Defaults} }
+
+// dialOwned is dial that refuses the database of another cluster, and gives the session the home shard's defaults.
+func (a access) dialOwned(ctx context.Context, name string) (*pgx.Conn, error) {
+	conn, err := dial(ctx, name, a.dsn)
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout+overdue)
 	defer cancel()
-	if _, err := origin.CheckOwner(ctx, conn, name, owns); err != nil {
+	if a.owns != nil {
+		_, err = origin.CheckOwner(ctx, conn, name, a.owns)
+	}
+	if err == nil && a.defaults != nil {
+		err = a.inherit(ctx, conn, name)
+	}
+	if err != nil {
 		_ = conn.Close(ctx) // it is of no use
 		return nil, fmt.Errorf("shard %s: %w", name, err)
 	}
 	return conn, nil
+}
+
+// inherit accepts a difference that remains. The commands refuse to give such a shard rows, and its own must be able to
+// leave it.
+func (a access) inherit(ctx context.Context, conn *pgx.Conn, name string) error {
+	defaults, err := a.defaults(ctx, name)
+	if err == nil {
+		err = pgpool.Inherit(ctx, conn, defaults)
+	}
+	if _, differs := errors.AsType[*pgcatalog.Difference](err); differs {
+		return nil
+	}
+	return err
 }
 
 func milliseconds(d time.Duration) string { return strconv.FormatInt(max(1, d.Milliseconds()), 10) }
@@ -116,7 +143,7 @@ func (s *side) open(ctx context.Context) error {
 		return nil
 	}
 	s.conn = nil
-	conn, err := dialOwned(ctx, s.shard, s.dsn, s.owns)
+	conn, err := s.dialOwned(ctx, s.shard)
 	if err != nil {
 		return err
 	}

@@ -79,7 +79,7 @@ func (m *Mover) watch(ctx context.Context, s shardSession) (unwatch func()) {
 }
 
 func (w *TableWork) lock(ctx context.Context, name string) error {
-	conn, err := dialOwned(ctx, name, w.mover.deps.DSN, w.mover.deps.Owns)
+	conn, err := w.mover.deps.access().dialOwned(ctx, name)
 	if err != nil {
 		return err
 	}

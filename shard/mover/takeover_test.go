@@ -109,7 +109,7 @@ func TestAStoppedDriverOfAMoveLosesItsLocks(t *testing.T) {
 	r := newFixture(t, 1)
 	dsn := r.mover("a", nil).deps.DSN
 	open := func(token uint64) *side {
-		s := &side{shard: "s1", part: 1, token: token, dsn: dsn}
+		s := &side{shard: "s1", part: 1, token: token, access: access{dsn: dsn}}
 		t.Cleanup(s.close)
 		if err := s.claim(t.Context()); err != nil {
 			t.Fatal(err)

@@ -39,6 +39,10 @@ type Config struct {
 	ShardKeys ShardKeys
 	// Layout decides on which shards triggers are judged. May be nil.
 	Layout Layout
+	// Home returns the name of the home shard, whose defaults the sessions on all other servers get. SQLUsers returns the
+	// roles that have sessions besides that of the DSNs. Neither may block. Both are nil if each server keeps its own.
+	Home     func() string
+	SQLUsers func() []pgpool.Login
 
 	grace time.Duration // Grace, unless a test needs the server's answer however busy the machine is
 }

@@ -44,6 +44,8 @@ type Fleet struct {
 	changed  wait.Trigger                     // there are pools that nobody watches
 	current  atomic.Pointer[map[string]*pool] // as pools, for who takes no lock
 
+	defaults *homeDefaults
+
 	incarnations *incarnationWatch // guarded by mu; see WatchIncarnations
 
 	closing sync.WaitGroup // pools that were taken out
@@ -61,6 +63,7 @@ func New(cfg Config, reg prometheus.Registerer, log *slog.Logger) *Fleet {
 		pools: map[string]*pool{}, words: map[string]*word{}, limits: map[string]int{},
 		changed: wait.NewTrigger(),
 	}
+	f.defaults = newHomeDefaults(f)
 	f.metrics = newMetrics(reg, f.Pools)
 	f.panics = panics.NewReporter(reg, log)
 	return f
@@ -139,6 +142,10 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		p.overdue = f.overdue
 		p.panics = f.panics
 		p.copies = newSequenceCopies(f)
+		p.fleet = f
+		for _, r := range p.replicas {
+			r.pool.fleet = f
+		}
 		fresh[name] = p
 	}
 	for name, old := range f.pools {
@@ -174,7 +181,11 @@ func (f *Fleet) Apply(shards []ShardConfig) error {
 		}
 	}
 	current := maps.Clone(f.pools)
-	f.current.Store(&current)
+	if before := f.current.Swap(&current); before != nil && len(*before) == 1 && len(current) > 1 {
+		for _, p := range *before { // its sessions have started without the defaults that all shards now share
+			p.sessions.Clients().OutdateDefaults()
+		}
+	}
 	f.changed.Wake()
 	return nil
 }
@@ -191,6 +202,7 @@ func (f *Fleet) limitLocked(s ShardConfig) int {
 func (f *Fleet) Run(ctx context.Context) error {
 	var pollers sync.WaitGroup
 	defer pollers.Wait()
+	pollers.Go(func() { f.defaults.run(ctx) })
 	watched := map[*pool]bool{}
 	for {
 		select {

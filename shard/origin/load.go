@@ -159,6 +159,9 @@ func (p *pool) requireValueColumn(t *table, ks *keyspace.Keyspace, rows []Row) (
 func (p *pool) runLoad(
 	ctx context.Context, conn *pgx.Conn, t *table, q query, keys []keyspace.Key, keyed bool,
 ) (loaded, error) {
+	if err := p.inheritForLoad(ctx, conn, t); err != nil {
+		return loaded{}, err
+	}
 	if p.loadLeavesState(t) {
 		if _, err := conn.Exec(ctx, beginSQL); err != nil { // so that a transaction pooler keeps the session
 			return loaded{}, err

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -26,6 +27,7 @@ type pool struct {
 	name     string
 	conf     ShardConfig // its MaxConnections is the initial budget; sessions has the present one
 	cfg      Config
+	fleet    *Fleet // nil until it is part of one
 	sessions *pgpool.Pool
 	word     *word
 	log      *slog.Logger
@@ -132,6 +134,7 @@ func (p *pool) sessionsConfig(limit int) pgpool.Config {
 		SlotTimeout:    p.cfg.LoadTimeout,
 		Semaphore:      pgpool.ConnectSemaphore(p.door),
 		Verify:         p.checkOpened,
+		Home:           clientDefaults{p},
 		Patience:       &p.patience,
 		WakeMonitor:    p.askNow,
 		Log:            p.log,
@@ -264,6 +267,9 @@ func (p *pool) stats(now time.Time) PoolStats {
 	s.DownSince, s.LastError = p.state.downSince, p.state.lastError
 	if s.SetupError = p.state.installError; p.state.misconfigured {
 		s.SetupError = s.LastError
+	}
+	if difference := p.sessions.Difference(); difference != nil {
+		s.SetupError = cmp.Or(s.SetupError, difference.Error())
 	}
 	s.Diagnosis = Diagnose(s, now)
 	return s

@@ -199,6 +199,9 @@ func (r *replica) load(ctx context.Context, primary *pool, mark position, earlie
 	})
 	batch.Queue(commitSQL)
 	err = r.pool.run(ctx, pgpool.Batch, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := r.pool.inheritForLoad(ctx, conn, t); err != nil {
+			return err
+		}
 		defer since(primary.timings.load, time.Now())
 		defer rollback(conn)
 		return conn.SendBatch(ctx, &batch).Close()

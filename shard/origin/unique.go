@@ -140,6 +140,9 @@ func (u UniqueShards) Call(ctx context.Context, name string, c UniqueCall, queue
 	var answer []byte
 	var refusal error
 	err = p.run(queued, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+		if err := p.inherit(ctx, conn); err != nil {
+			return err
+		}
 		q := c.query()
 		err := conn.QueryRow(ctx, q.sql, q.args...).Scan(&answer)
 		if pg, ok := errors.AsType[*pgconn.PgError](err); ok && blameFor(pg) != blameTime {

@@ -90,6 +90,9 @@ func isOutdated(err error) bool {
 // build builds the statement, unless there is one. refresh fetches the table's columns anew, which build also does
 // before a client is told that the table does not allow the write.
 func (w *write) build(refresh bool) error {
+	if err := w.pool.inherit(w.session.ctx, w.session.Conn()); err != nil {
+		return err
+	}
 	for w.statement == nil {
 		t, err := w.pool.table(w.session.ctx, w.session.Conn(), w.op.Key.Keyspace.Table, refresh)
 		if err != nil {

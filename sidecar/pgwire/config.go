@@ -247,6 +247,8 @@ type Shards interface {
 	Confirmation(name string) *shard.Confirmation
 	// UserTypes lists the types of a shard's database that are not built in. Each shard has its own OIDs for them.
 	UserTypes(ctx context.Context, shard string) ([]origin.UserType, error)
+	// RenewDefaults returns once new sessions get the defaults that roles have on the home shard now, or ctx has ended.
+	RenewDefaults(ctx context.Context)
 }
 
 // watchedShards adds the methods Down and InDoubt to Shards, as package txn needs. Shards is a released interface, so

@@ -337,7 +337,7 @@ func replicaOfOtherConfiguration(t *testing.T, c *cluster) {
 	c.onStandby(0, "alter system set bytea_output = escape")
 	c.onStandby(0, "select pg_reload_conf()")
 	rig.Await(t, "the standby has the setting", func() bool { return c.onStandby(0, "show bytea_output") == "escape" })
-	r.leftToPrimary("make bytea_output equal", `\x00ff`, raw)
+	r.onReplica(`\x00ff`, raw)
 	c.onStandby(0, "alter system reset bytea_output")
 	c.onStandby(0, "select pg_reload_conf()")
 }
@@ -371,7 +371,7 @@ func replicaOfOtherExtensionSettings(t *testing.T, c *cluster) {
 	user.onReplica("0.75", read)
 
 	configureThreshold(t, onStandby, "0.5")
-	r.leftToPrimary("make pg_trgm.similarity_threshold equal", "0.3", read)
+	r.onReplica("0.3", read)
 
 	t.Log("the primary's own change invalidates its results")
 	const cached = "select threshold() from notes where id = 1"

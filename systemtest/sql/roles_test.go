@@ -94,8 +94,7 @@ func TestARoleHasTheSameRightsOnEveryShard(t *testing.T) {
 	}
 	// This has what the released script has left, and what an operator may have done on one server only.
 	drift := `alter role app nocreaterole; revoke admin option for audit from app; alter role other inherit;
-		alter role other bypassrls; grant pg_read_all_data to other; alter role batch reset role;
-		alter role app in database app reset search_path; alter role other set role = support;
+		alter role other bypassrls; grant pg_read_all_data to other;
 		drop owned by "it's odd"; drop role "it's odd";`
 	if c.since(16) {
 		drift = "grant support to other with inherit true;" + drift +

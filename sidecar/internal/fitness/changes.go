@@ -24,6 +24,7 @@ type Reading struct {
 	inspector *Inspector
 	topology  *topology.Topology
 	shards    []shardFacts
+	unlike    []Fault // of unlikeDefaults
 }
 
 // ReadForTables reads each shard once for a change of tables, and samples a column of those unless it is empty.
@@ -43,7 +44,7 @@ func (in *Inspector) ReadForTables(
 			return nil, fmt.Errorf("shard %s: it has not been set up for ringside yet: try again in a moment", s.Name)
 		}
 	}
-	return &Reading{in, t, shards}, nil
+	return &Reading{in, t, shards, in.unlikeDefaults(ctx, t, weighted, false)}, nil
 }
 
 // Tables returns what a shard has said of the tables, in their order.
@@ -64,7 +65,8 @@ func (r *Reading) Sharding(
 	var refused []Fault
 	// A repair is not refused for the servers: it makes nothing fail, and the way back to one shard may need it.
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ShardedTable) }) {
-		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards), in.unequalRights(shards))
+		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards),
+			in.unequalRights(shards), r.unlike)
 	}
 	later := map[string][]Fault{}
 	for _, s := range shards {
@@ -107,12 +109,12 @@ func hasKind(t *topology.Topology, name string, kind topology.TableKind) bool {
 
 // without returns a layout that says nothing of some tables. Keyspaces may name them without their schema. Pure.
 func without(l check.Layout, home shardFacts, tables []string) check.Layout {
-	named := func(name string) bool {
+	listed := func(name string) bool {
 		t := home.Find(name)
 		return t != nil && slices.Contains(tables, t.Plain())
 	}
-	l.Sharded = slices.DeleteFunc(l.Sharded, func(s check.Sharded) bool { return named(s.Table) })
-	l.Reference = slices.DeleteFunc(l.Reference, func(r check.Reference) bool { return named(r.Table) })
+	l.Sharded = slices.DeleteFunc(l.Sharded, func(s check.Sharded) bool { return listed(s.Table) })
+	l.Reference = slices.DeleteFunc(l.Reference, func(r check.Reference) bool { return listed(r.Table) })
 	return l
 }
 
@@ -126,7 +128,8 @@ func (r *Reading) Referencing(tables []string) error {
 	}
 	var refused []Fault
 	if slices.ContainsFunc(tables, func(name string) bool { return !hasKind(t, name, topology.ReferenceTable) }) {
-		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards), in.unequalRights(shards))
+		refused = slices.Concat(requirements(shards, in.intent(t, l)), lackingForTables(shards),
+			in.unequalRights(shards), r.unlike)
 	}
 	for _, s := range shards {
 		refused = append(refused, on(s.Name, check.Findings(s.Definitions, l), func(f check.Finding) bool {
@@ -141,6 +144,9 @@ func (r *Reading) Referencing(tables []string) error {
 func (in *Inspector) Joining(
 	ctx context.Context, next *topology.Topology, name string, bare bool,
 ) (warnings []string, err error) {
+	if err := refusal(in.unlikeDefaults(ctx, next, named(name), bare)); err != nil {
+		return nil, err
+	}
 	l := in.layout(next)
 	intent := in.intent(next, l)
 	if !intent.Sharded && !intent.Reference {
@@ -216,7 +222,8 @@ func (in *Inspector) Spreading(ctx context.Context, t *topology.Topology) []stri
 	intent := in.intent(t, l)
 	intent.Spread = true
 	shards := in.read(ctx, t, depth{tables: !l.Lenient, roles: intent.SQLPort})
-	faults := append(requirements(shards, intent), in.unequalRights(shards)...)
+	faults := slices.Concat(requirements(shards, intent), in.unequalRights(shards),
+		in.unlikeDefaults(ctx, t, weighted, false))
 	if !l.Lenient {
 		faults = append(faults, in.refusedCode(ctx, t, shards[0], l)...)
 	}

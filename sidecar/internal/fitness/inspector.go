@@ -30,7 +30,11 @@ type Inspector struct {
 	DSN       func(topology.Shard) string
 	Keyspaces *keyspace.Set
 	// SQLUsers returns the users of this sidecar's SQL port; none if that is off.
-	SQLUsers func() []string
+	SQLUsers func() []pgpool.Login
+}
+
+func (in *Inspector) userNames() []string {
+	return each.Map(in.SQLUsers(), func(l pgpool.Login) string { return l.User })
 }
 
 // shardFacts is what one shard says. Definitions is nil if it was not asked for its tables.
@@ -88,7 +92,7 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 			return err
 		}
 	}
-	if f.server, err = fetch.Server(ctx, conn, in.SQLUsers()); err != nil || !d.tables {
+	if f.server, err = fetch.Server(ctx, conn, in.userNames()); err != nil || !d.tables {
 		return err
 	}
 	f.Definitions, err = fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, IfFree: true, Code: home, IfRun: true})

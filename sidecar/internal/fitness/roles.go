@@ -21,7 +21,7 @@ func (in *Inspector) roleFaults(shards []shardFacts) (faults []Fault) {
 		if home.err != nil || s.err != nil {
 			continue
 		}
-		if found := check.RoleDifferences(home.roles, s.roles, in.SQLUsers()); len(found) > 0 {
+		if found := check.RoleDifferences(home.roles, s.roles, in.userNames()); len(found) > 0 {
 			faults = append(faults, Fault{s.Name, joinRoleDifferences(home.Name, found)})
 		}
 	}
@@ -34,12 +34,12 @@ func (in *Inspector) unequalRights(shards []shardFacts) []Fault {
 }
 
 // Receiving returns what keeps one shard from getting rows, even if it is to get all of them: that it would give the
-// clients other rights to these rows than the home shard does.
+// clients other rights to these rows than the home shard does, or compute other results from them.
 func (in *Inspector) Receiving(ctx context.Context, t *topology.Topology, name string) []string {
-	if name == t.Home() || len(in.SQLUsers()) == 0 {
-		return nil
+	faults := in.unlikeDefaults(ctx, t, named(name), false)
+	if name != t.Home() && len(in.SQLUsers()) > 0 {
+		faults = append(faults, in.unequalRights(in.read(ctx, t, depth{roles: true}))...)
 	}
-	faults := in.unequalRights(in.read(ctx, t, depth{roles: true}))
 	return texts(each.Filter(faults, func(f Fault) bool { return f.Shard == name }))
 }
 

@@ -107,19 +107,30 @@ func (m *mainPath) try() (done struct{}) {
 	return done
 }
 
-// busiestFirst returns the logins of the SQL port's users, by the number of their clients.
-func busiestFirst(port *config.Postgres, users []sqlstats.User) []pgpool.Login {
+// SQLLogins returns a function that gives the logins of the SQL port's users on the shards, by the present
+// configuration.
+func SQLLogins(current func() *config.Config) func() []pgpool.Login {
+	return func() []pgpool.Login { return loginsOf(current().Postgres) }
+}
+
+// loginsOf takes the section of the SQL port, which is nil if that is off.
+func loginsOf(port *config.Postgres) []pgpool.Login {
 	if port == nil {
 		return nil
 	}
+	return each.Map(port.Users, func(u config.PostgresUser) pgpool.Login {
+		password := cmp.Or(u.ServerPassword, u.Password)
+		return pgpool.Login{User: u.Name, Password: string(password), IdleInTransactionTimeout: port.IdleTransaction}
+	})
+}
+
+// busiestFirst returns loginsOf by the number of their clients.
+func busiestFirst(port *config.Postgres, users []sqlstats.User) []pgpool.Login {
 	clients := map[string]int{}
 	for _, u := range users {
 		clients[u.Name] = u.Clients
 	}
-	logins := each.Map(port.Users, func(u config.PostgresUser) pgpool.Login {
-		password := cmp.Or(u.ServerPassword, u.Password)
-		return pgpool.Login{User: u.Name, Password: string(password), IdleInTransactionTimeout: port.IdleTransaction}
-	})
+	logins := loginsOf(port)
 	slices.SortStableFunc(logins, func(a, b pgpool.Login) int { return cmp.Compare(clients[b.User], clients[a.User]) })
 	return logins
 }

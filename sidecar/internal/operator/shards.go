@@ -69,7 +69,7 @@ type cachedRing struct {
 func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Shards, error) {
 	cfg := deps.Caches.Config
 	s := &Shards{ShardDeps: deps, topology: deps.Caches.Topology, feed: deps.Caches.Feed, keyspaces: cfg.Set()}
-	s.inspector = &fitness.Inspector{DSN: deps.DSN, Keyspaces: s.keyspaces, SQLUsers: s.sqlUsers}
+	s.inspector = &fitness.Inspector{DSN: deps.DSN, Keyspaces: s.keyspaces, SQLUsers: SQLLogins(deps.Caches.Loaded)}
 	if deps.Caches.inspector = s.inspector; s.feed.Catalog() == nil {
 		return s, nil
 	}
@@ -80,7 +80,7 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	moving := mover.Config{Holder: cfg.Name + "/" + deps.Boot, ViewTTL: cfg.ViewTTL, Look: feed.RareInterval}
 	s.mover, err = mover.New(moving, mover.Deps{
 		Journal: s.feed.Catalog().Get, DSN: s.dsnOf, Ring: s.currentRing, Publish: s.publish, Tables: ofKeyspaces,
-		Sharded: s.placements, Owns: deps.OwnsShard, Registerer: reg, Log: log,
+		Sharded: s.placements, Owns: deps.OwnsShard, Defaults: deps.Fleet.OwnDefaults, Registerer: reg, Log: log,
 		Unmet:      func(ctx context.Context) []string { return s.inspector.Spreading(ctx, s.topology.Current()) },
 		Unfollowed: cfg.Invalidation == "off",
 		View:       func(name string) (shard.View, time.Time) { return deps.Fleet.Confirmation(name).View() },

@@ -20,6 +20,14 @@ func (s ShardKeys) ShardKey(table string) string {
 // Layout is the origin.Layout of the present topology.
 type Layout ShardKeys
 
+// Home returns the name of the home shard, or "" while there is no topology.
+func (l Layout) Home() string {
+	if t := l.Topologies.Current(); t != nil {
+		return t.Home()
+	}
+	return ""
+}
+
 func (l Layout) JudgesCode(shard string) (judges, home bool) {
 	t := l.Topologies.Current()
 	return t != nil && t.Format() >= topology.Format3 && !t.HomeOwnsAll(), t != nil && t.Home() == shard

@@ -61,8 +61,11 @@ type database struct {
 	server      string // pgpool.Identify by the dsn
 	resultsErr  error  // of the queries of the catalogs that cached results need
 
-	roles    pgcatalog.ServerRoles // only if there are several shards
-	template pgcatalog.Template    // only of the home shard, and for Script
+	roles pgcatalog.ServerRoles // only if there are several shards
+	// unlikeHome is what keeps its sessions from getting the home shard's defaults.
+	unlikeHome []*pgcatalog.Difference
+
+	template pgcatalog.Template // only of the home shard, and for Script
 
 	defs *pgcatalog.Definitions // nil unless it is a shard
 	// values estimates, by table and column, how many different ones there are. It is read only on the home shard.
@@ -156,6 +159,7 @@ func (db *database) gather(ctx context.Context, d *deployment.Deployment, f *fac
 		}
 		db.tryMainPath(ctx, d, conn, f)
 	}
+	db.compareDefaults(ctx, d, f)
 	if f.follows(db) && !db.noSession && db.Senders < db.MaxSenders && !f.ownSlot(db).Active {
 		db.streamErr = cdc.TryStream(ctx, db.directDSN)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/check"
 	"ringside/internal/display"
 	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
@@ -91,7 +92,7 @@ func (f *facts) judgeDatabase(all *findings, db *database, earlier []*database) 
 		db.judgeVersion(all)
 		f.judgeSchema(all, db)
 		f.judgeFunctions(all, db)
-		db.judgeHost(all, earlier)
+		db.judgeHost(all)
 		return true
 	}
 	return false
@@ -186,7 +187,7 @@ func (f *facts) judgeSchema(all *findings, db *database) {
 }
 
 // judgeHost reports what the sidecar warns of at its start.
-func (db *database) judgeHost(all *findings, earlier []*database) {
+func (db *database) judgeHost(all *findings) {
 	if db.host.CreatesInSchema {
 		all.add(Warning, "search_path", db.name, "tables that the role creates land in the schema ringside").
 			sql(db.Role, fmt.Sprintf("alter role %s in database %s set search_path = public;", db.Role, db.Database))
@@ -204,12 +205,9 @@ func (db *database) judgeHost(all *findings, earlier []*database) {
 				Commands: []string{"pg_dump " + db.at.flags() + " --schema-only -n ringside"}}).
 			remark("to get the schema for each subscriber")
 	}
-	if len(earlier) > 0 && db.shard && earlier[0].Encoding != db.Encoding {
-		all.add(Warning, "encoding", db.name,
-			"the encoding differs from that of "+earlier[0].name+", so rows cannot move", db.Encoding).
-			sql(superuser, fmt.Sprintf("create database NAME owner %s encoding '%s' template template0;", db.Role,
-				earlier[0].Encoding)).
-			remark("and make that the shard")
+	for _, d := range db.unlikeHome {
+		all.add(Fault, string(check.DefaultsDiffer), db.name,
+			"its sessions cannot compute as those of the home shard, so statements fail there", d.Error())
 	}
 	for i, err := range db.replicas {
 		if err != nil {

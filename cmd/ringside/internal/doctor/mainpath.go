@@ -12,10 +12,12 @@ import (
 
 	"ringside/internal/deployment"
 	"ringside/internal/display"
+	"ringside/internal/each"
 	"ringside/internal/enrolment"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
+	"ringside/sidecar/config"
 )
 
 // This file keeps promise P12: it does what every client of the SQL port needs, and judges the outcome.
@@ -34,16 +36,35 @@ func (db *database) tryMainPath(ctx context.Context, d *deployment.Deployment, c
 		if !db.Users[i].MayLogIn || db.noSession {
 			continue
 		}
-		login := pgpool.Login{
-			User: u.Name, Password: string(cmp.Or(u.ServerPassword, u.Password)),
-			IdleInTransactionTimeout: f.cfg.Postgres.IdleTransaction,
-		}
+		login := f.login(u)
 		db.sqlUsers[i].trial = pgpool.TryClient(ctx, db.directDSN, db.server, d.ShardConnectTimeout(), login, profile)
 	}
 	if db.cachesResults() {
 		hasSecret := isHome && db.holds != "" && f.identity().Format >= enrolment.KeyedFormat
 		db.resultsErr = read(ctx, conn, func() error { return tryResultQueries(ctx, conn, hasSecret) })
 	}
+}
+
+// login is that of a user of the SQL port on the shards.
+func (f *facts) login(u config.PostgresUser) pgpool.Login {
+	return pgpool.Login{
+		User: u.Name, Password: string(cmp.Or(u.ServerPassword, u.Password)),
+		IdleInTransactionTimeout: f.cfg.Postgres.IdleTransaction,
+	}
+}
+
+// compareDefaults tries whether the sessions of a shard can get the defaults that their roles have on the home shard.
+func (db *database) compareDefaults(ctx context.Context, d *deployment.Deployment, f *facts) {
+	home := &f.databases[0]
+	if !db.shard || db == home {
+		return
+	}
+	var users []pgpool.Login
+	if f.cfg.Postgres != nil {
+		users = each.Map(f.cfg.Postgres.Users, f.login)
+	}
+	// Other findings tell of a login that fails.
+	db.unlikeHome, _ = pgpool.CompareDefaults(ctx, home.directDSN, db.directDSN, users, d.ShardConnectTimeout(), false)
 }
 
 // tryResultQueries reads the catalogs as a sidecar does for cached results, in a form that needs no schema ringside.

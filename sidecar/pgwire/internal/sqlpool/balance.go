@@ -231,6 +231,8 @@ func (p *shardPool[C]) failed(u *userPool[C], err error, now time.Time) {
 	switch judgeFailure(err, u.failures, u.shared) {
 	case loginRefused:
 		u.refuse(now, refusedBy(p.name, err))
+	case shardDiffers:
+		u.refuse(now, differsFromHome(p.name, err))
 	case shardDown:
 		u.refuse(now, down(p.name, err))
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/internal/wait"
 )
@@ -99,14 +100,18 @@ const (
 	keepWaiting outcome = iota
 	loginRefused
 	shardDown
+	shardDiffers // its sessions cannot compute as those of the home shard
 )
 
 // judgeFailure decides about the waiting clients of a user that has so many sessions for them to share.
 func judgeFailure(err error, failures, shared int) outcome {
 	pg, answered := errors.AsType[*pgconn.PgError](err)
+	_, differs := errors.AsType[*pgcatalog.Difference](err)
 	switch {
 	case shared > 0, pgpool.IsNoSlot(err):
 		return keepWaiting
+	case differs:
+		return shardDiffers
 	case errors.Is(err, pgpool.ErrPooler):
 		return shardDown
 	case answered && pg.Code != codeCannotConnectNow:

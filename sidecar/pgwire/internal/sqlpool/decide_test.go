@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 )
 
@@ -71,7 +72,7 @@ func TestJudgeFailure(t *testing.T) {
 		{answer("53300"), 9, 0, keepWaiting}, {pgpool.ErrNoConnectPermit, 9, 0, keepWaiting},
 		{answer("57P03"), 1, 0, keepWaiting}, {answer("57P03"), maxFailures, 0, shardDown},
 		{refused, maxFailures - 1, 0, keepWaiting}, {refused, maxFailures, 0, shardDown},
-		{pgpool.ErrPooler, 1, 0, shardDown},
+		{pgpool.ErrPooler, 1, 0, shardDown}, {&pgcatalog.Difference{}, 1, 0, shardDiffers},
 	} {
 		if got := judgeFailure(c.err, c.failures, c.shared); got != c.want {
 			t.Errorf("%+v: got %v", c, got)

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/evloop"
+	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
 	"ringside/shard"
 )
@@ -161,6 +162,17 @@ func refusedBy(name string, err error) error {
 			"certificate of the shard's DSN to the role in pg_ident.conf."
 	}
 	return &named
+}
+
+// differsFromHome words the *pgcatalog.Difference in err for a client.
+func differsFromHome(name string, err error) error {
+	const objectNotInPrerequisiteState = "55000"
+	difference, _ := errors.AsType[*pgcatalog.Difference](err)
+	return &pgconn.PgError{
+		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: objectNotInPrerequisiteState,
+		Message: "shard " + name + " would compute other results than the home shard: " + difference.What,
+		Hint:    "To mend that, " + difference.Fix + ".",
+	}
 }
 
 func down(name string, err error) error { return &shard.DownError{Shard: name, Err: err} }

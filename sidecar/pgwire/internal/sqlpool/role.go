@@ -86,10 +86,14 @@ func (p *Pools[C]) Admit(user string) error {
 	return nil
 }
 
-// Outdated reports whether a user's defaults on a shard have changed since a session was attached.
+// Outdated reports whether a user's defaults, on a shard or on the home shard, have changed since a session was
+// attached.
 func (p *Pools[C]) Outdated(shard, user string, attached time.Time) bool {
 	u := p.find(shard, user)
-	return u != nil && attached.Before(u.role.changedAt)
+	if u == nil {
+		return false
+	}
+	return attached.Before(u.role.changedAt) || u.pool.source != nil && u.pool.source.DefaultsChangedSince(attached)
 }
 
 // Renew closes the idle sessions, and the others when they are released. Passwords may have changed.

@@ -38,6 +38,7 @@ func (c *Client) acquireWith(shard string, wanted *settings, how acquireOptions)
 		if how.shared {
 			s.dropUnread()
 		}
+		wanted := c.alike(s, wanted)
 		if how.pipelined && s.sendReset(wanted) {
 			return s, nil
 		}

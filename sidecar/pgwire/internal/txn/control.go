@@ -201,7 +201,7 @@ func (x controller) set() error {
 	// RESET takes the session back to the role's default, but the client means its start-up value.
 	restore := ""
 	if st.Plan.Resets {
-		restore = setSQL(c.startup.values, !lasts, func(name string) bool {
+		restore = setSQL(c.resetValues(), !lasts, func(name string) bool {
 			return slices.Contains(names, name) ||
 				slices.Contains(names, plan.AnySetting) && name != role && name != sessionAuthorization
 		})

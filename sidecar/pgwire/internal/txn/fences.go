@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"encoding/json"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 // This file applies the fences of package ddl to transactions. A migration sets such a fence on all sidecars before it
 // commits, to stop the statements that were routed by the schema that it is about to change.
 
+// defaultsWait is how long Receive waits for the roles' new defaults. The sidecar of the migration waits longer.
+const defaultsWait = 3 * time.Second
+
 // Receive applies a migration's broadcast, a ddl.FenceMessage in JSON, to all managers of a sidecar. It returns when
 // their event loops have acted on it, or after schemaWait. It must not be called on an event loop.
 func Receive(managers []*Manager, encoded []byte) {
@@ -18,7 +22,13 @@ func Receive(managers []*Manager, encoded []byte) {
 	if json.Unmarshal(encoded, &m) != nil {
 		return
 	}
-	if first := managers[0]; m.Outdated != nil {
+	first := managers[0]
+	if m.Defaults {
+		ctx, cancel := context.WithTimeout(first.deps.Runner.Context(), defaultsWait)
+		first.deps.Shards.RenewDefaults(ctx)
+		cancel()
+	}
+	if m.Outdated != nil {
 		first.Schemas.Defer(*m.Outdated)
 	} else if m.Lifts() {
 		first.Schemas.Renew(first.deps.Runner.Context())

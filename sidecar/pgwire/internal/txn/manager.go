@@ -134,6 +134,8 @@ type Shards interface {
 	Confirmation(name string) *shard.Confirmation
 	// InDoubt reports whether an unfinished two-phase commit has left a prepared transaction on the named shard.
 	InDoubt(name string) bool
+	// RenewDefaults returns once new sessions get the defaults that roles have on the home shard now, or ctx has ended.
+	RenewDefaults(ctx context.Context)
 }
 
 // Manager holds what the transactions of all clients of one event loop share.
