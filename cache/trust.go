@@ -13,7 +13,7 @@ import (
 type Trust struct {
 	from      atomic.Uint64             // the lowest generation that counts
 	until     atomic.Int64              // the end of the lease, as time since trustEpoch; 0: it has none
-	wallUntil atomic.Int64              // the same in Unix nanoseconds: the monotonic clock stops while the machine is suspended
+	wallUntil atomic.Int64              // the same in Unix nanoseconds, which go on during a suspension
 	guard     atomic.Pointer[roleGuard] // nil: the server has none
 	used      atomic.Bool               // a reader has asked since the last call of wasUsed
 }

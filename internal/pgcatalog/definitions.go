@@ -157,9 +157,9 @@ func (d *Definitions) Table(oid uint32) *Table { return d.byOID[oid] }
 // maxName is the number of bytes to which the server cuts a name.
 const maxName = 63
 
-// Find returns the table that "schema.name" or "name" stands for, or nil. Without Role, it finds a name without a schema
-// only in the schema ringside. It agrees with shard.ResolveTableSQL, but also finds a table by its Plain name if it
-// HasDot, so that a check can refuse it.
+// Find returns the table that "schema.name" or "name" stands for, or nil. Without Role, it finds a name without a
+// schema only in the schema ringside. It agrees with shard.ResolveTableSQL, but also finds a table by its Plain name if
+// it HasDot, so that a check can refuse it.
 func (d *Definitions) Find(name string) *Table {
 	if t := d.byName[name]; t != nil {
 		return t

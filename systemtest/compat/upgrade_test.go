@@ -16,8 +16,8 @@ import (
 	"ringside/internal/rig"
 )
 
-// Guards the one way out of format 1: it loses nothing, and leaves a sidecar of the release that comes back unable to do
-// harm.
+// Guards the one way out of format 1: it loses nothing, and leaves a sidecar of the release that comes back unable to
+// do harm.
 func TestClusterUpgrade(t *testing.T) {
 	rig.Soak(t)
 	t.Parallel()

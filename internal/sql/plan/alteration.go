@@ -37,7 +37,7 @@ type foreignKey struct {
 	columns, referred []string // the latter empty for the primary key
 }
 
-// vnodeIndex matches the names that the mover gives to its indexes, and that REINDEX CONCURRENTLY gives to their copies.
+// vnodeIndex matches the names that the mover gives its indexes, and that REINDEX CONCURRENTLY gives their copies.
 var vnodeIndex = regexp.MustCompile(`_ringside_idx[0-9]*(_cc(new|old)[0-9]*)?$`)
 
 // dropsVnodeIndex reports whether all objects are indexes with such names.
