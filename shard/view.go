@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
-
-	"ringside/internal/wait"
 )
 
 // Phase is how far a change of the ring has come on one shard (section "A ring change" of docs/design/architecture.md).
@@ -137,6 +135,8 @@ const (
 
 // Trust returns the view to act by for a row of that cache vnode, and how much it is worth at the time now (promise P3). ttl is view_ttl. Which
 // cached copies of the row count follows from the view and the topology of its epoch. Safe for concurrent use; no allocation.
+//
+// Like wait.Age it compares the wall clock too, since the monotonic clock stops while the machine is suspended.
 func (c *Confirmation) Trust(now time.Time, ttl time.Duration, vnode uint16) (View, Standing) {
 	l := c.last.Load()
 	switch {
@@ -146,7 +146,7 @@ func (c *Confirmation) Trust(now time.Time, ttl time.Duration, vnode uint16) (Vi
 		return l.view, Unheard
 	case l.withheld.Has(vnode):
 		return l.view, Avoided
-	case wait.Age(l.asked, now) <= ttl:
+	case now.Sub(l.asked) <= ttl && now.UnixNano()-l.asked.UnixNano() <= int64(ttl):
 		return l.view, Current
 	case c.distrust.Load():
 		return l.view, Unheard

@@ -74,7 +74,7 @@ func floors() map[string]place {
 		"ring/simulate":                    {2, []string{"ring"}, single + "; it works on paper"},
 		"resp":                             {0, nil, pure},
 		"shard/internal/pollsql":           {1, nil, pure},
-		"shard":                            {0, []string{"internal/wait"}, pure},
+		"shard":                            {0, nil, pure},
 		"shard/keyspace":                   {0, []string{"ring", "shard"}, pure},
 		"internal/evloop":                  {1, nil, "the event loop knows no Redis and no ring"},
 		"internal/tabletoken":              {1, []string{"ring", "shard/keyspace"}, "readers, writers and the shards agree on its names"},
@@ -362,7 +362,8 @@ func outsides() []outside {
 		{[]string{"go.yaml.in/yaml/..."}, []string{"sidecar/config", "cmd/ringside/internal/propose", "loadtest", "examples"}, false, "one package reads the configuration file, one twemproxy's, one the scenarios of load tests, and one rendered manifests"},
 		{[]string{"golang.org/x/sys/..."}, []string{"internal/evloop", "internal/dial", "internal/local/childproc", "internal/local/realredis", "internal/local/realpg", "cmd/ringside/internal/top", "cmd/ringside/internal/doctor", "cmd/..."}, true,
 			"system calls stay in the event loop, in the dialer and in what runs child processes; a test may open sockets by the thousand"},
-		{[]string{"unsafe"}, []string{"internal/evloop"}, false, "nothing else is so hot that it may give up memory safety"},
+		{[]string{"unsafe"}, []string{"internal/evloop", "internal/rig"}, false,
+			"nothing else that serves is so hot that it may give up memory safety; the rig makes the time after a suspension"},
 		{[]string{"testing/...", "go.uber.org/goleak/...", "pgregory.net/rapid/..."}, []string{"systemtest/internal/keying", "internal/rig", "internal/rig/refpage", "sidecar/internal/testrig", "sidecar/pgwire/internal/scripted"}, true, "what serves does not link the tools of tests"},
 	}
 }
