@@ -391,14 +391,13 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 	near := &operator.Near{Caches: s.caches, Stalled: s.near.Stalled}
 	cached := &operator.CachedTables{Shards: s.shards, Following: s.follower.States}
 	constraints := &operator.Uniques{Shards: s.shards, Cluster: uniques}
-	warnings := func() []admin.Problem { return slices.Concat(s.balancer.Warnings(), constraints.Warnings()) }
 	forecast := &operator.Forecaster{Topology: held, Changed: inbox.Changed, Handover: s.handover, Health: health}
 	reg.MustRegister(forecast.Collectors()...)
 	s.reporter = &operator.Reporter{
 		Config: cfg, Topology: held, Catalog: s.catalog, Peers: s.peers, Fleet: s.fleet, Handover: s.handover,
 		Health: health, Agreement: agreement, Adopter: s.caches.Adopter, Losses: &operator.Losses{}, Tables: registry,
 		Follower: s.follower, Verifier: s.verifier, Heat: rowHeat, Proxy: s.proxy, Feed: s.feed, Events: s.events,
-		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: warnings,
+		Shards: s.shards, Resolver: s.resolver, ReloadError: s.reloads.lastError, MoreWarnings: s.balancer.Warnings,
 		Near: near, IDObstacle: s.ids.Obstacle, Restores: s.restores, Catalogs: catalogs.Watcher,
 		Load: cacheLoad, HotTags: hotTags, Forecast: forecast,
 	}

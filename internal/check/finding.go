@@ -39,7 +39,8 @@ const (
 	Rules        Kind = "rules"         // of a reference table
 	LargeObjects Kind = "large_objects" // a column can refer to some
 	Unmutable    Kind = "enabled_triggers"
-	LocalUnique  Kind = "unique" // an index lacks the shard key
+	LocalUnique  Kind = "unique"   // an index lacks the shard key
+	Unprobed     Kind = "unprobed" // and its values cannot be checked on the other shards
 )
 
 // The kinds of findings about a foreign key. Table is the one that refers, and Other the one that is referred to.

@@ -12,6 +12,8 @@ import (
 type Layout struct {
 	Sharded   []Sharded
 	Reference []Reference
+	// PerShard has the unique indexes that need hold only within each shard, as schema.name, unquoted.
+	PerShard []string
 	// Lenient says that the cluster is of a released format, in which code runs although it is not proved local.
 	Lenient bool
 }
@@ -36,6 +38,7 @@ func Findings(db *pgcatalog.Definitions, l Layout) []Finding {
 	for _, s := range l.Sharded {
 		if t := j.find(s.Table); t != nil && j.hasUsableName(t) {
 			j.shardedTable(t, s)
+			j.probes(t, s, l)
 		}
 	}
 	for _, r := range l.Reference {

@@ -61,7 +61,8 @@ const Stranded Kind = "stranded"
 func Migrated(before, after *Placed) []Finding {
 	found := Findings(after.Definitions, after.Layout)
 	found = slices.DeleteFunc(Added(Findings(before.Definitions, before.Layout), found), func(f Finding) bool {
-		return f.Level == Note || f.Kind == Missing || f.Kind == Unguarded || f.Kind == Link && vouched(after, f)
+		return f.Level == Note || f.Kind == Missing || f.Kind == Unguarded || f.Kind == Link && vouched(after, f) ||
+			f.Kind == Unprobed && !stayedUnguarded(before, after.Find(f.Table))
 	})
 	for i, f := range found {
 		switch f.Kind {
@@ -84,6 +85,13 @@ func Migrated(before, after *Placed) []Finding {
 			Cure:    "keep it out of tables that are not sharded, and keep its primary key and its shard key"})
 	})
 	return found
+}
+
+// stayedUnguarded reports whether t lacks the guard both before and after a migration. A table that loses its triggers
+// or replaces another can get them back only after the commit.
+func stayedUnguarded(before *Placed, t *pgcatalog.Table) bool {
+	was := before.Table(t.OID)
+	return was != nil && was.Plain() == t.Plain() && !was.HasGuard && !t.HasGuard
 }
 
 // cureToHome says how a migration can keep the foreign key of a finding of the kind ToHome.

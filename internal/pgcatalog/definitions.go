@@ -39,6 +39,8 @@ type Table struct {
 
 	// HasGuard says that ringside's guard of a sharded table was put on this table, and not only on one above it.
 	HasGuard bool
+	// GuardDisabled says that the guard is disabled, and the trigger for unique values is missing or disabled too.
+	GuardDisabled bool
 	// HasReferenceGuard says that it has the row trigger of a reference table.
 	HasReferenceGuard bool
 
@@ -75,13 +77,14 @@ type TableColumn struct {
 
 // UniqueKey is a unique index, or that of an exclusion constraint.
 type UniqueKey struct {
-	Name, Quoted string
-	Columns      []string // without those of INCLUDE; empty for an expression
-	Primary      bool
-	Exclusion    bool
-	Deferrable   bool
-	Whole        bool // it is unique, valid and not deferrable, and has neither a predicate nor an expression
-	Inherited    bool // it is a partition of an index of the table's parent
+	Name, Quoted  string
+	Columns       []string // without those of INCLUDE; empty for an expression
+	Distinguishes []string // those in which two rows conflict only if they have the same value
+	Primary       bool
+	Exclusion     bool
+	Deferrable    bool
+	Whole         bool // it is unique, valid and not deferrable, and has neither a predicate nor an expression
+	Inherited     bool // it is a partition of an index of the table's parent
 }
 
 // ForeignKey is a foreign key.
@@ -115,6 +118,7 @@ type ColumnSequence struct {
 type TableTrigger struct {
 	Name, Quoted string
 	Rule         bool
+	BeforeInsert bool   // it acts before a row is inserted
 	Enabled      string // tgenabled: O (origin), A (always), R (replica) or D (disabled)
 }
 

@@ -28,6 +28,8 @@ select convert_to(json_build_object('encoding', getdatabaseencoding(),
 		array(select h.inhparent::int8 from pg_inherits h where h.inhrelid = c.oid order by h.inhseqno) as parentOIDs,
 		(select g.tgparentid = 0 from pg_trigger g
 			where g.tgrelid = c.oid and g.tgname = 'ringside_guard' and ` + shard.GuardTriggerSQL + `) as hasGuard,
+		(select bool_and(g.tgenabled = 'D') from pg_trigger g
+			where g.tgrelid = c.oid and g.tgname in ('ringside_guard', 'ringside_guard_unique')) as guardDisabled,
 		(select true from pg_trigger g where g.tgrelid = c.oid and g.tgname = 'ringside_reference') as hasReferenceGuard,
 		array(select a.attname from pg_index x join pg_attribute a on (a.attrelid, a.attnum) = (c.oid, x.indkey[0])
 			where x.indrelid = c.oid and x.indisvalid) as leading,
@@ -58,6 +60,7 @@ const (
 		'columns', array(select coalesce(
 				(select a.attname from pg_attribute a where (a.attrelid, a.attnum) = (c.oid, u.num)), '')
 			from unnest((x.indkey::int2[])[:x.indnkeyatts - 1]) with ordinality u (num, place) order by u.place),
+		'distinguishes', (` + distinguishesSQL + `),
 		'primary', x.indisprimary, 'exclusion', x.indisexclusion, 'deferrable', not x.indimmediate,
 		'whole', x.indisunique and x.indisvalid and x.indimmediate and x.indpred is null and x.indexprs is null,
 		'inherited', i.relispartition) order by i.relname)
@@ -96,9 +99,10 @@ const (
 	where (select true from pg_sequence q where q.seqrelid = named.seq) group by 1, 2) u`
 
 	tableTriggersSQL = `select json_agg(json_build_object('name', g.name, 'quoted', quote_ident(g.name), 'rule', g.rule,
-		'enabled', g.enabled) order by g.name)
-	from (select tgname, false, tgenabled from pg_trigger
+		'enabled', g.enabled, 'beforeInsert', g.early) order by g.name)
+	from (select tgname, false, tgenabled, tgtype & 6 = 6 from pg_trigger
 			where tgrelid = c.oid and not tgisinternal and not ` + shard.OwnTriggerSQL + `
-		union all select rulename, true, ev_enabled from pg_rewrite where ev_class = c.oid and ev_type <> '1'
-	) g (name, rule, enabled)`
+		union all select rulename, true, ev_enabled, ev_type = '3' from pg_rewrite
+			where ev_class = c.oid and ev_type <> '1'
+	) g (name, rule, enabled, early)`
 )

@@ -44,10 +44,12 @@ const uniqueSQL = `'involves', i.names, 'leads', i.leads,
 			and k.conkey && i.numbers and k.confupdtype in ('c', 'n', 'd') limit 1),
 		'set_on_delete', (select true from pg_constraint k where i.numbers is not null and k.conrelid = x.indrelid
 			and k.conkey && i.numbers and k.confdeltype in ('n', 'd') limit 1),
-		'distinguishes', (
-			select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
-			join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
-			where a.attnum > 0 and (x.indisunique or x.indisexclusion and exists (
-					select from pg_constraint e join pg_operator p on p.oid = e.conexclop[k + 1] and p.oprname = '='
-					where e.conrelid = x.indrelid and e.conindid = x.indexrelid))
-				and (select l.collisdeterministic from pg_collation l where l.oid = x.indcollation[k]) is not false)`
+		'distinguishes', (` + distinguishesSQL + `)`
+
+// distinguishesSQL lists the columns in which two rows must have the same value to conflict in the index x.
+const distinguishesSQL = `select json_agg(a.attname) from generate_series(0, x.indnkeyatts - 1) k
+	join pg_attribute a on a.attrelid = x.indrelid and a.attnum = x.indkey[k]
+	where a.attnum > 0 and (x.indisunique or x.indisexclusion and exists (
+			select from pg_constraint e join pg_operator p on p.oid = e.conexclop[k + 1] and p.oprname = '='
+			where e.conrelid = x.indrelid and e.conindid = x.indexrelid))
+		and (select l.collisdeterministic from pg_collation l where l.oid = x.indcollation[k]) is not false`

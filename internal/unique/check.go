@@ -64,7 +64,7 @@ func (c *Check) Recall(shards []string) error {
 }
 
 // Run is given the calls of Take and their answers. It returns nil if the rows conflict with none on another shard.
-// Besides the errors of the Caller there are *Violation, *Yield, *MovedError and ErrStrays.
+// Besides the errors of the Caller there are *Violation, *Yield, *MovedError, *origin.UniqueRefusal and ErrStrays.
 func (c *Check) Run(takes []Call, encoded [][]byte) error {
 	cluster := c.Scope.cluster
 	taken, err := cluster.decode(c.Caller, takes, encoded)

@@ -33,7 +33,6 @@ type Cluster struct {
 	key        []byte
 	scope      atomic.Pointer[Scope]
 	registered sync.Map // by shard: when Needs last registered the key
-	lacking    sync.Map // by shard: the last result of Needs
 }
 
 // New does no I/O.
@@ -119,6 +118,9 @@ func (c *Cluster) newScope(t *topology.Topology) *Scope {
 //  2. B writes a value on s2, and probes s1.
 //  3. A writes it on s1.
 func (s *Scope) Alone() bool { return s.Topology.HomeOwnsAll() }
+
+// Spread reports whether several shards own rows. Otherwise no write needs a probe.
+func (s *Scope) Spread() bool { return len(s.Shards) > 1 }
 
 // Excepts reports whether an index or a table, given as schema.name, is left alone.
 func (s *Scope) Excepts(name string) bool { return slices.Contains(s.except, name) }
@@ -223,6 +225,9 @@ func (c *Cluster) decode(caller Caller, calls []Call, encoded [][]byte) ([]answe
 		}
 		if a.Moved != "" {
 			return nil, &MovedError{call.Shard, a.Moved}
+		}
+		if a.Refused != "" {
+			return nil, origin.NewUniqueRefusal(a.Refused, a.Hint)
 		}
 		for j := range a.Batches {
 			a.Batches[j].source = call.Shard

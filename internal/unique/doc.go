@@ -41,4 +41,6 @@
 //     Rows outside a share are copies of a move, and are passed over.
 //   - A shard on which the writer's transaction has written is probed in that transaction, which sees its deletes.
 //   - A value that a sidecar has allocated needs no probe only while it is above all that the column has had (ids.go).
+//   - No probe is left out because it cannot be made, as for lack of a right. The write is refused instead, unless one
+//     shard owns all rows (66-uniquerefusal.sql).
 package unique

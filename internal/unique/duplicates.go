@@ -53,6 +53,31 @@ func (s *Scope) Adopt(caller Caller, shards []string, recent bool) ([]Index, err
 	return indexes, nil
 }
 
+// NewlyUnprobed returns an enforced index that the caller's transaction has left with an Obstacle on one of some
+// shards, or nil. One that has an Obstacle without that transaction too does not count, so that it can be migrated.
+func (s *Scope) NewlyUnprobed(caller Caller, shards []string) (*Index, error) {
+	c, list := s.cluster, request{Op: "list", Unprobed: true, Except: s.except}
+	own, err := c.askUnblocked(caller, each.Map(shards, func(shard string) Call { return c.plainCall(shard, Inside, list) }))
+	for i, a := range own {
+		unprobed := each.Filter(a.Indexes, func(index Index) bool { return index.Enforced })
+		if len(unprobed) == 0 {
+			continue
+		}
+		committed, err := c.askUnblocked(caller, []Call{c.plainCall(shards[i], Aside, list)})
+		if err != nil {
+			return nil, err
+		}
+		for _, index := range unprobed {
+			// A renaming keeps the OID, and a rewrite of the table keeps the name.
+			same := func(old Index) bool { return old.OID == index.OID || old.Index == index.Index }
+			if !slices.ContainsFunc(committed[0].Indexes, same) {
+				return &index, nil
+			}
+		}
+	}
+	return nil, err
+}
+
 // Duplicate is a value that rows on two shards have.
 type Duplicate struct {
 	*Violation

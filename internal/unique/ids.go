@@ -87,7 +87,7 @@ func (d *IDs) Bound(s *Scope, c Column, sequence uint32) (bound int64, known, du
 }
 
 // Learn asks all shards for a column's highest value. For one that does not answer it keeps what it knew, so that a
-// shard which is down stops no insert into another.
+// shard which is down stops no insert into another. If one refuses to tell, any id may be in use.
 func (d *IDs) Learn(ctx context.Context, s *Scope, c Column) {
 	calls := make([]Call, len(s.Shards))
 	for i, shard := range s.Shards {
@@ -107,6 +107,8 @@ func (d *IDs) Learn(ctx context.Context, s *Scope, c Column) {
 			} else if a.Blocked {
 				learnt.id = math.MaxInt64
 			}
+		} else if a.Refused != "" {
+			learnt.id = math.MaxInt64
 		} else if a.ID != nil {
 			learnt.id = max(learnt.id, *a.ID)
 		}

@@ -21,6 +21,7 @@ type request struct {
 	Arbiters []string `json:"arbiters,omitempty"` // locate; none: all indexes
 	Pairs    bool     `json:"pairs,omitempty"`    // locate: compare the rows with each other too
 	Recent   bool     `json:"recent,omitempty"`   // list
+	Unprobed bool     `json:"unprobed,omitempty"` // list
 	Install  bool     `json:"install,omitempty"`  // list
 
 	Name   string `json:"name,omitempty"`  // scan: an index; give, highest: a table. Quoted
@@ -38,6 +39,8 @@ type answer struct {
 	Unregistered bool   `json:"unregistered"` // it does not know the key, and has done nothing
 	Moved        string `json:"moved"`        // why the shard does not serve its share
 	Blocked      bool   `json:"blocked"`      // by a lock, or by a row that is not committed
+	Refused      string `json:"refused"`      // why the call cannot be answered until the schema or a role has changed
+	Hint         string `json:"hint"`         // the fix for that
 
 	Batches []batch `json:"batches"` // take, scan
 	More    bool    `json:"more"`    // take has more

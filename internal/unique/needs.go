@@ -2,8 +2,6 @@ package unique
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
 	"ringside/shard/origin"
@@ -25,32 +23,5 @@ func (c *Cluster) Needs(ctx context.Context, t *topology.Topology, shard string)
 			c.registered.Store(shard, time.Now())
 		}
 	}
-	needs, err := c.shards.Needs(ctx, shard, encode(t.PerShard()), t.Epoch)
-	if err == nil {
-		c.lacking.Store(shard, needs)
-	}
-	return needs, err
-}
-
-// Gap is an index that holds only within each shard, although no operator has accepted that.
-type Gap struct{ What, Why, Cure string }
-
-// Gaps returns those that the last calls of Needs have found.
-func (c *Cluster) Gaps(t *topology.Topology) (gaps []Gap) {
-	if !Applies(t) {
-		return nil
-	}
-	for _, shard := range t.Shards {
-		stored, _ := c.lacking.Load(shard.Name)
-		needs, _ := stored.([]origin.EndpointNeed)
-		for _, need := range needs {
-			if need.Cure != "" && !slices.ContainsFunc(gaps, func(g Gap) bool { return g.What == need.Without }) {
-				gaps = append(gaps, Gap{
-					What: need.Without, Why: fmt.Sprintf("on shard %s: %s", shard.Name, need.What),
-					Cure: need.Cure + "; or accept that by `ringside table unique INDEX --per-shard`",
-				})
-			}
-		}
-	}
-	return gaps
+	return c.shards.Needs(ctx, shard, encode(t.PerShard()), t.Epoch)
 }

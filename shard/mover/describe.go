@@ -99,8 +99,9 @@ func (d description) findings(keyspaces, expected []string) []check.Finding {
 		}
 	}
 	// What only keeps a reference table from being copied counts while a copy is missing: see copyRefusals.
+	// Deps.Unmet judges the probes of unique indexes, which a move to one shard does not need.
 	return slices.DeleteFunc(check.Findings(d.Definitions, l), func(f check.Finding) bool {
-		return isReference[f.Table] && f.Level < check.Wrong
+		return isReference[f.Table] && f.Level < check.Wrong || f.Kind == check.Unprobed
 	})
 }
 

@@ -87,6 +87,9 @@ func (w *write) explain(err error) error {
 	if timedOutBehindWriter(err) {
 		return fmt.Errorf("shard %s: the write's time has ended in a wait: %w", w.pool.name, shard.ErrLocked)
 	}
+	if refusal, ok := errors.AsType[*UniqueRefusal](err); ok {
+		return &shard.BadRowError{Reason: refusal.Error()}
+	}
 	t := w.statement.table
 	switch verdictOf(err) {
 	case verdictOutdated:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 	"ringside/shard/keyspace"
 )
 
-// table is what a shard's catalog said of the table that a keyspace names. Only renewing changes.
+// table is what a shard's catalog said of the table that a keyspace names. Only its atomic fields change.
 type table struct {
 	name     string // as keyspaces give it
 	asked    time.Time
@@ -47,6 +48,7 @@ type table struct {
 
 	reach     reach
 	code      atomic.Pointer[codeCheck] // see codeCheckOf
+	watchedIn sync.Map                  // by a write's SQL: the epoch in which ringside.watch_unique has last accepted it
 	watched   watchList
 	noCascade map[keyspace.OpKind]string // see noCascadeSQL
 	unfit     map[string]string          // why a keyspace's loads and writes are refused, by its name

@@ -169,7 +169,9 @@ func (t *Tx) start() error {
 // retry handles the error of a transaction. Like retrySession, it returns nil if the transaction is to be started
 // again. Otherwise it releases the session and returns the error for the caller.
 func (t *Tx) retry(err error) error {
+	_, unprobed := errors.AsType[*UniqueRefusal](err)
 	switch judged := verdictOf(err); {
+	case unprobed: // it has the SQLSTATE of an outdated plan
 	case t.hasYielded(err):
 		t.executed = false // the shard has rolled back, also if a deferred trigger was waiting
 		return nil

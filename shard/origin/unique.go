@@ -13,6 +13,7 @@ import (
 
 	"ringside/internal/pgpool"
 	"ringside/shard"
+	"ringside/shard/keyspace"
 )
 
 // This file carries the calls of package internal/unique to the functions of sql/6*.sql.
@@ -27,7 +28,11 @@ const (
 // to be an error.
 const WasGivenSQL = `select ringside.was_given($1, $2, $3, $4)`
 
-// refuseUniqueSQL is WatchUniqueSQL for a table that is known to have its trigger if it needs one.
+// watchTableSQL is WatchUniqueSQL for a write of the table $2, which is sharded by $3 and gets values in the columns $4.
+const watchTableSQL = `select ringside.watch_unique(convert_to((convert_from($1, 'UTF8')::jsonb || jsonb_build_object(
+	'relations', array[$2::text], 'shard_by', nullif($3::text, ''), 'given', $4::text[]))::text, 'UTF8'))`
+
+// refuseUniqueSQL is WatchUniqueSQL for a write that is known to need no trigger, or to have it.
 const refuseUniqueSQL = `select set_config('ringside.unique', convert_from($1, 'UTF8')::json->>'mode', true),
 	set_config('ringside.unique_scope', convert_from($1, 'UTF8'), true)`
 
@@ -37,6 +42,21 @@ var ErrUnwatched = errors.New("the write must be checked on the other shards")
 
 // UniqueRefusal is an error of the server that concerns one call, and will not pass by waiting.
 type UniqueRefusal struct{ *pgconn.PgError }
+
+// NewUniqueRefusal returns one with the SQLSTATE 0A000.
+func NewUniqueRefusal(message, hint string) *UniqueRefusal {
+	return &UniqueRefusal{&pgconn.PgError{
+		Severity: "ERROR", SeverityUnlocalized: "ERROR", Code: codeFeature, Message: message, Hint: hint,
+	}}
+}
+
+// Error has the hint too, since the Redis port and the commands show nothing else.
+func (e *UniqueRefusal) Error() string {
+	if e.Hint == "" {
+		return e.Message
+	}
+	return e.Message + ". " + e.Hint
+}
 
 func (e *UniqueRefusal) Unwrap() error { return e.PgError }
 
@@ -56,8 +76,6 @@ type UniqueWatch struct {
 
 // uniqueState is what a pool has learnt of its shard for this file.
 type uniqueState struct {
-	ready sync.Map // by table: the epoch under which it was last found to have its trigger, or to need none
-
 	mu     sync.Mutex
 	bounds map[uint32]int64 // by sequence: see UniqueShards.IDBound
 }
@@ -84,27 +102,44 @@ func (w *write) takes() bool { return w.watch != nil && w.watch.Take != nil }
 // awaits reports whether the caller must see the shard's answers before it can commit.
 func (w *write) awaits() bool { return w.report != nil || w.takes() }
 
+// watchQuery returns the statement that precedes the write's own.
 func (w *write) watchQuery() query {
-	if epoch, _ := w.pool.uniques.ready.Load(w.op.Key.Keyspace.Table); epoch == w.watch.Epoch && !w.takes() {
+	s, key := w.statement, &w.op.Key
+	switch epoch, _ := s.table.watchedIn.Load(s.sql); {
+	case w.op.Kind == keyspace.Delete && w.takes():
+		return query{WatchUniqueSQL, []any{w.watch.Scope}}
+	case w.op.Kind == keyspace.Delete, epoch == w.watch.Epoch && !w.takes():
 		return query{refuseUniqueSQL, []any{w.watch.Scope}}
 	}
-	return query{
-		`select ringside.watch_unique(convert_to(jsonb_set(convert_from($1, 'UTF8')::jsonb, '{relations}',
-			jsonb_build_array($2::text))::text, 'UTF8'))`, []any{w.watch.Scope, w.statement.table.quoted},
+	given := []string{w.op.Column}
+	for _, c := range s.given {
+		given = append(given, c.Name)
 	}
+	for _, field := range key.Keyspace.Fields {
+		given = append(given, field.Name)
+	}
+	shardBy := key.Keyspace.ShardBy
+	if key.Home {
+		shardBy = ""
+	}
+	return query{watchTableSQL, []any{w.watch.Scope, s.table.quoted, shardBy, given}}
 }
 
+// watchAnswer reads the answer to watchQuery.
 func (w *write) watchAnswer(p *pipeline) error {
 	if w.watch == nil {
 		return nil
 	}
 	_, err := p.done()
+	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == codeFeature && isRaised(pg) {
+		return &UniqueRefusal{pg}
+	}
 	if err != nil {
 		return err
 	}
-	table, ready := w.op.Key.Keyspace.Table, &w.pool.uniques.ready
-	if epoch, _ := ready.Load(table); epoch != w.watch.Epoch {
-		ready.Store(table, w.watch.Epoch)
+	s := w.statement
+	if epoch, _ := s.table.watchedIn.Load(s.sql); epoch != w.watch.Epoch {
+		s.table.watchedIn.Store(s.sql, w.watch.Epoch)
 	}
 	return nil
 }
@@ -175,10 +210,9 @@ func (u UniqueShards) IDBound(name string, sequence uint32) int64 {
 }
 
 // uniqueNeedsSQL lists EndpointNeed. $1: the indexes and tables that are left alone, in JSON.
-const uniqueNeedsSQL = `select case when n.what = '' then 'table ' || t.name || ' lacks the trigger ringside_guard_unique'
-		else n.what end,
-	n.indexes || ' is enforced only within each shard',
-	pg_catalog.format('select ringside.put_unique_trigger(%s::oid)', n.tbl::oid), n.tbl::oid, t.name, n.cure, false
+const uniqueNeedsSQL = `select 'the trigger ringside_guard_unique on table ' || t.name,
+	'writes that give ' || n.indexes || ' a new value fail',
+	pg_catalog.format('select ringside.put_unique_trigger(%s::oid)', n.tbl::oid), n.tbl::oid, t.name, n.fix, false
 from ringside.unique_needs($1::text::jsonb) n,
 	lateral (select (pg_catalog.pg_identify_object('pg_catalog.pg_class'::regclass, n.tbl, 0)).identity) t(name)
 where t.name is not null`

@@ -149,7 +149,7 @@ type MoveVerification struct {
 	Epoch  uint64          `json:"epoch"`
 	Shards []ShardVerified `json:"shards"`
 	Faults []string        `json:"faults"`
-	// Unchecked are the unique indexes that could not be searched whole for duplicates, for lack of time or of a right.
+	// Unchecked are the unique indexes that could not be searched whole for duplicates, for lack of time.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 

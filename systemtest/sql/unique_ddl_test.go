@@ -101,15 +101,15 @@ func testCopiesOfMoves(u uniqueCluster) {
 func testLackingRight(u uniqueCluster) {
 	c := connect(u, u.endpoint())
 	u.empty(c)
+	c.exec(u.sql(`insert into logins values (:b1, 'bob')`))
 	u.admin(1, `grant app to ringside; alter role ringside nosuperuser`)
-	// A change of the triggers has the sidecars look again at once.
-	c.exec(`create or replace trigger fold before insert or update on logins for each row execute function fold()`)
-	u.awaitStatusLine("public.logins_name_key is enforced only within each shard", true)
+	u.awaitStatusLine("public.logins_name_key cannot be enforced across shards", true)
 	u.awaitStatusLine("grant set on parameter session_replication_role to ringside", true)
-	c.exec(u.sql(`insert into logins values (:a1, 'ann'), (:b1, 'bob'); insert into people values (:b1, 'x')`))
+	c.wantError("0A000", u.sql(`insert into logins values (:a1, 'ann')`))
+	c.exec(u.sql(`insert into people values (:b1, 'x')`))
 	c.wantError("23505", u.sql(`insert into people values (:a1, 'x')`))
 	c.wantError("0A000", `create unique index on logins (upper(name))`)
 	u.admin(1, `grant set on parameter session_replication_role to ringside`)
-	u.awaitStatusLine("is enforced only within each shard", false)
+	u.awaitStatusLine("cannot be enforced across shards", false)
 	c.wantError("23505", u.sql(`insert into logins values (:c1, 'BOB')`))
 }

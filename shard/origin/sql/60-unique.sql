@@ -1,5 +1,6 @@
 -- Unique and exclusion constraints that hold in the whole cluster (package internal/unique has the protocol). This file
--- describes the indexes, and notes the rows that get new values in them. 61-uniqueprobe.sql looks for those values.
+-- describes the indexes, and notes the rows that get new values in them. 61-uniqueprobe.sql looks for those values,
+-- and 66-uniquerefusal.sql refuses the writes for which it cannot.
 --
 -- A sidecar says by local settings what it wants of a statement, so a rollback to a savepoint takes all state back:
 --   ringside.unique          note: rows are noted for the sidecar to take. refuse: it expects none, and the first one
@@ -32,16 +33,18 @@ begin
 		coalesce(pg_catalog.pg_partition_root(rel), rel), 0)).object_names, '.');
 end $$;
 
--- unique_indexes(table, except) lists the unique and exclusion indexes of one sharded table or partition.
+-- unique_indexes(table, except, assumed) lists the unique and exclusion indexes of one sharded table or partition. A
+-- table without the guard counts as sharded by the column assumed, unless that is null.
 --   crosses   rows with different shard keys can conflict in it
 --   enforced  it crosses, and neither it nor its table is in except
 --   columns   those that its keys, expressions and predicate use. pg_depend lacks a use of the whole row.
-create or replace function ringside.unique_indexes(tbl regclass, excepted jsonb)
+drop function if exists ringside.unique_indexes(regclass, jsonb); -- before version 18
+create or replace function ringside.unique_indexes(tbl regclass, excepted jsonb, assumed text default null)
 returns table (idx regclass, name name, root text, crosses boolean, enforced boolean, exclusion boolean,
 	can_defer boolean, deferred boolean, columns name[])
 language plpgsql stable rows 2 set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
 declare
-	shard_column name := ringside.shard_by(tbl);
+	shard_column name := coalesce(ringside.shard_by(tbl), assumed);
 	table_excepted boolean := coalesce(excepted ? ringside.root_name(tbl), false);
 begin
 	for idx, name, exclusion, can_defer, deferred, crosses, columns in
@@ -222,92 +225,46 @@ begin
 end $$;
 
 -- watch_unique(scope) begins a statement whose rows are to be noted. scope is the JSON of ringside.unique_scope in
--- UTF-8, with the "mode", and the "relations" that the sidecar knows the statement to write. RS003 has it wait until
--- their trigger is there, unless ringside's role could never add that.
+-- UTF-8, with the "mode", and the "relations" that the sidecar knows the statement to write: tables or indexes. It
+-- fails if the write needs a probe and their trigger would not fire (refuse_unnoted).
 create or replace function ringside.watch_unique(encoded bytea) returns void
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 declare
 	scope jsonb := convert_from(encoded, 'UTF8');
 	rel regclass;
+	tbl regclass;
 begin
-	for rel in select to_regclass(r) from jsonb_array_elements_text(scope->'relations') r loop
+	for rel in select ringside.find_relation(r) from jsonb_array_elements_text(scope->'relations') r loop
 		continue when rel is null;
 		if ringside.has_snapshot() and not exists (select from pg_class c where c.oid = rel) then
 			raise serialization_failure using hint = 'Repeat the transaction.',
 				message = format('%s was created after this transaction''s snapshot', rel);
 		end if;
-		rel := coalesce((select x.indrelid from pg_index x where x.indexrelid = rel), rel);
-		if ringside.lacks_unique_trigger(rel, scope->'except') then
-			if (select pg_has_role(c.relowner, 'usage') from pg_class c where c.oid = rel) then
-				raise exception 'table % is yet to get the trigger that keeps its values unique on all shards', rel
-					using errcode = 'RS003', detail = '', hint = 'Try again in a moment.';
-			end if;
+		tbl := coalesce((select x.indrelid from pg_index x where x.indexrelid = rel), rel);
+		if not exists (select from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard_unique'
+			and (t.tgenabled = 'A' or t.tgenabled = 'O' and current_setting('session_replication_role') <> 'replica')) then
+			perform ringside.refuse_unnoted(tbl, nullif(rel, tbl), scope);
 		end if;
 	end loop;
 	perform set_config('ringside.unique', scope->>'mode', true), set_config('ringside.unique_scope', scope::text, true),
 		set_config('ringside.unique_tests', '', true);
 end $$;
 
--- unique_obstacle(table, trial) says what keeps the caller's role from reading a table or partition, or with trial from
--- trying rows in it, and the cure. Both are null if nothing does.
-create or replace function ringside.unique_obstacle(tbl regclass, trial boolean, out what text, out cure text)
-language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
-declare
-	c record;
-begin
-	select x.relowner, x.relnamespace into c from pg_class x where x.oid = tbl;
-	-- A probe runs the table's code as ringside's role, so a grant on the table, which any owner can give, is not
-	-- enough.
-	if not (pg_has_role(c.relowner, 'usage') and has_table_privilege(tbl, 'select')
-		and has_schema_privilege(c.relnamespace, 'usage')
-		and (not trial or has_table_privilege(tbl, 'insert') and has_table_privilege(tbl, 'delete'))) then
-		what := format('the role %I lacks rights on %s', current_user, tbl);
-		cure := format('run "grant %s to %I" on every shard; if %1$s is a superuser, make %2$I the owner instead',
-			c.relowner::regrole, current_user);
-	elsif row_security_active(tbl) then
-		what := format('row security hides rows of %s from the role %I', tbl, current_user);
-		cure := format('run "alter role %I bypassrls" on every shard', current_user);
-	elsif trial and ringside.runs_before(tbl, 4, false) then
-		if ringside.runs_before(tbl, 4, true) then
-			what := format('%s has a BEFORE trigger or a rule that is enabled ALWAYS or REPLICA', tbl);
-			cure := 'enable it plainly';
-		else
-			begin
-				perform set_config('session_replication_role', 'replica', true);
-				raise sqlstate 'RS104';
-			exception when sqlstate 'RS104' then
-				null;
-			when insufficient_privilege then
-				what := format('the role %I may not mute the triggers and rules of %s', current_user, tbl);
-				cure := format('run "grant set on parameter session_replication_role to %I" on every shard', current_user);
-			end;
-		end if;
-	end if;
-end $$;
-
--- unique_needs(except) lists the enforced indexes whose table lacks its trigger (what is empty), or has an obstacle.
--- It locks no table.
+-- unique_needs(except) lists the tables that lack their trigger, with their enforced indexes. The fix is empty if the
+-- caller's role may add the trigger. It locks no table.
+drop function if exists ringside.unique_needs(jsonb); -- before version 18 it had other columns
 create or replace function ringside.unique_needs(excepted jsonb)
-returns table (tbl regclass, indexes text, what text, cure text)
+returns table (tbl regclass, indexes text, fix text)
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
 begin
 	return query
-	with found as materialized (
-		select g.tgrelid::regclass as root, i.root as index_name, o.what, o.cure, c.relowner,
-			ringside.lacks_unique_trigger(p.rel, excepted) as lacks, pg_has_role(c.relowner, 'usage') as owns
-		from pg_trigger g cross join lateral ringside.table_tree(g.tgrelid) p(rel)
-		join pg_class c on c.oid = p.rel and c.relpersistence <> 't'
-		cross join lateral ringside.unique_indexes(p.rel, excepted) i
-		cross join lateral (select * from ringside.unique_obstacle(p.rel, not i.can_defer) where i.enforced offset 0) o
-		where g.tgname = 'ringside_guard' and g.tgparentid = 0
-	)
-	select f.root, string_agg(distinct f.index_name, ', '), '', coalesce(min(format(
-		'run "grant %s to %I" on every shard; if %1$s is a superuser, make %2$I the owner instead',
-		f.relowner::regrole, current_user)) filter (where not f.owns), '')
-	from found f where f.lacks group by f.root
-	union all
-	select f.root, string_agg(distinct f.index_name, ', '), min(f.what), min(f.cure)
-	from found f where f.what is not null group by f.root;
+	select g.tgrelid::regclass, string_agg(distinct i.root, ', '),
+		coalesce(min(ringside.ownership_fix(c.relowner)) filter (where not pg_has_role(c.relowner, 'usage')), '')
+	from pg_trigger g cross join lateral ringside.table_tree(g.tgrelid) p(rel)
+	cross join lateral (select x.relowner from pg_class x
+		where x.oid = p.rel and x.relpersistence <> 't' and ringside.lacks_unique_trigger(p.rel, excepted) offset 0) c
+	cross join lateral ringside.unique_indexes(p.rel, excepted) i
+	where g.tgname = 'ringside_guard' and g.tgparentid = 0 and i.enforced group by 1;
 end $$;
 
 -- may_see_key(table, columns) says that the server would show its caller these values in the detail of an error.

@@ -171,9 +171,10 @@ end $$;
 create or replace function ringside.probe_batch(batch jsonb, request jsonb, share record) returns jsonb
 language plpgsql volatile as $$
 declare
-	leaf regclass := to_regclass(batch->>'table');
-	tbl regclass := coalesce(leaf, to_regclass(batch->>'root')); -- partitions may differ from shard to shard
-	tries boolean := leaf is not null and request->'only' is null;
+	leaf regclass := ringside.find_relation(batch->>'table');
+	tbl regclass := coalesce(leaf, ringside.find_relation(batch->>'root')); -- partitions may differ from shard to shard
+	searches boolean := request ? 'only';
+	tries boolean := not searches and request->'later' is null;
 	immediate boolean;
 	copies tid[];
 	failed jsonb;
@@ -181,13 +182,17 @@ declare
 	i record;
 	h record;
 begin
-	if tbl is null or (ringside.unique_obstacle(tbl, true)).what is not null then
-		if tbl is null or (ringside.unique_obstacle(tbl, false)).what is not null then
-			return null;
-		end if;
-		tries := false;
+	if tbl is null then
+		return null;
+	elsif leaf is null and not searches then
+		return ringside.probe_partitions(tbl, batch, request, share);
+	elsif ringside.shard_by(tbl) is null then
+		perform ringside.refuse_unprobed(format('an index of %s', tbl), 'the table lacks ringside''s triggers',
+			ringside.shard_fix(tbl));
+		return null;
+	elsif not ringside.may_probe(tbl, false, case when not searches then request->'except' end) then
+		return null;
 	end if;
-	tries := tries and request->'later' is null;
 	-- Without a lock, REINDEX CONCURRENTLY could drop an index between the list and its description.
 	execute format('lock table only %s in access share mode', tbl);
 	for attempt in 0..4 loop
@@ -196,13 +201,13 @@ begin
 		for i in select * from ringside.unique_indexes(tbl, request->'except') loop
 			immediate := immediate or i.enforced and not i.can_defer;
 			continue when not case
-				when request->'only' is not null then i.root = request->>'only' and i.columns::text[] <@
+				when searches then i.root = request->>'only' and i.columns::text[] <@
 					array(select jsonb_array_elements_text(batch->'columns'))
 				when i.can_defer then attempt = 0 and i.enforced and (request->'final' is not null or not coalesce((
 					select (m.mode->'deferred')::boolean from jsonb_array_elements(request->'modes') with ordinality m(mode, n)
 					where m.mode->'names' is null or m.mode->'names' ?| array[i.name, split_part(i.root, '.', 2)]
 					order by m.n desc limit 1), i.deferred))
-				else attempt > 0 or i.enforced and not tries and request->'later' is null end;
+				else attempt > 0 end;
 			if ringside.has_snapshot() and i.can_defer then
 				raise feature_not_supported using hint = 'Use READ COMMITTED, or make the constraint NOT DEFERRABLE.',
 					message = format('a transaction that writes several shards cannot check the deferrable constraint %I '
@@ -211,7 +216,7 @@ begin
 				perform ringside.await_committers(batch->>'root');
 			end if;
 			for h in select * from ringside.holders(tbl, i.idx, batch, share) loop
-				if h.counts and (i.enforced or request->'only' is not null) then
+				if h.counts and (i.enforced or searches) then
 					if (h.n < (found_first->'row')::int) is not false then
 						found_first := ringside.describe_index(tbl, i.idx) || jsonb_build_object('row', h.n, 'rank', i.idx::oid::int8,
 							'values', h.given, 'held', h.held, 'message', case when failed->>'constraint' = i.name
@@ -224,6 +229,8 @@ begin
 		end loop;
 		if found_first is not null or not (tries and immediate) then
 			return found_first;
+		elsif not ringside.may_probe(tbl, true, request->'except') then
+			return null;
 		end if;
 		if attempt > 0 and copies = '{}' and ringside.has_snapshot() and ringside.at_rest() then
 			-- The other row is younger than the snapshot.
@@ -238,6 +245,26 @@ begin
 		end if;
 	end loop;
 	raise exception 'rows of % keep changing under a probe', tbl using errcode = 'RS003', detail = '';
+end $$;
+
+-- probe_partitions(root, batch, request, share) is probe_batch for the rows of a partition that this shard lacks. Each
+-- row is tried in the partition that would take it here, if there is one.
+create or replace function ringside.probe_partitions(root regclass, batch jsonb, request jsonb, share record)
+returns jsonb language plpgsql volatile as $$
+declare
+	leaf regclass;
+	fitting jsonb;
+	conflict jsonb;
+begin
+	for leaf in select p.rel from ringside.table_tree(root) p(rel) join pg_class c on c.oid = p.rel and c.relkind = 'r' loop
+		execute format('select jsonb_agg($1->ringside_n::int order by ringside_n) from (%s) g where %s',
+			ringside.batch_sql(root, batch), coalesce(pg_get_partition_constraintdef(leaf), 'true'))
+			into fitting using batch->'rows';
+		continue when fitting is null;
+		conflict := ringside.probe_batch(batch || jsonb_build_object('table', leaf::text, 'rows', fitting), request, share);
+		exit when conflict is not null;
+	end loop;
+	return conflict;
 end $$;
 
 -- quoted_name(table) is the name by which sidecars know the table of an id.
@@ -281,7 +308,8 @@ begin
 	loop
 		select bool_or(i.can_defer) as can_defer, array_agg(u.col) as columns into used
 		from ringside.unique_indexes(noted.tbl, request->'except') i left join unnest(i.columns) u(col) on true where i.enforced;
-		continue when used.can_defer is null or (ringside.unique_obstacle(noted.tbl, false)).what is not null;
+		continue when used.can_defer is null;
+		continue when not ringside.may_probe(noted.tbl, false, request->'except');
 		root := ringside.guard_root(noted.tbl);
 		if used.can_defer and request->'final' is not null then
 			perform pg_advisory_xact_lock_shared(x'52530030'::int, hashtext(root::text));
@@ -326,7 +354,7 @@ create or replace function ringside.locate_rows(request jsonb, share record) ret
 language plpgsql volatile set search_path = pg_catalog, pg_temp as $$
 declare
 	batch jsonb := request->'batches'->0;
-	tbl regclass := to_regclass(batch->>'table');
+	tbl regclass := ringside.find_relation(batch->>'table');
 	given text := ringside.batch_sql(tbl, batch);
 	hits jsonb := '[]';
 	pairs jsonb := '[]';
@@ -334,16 +362,15 @@ declare
 	query text;
 	i record;
 begin
-	if tbl is not null and (ringside.unique_obstacle(tbl, false)).what is null then
-		execute format('lock table only %s in access share mode', tbl); -- see probe_batch
+	if tbl is null then
+		return '{}';
+	elsif not ringside.may_probe(tbl, false, request->'except') then
+		return '{}';
 	end if;
+	execute format('lock table only %s in access share mode', tbl); -- see probe_batch
 	for i in select * from ringside.unique_indexes(tbl, request->'except') x
 		where (x.enforced or not x.crosses) and not x.can_defer and coalesce(request->'arbiters' ? x.name, true)
 	loop
-		if (ringside.unique_obstacle(tbl, false)).what is not null then
-			raise feature_not_supported using hint = 'See ringside status.', message = format(
-				'ON CONFLICT cannot look for rows on all shards: %s', (ringside.unique_obstacle(tbl, false)).what);
-		end if;
 		hits := hits || coalesce((select jsonb_agg(jsonb_build_object('row', h.n, 'key', h.key, 'counts', h.counts))
 			from ringside.holders(tbl, i.idx, batch, share) h), '[]');
 		continue when request->'pairs' is null;
@@ -358,7 +385,8 @@ begin
 end $$;
 
 -- list_indexes(request) lists the indexes that cross shards, of all tables and partitions that hold rows. With "recent"
--- it lists only those that this transaction has made. With "install" it gives their tables the trigger.
+-- it lists only those that this transaction has made. With "unprobed" it lists only those that have a unique_obstacle.
+-- With "install" it gives their tables the trigger.
 create or replace function ringside.list_indexes(request jsonb) returns jsonb
 language plpgsql volatile as $$
 declare
@@ -371,8 +399,9 @@ begin
 		cross join lateral ringside.unique_obstacle(c.oid, not u.can_defer) o
 		where c.oid = any (array(select x.indrelid from pg_index x join pg_trigger g on g.tgrelid = x.indrelid
 				where g.tgname = 'ringside_guard' and (x.indisunique or x.indisexclusion)
-					and (request->'recent' is null or ringside.is_own(x.xmin))))
-			and c.relpersistence <> 't' and u.crosses
+					and (request->'recent' is null or ringside.is_own(x.xmin))
+					and (request->'unprobed' is null or (ringside.unique_obstacle(x.indrelid, true)).what is not null)))
+			and c.relpersistence <> 't' and u.crosses and (request->'unprobed' is null or o.what is not null)
 			and (request->'recent' is null or (select ringside.is_own(x.xmin) from pg_index x where x.indexrelid = u.idx))
 		order by u.idx
 	loop
@@ -405,13 +434,16 @@ end $$;
 create or replace function ringside.scan_rows(request jsonb, share record) returns jsonb
 language plpgsql volatile as $$
 declare
-	tbl regclass := (select x.indrelid from pg_index x where x.indexrelid = to_regclass(request->>'name'));
-	columns name[] := (select i.columns from ringside.unique_indexes(tbl, null) i where i.idx = to_regclass(request->>'name'));
+	scanned regclass := ringside.find_relation(request->>'name');
+	tbl regclass := (select x.indrelid from pg_index x where x.indexrelid = scanned);
+	columns name[] := (select i.columns from ringside.unique_indexes(tbl, null) i where i.idx = scanned);
 	first_block bigint := coalesce((request->'block')::bigint, 0);
 	blocks bigint := pg_relation_size(tbl) / current_setting('block_size')::int;
 	taken jsonb;
 begin
-	if columns is null or blocks = 0 or (ringside.unique_obstacle(tbl, false)).what is not null then
+	if columns is null or blocks = 0 then
+		return '{}';
+	elsif not ringside.may_probe(tbl, false, null) then
 		return '{}';
 	elsif ringside.has_snapshot() then
 		raise feature_not_supported using hint = 'Run the migration at READ COMMITTED.', message = format(

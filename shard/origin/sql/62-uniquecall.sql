@@ -32,7 +32,7 @@ end $$;
 --
 -- It reads and writes any sharded table as ringside's role, and runs the functions of its owner. So it serves only
 -- ringside's own sessions, and in a client's session only a sidecar: that has registered its key in one of its own.
--- No error of a lock or a move leaves it, so the client's transaction stays usable.
+-- No error of a lock, of a move or of a refusal leaves it, so the client's transaction stays usable.
 create or replace function ringside.unique_call(key bytea, vnodes bytea, encoded bytea) returns bytea
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp set jit = off
 	set timezone = 'UTC' set datestyle = 'ISO, YMD' set intervalstyle = 'postgres' set extra_float_digits = 1
@@ -44,6 +44,7 @@ declare
 	share record;
 	answer jsonb;
 	served boolean;
+	hint text;
 	n int := 0;
 begin
 	if op = 'take' and request->'later' is null and (current_setting('ringside.unique_rows', true) <> '') is not true then
@@ -85,13 +86,13 @@ begin
 			when 'scan' then
 				answer := ringside.scan_rows(request, share);
 			when 'give' then
-				answer := jsonb_build_object('id', ringside.give_id(to_regclass(request->>'name'), request->>'column',
-					(request->'id')::bigint, coalesce((request->'ahead')::bigint, 0)));
+				answer := jsonb_build_object('id', ringside.give_id(ringside.find_relation(request->>'name'),
+					request->>'column', (request->'id')::bigint, coalesce((request->'ahead')::bigint, 0)));
 			when 'recall' then
 				perform ringside.recall_rows(request);
 			when 'highest' then
 				answer := jsonb_build_object('id',
-					ringside.highest_id(to_regclass(request->>'name'), request->>'column', request ? 'home'));
+					ringside.highest_id(ringside.find_relation(request->>'name'), request->>'column', request ? 'home'));
 			end case;
 		end if;
 		if vnodes <> '' then -- afterwards, since rows may have left meanwhile
@@ -101,6 +102,9 @@ begin
 		answer := jsonb_build_object('blocked', true, 'batch', n);
 	when sqlstate 'RS002' or sqlstate 'RS003' or sqlstate 'RS004' then
 		answer := jsonb_build_object('moved', sqlerrm);
+	when feature_not_supported then
+		get stacked diagnostics hint = pg_exception_hint;
+		answer := jsonb_build_object('refused', sqlerrm, 'hint', hint);
 	end;
 	return convert_to(answer::text, 'UTF8');
 end $$;

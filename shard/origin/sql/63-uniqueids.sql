@@ -58,7 +58,9 @@ begin
 	if exists (select from pg_sequence q where q.seqrelid = numbering
 		and (q.seqincrement < 0 or q.seqcycle or at_home and not has_sequence_privilege(q.seqrelid, 'usage'))) then
 		return 9223372036854775807;
-	elsif rel is null or (ringside.unique_obstacle(rel, false)).what is not null then
+	elsif rel is null then
+		return null;
+	elsif not ringside.may_probe(rel, false, null) then
 		return null;
 	end if;
 	select g.highest into mark from ringside.given_id g where g.tbl = rel and g.col = numbered;
@@ -118,10 +120,11 @@ declare
 	drawn record;
 	entry text;
 begin
-	for drawn in select to_regclass(d->>'table') as rel, d->>'column' as col, (d->'lowest')::bigint as lowest
+	for drawn in select ringside.find_relation(d->>'table') as rel, d->>'column' as col, (d->'lowest')::bigint as lowest
 		from jsonb_array_elements(request->'drawn') d
 	loop
-		continue when drawn.rel is null or (ringside.unique_obstacle(drawn.rel, false)).what is not null;
+		continue when drawn.rel is null;
+		continue when not ringside.may_probe(drawn.rel, false, request->'except');
 		for entry in execute format('select concat(tableoid, '':'', ctid, '' '') from %s
 			where %I >= $1 and ringside.is_own(xmin)', drawn.rel, drawn.col) using drawn.lowest
 		loop

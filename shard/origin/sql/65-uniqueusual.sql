@@ -149,11 +149,12 @@ end $$;
 create or replace function ringside.passes_prepared_trial(batch jsonb) returns boolean
 language plpgsql volatile set search_path = pg_catalog, pg_temp set plan_cache_mode = force_generic_plan as $$
 declare
-	tbl regclass := to_regclass(batch->>'table');
+	tbl regclass;
 	facts jsonb;
 	path text;
 	trial text;
 begin
+	tbl := to_regclass(batch->>'table'); -- here, since the handler does not cover the declarations
 	facts := ringside.unique_facts(tbl);
 	if facts is null or (facts->'runs_before')::boolean or facts->'batch'->'columns' <> batch->'columns'
 		or (facts->>'types')::oid[]::regtype[]::text <> facts->>'type_names' -- a new name of a type ends no plan

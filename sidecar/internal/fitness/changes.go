@@ -81,7 +81,7 @@ func (r *Reading) Sharding(
 			case !slices.Contains(tables, f.Table) && slices.Contains(tables, f.Other):
 				later[f.Other] = append(later[f.Other], f)
 			case !slices.Contains(tables, f.Table):
-			case f.BlocksSharding():
+			case f.BlocksSharding(), f.Kind == check.Unprobed && severalOwnRows(t):
 				refused = append(refused, f)
 			default:
 				later[f.Table] = append(later[f.Table], f)
@@ -225,7 +225,7 @@ func (in *Inspector) Spreading(ctx context.Context, t *topology.Topology) []stri
 	faults := slices.Concat(requirements(shards, intent), in.unequalRights(shards),
 		in.unlikeDefaults(ctx, t, weighted, false))
 	if !l.Lenient {
-		faults = append(faults, in.refusedCode(ctx, t, shards[0], l)...)
+		faults = slices.Concat(faults, in.refusedCode(ctx, t, shards[0], l), unprobed(shards, l))
 	}
 	return texts(faults)
 }

@@ -109,7 +109,7 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 // layout returns what t says of tables. One whose change is under way counts as planned, and so does that of a keyspace
 // without a record, which releases have served without a guard. Pure.
 func (in *Inspector) layout(t *topology.Topology) (l check.Layout) {
-	l.Lenient = lenient(t)
+	l.Lenient, l.PerShard = lenient(t), t.PerShard()
 	for _, table := range t.Tables() {
 		switch planned := table.Step != ""; {
 		case table.Step == topology.TableDetaching, table.Step == topology.TableCancelling,

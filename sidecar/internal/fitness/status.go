@@ -29,7 +29,10 @@ func (in *Inspector) Status(ctx context.Context, t *topology.Topology) []Fault {
 		if s.err != nil {
 			continue
 		}
-		found := check.Findings(s.Definitions, l)
+		probed := severalOwnRows(t) && ownsAny(t, s.Name)
+		found := slices.DeleteFunc(check.Findings(s.Definitions, l), func(f check.Finding) bool {
+			return f.Kind == check.Unprobed && !probed
+		})
 		for _, f := range in.codeFaults(ctx, t, found) {
 			if !intent.Spread {
 				f.Level = min(f.Level, check.Immovable)

@@ -49,6 +49,9 @@ func fitnessFindings(faults []fitness.Fault) (f findings) {
 		if fault.Kind == check.Code || fault.Kind == check.DrawsNumbers {
 			p.Kind, p.Subject, p.What = admin.SQLCode, fault.Table+"/"+fault.Object, fault.Message
 		}
+		if fault.Kind == check.Unprobed {
+			p.Detail = "writes that give it a new value are refused, and so are moves"
+		}
 		switch fault.Level {
 		case check.Wrong:
 			f.add(p)

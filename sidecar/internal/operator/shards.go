@@ -365,6 +365,9 @@ func (s *Shards) attach(ctx context.Context, table string) (admin.Attached, erro
 		return admin.Attached{}, &topology.Refusal{Reason: fmt.Sprintf(
 			"table %s is not sharded, or is being changed: run %s", table, tables.ShardCommand(table, column))}
 	}
+	if err := s.inspector.Attaching(ctx, s.topology.Current(), table, column); err != nil {
+		return admin.Attached{}, err
+	}
 	out := admin.Attached{Table: table}
 	for _, sh := range s.topology.Current().Shards {
 		if err := s.mover.Attach(ctx, sh.Name, table, column); err != nil {

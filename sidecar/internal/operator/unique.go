@@ -10,6 +10,7 @@ import (
 
 	"ringside/internal/unique"
 	"ringside/internal/wait"
+	"ringside/shard/origin"
 	"ringside/sidecar/admin"
 	"ringside/sidecar/topology"
 )
@@ -43,14 +44,6 @@ func (u *Uniques) Verifying(h admin.Shards) admin.Shards {
 	return h
 }
 
-// Warnings names the indexes that ringside's role cannot enforce. It does not block.
-func (u *Uniques) Warnings() (warnings []admin.Problem) {
-	for _, gap := range u.Cluster.Gaps(u.Shards.topology.Current()) {
-		warnings = append(warnings, admin.Problem{Kind: admin.ShardTable, What: gap.What, Detail: gap.Why, Cure: gap.Cure})
-	}
-	return warnings
-}
-
 func (u *Uniques) verify(ctx context.Context, v *admin.MoveVerification) {
 	t := u.Shards.topology.Current()
 	if len(t.Shards) == 1 || t.HomeOwnsAll() {
@@ -69,7 +62,7 @@ func (u *Uniques) verify(ctx context.Context, v *admin.MoveVerification) {
 		switch found, err := u.search(ctx, index); {
 		case found != "":
 			v.Faults = append(v.Faults, found)
-		case err != nil && ctx.Err() != nil, err == nil && index.Obstacle != "": // a shard passes over what it cannot read
+		case err != nil && ctx.Err() != nil:
 			v.Unchecked = append(v.Unchecked, index.Index)
 		case err != nil:
 			v.Faults = append(v.Faults, fmt.Sprintf("%s could not be searched for duplicates: %v", index.Index, err))
@@ -170,11 +163,18 @@ func (u *Uniques) requireNone(ctx context.Context, indexes []unique.Index) (comp
 			return false, &topology.Refusal{Reason: found + "; change or delete one of them"}
 		case err != nil && limited.Err() != nil:
 			return false, ctx.Err()
+		case isUniqueRefusal(err):
+			return false, &topology.Refusal{Reason: err.Error()}
 		case err != nil:
 			return false, err
 		}
 	}
 	return true, nil
+}
+
+func isUniqueRefusal(err error) bool {
+	_, refused := errors.AsType[*origin.UniqueRefusal](err)
+	return refused
 }
 
 // commit returns when each sidecar that hears from a shard or from the others has had time to learn the change.

@@ -123,6 +123,7 @@ func (u *uniqueWrite) next(ctx context.Context, err error) (bool, error) {
 	}
 	violation, _ := errors.AsType[*unique.Violation](err)
 	moved, _ := errors.AsType[*unique.MovedError](err)
+	refusal, _ := errors.AsType[*origin.UniqueRefusal](err)
 	switch unwatched := errors.Is(err, origin.ErrUnwatched); {
 	case unwatched && u.scope.Alone():
 		return false, fmt.Errorf("rows have begun to leave the home shard: %w", shard.ErrNotOwner)
@@ -134,6 +135,8 @@ func (u *uniqueWrite) next(ctx context.Context, err error) (bool, error) {
 		return err == nil, err
 	case moved != nil:
 		return false, fmt.Errorf("%v: %w", moved, shard.ErrNotOwner)
+	case refusal != nil:
+		return false, &shard.BadRowError{Reason: refusal.Error()}
 	case violation != nil:
 		bad := &shard.BadRowError{Reason: violation.Error()}
 		if len(violation.Columns) == 1 {
@@ -169,9 +172,7 @@ func (p *probing) Call(calls []unique.Call) ([][]byte, error) {
 		return p.service.Fleet.LockTimeout()
 	})
 	for i, err := range errs {
-		switch refusal, refused := errors.AsType[*origin.UniqueRefusal](err); {
-		case refused:
-			return nil, &shard.BadRowError{Reason: refusal.Message}
+		switch {
 		case errors.Is(err, shard.ErrOverloaded) && holds(calls[i]):
 			return nil, errHoldsSession
 		case err != nil:

@@ -32,7 +32,7 @@ func (f *facts) layouts(db *database, candidates map[*table]candidate) (actual, 
 			actual.Sharded = append(actual.Sharded, s)
 		}
 	}
-	actual.Lenient = f.topology.Format() < topology.Format3
+	actual.Lenient, actual.PerShard = f.topology.Format() < topology.Format3, f.topology.PerShard()
 	return actual, all
 }
 
@@ -46,6 +46,9 @@ func (f *facts) obstacles(db *database, candidates map[*table]candidate, propose
 		for _, x := range check.Findings(db.defs, l) {
 			c, other, binding := candidates[db.defs.Find(x.Table)], candidates[db.defs.Find(x.Other)], i == 0
 			if c.table == nil || !binding && (c.asked || other.asked || c.reference) {
+				continue
+			}
+			if x.Kind == check.Unprobed && !binding { // other findings have its causes
 				continue
 			}
 			if x.Kind == check.LocalUnique {

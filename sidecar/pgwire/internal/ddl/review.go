@@ -299,7 +299,7 @@ func placedTables(
 		return nil, err
 	}
 	placed := &check.Placed{Shard: check.Shard{Name: shard, Definitions: db}}
-	placed.Layout.Lenient = t.Format() < topology.Format3
+	placed.Layout.Lenient, placed.Layout.PerShard = t.Format() < topology.Format3, t.PerShard()
 	for _, table := range db.Tables {
 		switch record := t.Table(table.Plain()); {
 		case record != nil && record.Kind == topology.ShardedTable && table.Root() == table:

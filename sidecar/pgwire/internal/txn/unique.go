@@ -325,7 +325,10 @@ func (w *UniqueWatch) prepareRetry(err error, moves *sqlerr.Retry, misdirected *
 	violation, _ := errors.AsType[*unique.Violation](err)
 	yield, _ := errors.AsType[*unique.Yield](err)
 	moved, _ := errors.AsType[*unique.MovedError](err)
+	_, refused := errors.AsType[*origin.UniqueRefusal](err)
 	switch {
+	case refused:
+		return cmp.Or(w.undo(), err)
 	case moved != nil:
 		conflict := sqlerr.Conflict(moved.Shard, "%s", moved.Reason)
 		if !repeatable || w.tx.c.batch.Retryable() {

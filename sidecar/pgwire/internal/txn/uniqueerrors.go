@@ -5,6 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"ringside/internal/display"
 	"ringside/internal/sql/sqlerr"
 	"ringside/internal/unique"
 )
@@ -52,6 +53,13 @@ func buildError(v *unique.Violation, shown bool) *pgconn.PgError {
 func errUncaught(v *unique.Violation) error {
 	return sqlerr.Refuse(sqlerr.NotSupported, "Send the statement of that block yourself, and handle its error.",
 		"rows on two shards violate %s, and an EXCEPTION block cannot handle that", v.Index)
+}
+
+// errUnprobed returns the refusal of DDL after which ringside's role could not probe the index.
+func errUnprobed(index unique.Index) error {
+	accept := display.Command("table", "unique", index.Index, "--per-shard")
+	return sqlerr.Refuse(sqlerr.NotSupported, "First "+index.Cure+", or run `"+accept+"`.",
+		"%s could not be enforced across shards: %s", index.Index, index.Obstacle)
 }
 
 // violationError returns an error with the message, and with the SQLSTATE and the names of the violated constraint.

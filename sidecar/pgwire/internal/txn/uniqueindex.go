@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"ringside/internal/display"
 	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/sql/exec"
@@ -88,8 +87,9 @@ func (tx *Transaction) checkDefinedIndexes(st *exec.Statement) error {
 }
 
 // announceIndexes searches the transaction's new unique and exclusion indexes, including those that server-side code
-// has made, for duplicates across shards. It then has all sidecars block the writes of those indexes' tables until the
-// transaction ends (newIndexes.fence). Call it before the commit of DDL.
+// has made, for duplicates across shards, and refuses DDL that leaves any index unable to be probed. It then has all
+// sidecars block the writes of the new indexes' tables until the transaction ends (newIndexes.fence). Call it before
+// the commit of DDL.
 func (tx *Transaction) announceIndexes() error {
 	n := tx.newIndexes()
 	if n == nil {
@@ -97,7 +97,23 @@ func (tx *Transaction) announceIndexes() error {
 	}
 	indexes, err := n.compareOwn()
 	if err == nil {
+		err = n.refuseUnprobed()
+	}
+	if err == nil {
 		n.fence(indexes)
+	}
+	return err
+}
+
+// refuseUnprobed returns a refusal if the transaction's DDL keeps ringside's role from probing an index, as FORCE ROW
+// LEVEL SECURITY does. DDL that is too simple to add code concerns no sharded table, and costs no query.
+func (n *newIndexes) refuseUnprobed() error {
+	if !n.scope.Spread() || !n.tx.ddl.MayAddCode() {
+		return nil
+	}
+	index, err := n.scope.NewlyUnprobed(&n.caller, each.Map(n.tx.sessions(), (*Session).Shard))
+	if index != nil {
+		return errUnprobed(*index)
 	}
 	return err
 }
@@ -185,10 +201,8 @@ func (n *newIndexes) known(index unique.Index) bool {
 // compare searches all shards for two rows that conflict in the index, and returns the error for them. It also refuses
 // a new index that cannot be enforced across shards. It searches again if rows move meanwhile.
 func (n *newIndexes) compare(index unique.Index) error {
-	if index.Obstacle != "" && !n.known(index) && !n.scope.Alone() {
-		accept := display.Command("table", "unique", index.Index, "--per-shard")
-		return sqlerr.Refuse(sqlerr.NotSupported, "First "+index.Cure+", or run `"+accept+"`.",
-			"%s could not be enforced across shards: %s", index.Index, index.Obstacle)
+	if index.Obstacle != "" && !n.known(index) && n.scope.Spread() {
+		return errUnprobed(index)
 	}
 	var moves sqlerr.Retry
 	for {
