@@ -37,12 +37,15 @@ const (
 // relations, although the default path of a role named ringside has their schema first. An application's table that
 // was created in that schema is still found, unless the path names another one before it.
 func ResolveTableSQL(param string) string {
+	// The schemas lead the join, since thousands of them may each have a table of that name.
 	return `(select rs_c.oid::pg_catalog.regclass
-from (select pg_catalog.string_to_array((` + param + `)::pg_catalog.text, '.')::pg_catalog.name[]) as rs_t(parts)
-join pg_catalog.pg_class rs_c on rs_c.relname = rs_t.parts[pg_catalog.cardinality(rs_t.parts)]
-join pg_catalog.pg_namespace rs_n on rs_n.oid = rs_c.relnamespace
-where case pg_catalog.cardinality(rs_t.parts) when 2 then rs_n.nspname = rs_t.parts[1]
-	when 1 then rs_n.nspname = any (pg_catalog.current_schemas(false)) or rs_n.nspname = 'ringside' end
-and not (rs_n.nspname = 'ringside' and rs_c.relname = any (` + ownRelations + `))
-order by pg_catalog.array_position(pg_catalog.current_schemas(false), rs_n.nspname) limit 1)`
+from (select pg_catalog.string_to_array((` + param + `)::pg_catalog.text, '.')::pg_catalog.name[]) as rs_t(parts),
+	pg_catalog.unnest(case pg_catalog.cardinality(rs_t.parts) when 2 then rs_t.parts[1:1]
+		when 1 then pg_catalog.array_append(pg_catalog.current_schemas(false), 'ringside') end)
+		with ordinality as rs_s(name, place),
+	lateral (select rs_x.oid, rs_x.relname from pg_catalog.pg_class rs_x
+		where rs_x.relname = rs_t.parts[pg_catalog.cardinality(rs_t.parts)] and rs_x.relnamespace = (
+			select rs_n.oid from pg_catalog.pg_namespace rs_n where rs_n.nspname = rs_s.name) offset 0) as rs_c
+where not (rs_s.name = 'ringside' and rs_c.relname = any (` + ownRelations + `))
+order by rs_s.place limit 1)`
 }

@@ -314,7 +314,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			TTL: cfg.Postgres.ResultTTL, Topology: held, Servers: s.servers, Health: health, Rank: s.peers.SQLRank, Log: log,
 		}
 		migrations := &tables.Follower{
-			Registry: registry, ReadCatalogs: s.fleet.ReadCatalogs, AllHave: s.peers.AllHave,
+			Registry: registry, ReadCatalogs: s.fleet.ReadForSQLPort, AllHave: s.peers.AllHave,
 			KeyspacesDiffer: s.peers.KeyspacesDiffer,
 		}
 		shards := struct {
@@ -335,7 +335,7 @@ func wire(cfg *config.Config, version string, log *slog.Logger, with seams) (*Si
 			HomeCatalog: origin.HomeCatalog{Fleet: s.fleet}, Rank: s.peers.SQLRank,
 			NewReader:    func(loop *evloop.Loop) pgwire.Reader { return s.proxy.NewReader(loop) },
 			Broadcast:    func(ctx context.Context, message []byte) { endpoints.Ask(ctx, message) },
-			ReadCatalogs: s.fleet.ReadCatalogs, FollowTables: migrations.Follow,
+			ReadCatalogs: s.fleet.ReadForSQLPort, FollowTables: migrations.Follow,
 			Keyspaces: cfg.Set(), Fingerprints: s.fleet.Fingerprints, Suspect: inbox.Suspect, Registerer: reg, Log: log,
 			AskAll: func(ctx context.Context, question []byte) ([][]byte, bool) {
 				answers, silent := sqlClients.Ask(ctx, question)

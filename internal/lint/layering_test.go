@@ -104,7 +104,7 @@ func floors() map[string]place {
 		"internal/pgpool":                  {1, []string{"shard", "internal/failpoint"}, "sessions know no row, table or view, so that any front end can hold one"},
 		"sidecar/internal/rowroute": {3, []string{"internal/tabletoken", "ring", "shard", "shard/keyspace", "cache", "sidecar/topology", "sidecar/internal/vnodetable"},
 			"the freshness rule is pure, and every reader of cached rows stands on it"},
-		"internal/schema":        {1, nil, "it publishes snapshots, and knows none of its subscribers"},
+		"internal/schema":        {1, []string{"internal/panics", "shard"}, "it publishes snapshots, and knows none of its subscribers"},
 		"internal/each":          {0, nil, pure},
 		"internal/sql/syntax":    {0, nil, "it scans, parses and prints, and knows no schema"},
 		"internal/sql/bind":      {1, []string{"ring", "internal/sql/syntax"}, "it is pure: names and values in, what they stand for out"},

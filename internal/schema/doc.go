@@ -10,6 +10,11 @@
 //  2. The application's objects.
 //  3. The built-in objects and ringside's own, after a restart of the server or an upgrade of ringside.
 //
+// # Slow readings
+//
+// A reading runs on a goroutine of the Watcher, under no caller's deadline, and takes as long as the catalogs need
+// (shard/origin/reading.go). A caller that gives up leaves it running. Watcher.Delays tells what waits for it.
+//
 // # How polls notice a change
 //
 // Each poll brings three stamps: the one of step 1, a smaller one for the upkeep of ringside's triggers, and one of the
@@ -39,6 +44,7 @@
 //
 //   - Refresh returns a snapshot that has all DDL which was committed before the call.
 //   - Concurrent callers share one reading, and get the same pointer for as long as the catalogs stay the same.
+//   - A reading ends when its shard is gone or silent, and with Watcher.Close. No caller can end it.
 //   - ShadowedAt is set before the snapshot that has the shadowing object is returned.
 //   - Only a subscriber's call causes a query. A change that a poll tells of causes none.
 package schema

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ringside/internal/panics"
 	"ringside/internal/pgcatalog"
 )
 
@@ -32,9 +33,15 @@ type Watcher struct {
 	Shards Shards
 	// FollowsPolls has the polls of the shards look for changes of the catalogs, and call NotePoll.
 	FollowsPolls bool
+	// Panics reports the panic of a load, which then fails. If it is nil, a panic ends the process.
+	Panics *panics.Reporter
 
-	mu     sync.Mutex
-	byName map[string]*watched
+	mu      sync.Mutex
+	byName  map[string]*watched
+	life    context.Context // of the flights' goroutines; nil before the first
+	end     context.CancelFunc
+	closed  bool
+	workers sync.WaitGroup
 
 	shadowedAt atomic.Pointer[time.Time]
 	changes    atomic.Pointer[changes]
@@ -57,15 +64,14 @@ func WatcherOf[T any](value T, shards Shards) *Watcher {
 // watched is the state of one shard.
 type watched struct {
 	watcher *Watcher
-	// Callers that hold a session have a flight of their own, since the other may be waiting for that very session.
-	pooled, inSession *Flight
-	results           atomic.Bool // a subscriber has asked for Results
+	flight  *Flight
+	results atomic.Bool // a subscriber has asked for Results
 
-	readings atomic.Uint64 // that have begun, in both flights
 	mu       sync.Mutex
 	latest   *Snapshot
-	number   uint64 // of the reading that has given latest
 	polled   Polled
+	waits    []*waiter
+	failures map[Purpose]failure
 }
 
 func (w *Watcher) shard(name string) *watched {
@@ -75,27 +81,53 @@ func (w *Watcher) shard(name string) *watched {
 		w.byName = map[string]*watched{}
 	}
 	if w.byName[name] == nil {
-		w.byName[name] = &watched{watcher: w, pooled: NewFlight(), inSession: NewFlight()}
+		w.byName[name] = &watched{watcher: w, flight: w.NewFlight(), failures: map[Purpose]failure{}}
 	}
 	return w.byName[name]
 }
 
-// Refresh returns the present snapshot of a shard.
+// Refresh returns the present snapshot of a shard, for routing. ctx ends only the wait, and not the reading.
 func (w *Watcher) Refresh(ctx context.Context, shard string) (*Snapshot, error) {
-	s := w.shard(shard)
-	return s.refresh(ctx, s.pooled, reader{Shards: w.Shards, shard: shard})
+	return w.refreshFor(ctx, shard, ForRouting)
 }
 
 // RefreshWithResults is Refresh for a caller that needs Snapshot.Results. From then on all snapshots have them.
 func (w *Watcher) RefreshWithResults(ctx context.Context, shard string) (*Snapshot, error) {
 	w.shard(shard).results.Store(true)
-	return w.Refresh(ctx, shard)
+	return w.refreshFor(ctx, shard, ForResults)
 }
 
-// RefreshIn is Refresh for a caller that holds one of the shard's sessions, and must not wait for a second.
-func (w *Watcher) RefreshIn(ctx context.Context, shard string, session Shards) (*Snapshot, error) {
+func (w *Watcher) refreshFor(ctx context.Context, shard string, purpose Purpose) (snapshot *Snapshot, err error) {
+	err = w.Track(shard, purpose, func() (err error) {
+		snapshot, err = w.RefreshUntracked(ctx, shard)
+		return err
+	})
+	return snapshot, err
+}
+
+// RefreshUntracked is Refresh for a caller that calls Track itself.
+func (w *Watcher) RefreshUntracked(ctx context.Context, shard string) (*Snapshot, error) {
 	s := w.shard(shard)
-	return s.refresh(ctx, s.inSession, reader{Shards: session, shard: shard})
+	err := s.flight.Do(ctx, func(ctx context.Context) error {
+		next, err := s.read(ctx, reader{Shards: w.Shards, shard: shard})
+		if err == nil {
+			s.publish(next)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the system catalogs of shard %s: %w", shard, err)
+	}
+	return s.current(), nil
+}
+
+// text returns the one value of a query.
+func (w *Watcher) text(ctx context.Context, shard string, purpose Purpose, sql string) (value string, err error) {
+	err = w.Track(shard, purpose, func() (err error) {
+		value, err = reader{Shards: w.Shards, shard: shard}.text(ctx, sql)
+		return err
+	})
+	return value, err
 }
 
 // ShadowedAt returns when a reading has last found that a name may mean another object than before, or the zero time.
@@ -118,23 +150,23 @@ func (w *Watcher) SetUpStamp(ctx context.Context, shard string) (string, error) 
 	if polled := w.Polled(shard); !polled.Due(time.Now()) {
 		return polled.SetUp, nil
 	}
-	return reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.SetUpStampSQL)
+	return w.text(ctx, shard, ForTriggers, pgcatalog.SetUpStampSQL)
 }
 
 // FunctionDigests returns the sorted values of pgcatalog.FunctionDigestsSQL.
 func (w *Watcher) FunctionDigests(ctx context.Context, shard string) ([]string, error) {
-	digests, err := reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.FunctionDigestsSQL)
+	digests, err := w.text(ctx, shard, ForRouting, pgcatalog.FunctionDigestsSQL)
 	return slices.Sorted(strings.FieldsSeq(digests)), err
 }
 
 // ConfiguredSettings returns the value of pgcatalog.ConfiguredSettingsSQL.
 func (w *Watcher) ConfiguredSettings(ctx context.Context, shard string) (string, error) {
-	return reader{Shards: w.Shards, shard: shard}.text(ctx, pgcatalog.ConfiguredSettingsSQL)
+	return w.text(ctx, shard, ForResults, pgcatalog.ConfiguredSettingsSQL)
 }
 
 // ResultSecret returns the secret under which results are sealed. It is in no snapshot, since those are copied.
 func (w *Watcher) ResultSecret(ctx context.Context, home string) (string, error) {
-	secret, err := reader{Shards: w.Shards, shard: home}.text(ctx, pgcatalog.SecretSQL)
+	secret, err := w.text(ctx, home, ForResults, pgcatalog.SecretSQL)
 	if strings.HasPrefix(pgcatalog.SQLState(err), "42") {
 		err = fmt.Errorf("%w: start a sidecar as the role that owns the schema ringside, and let this role read that table", err)
 	}
@@ -142,21 +174,6 @@ func (w *Watcher) ResultSecret(ctx context.Context, home string) (string, error)
 		return "", fmt.Errorf("reading ringside.result_secret on shard %s: %w", home, err)
 	}
 	return secret, nil
-}
-
-func (s *watched) refresh(ctx context.Context, flight *Flight, r reader) (*Snapshot, error) {
-	err := flight.Do(ctx, func() error {
-		number := s.readings.Add(1)
-		next, err := s.read(ctx, r)
-		if err == nil {
-			s.publish(next, number)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("reading the system catalogs of shard %s: %w", r.shard, err)
-	}
-	return s.current(), nil
 }
 
 func (s *watched) read(ctx context.Context, r reader) (*Snapshot, error) {
@@ -181,12 +198,9 @@ func (s *watched) current() *Snapshot {
 	return s.latest
 }
 
-func (s *watched) publish(next *Snapshot, number uint64) {
+func (s *watched) publish(next *Snapshot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if number <= s.number {
-		return
-	}
 	var known uint64
 	if s.latest != nil {
 		known = s.latest.homonyms
@@ -194,5 +208,5 @@ func (s *watched) publish(next *Snapshot, number uint64) {
 	if next.homonyms != known {
 		s.watcher.noteShadowing() // before any subscriber has the snapshot
 	}
-	s.latest, s.number = next, number
+	s.latest = next
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"ringside/internal/pgcatalog"
 )
@@ -64,21 +63,4 @@ func TestAReadingStopsAtTheFirstStepThatFindsNoChange(t *testing.T) {
 			t.Errorf("after %s the steps are %q, want %q", step.name, got, step.want)
 		}
 	}
-}
-
-func TestASlowReadingNeitherHoldsUpNorReplacesALaterOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		slow := &fakeShard{stamp: 1, held: make(chan struct{})}
-		w := &Watcher{Shards: slow}
-		check := func(s *Snapshot, err error) {
-			if err != nil || s.Stamp != "2" {
-				t.Errorf("got %+v, %v", s, err)
-			}
-		}
-		go func() { check(w.Refresh(t.Context(), "s1")) }()
-		synctest.Wait()
-		check(w.RefreshIn(t.Context(), "s1", &fakeShard{stamp: 2}))
-		close(slow.held)
-		synctest.Wait()
-	})
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/pgpool"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -33,8 +32,8 @@ func (f *Fleet) CascadeNeeds(ctx context.Context, name string, predict bool) ([]
 	keyspaces := p.keyspaces()
 	var likely []string
 	if predict && len(keyspaces) > 0 {
-		err := p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-			return conn.QueryRow(ctx, likelyTargetsSQL, tableNames(keyspaces)).Scan(&likely)
+		err := p.readForTriggers(ctx, func(batch *pgx.Batch) {
+			batch.Queue(likelyTargetsSQL, tableNames(keyspaces)).QueryRow(func(row pgx.Row) error { return row.Scan(&likely) })
 		})
 		if err != nil {
 			return nil, err

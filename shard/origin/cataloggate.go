@@ -130,12 +130,10 @@ func (r stampReading) heldAt(t time.Time) *stampReading {
 // renew makes a reading, and returns the earliest time for the next. New stamps have the shard polled at once.
 func (g *catalogGate) renew(ctx context.Context, gated bool) (restEnds time.Time) {
 	p := g.pool
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.AdminTimeout)
-	defer cancel()
 	last, began := g.last.Load(), time.Now()
 	var next *stampReading
-	err := p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) (err error) {
-		next, err = g.read(ctx, conn, cmp.Or(last, &stampReading{}), gated)
+	err := p.watcher.Track(p.name, schema.ForStamps, func() (err error) {
+		next, err = g.read(ctx, cmp.Or(last, &stampReading{}), gated)
 		return err
 	})
 	if err != nil {
@@ -155,22 +153,22 @@ func (g *catalogGate) renew(ctx context.Context, gated bool) (restEnds time.Time
 	return began.Add(max(rest, min(readingShare*time.Since(began), schema.CheckEvery)))
 }
 
-func (g *catalogGate) read(ctx context.Context, conn *pgx.Conn, last *stampReading, gated bool) (*stampReading, error) {
+func (g *catalogGate) read(ctx context.Context, last *stampReading, gated bool) (*stampReading, error) {
 	p, now := g.pool, time.Now()
 	next := &stampReading{began: now, asOf: now}
 	if !gated {
 		// If this is withheld, each reading takes the stamps. Any other failure shows again below.
-		_ = p.queryCatalogs(ctx, conn, pgcatalog.ConfiguredActivitySQL, &next.activity)
+		_ = p.readRow(ctx, pgcatalog.ConfiguredActivitySQL, &next.activity)
 		if next.activity != "" && next.activity == last.activity {
 			return last.heldAt(now), nil
 		}
 	}
 	var found pgcatalog.Inventory
-	if err := p.queryCatalogs(ctx, conn, pgcatalog.HasSecretSQL, &found.HasSecret); err != nil {
+	if err := p.readRow(ctx, pgcatalog.HasSecretSQL, &found.HasSecret); err != nil {
 		return nil, err
 	}
 	if gated {
-		if err := p.queryCatalogs(ctx, conn, pgcatalog.InventorySQL, &found.Relations, &found.Types); err != nil {
+		if err := p.readRow(ctx, pgcatalog.InventorySQL, &found.Relations, &found.Types); err != nil {
 			return nil, err
 		}
 		next.inventory = &found
@@ -180,7 +178,7 @@ func (g *catalogGate) read(ctx context.Context, conn *pgx.Conn, last *stampReadi
 	}
 	s := &next.stamps
 	sql := pgcatalog.AllStampsSQL(found.HasSecret)
-	return next, p.queryCatalogs(ctx, conn, sql, &s.Whole, &s.SetUp, &s.Roles, &s.Secret, &s.Started, &s.Configured)
+	return next, p.readRow(ctx, sql, &s.Whole, &s.SetUp, &s.Roles, &s.Secret, &s.Started, &s.Configured)
 }
 
 func sameInventory(a, b *pgcatalog.Inventory) bool {

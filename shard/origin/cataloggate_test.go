@@ -108,7 +108,7 @@ func (g *gateFixture) settle() {
 	g.t.Helper()
 	for range 2 {
 		var err error
-		g.last, err = g.gate.read(g.t.Context(), g.sql, g.last, true)
+		g.last, err = g.gate.read(g.t.Context(), g.last, true)
 		rig.Must(g.t, err)
 		if g.holds() {
 			return

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgpool"
@@ -26,12 +24,7 @@ func (f *Fleet) CheckTable(ctx context.Context, name string, ks *keyspace.Keyspa
 		return err
 	}
 	ctx = allowBlank(ctx)
-	var t *table
-	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-		var err error
-		t, err = p.describe(ctx, conn, ks.Table, true)
-		return err
-	})
+	t, err := p.describeAnew(ctx, pgpool.Control, ks.Table)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -54,14 +53,11 @@ func TestAfterAMigrationAWriteReadsNoBuiltInObjects(t *testing.T) {
 	rig.Must(t, f.CheckTable(t.Context(), "s1", things))
 	f.exec("alter table things add note text")
 
-	p, err := f.pool("s1")
-	rig.Must(t, err)
-	conn := rig.Connect(t, f.dsn)
-	_, err = p.spreadSchema(t.Context(), conn)
-	rig.Must(t, err)
+	rig.Must(t, f.CheckTable(t.Context(), "s1", things))
 
-	last := f.text("select query from pg_stat_activity where pid = $1", conn.PgConn().PID())
-	if last == "" || !strings.HasPrefix(pgcatalog.RoutingChangesSQL, last) {
-		t.Errorf("the reading has ended with %q, want RoutingChangesSQL", last)
+	const sessions = `select count(*)::text from pg_stat_activity where datname = current_database()
+		and query <> '' and $1 ^@ query`
+	if f.text(sessions, pgcatalog.RoutingChangesSQL) != "1" {
+		t.Error("the reading has not ended with RoutingChangesSQL")
 	}
 }

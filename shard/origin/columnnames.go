@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/internal/pgpool"
 )
 
@@ -17,13 +15,9 @@ func (f *Fleet) Columns(ctx context.Context, shardName, table string) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	var names []string
-	err = p.run(ctx, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) error {
-		t, err := p.describe(ctx, conn, table, true)
-		if err == nil {
-			names = slices.Sorted(maps.Keys(t.columns))
-		}
-		return err
-	})
-	return names, err
+	t, err := p.describeAnew(ctx, pgpool.Background, table)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Sorted(maps.Keys(t.columns)), nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ringside/internal/pgpool"
+	"ringside/internal/schema"
 	"ringside/shard/keyspace"
 )
 
@@ -29,7 +30,8 @@ type Config struct {
 	QueueLimit int
 	// QueueWait is how long one of them waits before it is refused. It must be below the caller's own deadline. Default 500 ms.
 	QueueWait time.Duration
-	// AdminTimeout bounds Install, Advance, Topology and CheckTable. Default 15 s.
+	// AdminTimeout bounds Install, Advance, Topology and CheckTable, and the first attempt of a reading of the system
+	// catalogs. Default 15 s.
 	AdminTimeout time.Duration
 	// ApplicationName is what the shard's pg_stat_activity shows. Default "ringside".
 	ApplicationName string
@@ -45,6 +47,8 @@ type Config struct {
 	SQLUsers func() []pgpool.Login
 
 	grace time.Duration // Grace, unless a test needs the server's answer however busy the machine is
+
+	watcher *schema.Watcher // New sets it: the one that Layout lends, or else the Fleet's own
 }
 
 // Grace is how much longer than the server's own time limit a caller waits, so that the server ends the statement and the

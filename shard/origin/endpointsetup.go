@@ -109,30 +109,22 @@ func (f *Fleet) EndpointNeeds(
 		names, _ := json.Marshal(r.Columns) // strings always encode
 		tables, ids, columns = append(tables, ks.Table), append(ids, r.ID), append(columns, string(names))
 	}
-	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-		var batch pgx.Batch
-		batch.Queue(endpointNeedsSQL, users, tables, ids, columns).Query(func(rows pgx.Rows) (err error) {
-			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
-			return err
-		})
-		var generates bool // the schema may be older than the sidecar
-		batch.Queue(`select pg_catalog.to_regproc('ringside.generate') is not null, ` + summaryWanted).
-			QueryRow(func(row pgx.Row) error {
-				var wanted bool
-				err := row.Scan(&generates, &wanted)
-				p.summary.heard(wanted)
-				return err
-			})
-		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || !generates {
-			return err
-		}
-		if _, err := conn.Exec(ctx, generateSQL); err != nil { // it only saves time
-			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
-		}
-		return nil
+	var generates, wanted bool // the schema may be older than the sidecar
+	err = p.readForTriggers(ctx, func(batch *pgx.Batch) {
+		queueNeeds(batch, &needs, endpointNeedsSQL, users, tables, ids, columns)
+		queueRow(batch, `select pg_catalog.to_regproc('ringside.generate') is not null, `+summaryWanted, &generates, &wanted)
 	})
 	if err != nil {
 		return nil, err
+	}
+	if p.summary.heard(wanted); generates {
+		err := p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
+			_, err := conn.Exec(ctx, generateSQL)
+			return err
+		})
+		if err != nil { // it only saves time
+			p.log.Debug("the triggers' generated code was not checked", "shard", p.name, "error", err)
+		}
 	}
 	p.summarize()
 	return needs, nil

@@ -143,7 +143,10 @@ func translate(name string, err error) error {
 }
 
 func isTranslated(err error) bool {
-	for _, sentinel := range []error{shard.ErrNotOwner, shard.ErrFrozen, shard.ErrOverloaded, shard.ErrLocked, ErrOutboxFull, ErrUnwatched} {
+	for _, sentinel := range []error{
+		shard.ErrNotOwner, shard.ErrFrozen, shard.ErrOverloaded, shard.ErrLocked, shard.ErrCatalogsUnread, ErrOutboxFull,
+		ErrUnwatched,
+	} {
 		if errors.Is(err, sentinel) {
 			return true
 		}

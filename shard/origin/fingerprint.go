@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"ringside/internal/pgpool"
+	"ringside/internal/schema"
 	"ringside/shard"
 )
 
@@ -19,16 +19,12 @@ func (f *Fleet) Fingerprints(ctx context.Context, name string) (byTable map[stri
 	if err != nil {
 		return nil, err
 	}
-	read := func(ctx context.Context, conn *pgx.Conn) error {
-		var batch pgx.Batch
-		// Planning and compiling the query would each take longer than running it.
-		batch.Queue(`select pg_catalog.set_config('jit', 'off', true),
-	pg_catalog.set_config('plan_cache_mode', 'force_generic_plan', true)`)
-		batch.Queue(fingerprintsSQL, tableNames(p.keyspaces())).QueryRow(func(row pgx.Row) error {
-			return row.Scan(&byTable)
+	err = p.watcher.Track(name, schema.ForSQLPort, func() error {
+		return p.read(ctx, genericPlan, func(batch *pgx.Batch) { // planning the query would take longer than running it
+			batch.Queue(fingerprintsSQL, tableNames(p.keyspaces())).QueryRow(func(row pgx.Row) error {
+				return row.Scan(&byTable)
+			})
 		})
-		return conn.SendBatch(ctx, &batch).Close()
-	}
-	err = p.run(ctx, pgpool.Control, read)
+	})
 	return byTable, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"ringside/internal/panics"
 	"ringside/internal/pgpool"
+	"ringside/internal/schema"
 	"ringside/internal/wait"
 	"ringside/shard"
 	"ringside/shard/keyspace"
@@ -64,8 +65,10 @@ func New(cfg Config, reg prometheus.Registerer, log *slog.Logger) *Fleet {
 		changed: wait.NewTrigger(),
 	}
 	f.defaults = newHomeDefaults(f)
+	f.cfg.watcher = schema.WatcherOf(cfg.Layout, f)
 	f.metrics = newMetrics(reg, f.Pools)
 	f.panics = panics.NewReporter(reg, log)
+	f.cfg.watcher.Panics = f.panics
 	return f
 }
 
@@ -366,6 +369,7 @@ func (f *Fleet) Close() {
 		p.retire(errShutDown)
 		f.closing.Go(p.close)
 	}
+	f.closing.Go(f.cfg.watcher.Close) // it reads through these pools
 	f.mu.Unlock()
 
 	done := make(chan struct{})

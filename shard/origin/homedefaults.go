@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgcatalog"
@@ -244,9 +243,7 @@ func (h *homeDefaults) readSources(ctx context.Context, home *pool) error {
 	var text []byte
 	err := cmp.Or(home.sessions.Refusal(), ctx.Err())
 	if err == nil {
-		err = home.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-			return home.queryCatalogs(ctx, conn, pgcatalog.DefaultSourcesSQL, &text)
-		})
+		err = home.readRow(ctx, pgcatalog.DefaultSourcesSQL, &text)
 	}
 	var sources pgcatalog.DefaultSources
 	if err = cmp.Or(err, json.Unmarshal(text, &sources)); err != nil {

@@ -16,7 +16,7 @@ type TableQuery = fetch.TableQuery
 type TableFacts = fetch.TableFacts
 
 // InspectTables answers queries from a primary's database, which need not be a shard yet. It opens one connection,
-// outside of any budget, and takes 15 s at most. The error shows no secret of the DSN.
+// outside of any budget (pgpool.Inspect). The error shows no secret of the DSN.
 func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]TableFacts, error) {
 	var all []TableFacts
 	err := inspect(ctx, dsn, func(ctx context.Context, conn *pgx.Conn) (err error) {
@@ -28,21 +28,11 @@ func InspectTables(ctx context.Context, dsn string, queries []TableQuery) ([]Tab
 
 // inspect calls read with a connection of its own.
 func inspect(ctx context.Context, dsn string, read func(context.Context, *pgx.Conn) error) error {
-	conf, err := pgpool.Configure(dsn, pgpool.Options{
+	return pgpool.Inspect(ctx, dsn, pgpool.Options{
 		ApplicationName: "ringside tables", ForceApplicationName: true, ConnectTimeout: readConnectTimeout, UTF8: true,
-	})
-	if err != nil {
-		return err
-	}
-	conf.ConnConfig.DefaultQueryExecMode = pgx.QueryExecModeExec // the DSN may name a pooler
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, conf.ConnConfig)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(ctx) }() // it has only read
-	return read(ctx, conn)
+		StatementTimeout: readTimeout, LockTimeout: readTimeout - readConnectTimeout,
+		Unprepared: true, // the DSN may name a pooler
+	}, read)
 }
 
 func inspectTables(ctx context.Context, conn *pgx.Conn, queries []TableQuery) ([]TableFacts, error) {

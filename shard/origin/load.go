@@ -31,8 +31,8 @@ type Row struct {
 // Calls that wait for the shard at the same time share a statement.
 // The answer has one Row for each key, in the order of keys.
 //
-// A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, *shard.DownError, ctx's own,
-// and *shard.BadRowError for what will not pass by waiting, such as a missing table or right.
+// A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, shard.ErrCatalogsUnread,
+// *shard.DownError, ctx's own, and *shard.BadRowError for what will not pass by waiting, such as a missing table or right.
 func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, shard.View, error) {
 	p, err := f.pool(name)
 	if err != nil || len(keys) == 0 {
@@ -41,7 +41,12 @@ func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, ke
 	if err := p.sessions.Refusal(); err != nil {
 		return nil, shard.View{}, err
 	}
-	rows, view, err := p.batcher(ks).load(ctx, keys)
+	var rows []Row
+	var view shard.View
+	err = afterReadings(ctx, p.cfg.LoadTimeout/2, func() (err error) {
+		rows, view, err = p.batcher(ks).load(ctx, keys)
+		return err
+	})
 	f.restrict(p, ks, keys, rows)
 	return rows, view, err
 }

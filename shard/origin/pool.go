@@ -62,10 +62,11 @@ type pool struct {
 	}
 	cascadedTo sync.Map // its keys are the tables that a write has changed without a report trigger
 
-	watcher *schema.Watcher
-	schema  atomic.Pointer[shardSchema]
-	uniques uniqueState
-	copies  *sequenceCopies
+	watcher  *schema.Watcher
+	readings readings
+	spread   spreadSchemas
+	uniques  uniqueState
+	copies   *sequenceCopies
 
 	verdicts stateVerdicts
 
@@ -86,13 +87,14 @@ type pool struct {
 func newPool(conf ShardConfig, cfg Config, limit int, w *word, timings poolTimings, door Door, owns func([]byte) error,
 	log *slog.Logger) (*pool, error) {
 	p := &pool{
-		watcher: schema.WatcherOf(cfg.Layout, nil), // the pool lends it sessions
+		watcher: cfg.watcher,
 		name:    conf.Name, conf: conf, cfg: cfg, word: w, log: log, timings: timings, door: door, owns: owns,
 		poke: wait.NewTrigger(),
 		stop: make(chan struct{}),
 	}
 	p.verdicts.wanted = wait.NewTrigger()
 	p.tables.byName = map[string]*table{}
+	p.spread.loads, p.spread.versions = p.watcher.NewFlight(), map[string]tableVersion{}
 	p.batchers.of = map[*keyspace.Keyspace]*batcher{}
 	connection, err := p.configure(conf.DSN)
 	if err == nil {
@@ -191,6 +193,7 @@ func (p *pool) markDown(err error) {
 	p.state.lastError, p.state.misconfigured = err.Error(), isMisconfigured(err)
 	p.state.Unlock()
 	p.sessions.Refuse(err)
+	p.readings.abort(err)
 	if first {
 		p.sessions.Reset() // its idle connections lead nowhere
 		p.log.Warn(p.conf.role()+" is down", "shard", p.name, "error", err)
@@ -231,7 +234,9 @@ func (p *pool) markWrong(err error) {
 
 // retire makes the pool refuse everything and its poller end. It does not wait.
 func (p *pool) retire(why error) {
-	p.sessions.Refuse(&shard.DownError{Shard: p.name, Err: why})
+	refusal := &shard.DownError{Shard: p.name, Err: why}
+	p.sessions.Refuse(refusal)
+	p.readings.abort(refusal)
 	close(p.stop)
 	for _, r := range p.replicas {
 		r.pool.retire(why)

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"ringside/internal/each"
 	"ringside/internal/pgpool"
 	"ringside/internal/pollrelay"
@@ -119,10 +117,7 @@ func (p *pool) recheckTables(ctx context.Context) {
 		t := p.oldestTroubled()
 		if t != nil && (relay.Role() != pollrelay.Follower || p.mayHaveChanged(t)) {
 			// After an error the problem stays listed, and the next tick tries again.
-			_ = p.run(ctx, pgpool.Background, func(ctx context.Context, conn *pgx.Conn) error {
-				_, err := p.describe(ctx, conn, t.name, true)
-				return err
-			})
+			_, _ = p.describeAnew(ctx, pgpool.Background, t.name)
 		}
 	}
 }

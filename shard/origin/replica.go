@@ -162,6 +162,8 @@ from (values (1)) as one left join ringside.view v on v.shard = $1`, p.name)
 		if err == nil {
 			return rows, view.view(), nil
 		}
+	case errors.Is(answer, shard.ErrCatalogsUnread):
+		return nil, shard.View{}, err
 	case answer == nil || pgpool.IsTimeout(answer) || code(answer) == codeQueryCanceled:
 		return nil, shard.View{}, err // the primary has no session, or no time: it would have none for the rows either
 	default:

@@ -12,7 +12,7 @@ import (
 
 	"ringside/internal/pgcatalog"
 	"ringside/internal/pgcatalog/fetch"
-	"ringside/internal/schema"
+	"ringside/internal/sql/bind"
 	"ringside/shard/keyspace"
 )
 
@@ -72,7 +72,7 @@ func (p *pool) fetchTables(ctx context.Context, conn *pgx.Conn, among []*keyspac
 	guards := sync.OnceValues(func() (*pgcatalog.Definitions, error) {
 		return fetch.Definitions(ctx, conn, fetch.Parts{Guards: true, Only: names})
 	})
-	schema := sync.OnceValues(func() (*shardSchema, error) { return p.spreadSchema(ctx, conn) })
+	schema := sync.OnceValues(func() (*bind.Schema, error) { return readSpreadSchema(ctx, conn) })
 	tables := map[string]*table{}
 	for _, name := range names {
 		t, d := &table{name: name, among: among, setUp: setUp}, described[name]
@@ -87,12 +87,39 @@ func (p *pool) fetchTables(ctx context.Context, conn *pgx.Conn, among []*keyspac
 		}
 	}
 	for _, t := range tables { // last, since reading the policies changes the search path of an open transaction
-		var err error
-		if t.unsafePolicy, err = checkPolicies(ctx, conn, t, schema); err != nil {
+		if !t.hasPolicies() {
+			continue
+		}
+		spread, err := schema()
+		if err == nil {
+			t.unsafePolicy, err = checkPolicies(ctx, conn, t, spread)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("table %s: %w", t.name, err)
 		}
 	}
 	return tables, nil
+}
+
+// readSpreadSchema is pool.loadSchema over a connection of the caller's. It returns nil while the shard has all rows.
+func readSpreadSchema(ctx context.Context, conn *pgx.Conn) (*bind.Schema, error) {
+	read := func(sql string, into ...any) error {
+		var batch pgx.Batch
+		batch.Queue(readingSettingsSQL+catalogPath, "0") // only ctx limits it
+		queueRow(&batch, sql, into...)
+		return conn.SendBatch(ctx, &batch).Close()
+	}
+	var spread bool
+	var references []string
+	if err := read(layoutSQL, &spread, &references); err != nil || !spread {
+		return nil, err
+	}
+	var snapshot pgcatalog.Snapshot
+	if err := read(pgcatalog.ShardSQL, nil, &snapshot); err != nil {
+		return nil, err
+	}
+	snapshot.KeepConditions(pgcatalog.Snapshot{})
+	return bindByGuards(snapshot, references), nil
 }
 
 // guardedBy returns the shard key of the guard on a table; empty if it has none.
@@ -107,7 +134,6 @@ func guardedBy(read func() (*pgcatalog.Definitions, error), oid uint32) (string,
 // reviewer returns a pool without sessions, which can describe tables over a connection of the caller's.
 func reviewer(shardName string, set *keyspace.Set) *pool {
 	p := &pool{name: shardName, cfg: Config{Keyspaces: set}, word: &word{}, log: slog.New(slog.DiscardHandler)}
-	p.watcher = &schema.Watcher{}
 	p.tables.byName = map[string]*table{}
 	return p
 }

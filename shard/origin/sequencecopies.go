@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"ringside/internal/pgcatalog"
-	"ringside/internal/pgpool"
 	"ringside/internal/sql/bind"
 )
 
@@ -119,21 +118,4 @@ func (c *sequenceCopies) ask(ctx context.Context, sequence string) error {
 	}
 	c.record(sequence, pgcatalog.Apart(home, others), len(pools))
 	return nil
-}
-
-// compareSequences answers errUncompared. It gives up the write's session meanwhile. On error the write has none.
-func (t *Tx) compareSequences() error {
-	t.release()
-	if err := t.pool.copies.compare(t.ctx, t.draws); err != nil {
-		return err
-	}
-	left := t.pool.cfg.writeLimit() - time.Since(t.called) // see retrySession
-	if left <= Grace {
-		return t.pool.sessions.ShedLate(1)
-	}
-	permit, err := t.pool.sessions.Admit(t.ctx, pgpool.Request)
-	if err != nil {
-		return err
-	}
-	return t.acquire(&permit, left)
 }

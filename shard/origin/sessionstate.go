@@ -5,8 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
+	"ringside/internal/schema"
 	"ringside/internal/sql/bind"
 	"ringside/internal/wait"
 )
@@ -76,7 +75,8 @@ func (p *pool) loadLeavesState(t *table) bool {
 
 // keepVerdicts renews the verdicts when one is wanted, until the context or the pool ends.
 func (p *pool) keepVerdicts(ctx context.Context) {
-	var last shardSchema
+	var last *schema.Snapshot
+	var bound *bind.Schema // of last
 	for {
 		select {
 		case <-ctx.Done():
@@ -86,15 +86,11 @@ func (p *pool) keepVerdicts(ctx context.Context) {
 		case <-p.verdicts.wanted:
 		}
 		asked := time.Now()
-		err := p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-			snapshot, err := p.watcher.RefreshIn(ctx, p.name, heldSession{p, conn})
-			if err == nil && snapshot != last.snapshot {
-				last = shardSchema{snapshot, bind.NewSchema(snapshot.Snapshot, nil)}
+		if snapshot, err := p.watcher.RefreshUntracked(ctx, p.name); err == nil {
+			if snapshot != last {
+				last, bound = snapshot, bind.NewSchema(snapshot.Snapshot, nil)
 			}
-			return err
-		})
-		if err == nil {
-			p.renewVerdicts(last.Schema, asked)
+			p.renewVerdicts(bound, asked)
 		} else {
 			p.log.Debug("the code of the keyspaces' tables was not read", "shard", p.name, "error", err)
 		}
@@ -105,16 +101,16 @@ func (p *pool) keepVerdicts(ctx context.Context) {
 	}
 }
 
-// renewVerdicts decides for the tables that were described before the catalogs were asked for schema. If direct DDL has
+// renewVerdicts decides for the tables that were described before the catalogs were asked for bound. If direct DDL has
 // made a table's code leave state, it also closes the sessions, in which that code may have run.
-func (p *pool) renewVerdicts(schema *bind.Schema, asked time.Time) {
+func (p *pool) renewVerdicts(bound *bind.Schema, asked time.Time) {
 	for _, name := range tableNames(p.keyspaces()) {
 		t := p.knownTable(name)
 		if t == nil || t.asked.After(asked) {
 			continue
 		}
 		next := stateVerdict{code: t.codeKinds(), asked: asked}
-		next.onWrite, next.onRead = schema.ChangesSession(t.oid)
+		next.onWrite, next.onRead = bound.ChangesSession(t.oid)
 		stored, _ := p.verdicts.byTable.Swap(name, next)
 		if was, _ := stored.(stateVerdict); was.code == next.code &&
 			(next.onWrite && !was.onWrite || next.onRead && !was.onRead) {

@@ -5,9 +5,8 @@ import (
 	"encoding/json"
 
 	"ringside/internal/pgcatalog"
+	"ringside/internal/schema"
 	"ringside/internal/sql/cacheable"
-
-	"github.com/jackc/pgx/v5"
 )
 
 // SystemCatalog describes the relations and functions of a shard's database, without temporary ones, as the JSON of a
@@ -29,6 +28,12 @@ func (f *Fleet) ReadCatalogs(ctx context.Context, name, sql string) (value []byt
 	return value, err
 }
 
+// ReadForSQLPort is ReadCatalogs on behalf of the SQL port, which `ringside status` names if it has to wait long.
+func (f *Fleet) ReadForSQLPort(ctx context.Context, name, sql string) (value []byte, err error) {
+	err = f.cfg.watcher.Track(name, schema.ForSQLPort, func() error { return f.readCatalogs(ctx, name, sql, &value) })
+	return value, err
+}
+
 // ResultCatalog describes a shard's database as the JSON of a cacheable.Catalog. The stamp is as for SystemCatalog.
 func (f *Fleet) ResultCatalog(ctx context.Context, name string) (stamp string, catalog []byte, err error) {
 	var snapshot pgcatalog.Snapshot
@@ -39,28 +44,6 @@ func (f *Fleet) ResultCatalog(ctx context.Context, name string) (stamp string, c
 	return stamp, catalog, err
 }
 
-// heldSession is a schema.Shards that reads in a session which its caller holds.
-type heldSession struct {
-	pool *pool
-	conn *pgx.Conn
-}
-
-func (s heldSession) CatalogStamp(ctx context.Context, _ string) (stamp string, err error) {
-	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.WholeStampSQL, &stamp)
-	return stamp, err
-}
-
-func (s heldSession) SystemCatalog(ctx context.Context, _ string) (stamp string, catalog []byte, err error) {
-	err = s.pool.queryCatalogs(ctx, s.conn, pgcatalog.ShardSQL, &stamp, &catalog)
-	return stamp, catalog, err
-}
-
-// ReadCatalogs lets a reading leave out the built-in objects, which are most of its time. A write may be waiting.
-func (s heldSession) ReadCatalogs(ctx context.Context, _, sql string) (value []byte, err error) {
-	err = s.pool.queryCatalogs(ctx, s.conn, sql, &value)
-	return value, err
-}
-
 func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any) error {
 	p, err := f.pool(name)
 	if err == nil {
@@ -69,16 +52,5 @@ func (f *Fleet) readCatalogs(ctx context.Context, name, sql string, into ...any)
 	if err != nil {
 		return err
 	}
-	return p.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return p.queryCatalogs(ctx, conn, sql, into...)
-	})
-}
-
-func (p *pool) queryCatalogs(ctx context.Context, conn *pgx.Conn, sql string, into ...any) error {
-	// A batch is one transaction. Compiling these queries would take longer than running them.
-	var batch pgx.Batch
-	batch.Queue(`select pg_catalog.set_config('statement_timeout', $1, true), pg_catalog.set_config('jit', 'off', true),
-	pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true)`, milliseconds(p.cfg.AdminTimeout))
-	batch.Queue(sql).QueryRow(func(row pgx.Row) error { return row.Scan(into...) })
-	return conn.SendBatch(ctx, &batch).Close()
+	return p.readRow(ctx, sql, into...)
 }

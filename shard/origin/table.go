@@ -14,6 +14,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/each"
+	"ringside/internal/pgpool"
+	"ringside/internal/sql/bind"
 	"ringside/shard"
 	"ringside/shard/keyspace"
 )
@@ -25,6 +27,9 @@ type table struct {
 	epoch    uint64      // of the last view that was heard from the shard by then
 	renewing atomic.Bool // a request is fetching the successor, and the others need not
 	setUp    bool        // the database has ringside's schema
+
+	described string    // the shard's answer
+	sameSince time.Time // see spreadSchemas.sameSince
 
 	// The following are zero if there is no such table.
 	oid      uint32
@@ -39,9 +44,10 @@ type table struct {
 
 	// For the role of the dsn.
 	readable, updatable bool
-	secured             bool   // row security applies
-	hides               bool   // and its policies may hide rows
-	unsafePolicy        string // see checkPolicies
+	secured             bool         // row security applies
+	hides               bool         // and its policies may hide rows
+	unsafePolicy        string       // see checkPolicies
+	checkedBy           *bind.Schema // the one that it was given
 
 	among  []*keyspace.Keyspace // the keyspaces that were served when it was fetched
 	family family
@@ -154,6 +160,7 @@ func (p *pool) fetchTable(
 		return nil, fmt.Errorf("the description of table %s: %w", name, err)
 	}
 	t.adopt(&d)
+	t.described = string(answer)
 	t.family, err = p.findFamily(&d, among, func() (string, error) { return fetchShardedBy(ctx, conn, d.Root) })
 	return t, err
 }
@@ -181,11 +188,15 @@ func (t *table) exists() bool { return t.oid != 0 }
 const tableLife = 10 * time.Second
 
 // describe returns the description of a table, which may not exist. It asks the shard the first time, every tableLife,
-// when the keyspaces or the shard's epoch have changed, and with refresh.
+// when the keyspaces or the shard's epoch have changed, and with refresh. The error may be an *unreadError.
 func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refresh bool) (*table, error) {
 	known, among := p.knownTable(name), p.keyspaces()
 	view, _ := p.word.confirmation.View()
 	refresh = refresh || known != nil && len(known.unfit) > 0 // so that the refusals end with their cause
+	if known != nil && known.hasPolicies() {
+		last := p.spread.last.Load()
+		refresh = refresh || last != nil && last.schema != known.checkedBy
+	}
 	if !refresh && known != nil && known.exists() && known.epoch >= view.Epoch && slices.Equal(known.among, among) {
 		if time.Since(known.asked) < tableLife || !known.renewing.CompareAndSwap(false, true) {
 			return known, nil
@@ -197,9 +208,16 @@ func (p *pool) describe(ctx context.Context, conn *pgx.Conn, name string, refres
 		return nil, err
 	}
 	t.epoch = view.Epoch
-	t.unsafePolicy, err = checkPolicies(ctx, conn, t, func() (*shardSchema, error) { return p.spreadSchema(ctx, conn) })
-	if err != nil {
-		return nil, err
+	t.sameSince = p.spread.sameSince(t)
+	if t.hasPolicies() {
+		spread, err := p.schemaFor(t)
+		if err != nil {
+			return nil, err
+		}
+		t.checkedBy = spread.schema
+		if t.unsafePolicy, err = checkPolicies(ctx, conn, t, spread.schema); err != nil {
+			return nil, err
+		}
 	}
 	p.tables.Lock()
 	known = p.tables.byName[name]
@@ -230,6 +248,17 @@ func (p *pool) table(ctx context.Context, conn *pgx.Conn, name string, refresh b
 		return nil, &shard.DownError{Shard: p.name, Err: errNotSetUp}
 	}
 	return nil, p.refusal(t, reasonMissing)
+}
+
+// describeAnew is describe with refresh, in a session of its own. It waits for a reading for at most AdminTimeout.
+func (p *pool) describeAnew(ctx context.Context, class pgpool.Class, name string) (t *table, err error) {
+	err = afterReadings(ctx, p.cfg.AdminTimeout, func() error {
+		return p.run(ctx, class, func(ctx context.Context, conn *pgx.Conn) (err error) {
+			t, err = p.describe(ctx, conn, name, true)
+			return err
+		})
+	})
+	return t, err
 }
 
 // knownTable returns the last description of a table, or nil.

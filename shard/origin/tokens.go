@@ -119,16 +119,13 @@ func (f *Fleet) TokenNeeds(ctx context.Context, name string, tables []string, ep
 		names[i], arguments[i], _ = strings.Cut(table, "\x00")
 		ids[i] = string(tabletoken.Of(names[i]))
 	}
+	err = p.readForTriggers(ctx, func(batch *pgx.Batch) {
+		queueNeeds(batch, &needs, tokenNeedsSQL, names, ids, int64(epoch), arguments)
+	})
+	if err != nil || len(needs) == 0 {
+		return nil, err
+	}
 	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-		var batch pgx.Batch
-		batch.Queue(`select pg_catalog.set_config('jit', 'off', true)`) // the planner overestimates recursive queries
-		batch.Queue(tokenNeedsSQL, names, ids, int64(epoch), arguments).Query(func(rows pgx.Rows) (err error) {
-			needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
-			return err
-		})
-		if err := conn.SendBatch(ctx, &batch).Close(); err != nil || len(needs) == 0 {
-			return err
-		}
 		lacking, err := lackingForTokens(ctx, conn)
 		for i := range needs {
 			if isRemoval := needs[i].Exclusive; lacking != nil && !isRemoval {

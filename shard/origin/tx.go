@@ -42,10 +42,9 @@ const (
 //   - It has stopped waiting for a lock to let a change of the view pass (contention.go): until LockTimeout.
 type Tx struct {
 	write
-	ctx    context.Context // of Begin; it ends only the wait for a session
-	called time.Time       // when Begin was called
-	ended  bool
-	pass   *Pass
+	ctx   context.Context // of Begin; it ends only the wait for a session
+	ended bool
+	pass  *Pass
 
 	retriedSession bool
 	cascadeTaken   bool // the caller relies on the result of Cascade
@@ -63,7 +62,7 @@ type Tx struct {
 // Begin uses up the pass. On error nothing is held and nothing is written; the errors are those of Tx.Commit. ctx ends
 // only the wait for a session, but it also does so for a repetition, so it should live until the Tx has ended.
 func (s *Pass) Begin(ctx context.Context, v shard.View, op keyspace.Op) (*Tx, error) {
-	t := &Tx{write: write{pool: s.pool, view: v, op: op, watch: s.watch}, ctx: ctx, called: time.Now(), pass: s}
+	t := &Tx{write: write{pool: s.pool, view: v, op: op, watch: s.watch, called: time.Now()}, ctx: ctx, pass: s}
 	s.tx = t
 	if err := t.acquire(&s.permit, s.pool.cfg.writeLimit()); err != nil {
 		return nil, err
@@ -82,8 +81,9 @@ func (t *Tx) Aliases() []keyspace.Key { return t.aliases }
 // Commit sends COMMIT and reads all answers, so that a write waits for the shard once.
 //
 // After these errors nothing is written: *shard.StaleViewError, shard.ErrNotOwner, shard.ErrFrozen,
-// shard.ErrOverloaded, shard.ErrLocked, *shard.BadRowError, *shard.DownError and that of Begin's context. The exception
-// is a *shard.DownError that wraps shard.ErrOutcomeUnknown: the connection broke after COMMIT was sent.
+// shard.ErrOverloaded, shard.ErrLocked, shard.ErrCatalogsUnread, *shard.BadRowError, *shard.DownError and that of
+// Begin's context. The exception is a *shard.DownError that wraps shard.ErrOutcomeUnknown: the connection broke after
+// COMMIT was sent.
 func (t *Tx) Commit() (keyspace.Outcome, error) { return t.end(endCommit) }
 
 // CommitWithOutbox is Commit that also adds the row to the shard's outbox, in the same transaction. If the outbox does
@@ -144,26 +144,41 @@ func (t *Tx) abort() {
 // start builds the statement if there is none, and sends the transaction. On error the session has been released.
 func (t *Tx) start() error {
 	for {
-		switch err := t.build(t.rebuilds > 0); {
+		err := t.build(t.rebuilds > 0)
+		switch unread, waits := errors.AsType[*unreadError](err); {
+		case waits: // the other half of its time is for the write itself
+			err = t.withoutSession(func() error { return unread.await(t.ctx, t.called.Add(t.pool.cfg.WriteTimeout/2)) })
 		case errors.Is(err, errUncompared):
-			if err := t.compareSequences(); err != nil {
-				return err
-			}
-			continue
+			err = t.withoutSession(func() error { return t.pool.copies.compare(t.ctx, t.draws) })
 		case err != nil:
-			if err := t.retrySession(err); err != nil {
-				return err
+			err = t.retrySession(err)
+		default:
+			if err = t.send(); err == nil {
+				return nil
 			}
-			continue
+			err = t.retry(err)
 		}
-		err := t.send()
-		if err == nil {
-			return nil
-		}
-		if err := t.retry(err); err != nil {
+		if err != nil {
 			return err
 		}
 	}
+}
+
+// withoutSession releases the session, calls wait, and takes another one. On error the write has none.
+func (t *Tx) withoutSession(wait func() error) error {
+	t.release()
+	if err := wait(); err != nil {
+		return err
+	}
+	left := t.pool.cfg.writeLimit() - time.Since(t.called) // see retrySession
+	if left <= Grace {
+		return t.pool.sessions.ShedLate(1)
+	}
+	permit, err := t.pool.sessions.Admit(t.ctx, pgpool.Request)
+	if err != nil {
+		return err
+	}
+	return t.acquire(&permit, left)
 }
 
 // retry handles the error of a transaction. Like retrySession, it returns nil if the transaction is to be started

@@ -224,10 +224,6 @@ func (u UniqueShards) Needs(ctx context.Context, name string, except []byte, _ u
 	if err != nil {
 		return nil, err
 	}
-	err = p.run(ctx, pgpool.Control, func(ctx context.Context, conn *pgx.Conn) error {
-		rows, _ := conn.Query(ctx, uniqueNeedsSQL, string(except)) // CollectRows returns the error
-		needs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EndpointNeed])
-		return err
-	})
+	err = p.readForTriggers(ctx, func(batch *pgx.Batch) { queueNeeds(batch, &needs, uniqueNeedsSQL, string(except)) })
 	return needs, err
 }

@@ -1,8 +1,10 @@
 package origin
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"ringside/internal/rig"
@@ -32,6 +34,22 @@ func newUniqueShard(t *testing.T) uniqueShard {
 	f.shardBy("people", "k")
 	f.exec(`select ringside.put_unique_trigger('people'), ringside.summarize()`)
 	return uniqueShard{f, f.session(f.SuperuserDSN)}
+}
+
+// parameterGrants serializes the changes of a server's one row for the rights on a parameter.
+var parameterGrants sync.Mutex
+
+// mayMute lets ringside's role try rows in a table that has a BEFORE trigger.
+func (u uniqueShard) mayMute(t *testing.T) {
+	admin := rig.Connect(t, u.SuperuserDSN)
+	change := func(sql string) {
+		parameterGrants.Lock()
+		defer parameterGrants.Unlock()
+		_, err := admin.Exec(context.Background(), sql+u.Owner)
+		rig.Must(t, err)
+	}
+	change("grant set on parameter session_replication_role to ")
+	t.Cleanup(func() { change("revoke set on parameter session_replication_role from ") })
 }
 
 func uniqueCallSQL(request string) string {
@@ -125,6 +143,7 @@ func TestAPreparedProbeFollowsDirectDDL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			u := newUniqueShard(t)
+			u.mayMute(t)
 			const fresh = `"other", "cy", null`
 			if got := u.probe(fresh); got != passed {
 				t.Fatalf("before the DDL, a new value gives %s", got)
@@ -148,6 +167,7 @@ func TestAPreparedProbeFollowsDirectDDL(t *testing.T) {
 func TestAPreparedProbeWaitsForAMigration(t *testing.T) {
 	t.Parallel()
 	u := newUniqueShard(t)
+	u.mayMute(t)
 	u.probe(`"new", "bob", null`)
 	migration := rig.Connect(t, u.dsn)
 	u.wantCode(migration, "begin;"+scramble, "")

@@ -46,10 +46,11 @@ const (
 
 // write carries out the transactions of a Tx, one at a time: send, then finish. Tx decides about repetitions.
 type write struct {
-	pool  *pool
-	view  shard.View
-	op    keyspace.Op
-	watch *UniqueWatch // nil: no constraint crosses shards
+	pool   *pool
+	view   shard.View
+	op     keyspace.Op
+	watch  *UniqueWatch // nil: no constraint crosses shards
+	called time.Time    // when Begin was called
 
 	session   checkout
 	statement *statement     // nil until build
@@ -104,11 +105,14 @@ func (w *write) build(refresh bool) error {
 		if reason := t.unfit[w.op.Key.Keyspace.Name]; reason != "" {
 			return w.pool.refusal(t, reason)
 		}
-		code, err := w.pool.codeCheckOf(w.session.ctx, w.session.Conn(), t)
+		code, err := w.pool.codeCheckOf(t)
 		if err != nil {
 			return err
 		}
 		needs := code.needsOf(w.op.Kind)
+		if needs.refusal != "" && code.by.asked.Before(w.called) { // the code may have been mended
+			return w.pool.needSchema(w.called)
+		}
 		w.draws = needs.draws
 		repeats, err := w.pool.copies.refusalOf(w.draws)
 		if err != nil {

@@ -166,7 +166,7 @@ var severity = [...]ProblemKind{
 	CacheSentinelDiffers, CacheSentinelDown,
 	SidecarDiverged, SidecarUndecided, RingLost, KeyspacesDiffer, ShardTable, CacheEvicts, ShardOverloaded, CacheStrays,
 	ShardStandby, ShardSequences, ShardLostWAL, ShardOrphan, ShardUnfit,
-	"sql_stranded", "name_unresolved", "table_blocked", "shard_roles",
+	"sql_stranded", "name_unresolved", "table_blocked", "shard_roles", "shard_catalogs",
 	SidecarNotReady, SidecarSilent, SidecarLags, InvalidationOff, InvalidationLate, InvalidationHazard, InvalidationSlot,
 	CatalogDown, CatalogForeign, ShardColumns, TableMisplaced, HandoverStopped, HandoverStuck, MoveFailed, MoveStuck,
 	ShardUncached, "shard_no_results", CatalogBehind,

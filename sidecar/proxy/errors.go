@@ -93,7 +93,7 @@ func fullErrorReply(err error) (code, string) {
 		return codeCacheDown, fmt.Sprintf("%s %s %v", codeCacheDown, cacheDown.Server, cacheDown.Err)
 	case errors.As(err, &shardDown):
 		return codeShardDown, fmt.Sprintf("%s %s %v", codeShardDown, shardDown.Shard, shardDown.Err)
-	case errors.Is(err, shard.ErrFrozen), errors.Is(err, shard.ErrLocked):
+	case errors.Is(err, shard.ErrFrozen), errors.Is(err, shard.ErrLocked), errors.Is(err, shard.ErrCatalogsUnread):
 		return say(codeTryAgain, err)
 	case errors.As(err, &stale), errors.Is(err, shard.ErrNotOwner):
 		return say(codeTryAgain, fmt.Errorf("the ring is changing: %w", err))

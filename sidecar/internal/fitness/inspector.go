@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"ringside/internal/check"
 	"ringside/internal/each"
 	"ringside/internal/pgcatalog"
@@ -18,7 +20,7 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second
-	// readTimeout bounds the look at one shard.
+	// readTimeout bounds the first attempt to look at one shard.
 	readTimeout = 20 * time.Second
 	// lockTimeout is how long it waits for a migration before it leaves the guards out.
 	lockTimeout = 300 * time.Millisecond
@@ -73,16 +75,13 @@ func (in *Inspector) read(ctx context.Context, t *topology.Topology, d depth) []
 }
 
 func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, home bool, f *shardFacts) error {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	conn, err := pgpool.Connect(ctx, in.DSN(sh), pgpool.Options{
+	return pgpool.Inspect(ctx, in.DSN(sh), pgpool.Options{
 		ApplicationName: "ringside check", ForceApplicationName: true, OwnSession: d.direct, UTF8: true,
 		ConnectTimeout: connectTimeout, StatementTimeout: readTimeout, LockTimeout: lockTimeout, Unprepared: true,
-	})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(ctx) }() // it has only read
+	}, func(ctx context.Context, conn *pgx.Conn) error { return in.readFacts(ctx, conn, d, home, f) })
+}
+
+func (in *Inspector) readFacts(ctx context.Context, conn *pgx.Conn, d depth, home bool, f *shardFacts) (err error) {
 	if len(d.sequences) > 0 {
 		const sql = `select pg_catalog.json_object_agg(n, ringside.sequence_state(n)) from pg_catalog.unnest($1::text[]) n`
 		return conn.QueryRow(ctx, sql, d.sequences).Scan(&f.sequences)
@@ -99,7 +98,8 @@ func (in *Inspector) readShard(ctx context.Context, sh topology.Shard, d depth, 
 	if err != nil || len(d.named) == 0 {
 		return err
 	}
-	if _, err := conn.Exec(ctx, `set lock_timeout = 0`); err != nil { // a change cannot do without these tables
+	// A change cannot do without these tables.
+	if _, err := conn.Exec(ctx, fmt.Sprintf(`set lock_timeout = %d`, (readTimeout-connectTimeout).Milliseconds())); err != nil {
 		return err
 	}
 	f.named, err = fetch.Facts(ctx, conn, f.Definitions, d.named)

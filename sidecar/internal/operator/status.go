@@ -66,6 +66,7 @@ func (o *Overseer) ownReport() sidecarReport {
 	}
 	found := r.ownFindings(t, r.progress(t))
 	found.include(o.mainPath.findings())
+	found.include(r.readingFindings(t, time.Now()))
 	found.warn(replicaWarnings(r.Config, r.Fleet.Pools())...)
 	found.warn(configWarnings(r.Shards.Caches.Loaded())...)
 	return sidecarReport{

@@ -27,9 +27,10 @@ const (
 	longestSupplyPause = 30 * time.Second
 	// supplyStagger is how much later than the sidecar before it a sidecar looks at a new topology.
 	supplyStagger = 100 * time.Millisecond
-	// awaitedRoundLimit bounds a round that the start or a reload waits for, and roundLimit any other.
+	// awaitedRoundLimit bounds a round that the start or a reload waits for. Any other takes as long as its readings of
+	// the system catalogs need, and then supplyLimit for the changes of each shard.
 	awaitedRoundLimit = 5 * time.Second
-	roundLimit        = time.Minute
+	supplyLimit       = time.Minute
 	// recheckAfter bounds how late a need shows that the stamp lacks, such as a revoked function. recheckRefusedAfter
 	// does so for the fix of an operator.
 	recheckAfter        = 5 * time.Minute
@@ -87,14 +88,16 @@ func NewSupplier(deps SupplierDeps) *Supplier {
 // Now makes a round at once, so that the endpoint's next statement finds everything whose locks were free.
 func (s *Supplier) Now(ctx context.Context) {
 	s.reloaded.Store(true)
-	s.round(ctx, awaitedRoundLimit)
+	ctx, cancel := context.WithTimeout(ctx, awaitedRoundLimit)
+	defer cancel()
+	s.round(ctx)
 }
 
 // Run works until ctx ends.
 func (s *Supplier) Run(ctx context.Context) error {
 	changed := s.Changed()
 	if s.Users == nil { // the start has not waited for a round
-		s.round(ctx, roundLimit)
+		s.round(ctx)
 	}
 	for {
 		rank := s.Rank()
@@ -109,13 +112,11 @@ func (s *Supplier) Run(ctx context.Context) error {
 			return nil
 		}
 		changed = s.Changed()
-		s.round(ctx, roundLimit)
+		s.round(ctx)
 	}
 }
 
-func (s *Supplier) round(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+func (s *Supplier) round(ctx context.Context) {
 	select {
 	case s.working <- struct{}{}:
 		defer func() { <-s.working }()
@@ -233,6 +234,8 @@ func (s *Supplier) supplyShard(ctx context.Context, t *topology.Topology, name s
 	if len(due) == 0 {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, supplyLimit)
+	defer cancel()
 	for i, err := range s.Supply(ctx, name, due) {
 		switch need := due[i]; {
 		case err == nil:

@@ -113,7 +113,7 @@ func TestASuppliedShardIsAskedAgainOnlyAfterAChange(t *testing.T) {
 		} {
 			asked = 0
 			step.change()
-			s.round(t.Context(), roundLimit)
+			s.round(t.Context())
 			if asked != step.want {
 				t.Errorf("after %s the shard was asked %d times, want %d", step.name, asked, step.want)
 			}

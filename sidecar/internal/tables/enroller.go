@@ -89,8 +89,6 @@ func (e *Enroller) begin() bool {
 }
 
 func (e *Enroller) enrol(ctx context.Context) (changed bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, roundLimit)
-	defer cancel()
 	_, err = e.deps.Update(ctx, func(t *topology.Topology) (*topology.Topology, error) {
 		// The survey follows t, or a table that an operator has enrolled in between would seem to be dropped.
 		next, err := followSurvey(t, e.deps.Survey(ctx, t, nil))

@@ -296,7 +296,7 @@ func (c *Change) AfterEnd(env Env, keepsSchema bool) (report origin.Report, err 
 	case c.fence == "" && c.deferral.holds(env):
 		c.deferral.commit(env)
 	default:
-		_ = env.Client.ReloadSchema() // After a failure, a later statement that finds a name unknown tries again.
+		env.awaitSchema()
 		c.followTables(env)
 		c.publish(env)
 	}
@@ -317,7 +317,7 @@ func (c *Change) followTables(env Env) {
 	}
 	var err error
 	env.Task.Offload(func(ctx context.Context) { err = env.FollowTables(ctx, oids) })
-	_ = env.Client.ReloadSchema() // The schema needs the new records. After a failure, a later statement tries again.
+	env.awaitSchema() // It needs the new records.
 	if err == nil {
 		return
 	}

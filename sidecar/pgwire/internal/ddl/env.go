@@ -57,6 +57,8 @@ type Schemas interface {
 	// Current returns the sidecar's schema of the committed system catalogs for a topology, or nil if none is loaded or
 	// the loaded one has expired. It does not block.
 	Current(*topology.Topology) *bind.Schema
+	// Reload returns when the sidecar has read the committed system catalogs again, however long that takes.
+	Reload(context.Context) error
 	// Want makes the sidecar read the system catalogs from then on, even if routing does not need them.
 	Want()
 	// Defer records the names of the tables that committed DDL has changed, so that the schema need not be reloaded at
@@ -91,7 +93,7 @@ type Client interface {
 	Notice(*pgconn.PgError)
 	// Warn sends the client a warning that belongs to its commit. A report with the SQLSTATE 00000 is sent as a notice.
 	Warn(*pgconn.PgError)
-	// ReloadSchema waits until the sidecar has read the committed system catalogs again.
+	// ReloadSchema waits until the sidecar has read the committed system catalogs again, for a limited time.
 	ReloadSchema() error
 	// RequireApart returns an error unless the given function, trigger or default may allocate from each shard's own
 	// copy of its sequence. It may if the copies have been set to give disjoint values.
@@ -143,6 +145,13 @@ func (env Env) ReadCommitted(shard, sql string) (value []byte, err error) {
 		return nil, fmt.Errorf("reading the catalogs of shard %s: %w", shard, err)
 	}
 	return value, nil
+}
+
+// awaitSchema waits until the sidecar's schema has the DDL of a transaction that has ended. The wait has no limit of
+// its own, since the commit cannot be taken back, and the other sidecars are told of it by what the reading finds. After
+// a failure, a later statement that finds a name unknown tries again.
+func (env Env) awaitSchema() {
+	env.Task.Offload(func(ctx context.Context) { _ = env.Schemas.Reload(ctx) })
 }
 
 // warn sends the client a warning, with SQLSTATE 01000, that belongs to its commit.

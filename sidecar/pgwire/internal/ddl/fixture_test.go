@@ -149,6 +149,8 @@ func (f *fixture) ReloadSchema() error {
 	return nil
 }
 
+func (f *fixture) Reload(context.Context) error { return f.ReloadSchema() }
+
 func (f *fixture) Current(*topology.Topology) *bind.Schema {
 	return bind.NewSchema(pgcatalog.Snapshot{}, nil)
 }

@@ -59,7 +59,7 @@ func New(topologies *topology.Holder, watcher *schema.Watcher, board Board, repo
 		board:      board,
 		panics:     reporter,
 		unsharded:  bind.NewSchema(pgcatalog.Snapshot{}, nil),
-		loads:      schema.NewFlight(),
+		loads:      watcher.NewFlight(),
 	}
 }
 
@@ -195,9 +195,9 @@ func shardedTable(t topology.Table) bind.ShardedTable {
 }
 
 // Reload returns once a load that began after the call has ended. Concurrent calls share one. If the catalogs have not
-// changed, it costs the home shard one small query.
+// changed, it costs the home shard one small query. ctx ends only the wait.
 func (s *Source) Reload(ctx context.Context) error {
-	return s.loads.Do(ctx, func() (err error) {
+	return s.loads.Do(ctx, func(ctx context.Context) (err error) {
 		if p := s.panics.Run(func() { err = s.load(ctx) }); p != nil { // clients write the definitions that it reads
 			return p
 		}

@@ -66,7 +66,9 @@ func newSource(t *testing.T, top *topology.Topology, shards schema.Shards) *Sour
 	holder := new(topology.Holder)
 	holder.Publish(top)
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))
-	return New(holder, &schema.Watcher{Shards: shards}, nil, panics.NewReporter(nil, log))
+	watcher := &schema.Watcher{Shards: shards}
+	t.Cleanup(watcher.Close)
+	return New(holder, watcher, nil, panics.NewReporter(nil, log))
 }
 
 func reload(t *testing.T, s *Source) *bind.Schema {
@@ -146,8 +148,8 @@ func TestReloadsShareALoadThatBeginsAfterThem(t *testing.T) {
 				}
 			})
 		}
-		if callers.Wait(); shards.loads.Load() != 2 || shards.stamps.Load() != 2 {
-			t.Errorf("%d loads and %d stamps, want 2 of each", shards.loads.Load(), shards.stamps.Load())
+		if callers.Wait(); shards.loads.Load() != 2 || shards.stamps.Load() != 1 {
+			t.Errorf("%d loads and %d stamps, want 2 and 1", shards.loads.Load(), shards.stamps.Load())
 		}
 	})
 }

@@ -16,10 +16,10 @@ import (
 // variants has what was last found of each shard, by its name.
 type variants struct{ byShard sync.Map }
 
-func (v *variants) of(shard string) *variant {
-	found, ok := v.byShard.Load(shard)
+func (s *Source) variantOf(shard string) *variant {
+	found, ok := s.variants.byShard.Load(shard)
 	if !ok {
-		found, _ = v.byShard.LoadOrStore(shard, &variant{checks: schema.NewFlight()})
+		found, _ = s.variants.byShard.LoadOrStore(shard, &variant{checks: s.watcher.NewFlight()})
 	}
 	return found.(*variant)
 }
@@ -70,15 +70,15 @@ func (v *variant) set(c variantCheck) {
 // Variant returns the schema of a shard that has a function which the home shard lacks or defines otherwise, and else
 // nil. It reports false if CheckVariant is due. It does not wait for a shard.
 func (s *Source) Variant(shard string) (_ *bind.Schema, current bool) {
-	last := s.variants.of(shard).get()
+	last := s.variantOf(shard).get()
 	return last.schema, last.holds(s.verified.Load(), s.watcher.Polled(shard), time.Now())
 }
 
 // CheckVariant renews what Variant returns. If the shard has no such function, that costs it one small query, and the
-// home shard none. After an error the last answer stays.
+// home shard none. After an error the last answer stays. ctx ends only the wait.
 func (s *Source) CheckVariant(ctx context.Context, shard string) error {
-	v := s.variants.of(shard)
-	return v.checks.Do(ctx, func() (err error) {
+	v := s.variantOf(shard)
+	return v.checks.Do(ctx, func(ctx context.Context) (err error) {
 		if _, current := s.Variant(shard); current { // by the check that this one has waited for
 			return nil
 		}

@@ -245,14 +245,14 @@ func (c *Client) forgetSessionState() {
 	c.sessionCode = bind.SessionChanges{}
 }
 
-// reloadSchema waits while the sidecar reads the schema from the system catalogs again. If the client's transaction has
-// a session, and so may hold locks, the wait fails after schemaWait, while the load goes on.
+// reloadSchema waits while the sidecar reads the schema from the system catalogs again. The wait fails after
+// idleSchemaWait, or after schemaWait if the client's transaction has a session, and so may hold locks. The load goes on.
 func (c *Client) reloadSchema() (err error) {
-	reload := c.m.Schemas.Reload
+	limit := idleSchemaWait
 	if c.Session() != nil {
-		reload = c.m.reloadSchemaInTime
+		limit = schemaWait
 	}
-	c.task.Offload(func(ctx context.Context) { err = reload(ctx) })
+	c.task.Offload(func(ctx context.Context) { err = awaitCatalogs(ctx, limit, c.m.Schemas.Reload) })
 	return err
 }
 

@@ -34,6 +34,9 @@ import (
 // Receive for the event loops.
 const schemaWait = 7 * time.Second
 
+// idleSchemaWait is how long a client waits for the schema to load while it has no session, and so holds no lock.
+const idleSchemaWait = 30 * time.Second
+
 // Config has the limits of pgwire.Config that concern transactions.
 type Config struct {
 	// Config has the limits of the pools, such as QueryWait.
@@ -270,21 +273,16 @@ func (m *Manager) now() time.Time { return m.deps.Runner.Now() }
 // topology returns the sidecar's present topology.
 func (m *Manager) topology() *topology.Topology { return m.deps.Topology.Current() }
 
-// reloadSchemaInTime reads the system catalogs again, and fails if that takes longer than schemaWait. It ignores its
-// context, and must be called off the event loop.
-func (m *Manager) reloadSchemaInTime(context.Context) error { return m.loadInTime(m.Schemas.Reload) }
-
-// loadInTime runs load, which reads system catalogs, on a goroutine, and fails if that takes longer than schemaWait. It
-// is for a transaction that may hold locks, which a silent shard must not prolong. The load goes on after the time
-// limit, so that one which is only slow serves the next attempt. loadInTime must be called off the event loop.
-func (m *Manager) loadInTime(load func(context.Context) error) error {
-	done := make(chan error, 1)
-	m.deps.Runner.Go(func(ctx context.Context) { done <- load(ctx) })
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(schemaWait):
+// awaitCatalogs calls wait, which waits for a reading of system catalogs, and fails if that takes longer than limit.
+// The reading goes on, so that one which is only slow serves the next attempt. awaitCatalogs must be called off the
+// event loop.
+func awaitCatalogs(ctx context.Context, limit time.Duration, wait func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := wait(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		return sqlerr.Refuse(sqlerr.ConnectionFailure, "Repeat the transaction.",
-			"the home shard has not described its tables within %v", schemaWait)
+			"the home shard has not described its tables within %v", limit)
 	}
+	return err
 }

@@ -42,7 +42,7 @@ func (c *Client) variantOf(shard string) *bind.Schema {
 		return variant
 	}
 	check := func(ctx context.Context) error { return m.Schemas.CheckVariant(ctx, shard) }
-	c.task.Offload(func(context.Context) { _ = m.loadInTime(check) })
+	c.task.Offload(func(ctx context.Context) { _ = awaitCatalogs(ctx, schemaWait, check) })
 	variant, _ = m.Schemas.Variant(shard)
 	return variant
 }
