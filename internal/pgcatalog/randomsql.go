@@ -28,12 +28,17 @@ const generatesSQL = `p.oid < 16384 and p.proname in ('gen_random_uuid', 'uuidv4
 		('uuid-ossp', 'uuid_generate_v4'), ('uuid-ossp', 'uuid_generate_v1mc'),
 		('pgcrypto', 'pg_random_uuid'), ('pgcrypto', 'pg_random_bytes'))`
 
+// callsGeneratorSQL gives a pattern for the trees that call such a function at all. It spares most defaults the
+// capturing match of oneCall, which would take a third of the time of a description.
+const callsGeneratorSQL = `select ':funcid (?:' || string_agg(p.oid::text, '|') || ') ' from pg_proc p
+	where ` + generatesSQL
+
 // RandomDefaultSQL returns the condition that a default gives random values which never repeat, on whichever shard.
 // tree is an expression for its stored tree, such as pg_attrdef.adbin, and may be NULL. The condition needs pg_catalog
 // first in the search path.
 func RandomDefaultSQL(tree string) string {
 	text := `(` + tree + `)::text collate "C"`
-	return `case when ` + text + ` is not null and exists (select from pg_proc p
+	return `case when (` + text + ` ~ (` + callsGeneratorSQL + `)) is not true then false when exists (select from pg_proc p
 			where p.oid = (select (regexp_match(` + text + `, $re$` + oneCall + `$re$))[1]::oid) and (` + generatesSQL + `))
 		then ` + text + ` !~ $re$` + losesBits + `$re$ else false end`
 }
