@@ -27,6 +27,7 @@ var basicSystemTests = selection{
 		"TestAMoveWaitsForAFencedTransaction", "TestNoOwnerChangesWhileTheFenceCanBeTaken",
 		"TestADotInATablesNameIsRefusedAlike",
 		"TestMissesRunOnReplicas",
+		"TestEveryShardComputesAsTheHomeShard", "TestSizesOfShardedTablesAreRefused", "TestStateOfCodeLastsAsOnOneServer",
 		"TestTextsAndEpochsLeaveASidecarSmall",
 
 		// Together with package tests, these fail when an invariant of pgwire, txn or results is broken.
