@@ -79,6 +79,10 @@
 //     way. Before another client's statement it gets that client's settings, and loses what functions may have left.
 //   - Settings follow their client, whatever code has made them. If their names are unknown, the client keeps its
 //     session and gets none on another shard (codesettings.go).
+//   - Other state stays with its client too, whatever code has made it: the session is asked after any statement whose
+//     code may have left some (codesettings.go, state.go).
+//   - P10: all sessions of a client compute with the same defaults, those of the home shard (defaults.go).
+//   - P10: no statement takes one shard's part of a table for its size (sizes.go).
 //   - SET and SHOW are answered without a session only as a server has answered them for the same role under the same
 //     settings, and only if no privilege or object decides the answer (outcomes.go, recall.go).
 //   - After a VOLATILE function, the sidecar skips the queries about a session's state only if the shard has confirmed
