@@ -16,7 +16,8 @@ var (
 	ErrOverloaded = errors.New("too many requests wait for the shard")
 	// ErrLocked: a transaction of somebody else kept a row or table locked for too long, or both waited for each other. Nothing was written. Try again.
 	ErrLocked = errors.New("locked by another transaction")
-	// ErrCatalogsUnread: the request needs a reading of the system catalogs, which goes on. Nothing was written. Try again.
+	// ErrCatalogsUnread: the request needs a reading of the system catalogs, which goes on. Nothing was written.
+	// Try again.
 	ErrCatalogsUnread = errors.New("its system catalogs are being read")
 	// ErrOutcomeUnknown: the connection was lost or timed out during COMMIT; the write may or may not be on the shard.
 	ErrOutcomeUnknown = errors.New("outcome of the write is unknown")

@@ -19,7 +19,8 @@ func (j *judge) probes(t *pgcatalog.Table, s Sharded, l Layout) {
 	for _, part := range t.Tree() {
 		for _, k := range part.Keys {
 			index := part.Schema + "." + k.Name
-			if k.Inherited && part != t || slices.Contains(k.Distinguishes, s.Column) || slices.Contains(l.PerShard, index) {
+			needless := slices.Contains(k.Distinguishes, s.Column) || slices.Contains(l.PerShard, index)
+			if needless || k.Inherited && part != t {
 				continue
 			}
 			why, fix := j.whyUnprobed(part, !k.Deferrable)

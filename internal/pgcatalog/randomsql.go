@@ -38,7 +38,8 @@ const callsGeneratorSQL = `select ':funcid (?:' || string_agg(p.oid::text, '|') 
 // first in the search path.
 func RandomDefaultSQL(tree string) string {
 	text := `(` + tree + `)::text collate "C"`
-	return `case when (` + text + ` ~ (` + callsGeneratorSQL + `)) is not true then false when exists (select from pg_proc p
+	return `case when (` + text + ` ~ (` + callsGeneratorSQL + `)) is not true then false
+		when exists (select from pg_proc p
 			where p.oid = (select (regexp_match(` + text + `, $re$` + oneCall + `$re$))[1]::oid) and (` + generatesSQL + `))
 		then ` + text + ` !~ $re$` + losesBits + `$re$ else false end`
 }

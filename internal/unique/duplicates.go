@@ -57,7 +57,8 @@ func (s *Scope) Adopt(caller Caller, shards []string, recent bool) ([]Index, err
 // shards, or nil. One that has an Obstacle without that transaction too does not count, so that it can be migrated.
 func (s *Scope) NewlyUnprobed(caller Caller, shards []string) (*Index, error) {
 	c, list := s.cluster, request{Op: "list", Unprobed: true, Except: s.except}
-	own, err := c.askUnblocked(caller, each.Map(shards, func(shard string) Call { return c.plainCall(shard, Inside, list) }))
+	calls := each.Map(shards, func(shard string) Call { return c.plainCall(shard, Inside, list) })
+	own, err := c.askUnblocked(caller, calls)
 	for i, a := range own {
 		unprobed := each.Filter(a.Indexes, func(index Index) bool { return index.Enforced })
 		if len(unprobed) == 0 {

@@ -33,7 +33,9 @@ func (f *Fleet) CascadeNeeds(ctx context.Context, name string, predict bool) ([]
 	var likely []string
 	if predict && len(keyspaces) > 0 {
 		err := p.readForTriggers(ctx, func(batch *pgx.Batch) {
-			batch.Queue(likelyTargetsSQL, tableNames(keyspaces)).QueryRow(func(row pgx.Row) error { return row.Scan(&likely) })
+			batch.Queue(likelyTargetsSQL, tableNames(keyspaces)).QueryRow(func(row pgx.Row) error {
+				return row.Scan(&likely)
+			})
 		})
 		if err != nil {
 			return nil, err

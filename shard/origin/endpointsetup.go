@@ -112,7 +112,8 @@ func (f *Fleet) EndpointNeeds(
 	var generates, wanted bool // the schema may be older than the sidecar
 	err = p.readForTriggers(ctx, func(batch *pgx.Batch) {
 		queueNeeds(batch, &needs, endpointNeedsSQL, users, tables, ids, columns)
-		queueRow(batch, `select pg_catalog.to_regproc('ringside.generate') is not null, `+summaryWanted, &generates, &wanted)
+		queueRow(batch, `select pg_catalog.to_regproc('ringside.generate') is not null, `+summaryWanted,
+			&generates, &wanted)
 	})
 	if err != nil {
 		return nil, err

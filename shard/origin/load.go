@@ -32,7 +32,8 @@ type Row struct {
 // The answer has one Row for each key, in the order of keys.
 //
 // A cancelled ctx ends the wait only. Errors: shard.ErrOverloaded, shard.ErrLocked, shard.ErrCatalogsUnread,
-// *shard.DownError, ctx's own, and *shard.BadRowError for what will not pass by waiting, such as a missing table or right.
+// *shard.DownError, ctx's own, and *shard.BadRowError for what will not pass by waiting, such as a missing table
+// or right.
 func (f *Fleet) Load(ctx context.Context, name string, ks *keyspace.Keyspace, keys []keyspace.Key) ([]Row, shard.View, error) {
 	p, err := f.pool(name)
 	if err != nil || len(keys) == 0 {

@@ -30,7 +30,8 @@ func TestAReadingTakesAsLongAsItNeeds(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, Config{AdminTimeout: time.Second, grace: plenty})
 	f.pools["s1"].session(t).Release() // a busy machine may need longer than AdminTimeout to open one
-	if value, err := f.ReadCatalogs(t.Context(), "s1", `select 'late'::bytea from pg_sleep(1.1)`); string(value) != "late" {
+	value, err := f.ReadCatalogs(t.Context(), "s1", `select 'late'::bytea from pg_sleep(1.1)`)
+	if string(value) != "late" {
 		t.Errorf("got %q, %v", value, err)
 	}
 }
@@ -42,7 +43,8 @@ func TestAReadingEnds(t *testing.T) {
 		dsn := installedDatabase(t)
 		relay, relayed := rig.RelayDSN(t, dsn, nil)
 		f := &fixture{t: t, sql: rig.Connect(t, dsn)}
-		f.Fleet = newFleet(t, Config{AdminTimeout: time.Second}, ShardConfig{Name: "s1", DSN: relayed, MaxConnections: 9})
+		f.Fleet = newFleet(t, Config{AdminTimeout: time.Second},
+			ShardConfig{Name: "s1", DSN: relayed, MaxConnections: 9})
 		defer relay.Cut()
 		f.pools["s1"].session(t).Release()
 		relay.Hold(rig.ToServer, rig.ToClient)

@@ -54,7 +54,7 @@ type table struct {
 
 	reach     reach
 	code      atomic.Pointer[codeCheck] // see codeCheckOf
-	watchedIn sync.Map                  // by a write's SQL: the epoch in which ringside.watch_unique has last accepted it
+	watchedIn sync.Map                  // by a write's SQL: the epoch in which it last passed watchTableSQL
 	watched   watchList
 	noCascade map[keyspace.OpKind]string // see noCascadeSQL
 	unfit     map[string]string          // why a keyspace's loads and writes are refused, by its name

@@ -28,7 +28,8 @@ const (
 // to be an error.
 const WasGivenSQL = `select ringside.was_given($1, $2, $3, $4)`
 
-// watchTableSQL is WatchUniqueSQL for a write of the table $2, which is sharded by $3 and gets values in the columns $4.
+// watchTableSQL is WatchUniqueSQL for a write of the table $2, which is sharded by $3 and gets values in the
+// columns $4.
 const watchTableSQL = `select ringside.watch_unique(convert_to((convert_from($1, 'UTF8')::jsonb || jsonb_build_object(
 	'relations', array[$2::text], 'shard_by', nullif($3::text, ''), 'given', $4::text[]))::text, 'UTF8'))`
 

@@ -38,7 +38,8 @@ func startUnprobed(t *testing.T) uniqueCluster {
 		p.sharded[table] = "k"
 	}
 	for _, table := range strings.Fields("secured always unmuted lent late muted loose") {
-		p.keyspaces = append(p.keyspaces, fmt.Sprintf(`{ name: %s, pattern: "%[1]s:{k:int}", table: %[1]s, value: row, ttl: 10m }`, table))
+		p.keyspaces = append(p.keyspaces,
+			fmt.Sprintf(`{ name: %s, pattern: "%[1]s:{k:int}", table: %[1]s, value: row, ttl: 10m }`, table))
 	}
 	p.defaultLimits, p.config = true, "verify_rate: 0"
 	c := start(t, p)

@@ -242,7 +242,8 @@ begin
 		end if;
 		tbl := coalesce((select x.indrelid from pg_index x where x.indexrelid = rel), rel);
 		if not exists (select from pg_trigger t where t.tgrelid = tbl and t.tgname = 'ringside_guard_unique'
-			and (t.tgenabled = 'A' or t.tgenabled = 'O' and current_setting('session_replication_role') <> 'replica')) then
+			and (t.tgenabled = 'A'
+				or t.tgenabled = 'O' and current_setting('session_replication_role') <> 'replica')) then
 			perform ringside.refuse_unnoted(tbl, nullif(rel, tbl), scope);
 		end if;
 	end loop;

@@ -256,12 +256,15 @@ declare
 	fitting jsonb;
 	conflict jsonb;
 begin
-	for leaf in select p.rel from ringside.table_tree(root) p(rel) join pg_class c on c.oid = p.rel and c.relkind = 'r' loop
+	for leaf in
+		select p.rel from ringside.table_tree(root) p(rel) join pg_class c on c.oid = p.rel and c.relkind = 'r'
+	loop
 		execute format('select jsonb_agg($1->ringside_n::int order by ringside_n) from (%s) g where %s',
 			ringside.batch_sql(root, batch), coalesce(pg_get_partition_constraintdef(leaf), 'true'))
 			into fitting using batch->'rows';
 		continue when fitting is null;
-		conflict := ringside.probe_batch(batch || jsonb_build_object('table', leaf::text, 'rows', fitting), request, share);
+		conflict := ringside.probe_batch(batch || jsonb_build_object('table', leaf::text, 'rows', fitting),
+			request, share);
 		exit when conflict is not null;
 	end loop;
 	return conflict;

@@ -43,7 +43,8 @@ begin
 				null;
 			when insufficient_privilege then
 				what := format('the role %I may not mute the triggers and rules of %s', current_user, tbl);
-				cure := format('run "grant set on parameter session_replication_role to %I" on every shard', current_user);
+				cure := format('run "grant set on parameter session_replication_role to %I" on every shard',
+					current_user);
 			end;
 		end if;
 	end if;
@@ -70,7 +71,8 @@ declare
 	o record := ringside.unique_obstacle(tbl, trial);
 begin
 	if o.what is not null then
-		perform ringside.refuse_unprobed(coalesce(string_agg(i.root, ', '), format('an index of %s', tbl)), o.what, o.cure)
+		perform ringside.refuse_unprobed(coalesce(string_agg(i.root, ', '), format('an index of %s', tbl)),
+			o.what, o.cure)
 		from ringside.unique_indexes(tbl, excepted) i where i.enforced and not (trial and i.can_defer);
 	end if;
 	return o.what is null;

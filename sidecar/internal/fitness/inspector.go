@@ -24,6 +24,8 @@ const (
 	readTimeout = 20 * time.Second
 	// lockTimeout is how long it waits for a migration before it leaves the guards out.
 	lockTimeout = 300 * time.Millisecond
+	// namedLockTimeout is that for the tables of a change. It is below readTimeout, so that the wait is not repeated.
+	namedLockTimeout = 15 * time.Second
 )
 
 // Inspector looks at the shards. Set the fields before use. Safe for concurrent use.
@@ -99,7 +101,7 @@ func (in *Inspector) readFacts(ctx context.Context, conn *pgx.Conn, d depth, hom
 		return err
 	}
 	// A change cannot do without these tables.
-	if _, err := conn.Exec(ctx, fmt.Sprintf(`set lock_timeout = %d`, (readTimeout-connectTimeout).Milliseconds())); err != nil {
+	if _, err := conn.Exec(ctx, fmt.Sprintf(`set lock_timeout = %d`, namedLockTimeout.Milliseconds())); err != nil {
 		return err
 	}
 	f.named, err = fetch.Facts(ctx, conn, f.Definitions, d.named)

@@ -33,7 +33,8 @@ func (r *Reporter) readingFindings(t *topology.Topology, now time.Time) (f findi
 // delayFindings words the delays of one shard. Pure.
 func delayFindings(name string, slow, failing schema.Delay) (f findings) {
 	waiting := func(d schema.Delay) string {
-		return "waiting for it: " + strings.Join(each.Map(d.Waiting, func(p schema.Purpose) string { return string(p) }), ", ")
+		names := each.Map(d.Waiting, func(p schema.Purpose) string { return string(p) })
+		return "waiting for it: " + strings.Join(names, ", ")
 	}
 	if len(failing.Waiting) > 0 {
 		p := admin.Problem{

@@ -148,8 +148,8 @@ func (env Env) ReadCommitted(shard, sql string) (value []byte, err error) {
 }
 
 // awaitSchema waits until the sidecar's schema has the DDL of a transaction that has ended. The wait has no limit of
-// its own, since the commit cannot be taken back, and the other sidecars are told of it by what the reading finds. After
-// a failure, a later statement that finds a name unknown tries again.
+// its own, since the commit cannot be taken back, and the other sidecars are told of it by what the reading finds.
+// After a failure, a later statement that finds a name unknown tries again.
 func (env Env) awaitSchema() {
 	env.Task.Offload(func(ctx context.Context) { _ = env.Schemas.Reload(ctx) })
 }

@@ -246,7 +246,8 @@ func (c *Client) forgetSessionState() {
 }
 
 // reloadSchema waits while the sidecar reads the schema from the system catalogs again. The wait fails after
-// idleSchemaWait, or after schemaWait if the client's transaction has a session, and so may hold locks. The load goes on.
+// idleSchemaWait, or after schemaWait if the client's transaction has a session, and so may hold locks. The load
+// goes on.
 func (c *Client) reloadSchema() (err error) {
 	limit := idleSchemaWait
 	if c.Session() != nil {
