@@ -23,7 +23,7 @@ var basicSystemTests = selection{
 	"systemtest/sql": {
 		"differential_answer", "idorder", "move_traffic", "pgx", "protocol", // the SQL port, and a move
 		"idle", // a sidecar at rest
-		"results_lives", "halfcommit", "barred",
+		"results_lives", "halfcommit", "barred", "slowreading", "TestOneShardWithAllRowsNeedsNoProbe",
 		"TestAMoveWaitsForAFencedTransaction", "TestNoOwnerChangesWhileTheFenceCanBeTaken",
 		"TestADotInATablesNameIsRefusedAlike",
 		"TestMissesRunOnReplicas",
