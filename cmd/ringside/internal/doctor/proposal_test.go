@@ -37,7 +37,8 @@ func sketch(text string) database {
 				t.ForeignKeys, referred[k] = append(t.ForeignKeys, k), to
 			}
 		}
-		t.Keys = []pgcatalog.UniqueKey{{Quoted: name + "_pkey", Primary: true, Columns: []string{t.Columns[0].Name}}}
+		key := []string{t.Columns[0].Name}
+		t.Keys = []pgcatalog.UniqueKey{{Quoted: name + "_pkey", Primary: true, Columns: key, Distinguishes: key}}
 		db.defs.Tables = append(db.defs.Tables, t)
 	}
 	for k, name := range referred {
