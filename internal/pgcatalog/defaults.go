@@ -67,8 +67,6 @@ type DefaultSources struct {
 	Trees   []string // the constant nodes that stored expressions pass to current_setting
 	// Version changes with ALTER ROLE or ALTER DATABASE ... SET, with the roles, and when the server starts.
 	Version string
-	// Reloaded is when the session has last read the configuration files, in microseconds. Sessions differ a little.
-	Reloaded int64
 }
 
 // Blank returns the defaults without their values.

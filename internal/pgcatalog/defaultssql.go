@@ -42,8 +42,11 @@ select json_build_object('locale', ` + LocaleSQL + `,
 		(select sum(hashtextextended(s::text, 0)) from pg_db_role_setting s where s.setdatabase in (0,
 			(select d.oid from pg_database d where d.datname = current_database()))),
 		(select sum(hashtextextended(concat(r.oid, r.rolname), 0)) from pg_roles r
-			where r.oid in (select setrole from pg_db_role_setting))),
-	'reloaded', (extract(epoch from pg_conf_load_time()) * 1e6)::int8)::text`
+			where r.oid in (select setrole from pg_db_role_setting))))::text`
+
+// ReloadedSQL gives when the session has last read the configuration files, in microseconds. Sessions differ a little.
+// It is no part of DefaultSourcesSQL, because a server may withhold its function.
+const ReloadedSQL = `select (extract(epoch from pg_catalog.pg_conf_load_time()) * 1e6)::pg_catalog.int8`
 
 // FoundSQL gives the Locale and the Custom of a Found as JSON, in a bytea.
 const FoundSQL = `select pg_catalog.convert_to(pg_catalog.json_build_object('locale', ` + LocaleSQL + `,

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/pgcatalog"
@@ -55,7 +56,7 @@ type homeDefaults struct {
 	stamp    defaultsStamp // before the last round
 	blank    pgcatalog.Defaults
 	version  string // of the last sources
-	reloaded int64  // the highest that the sources of this version have had
+	reloaded int64  // the highest value of pgcatalog.ReloadedSQL under this version
 	serial   int    // rises when the values may have changed
 	failures int    // rounds in a row that have left something undone
 	retryAt  time.Time
@@ -241,7 +242,18 @@ func (h *homeDefaults) round(ctx context.Context, home *pool) (complete bool) {
 // readSources asks the home shard which settings count, and raises h.serial if their values may have changed.
 func (h *homeDefaults) readSources(ctx context.Context, home *pool) error {
 	var text []byte
+	var reloaded int64
 	err := cmp.Or(home.sessions.Refusal(), ctx.Err())
+	if err == nil {
+		err = home.runAdmin(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+			err := conn.QueryRow(ctx, pgcatalog.ReloadedSQL).Scan(&reloaded)
+			if pgpool.IsWithheld(err) { // only the logins can tell of a reload then
+				h.suspected.Store(true)
+				return nil
+			}
+			return err
+		})
+	}
 	if err == nil {
 		err = home.readRow(ctx, pgcatalog.DefaultSourcesSQL, &text)
 	}
@@ -250,12 +262,12 @@ func (h *homeDefaults) readSources(ctx context.Context, home *pool) error {
 		return err
 	}
 	blank, version := sources.Blank(), home.name+" "+sources.Version
-	if h.suspected.Swap(false) || version != h.version || sources.Reloaded > h.reloaded || !blank.Equal(&h.blank) {
+	if h.suspected.Swap(false) || version != h.version || reloaded > h.reloaded || !blank.Equal(&h.blank) {
 		h.serial++
 		if version != h.version {
 			h.reloaded = 0
 		}
-		h.blank, h.version, h.reloaded = blank, version, max(h.reloaded, sources.Reloaded)
+		h.blank, h.version, h.reloaded = blank, version, max(h.reloaded, reloaded)
 	}
 	return nil
 }

@@ -332,3 +332,16 @@ func TestAStandbyComputesAsTheHomeShard(t *testing.T) {
 		return nil
 	})
 }
+
+// Guards P10 on servers that do not tell when they have read their configuration files.
+func TestAReloadAtHomeIsFollowedWithoutItsTime(t *testing.T) {
+	t.Parallel()
+	c := managedServers(t, 2, "logical")
+	c.withhold("42501", "pg_conf_load_time")
+	c.Add().MustStart()
+	app := connect(t, c.endpoint())
+	for _, zone := range []string{"Asia/Tokyo", "America/Lima"} {
+		c.configure(0, "timezone", zone)
+		app.await(zone, "/* ringside: shard=s2 */ select current_setting('timezone')")
+	}
+}
