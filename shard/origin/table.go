@@ -107,7 +107,7 @@ const setUpSQL = `exists (select from pg_catalog.pg_class v join pg_catalog.pg_n
 	where n.nspname = 'ringside' and v.relname = 'view')`
 
 // descriptionSQL is an expression for the description of a table, or null. name is an expression too, and more has
-// further arguments of json_build_object.
+// further arguments of json_build_object. The versions of the policies only make the text change with them.
 func descriptionSQL(name, more string) string {
 	return `(
 select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigint, 'kind', c.relkind,
@@ -118,6 +118,7 @@ select pg_catalog.json_build_object('oid', c.oid::bigint, 'root', root.id::bigin
 	'readable', pg_catalog.has_table_privilege(c.oid, 'select') and pg_catalog.has_schema_privilege(n.oid, 'usage'),
 	'updatable', pg_catalog.has_any_column_privilege(c.oid, 'update'),
 	'secured', pg_catalog.row_security_active(c.oid), 'hides', ` + hidesSQL("c.oid") + `,
+	'policies', array(select p.xmin from pg_catalog.pg_policy p where p.polrelid = c.oid order by p.oid),
 	'columns', (` + columnsSQL + `),
 	'uniques', (` + uniqueSQL + `), 'lookups', (` + lookupSQL + `),
 	'primaryKey', array(select a.attname from pg_catalog.pg_constraint k
