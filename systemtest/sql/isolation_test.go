@@ -30,8 +30,12 @@ func TestASessionHasNothingOfItsLastClient(t *testing.T) {
 create function take_lock() returns trigger language plpgsql as $$ begin perform pg_advisory_lock(78); return new; end $$;
 create trigger take_lock before insert on locking for each row execute function take_lock()`)
 	defer a.exec("drop table locking; drop function take_lock")
-	a.exec("insert into locking values (1)")
-	b.want("0", "select count(*) from pg_locks where locktype = 'advisory' and classid = 0 and pid = pg_backend_pid()")
+	const locks = "select count(*) from pg_locks where locktype = 'advisory' and classid = 0 and pid = pg_backend_pid()"
+	holder := connect(t, c.endpoint())
+	holder.exec("insert into locking values (1)")
+	holder.want("1", locks) // it keeps the only free session until it leaves
+	holder.close()
+	b.want("0", locks)
 }
 
 // Guards P10: another shard has no rows of a home table, so there the policy would hide nothing.

@@ -22,7 +22,7 @@ func TestCachedResults(t *testing.T) {
 		{"writes", resultWrites}, {"transactions", resultTransactions}, {"refusals", resultRefusals},
 		{"tenants", resultsOfTenants},
 		{"rights", resultRights}, {"the cost of a write", resultWriteCost}, {"keys", resultKeys},
-		{"comments", resultsIgnoreComments}, {"a reload", resultsFollowAShardsConfiguration},
+		{"comments", resultsIgnoreComments}, {"a reload", resultsFollowTheHomeShardsConfiguration},
 		{"a late store", resultStoredLate}, {"during a commit", resultDuringACommit},
 		{"hanging cache servers", resultWithoutCacheServers}, {"migrations", resultMigrations},
 	} {
@@ -329,8 +329,8 @@ func resultMigrations(t *testing.T, c *cluster) {
 	r.neverHit(labelCount)
 }
 
-// Only the home shard is asked for a client's settings.
-func resultsFollowAShardsConfiguration(t *testing.T, c *cluster) {
+// A result of another shard's rows follows the home shard's configuration.
+func resultsFollowTheHomeShardsConfiguration(t *testing.T, c *cluster) {
 	r, id := newResultReader(t, c.Sidecars[1], "app"), c.keysOn(1, 900, 1)[0]
 	r.exec("insert into users (id, name) values ($1, 'a')", id)
 	read := fmt.Sprintf("select name::bytea from users where id = %d", id)
@@ -338,8 +338,8 @@ func resultsFollowAShardsConfiguration(t *testing.T, c *cluster) {
 	for _, step := range []struct{ change, want string }{
 		{"set bytea_output = escape", "a"}, {"reset bytea_output", `\x61`},
 	} {
-		c.admin(1, "alter system "+step.change)
-		c.admin(1, "select pg_reload_conf()")
+		c.admin(0, "alter system "+step.change)
+		c.admin(0, "select pg_reload_conf()")
 		rig.Await(t, "the result follows "+step.change, func() bool { return r.exec(read) == step.want })
 		r.hit(step.want, read)
 	}
