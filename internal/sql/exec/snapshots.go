@@ -129,7 +129,7 @@ func (s *scattered) finalSnapshotIsLate() bool {
 
 // savesForStamps reports whether the attempt needs a savepoint, so that it can be cancelled or undone if stamps differ.
 func (s *scattered) savesForStamps() bool {
-	return s.comparesStamps() && (s.finalSnapshotIsLate() || s.doubtful && s.Sessions.HasBlock())
+	return s.comparesStamps() && (s.finalSnapshotIsLate() || s.Sessions.HasBlock())
 }
 
 // runsAfterStamps reports whether the parts may have effects, and so run only when the stamps are known to be equal.
