@@ -96,16 +96,6 @@ func NewShards(deps ShardDeps, reg prometheus.Registerer, log *slog.Logger) (*Sh
 	return s, err
 }
 
-// sqlUsers returns the users of the SQL port; none if that is off.
-func (s *Shards) sqlUsers() (names []string) {
-	if p := s.Caches.Loaded().Postgres; p != nil {
-		for _, u := range p.Users {
-			names = append(names, u.Name)
-		}
-	}
-	return names
-}
-
 // shardedKeyspaces returns the keyspaces whose tables every shard needs.
 func (s *Shards) shardedKeyspaces() []*keyspace.Keyspace {
 	return tables.Sharded(s.topology.Current(), s.keyspaces.Keyspaces())
