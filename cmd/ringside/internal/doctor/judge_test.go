@@ -121,6 +121,10 @@ func TestJudge(t *testing.T) {
 			db.defs.Tables[0].Keys = nil
 			db.publication.Tables = map[string]cdc.FollowedTable{"user": {Unfit: "keyless", Identity: true}}
 		}), []string{"fault primary_key s1,s2: alter table public.users add primary key (id);"}},
+		{"a dot in a name is cured by a rename", onBoth(func(db *database) {
+			db.defs.Tables[0].Schema, db.defs.Tables[0].QuotedSchema = "x.y", `"x.y"`
+			db.defs.Index()
+		}), []string{`fault dotted_name s1,s2: alter schema "x.y" rename to "x_y";`}},
 		{"a foreign key between shard keys holds",
 			onBoth(func(db *database) { refer(db, 2, "id", 1) }), nil},
 		{"a foreign key without the shard key depends on the rows", onBoth(func(db *database) {

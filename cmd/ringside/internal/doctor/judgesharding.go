@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ringside/internal/check"
+	"ringside/internal/pgcatalog"
 	"ringside/shard/keyspace"
 	"ringside/sidecar/topology"
 )
@@ -57,6 +58,8 @@ var (
 		"the role must read, insert and delete in a table to move its rows"}
 	unguarded = cause{"unguarded", Warning, "unguarded",
 		"rows cannot move until a table's guard and index are repaired"}
+	dotted = cause{"dotted_name", Fault, "dot in its name",
+		"a table is neither sharded nor copied if " + pgcatalog.DotReason}
 	otherRule = cause{"rule", Fault, "other",
 		"tables do not meet a rule for several shards"}
 )
@@ -65,7 +68,7 @@ var (
 func causes() []cause {
 	return []cause{
 		noKey, badColumn, inheritance, notOwned, noCreate, secured, foreignKeys, triggers, stubborn, largeObjects,
-		noRights, otherRule, unguarded, referred, links, uniques, sequences, partitions,
+		noRights, dotted, otherRule, unguarded, referred, links, uniques, sequences, partitions,
 	}
 }
 

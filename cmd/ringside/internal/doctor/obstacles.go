@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"ringside/internal/check"
 	"ringside/internal/display"
 	"ringside/internal/pgcatalog"
@@ -106,10 +108,13 @@ func (f *facts) obstacle(db *database, c candidate, x check.Finding) (o obstacle
 		return obstacle{cause: why, name: name, cure: f.sqlCure(db, role, x, destructive)}
 	}
 	kind, toOwn := x.Kind, !c.HasGuard && len(check.NotOwnedIn(c.table)) > 0 // owning brings rights, and ends row security
-	if c.reference && x.Other == "" {
+	if c.reference && x.Other == "" && kind != check.DottedName {
 		kind = "" // the causes speak of sharded tables
 	}
 	switch kind {
+	case check.DottedName:
+		x.SQL = renameWithoutDot(c.table)
+		return with(dotted, "", tableOwner, true), true
 	case check.NoPrimaryKey:
 		x.SQL = c.addKey()
 		return with(noKey, "", tableOwner, false), true
@@ -147,6 +152,15 @@ func (f *facts) obstacle(db *database, c candidate, x check.Finding) (o obstacle
 	o = with(otherRule, x.Object, tableOwner, true)
 	o.detail = x.String()
 	return o, x.Blocks() && (c.by != "" || c.reference || c.copied) && (c.asked || x.Kind != check.OtherGuard || c.reference)
+}
+
+// renameWithoutDot returns the statement that takes the dots out of a table's name, or else out of its schema's.
+func renameWithoutDot(t *table) string {
+	object, name := "table "+t.Quoted, t.Name
+	if !strings.Contains(name, ".") {
+		object, name = "schema "+t.QuotedSchema, t.Schema
+	}
+	return "alter " + object + " rename to " + pgx.Identifier{strings.ReplaceAll(name, ".", "_")}.Sanitize() + ";"
 }
 
 // itemize returns an obstacle for each trigger that the role cannot keep from firing, and otherwise o.
