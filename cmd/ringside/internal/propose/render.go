@@ -275,8 +275,9 @@ func (db *database) renderEndpoint(p *page) {
 func (db *database) renderKeyspaces(p *page, ttl string) {
 	p.section("A key that matches a pattern IS A ROW of the table. GET reads the row and caches it, SET and HSET write " +
 		"it to the table, and DEL DELETES THE ROW FROM THE TABLE. Keys of that form in Redis are hidden. `ringside init " +
-		"--keyspace TABLE` enables a keyspace, and so does removing its #. Enable none whose keys the application uses " +
-		"for a cache of its own. Without redis.password, every client of the Redis port reaches the rows.")
+		"--keyspace TABLE` enables a keyspace, and so does removing the # before it and before `keyspaces:`. Enable " +
+		"none whose keys the application uses for a cache of its own. Without redis.password, every client of the " +
+		"Redis port reaches the rows.")
 	p.comment("", "`sharded: false` adds no index or column to a table, and triggers only if cascades reach it.")
 	if slices.ContainsFunc(db.tables, table.enabled) {
 		p.linef("keyspaces:")
