@@ -17,7 +17,8 @@ const RulesSettingsSQL = `set local timezone = 'UTC'; set local datestyle = 'ISO
 // The search path must be that of DefinitionsSQL.
 //
 // It leaves out the names of policies, constraints and indexes, and what ringside has added. It also leaves out the
-// privileges of superusers and of the session's role, which may have another name on each server.
+// privileges of superusers and of the session's role, which may have another name on each server. Whether a trigger
+// is enabled counts only for a sharded table, since ringside disables those of a reference table's copies.
 const RulesSQL = `select coalesce(json_object_agg(c.oid, json_build_object(
 	'row security settings', concat(c.relrowsecurity, c.relforcerowsecurity),
 	'policies', array(select concat_ws(' ', p.polcmd, p.polpermissive,
@@ -37,7 +38,8 @@ const RulesSQL = `select coalesce(json_object_agg(c.oid, json_build_object(
 		where k.conrelid = c.oid and k.contype = 'x' order by 1)::text,
 	'unique indexes', array(select distinct substring(pg_get_indexdef(x.indexrelid) from ' USING .*') collate "C"
 		from pg_index x where x.indrelid = c.oid and x.indisunique and x.indisvalid and not x.indisprimary order by 1)::text,
-	'triggers', array(select concat_ws(' ', g.tgenabled, pg_get_triggerdef(g.oid)) collate "C"
+	'triggers', array(select concat_ws(' ', pg_get_triggerdef(g.oid), (select nullif(g.tgenabled, 'O')
+			from pg_trigger guard where guard.tgrelid = c.oid and guard.tgname = 'ringside_guard')) collate "C"
 		from pg_trigger g join pg_proc f on f.oid = g.tgfoid join pg_namespace n on n.oid = f.pronamespace
 		where g.tgrelid = c.oid and not g.tgisinternal and n.nspname <> 'ringside' order by 1)::text,
 	'defaults', array(select concat_ws(' ', a.attname, pg_get_expr(d.adbin, c.oid)) collate "C"
