@@ -27,14 +27,15 @@ func TestClusterUpgrade(t *testing.T) {
 		kept, rewritten := slices.Concat(c.loaded(), c.data(1, "release", 20)), c.data(2, "release", 4)
 		slices.Concat(kept, rewritten).write(t, old)
 		stop(t, old)
+		c.start(t, present, old) // without a catalog, only its data_dir has the topology
 		asked, other, absent := c.add(t, present), c.add(t, present), c.add(t, present)
-		settle(t, asked, other, absent)
+		settle(t, old, asked, other, absent)
 		slices.Concat(kept, rewritten).check(t, asked)
 		needsFormat2 := c.ask(t, present, asked, "cache", "set", "c1", "--plain-keys", "keep")
 		wantRefusal(t, needsFormat2, "ringside cluster upgrade")
 
-		stop(t, absent)
-		awaitDeparture(t, []string{absent.Name}, asked, other)
+		stop(t, absent, old)
+		awaitDeparture(t, []string{old.Name, absent.Name}, asked, other)
 		settle(t, asked, other)
 		asked.MustRun("cluster", "upgrade")
 		id := awaitNewestFormat(t, asked, other)
