@@ -340,8 +340,8 @@ func TestAReloadAtHomeIsFollowedWithoutItsTime(t *testing.T) {
 	c.withhold("42501", "pg_conf_load_time")
 	c.Add().MustStart()
 	app := connect(t, c.endpoint())
-	for _, zone := range []string{"Asia/Tokyo", "America/Lima"} {
-		c.configure(0, "timezone", zone)
-		app.await(zone, "/* ringside: shard=s2 */ select current_setting('timezone')")
+	for _, style := range []string{"sql_standard", "iso_8601"} {
+		c.configure(0, "intervalstyle", style)
+		app.await(style, "/* ringside: shard=s2 */ select current_setting('intervalstyle')")
 	}
 }
