@@ -205,7 +205,7 @@ begin
 					array(select jsonb_array_elements_text(batch->'columns'))
 				when i.can_defer then attempt = 0 and i.enforced and (request->'final' is not null or not coalesce((
 					select (m.mode->'deferred')::boolean from jsonb_array_elements(request->'modes') with ordinality m(mode, n)
-					where m.mode->'names' is null or m.mode->'names' ?| array[i.name, split_part(i.root, '.', 2)]
+					where m.mode->'names' is null or m.mode->'names' ?| array[i.name, substr(i.root, strpos(i.root, '.') + 1)]
 					order by m.n desc limit 1), i.deferred))
 				else attempt > 0 end;
 			if ringside.has_snapshot() and i.can_defer then
