@@ -90,7 +90,8 @@ func (f *Flight) work(ctx context.Context) {
 		load.err = f.watcher.runLoad(ctx, load)
 		f.mu.Lock()
 		close(load.done)
-		if f.running = nil; f.queued != nil {
+		f.running = nil
+		if f.queued != nil {
 			f.begin(f.queued)
 		}
 	}

@@ -226,7 +226,8 @@ func (h *homeDefaults) round(ctx context.Context, home *pool) (complete bool) {
 	complete = unreachable == nil
 	for _, login := range logins {
 		entry := last[login.User]
-		if entry.err = unreachable; unreachable == nil && entry.serial != h.serial {
+		entry.err = unreachable
+		if unreachable == nil && entry.serial != h.serial {
 			entry = h.readRole(ctx, home, login, entry)
 			complete = complete && (entry.err == nil || pgpool.IsLoginRefusal(entry.err))
 		}

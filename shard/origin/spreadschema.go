@@ -111,7 +111,8 @@ func (p *pool) loadSchema(ctx context.Context) error {
 		}
 		return nil
 	})
-	if next.ended = time.Now(); err != nil {
+	next.ended = time.Now()
+	if err != nil {
 		next = nil
 	}
 	p.spread.last.Store(next)

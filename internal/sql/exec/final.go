@@ -102,7 +102,8 @@ func (s *scattered) sendFinal(parts []*columnArrays) (err error) {
 		lists[i] = arrays.take(&args)
 	}
 	r := request(s.finalSQL(lists), args, s.query.formats)
-	if r.Fetch = s.fetch; s.method != plan.Cursor && rows <= genericRows {
+	r.Fetch = s.fetch
+	if s.method != plan.Cursor && rows <= genericRows {
 		r.Statement = s.statementOf(r.Statement.SQL, args.Types)
 	}
 	// If the snapshot is late, the barrier stays closed until the step has run, unless that opens it itself. The stamp
