@@ -123,6 +123,7 @@ func TestOneDatabaseWithTheFileOfInit(t *testing.T) {
 			alter table ringside.view add n int|drop function ringside.serves_epoch|drop owned by current_user|
 			do $$ begin drop table ringside.outbox; end $$|set search_path = ringside; delete from catalog|
 			drop index ringside.rests_not|drop index ringside.rests_0123456789abcdef0123456789abcdef|
+			drop sequence ringside.commit_stamp|alter sequence ringside.commit_stamp restart|
 			revoke all on all functions in schema ringside from public`, "|") {
 			app.wantError("42501", sql)
 		}

@@ -200,17 +200,17 @@ func (o *OwnObjects) trigger(name string) {
 	}
 }
 
-// ownIndexes are those in the schema ringside that belong to no constraint.
-var ownIndexes = []string{
+// ownIndexesAndSequences are those in the schema ringside that no constraint or serial column has made.
+var ownIndexesAndSequences = []string{
 	"move_part_move", "move_part_open", "outbox_key", "override_vnode", "owner_away", "reference_change_xid_idx",
-	"reference_change_old_place_idx", "reference_change_new_place_idx",
+	"reference_change_old_place_idx", "reference_change_new_place_idx", "commit_stamp",
 }
 
-// restIndex matches the names of one more, which says whether the shard is at rest (shard/origin/sql/45-rest.sql).
+// restIndex matches the names of one more index, which says whether the shard is at rest (shard/origin/sql/45-rest.sql).
 var restIndex = regexp.MustCompile(`^rests_(not|[0-9a-f]{32})$`)
 
 // IsOwnRelation reports whether ringside has a table, view, sequence or index of this name in its schema.
 func IsOwnRelation(name string) bool {
 	table := strings.TrimSuffix(strings.TrimSuffix(name, "_id_seq"), "_seq_seq")
-	return pgcatalog.IsOwnRelation(table) || slices.Contains(ownIndexes, name) || restIndex.MatchString(name)
+	return pgcatalog.IsOwnRelation(table) || slices.Contains(ownIndexesAndSequences, name) || restIndex.MatchString(name)
 }
