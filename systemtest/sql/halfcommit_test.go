@@ -56,6 +56,19 @@ func TestNoStatementSeesHalfOfACommit(t *testing.T) {
 	t.Parallel()
 	h := startHalfCommit(t)
 	const sum = "select sum(balance) from accounts"
+	t.Run("no migration overtakes a query that is repeated at the barrier", func(t *testing.T) {
+		c, s1, s2 := connect(t, h.endpoint()), connect(t, h.direct(0, "postgres")), connect(t, h.direct(1, "postgres"))
+		for range 3 { // the plan is kept, so the first attempt needs no transaction block
+			c.want("200", sum)
+		}
+		var reader sync.WaitGroup
+		defer reader.Wait()
+		end := h.begin()
+		defer end()
+		reader.Go(func() { c.want("200", sum) })
+		s2.await("t", "select count(*) > 0 from pg_stat_activity where query ~ '(close|release)_barrier\\('")
+		s1.wantError("55P03", "do 'begin lock accounts nowait; end'")
+	})
 	for _, r := range []struct {
 		want       int // with the transfer; 110 is the account 'to'
 		statements []string

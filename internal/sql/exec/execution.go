@@ -77,6 +77,8 @@ type Execution struct {
 	barrier   Barrier         // of the last attempt to scatter; nil: none
 	gathered  bool
 	announced bool // the client has the description that it is owed
+	// lostHomeLocks says that the transaction in which the home shard has bound the client's statement has ended.
+	lostHomeLocks bool
 	inner
 
 	// A client can ask for the rows in portions.

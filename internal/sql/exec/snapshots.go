@@ -149,6 +149,9 @@ func (s *scattered) prepareSnapshots() (err error) {
 	case unchecked:
 		return nil
 	case byBarrier:
+		if err := s.relockAtHome(); err != nil {
+			return err
+		}
 		s.barrier, err = s.Sessions.CloseBarrier(readers)
 		return err
 	case byFreshStamps:
@@ -161,6 +164,25 @@ func (s *scattered) prepareSnapshots() (err error) {
 		s.quiet[session] = s.quietStamps.arguments[session.Shard()]
 	}
 	return nil
+}
+
+// relockAtHome binds the client's statement on the home shard again, if an earlier attempt has given up the table locks
+// of its first Bind. Without them:
+//
+//  1. A migration locks the table on all shards.
+//  2. The query closes the barrier, and its part waits for that lock.
+//  3. The migration's commit waits for the barrier.
+func (s *scattered) relockAtHome() error {
+	if !s.lostHomeLocks {
+		return nil
+	}
+	r := request(string(s.statement.SQL), s.arguments, nil)
+	r.Paused = true
+	c, err := s.home.Send(r)
+	if err == nil {
+		c.source.Close()
+	}
+	return err
 }
 
 // fetchStamps renews the quiet stamps of the sessions' shards. It returns errOverlapped if a commit is under way. It
@@ -266,6 +288,7 @@ func (s *scattered) undoForStamps(err error) error {
 	if s.saved != nil {
 		return s.undo()
 	}
+	s.lostHomeLocks = s.lostHomeLocks || !s.Sessions.HasBlock()
 	if failed := s.abandon(); (failed != nil || !errors.Is(err, errOverlapped)) && s.Sessions.HasBlock() {
 		return sqlerr.Conflict(s.home.Shard(), "%v", errOverlapped) // only the whole batch can be repeated
 	}

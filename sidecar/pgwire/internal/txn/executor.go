@@ -155,7 +155,7 @@ func (e executor) Enlist(effects bind.Effects, shards ...string) ([]exec.Session
 	})
 }
 
-// EnlistTogether is Enlist without that wait, for a statement that takes its snapshots while no such commit is under way.
+// EnlistTogether is Enlist without that wait, for a statement that makes its snapshots agree by itself.
 func (e executor) EnlistTogether(effects bind.Effects, shards ...string) ([]exec.Session, error) {
 	return e.enlist(effects, shards, func(*Session) {})
 }
