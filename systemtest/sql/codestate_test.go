@@ -131,7 +131,12 @@ func TestStateOfCodeIsRefusedAwayFromHome(t *testing.T) {
 		}
 		other.exec("discard all")
 	}
-	if got := c.First().Try("SET", fmt.Sprint("d:", away), "x"); !strings.Contains(got, "BADROW") {
+	var got string
+	rig.Await(t, "the Redis port's reading of the catalogs", func() bool {
+		got = c.First().Try("SET", fmt.Sprint("d:", away), "x")
+		return !strings.Contains(got, "TRYAGAIN")
+	})
+	if !strings.Contains(got, "BADROW") {
 		t.Errorf("the Redis port says %q, want BADROW", got)
 	}
 	app := connect(t, c.endpoint())

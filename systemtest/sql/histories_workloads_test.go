@@ -34,7 +34,7 @@ var historyWorkloads = []historyWorkload{
 	{name: "write as lock", round: incrementUnder((*seededClient).sendEach, lockingWrites...)},
 	{name: "pipelined lock", round: incrementUnder((*seededClient).send,
 		slices.Concat(lockingReads, lockingWrites, []string{advisoryLockSQL, "lock table notes"})...)},
-	{name: "queue", round: passJobs(claimInTransaction)},
+	{name: "queue", round: passJobs(claimInTransaction), reads: readsBothWays},
 	{name: "queue in autocommit", round: passJobs(claimInAutocommit), reads: readsConsistently},
 	{name: "counted children", round: countChildren},
 	{name: "childless parent", round: deleteChildlessParent},

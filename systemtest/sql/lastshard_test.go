@@ -144,10 +144,13 @@ func TestACopyThatLagsHidesNothingFromALock(t *testing.T) {
 	t.Parallel()
 	b := openBankAt(t, false, pricesSchema)
 	b.coordinator.MustRun("table", "reference", "prices", "--wait")
-	other := addSidecar(b.cluster, func(s *rig.Sidecar) {
+	launch := func(s *rig.Sidecar) {
 		s.Binary = b.coordinator.Binary
 		b.launch(s)
-	}, "lock_wait: 60s")
+	}
+	// By default every read waits, which would hide it if a lock did not make a read wait.
+	other := addSidecar(b.cluster, launch, "lock_wait: 60s", "consistent_reads: false")
+	byDefault := connect(t, dsn(addSidecar(b.cluster, launch, "lock_wait: 60s").Postgres, "app", "app"))
 	for _, s := range b.Sidecars {
 		b.order(s, nil, failpoint.Resolver)
 	}
@@ -159,6 +162,7 @@ func TestACopyThatLagsHidesNothingFromALock(t *testing.T) {
 		return c
 	}
 	plain, rowLocker, advisoryLocker, tableLocker := on(1), on(1), on(1), on(1)
+	byDefault.exec(visit(1))
 	rowLocker.exec("begin")
 	advisoryLocker.exec("begin")
 	tableLocker.exec("begin")
@@ -184,8 +188,13 @@ func TestACopyThatLagsHidesNothingFromALock(t *testing.T) {
 			}
 		})
 	}
+	all.Go(func() {
+		if rows, err := byDefault.try(price); rows != "11" || err != nil {
+			t.Errorf("got %q, %v without a lock", rows, err)
+		}
+	})
 
-	// A read without a lock does not wait, and leaves a copy that is in doubt for the original.
+	// Without consistent_reads, a read without a lock does not wait, and leaves a copy that is in doubt for the original.
 	plain.await("11", price)
 	rig.Must(t, differ("the prepared branches on s2", b.admin(1, ownPrepared), "1"))
 

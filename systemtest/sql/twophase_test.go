@@ -249,11 +249,14 @@ func twoPhaseRefusals(b *bank) {
 		b.admin(2, fmt.Sprintf(`begin; prepare transaction 'filler %d'`, i))
 	}
 	refusedAs("53200", `begin; `+b.transferSQL(), "max_prepared_transactions")
-	// Locks, sequences and statements that change no row need no second phase, and DDL does without.
+	refusedAs("53200", `begin; create table plans (n int); insert into notes values (1, 'migrated')`,
+		"max_prepared_transactions")
+	for shard := range b.shards {
+		rig.Must(b, differ("the refused table", b.admin(shard, `select to_regclass('plans') is null`), "t"))
+	}
+	// Locks, sequences and statements that change no row need no second phase.
 	c.exec(`begin; select nextval('tickets'); ` + read + ` for update; ` + touch + `commit`)
 	c.exec(`begin; ` + touch + `update accounts set balance = 1 where balance > 1000; commit`)
-	c.exec(`begin; create table plans (n int); insert into notes values (1, 'migrated'); commit`)
-	b.admin(2, `select from plans`)
 	for i := range 4 {
 		b.admin(2, fmt.Sprintf(`rollback prepared 'filler %d'`, i))
 	}
