@@ -19,9 +19,10 @@ type halfCommit struct {
 func startHalfCommit(t *testing.T) halfCommit {
 	c := start(t, plan{
 		shards: 2, defaultLimits: true, config: "verify_rate: 0", endpoint: []string{"query_wait: 60s"},
-		sharded: map[string]string{"accounts": "id", "copies": "id"},
+		sharded: map[string]string{"accounts": "id", "copies": "id", "cards": "id"},
 		schema: `create table accounts (id bigint primary key, balance int not null, kind int not null default 1);
 			create table copies (id bigint primary key, balance int not null);
+			create table cards (id bigint primary key, code int unique);
 			create table kinds (id int primary key); create table totals (total bigint); create sequence tickets`,
 		keyspaces: []string{`{ name: account, pattern: "account:{id:int}", table: accounts, value: balance, ttl: 10m }`},
 	})
@@ -57,17 +58,24 @@ func TestNoStatementSeesHalfOfACommit(t *testing.T) {
 	h := startHalfCommit(t)
 	const sum = "select sum(balance) from accounts"
 	t.Run("no migration overtakes a query that is repeated at the barrier", func(t *testing.T) {
-		c, s1, s2 := connect(t, h.endpoint()), connect(t, h.direct(0, "postgres")), connect(t, h.direct(1, "postgres"))
-		for range 3 { // the plan is kept, so the first attempt needs no transaction block
-			c.want("200", sum)
+		c, s1, commit := connect(t, h.endpoint()), connect(t, h.direct(0, "postgres")), connect(t, h.direct(0, "ringside"))
+		check := func(table, before, query, want string) {
+			for range 3 { // the plan is kept, so the first attempt needs no transaction block
+				c.want(want, query)
+			}
+			c.exec(h.keys.Replace(before))
+			var reader sync.WaitGroup
+			defer reader.Wait()
+			commit.exec("begin; select ringside.pass_barrier(60000)")
+			defer commit.exec("commit")
+			reader.Go(func() { c.want(want, query) })
+			s1.await("1", "select count(*) from pg_stat_activity where wait_event = 'advisory'")
+			s1.wantError("55P03", "do 'begin lock "+table+" nowait; end'")
 		}
-		var reader sync.WaitGroup
-		defer reader.Wait()
-		end := h.begin()
-		defer end()
-		reader.Go(func() { c.want("200", sum) })
-		s2.await("t", "select count(*) > 0 from pg_stat_activity where query ~ '(close|release)_barrier\\('")
-		s1.wantError("55P03", "do 'begin lock accounts nowait; end'")
+		check("accounts", "select", sum, "200")
+		// The lookup asks s2 first, which binds the client's statement in place of the home shard.
+		check("cards", "begin; select from accounts where id = $to", "select id from cards where code = 1", "")
+		c.exec("commit")
 	})
 	for _, r := range []struct {
 		want       int // with the transfer; 110 is the account 'to'

@@ -77,8 +77,8 @@ type Execution struct {
 	barrier   Barrier         // of the last attempt to scatter; nil: none
 	gathered  bool
 	announced bool // the client has the description that it is owed
-	// lostHomeLocks says that the transaction in which the home shard has bound the client's statement has ended.
-	lostHomeLocks bool
+	// lacksHomeLocks says that the home shard has not bound the client's statement in its present transaction.
+	lacksHomeLocks bool
 	inner
 
 	// A client can ask for the rows in portions.

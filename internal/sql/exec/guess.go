@@ -110,7 +110,7 @@ func (x *Execution) dropGuess() error {
 	x.Close()
 	home, err := x.Sessions.TurnHome(x.guess.Alone)
 	if err == nil {
-		x.home, x.guess = home, Guess{}
+		x.home, x.guess, x.lacksHomeLocks = home, Guess{}, true
 	}
 	return err
 }

@@ -149,7 +149,7 @@ func (s *scattered) prepareSnapshots() (err error) {
 	case unchecked:
 		return nil
 	case byBarrier:
-		if err := s.relockAtHome(); err != nil {
+		if err := s.lockAtHome(); err != nil {
 			return err
 		}
 		s.barrier, err = s.Sessions.CloseBarrier(readers)
@@ -166,14 +166,14 @@ func (s *scattered) prepareSnapshots() (err error) {
 	return nil
 }
 
-// relockAtHome binds the client's statement on the home shard again, if an earlier attempt has given up the table locks
-// of its first Bind. Without them:
+// lockAtHome takes the table locks of the client's statement on the home shard, by a Bind. The first Bind may have gone
+// to a guessed shard, or an earlier attempt may have ended its transaction. Without those locks:
 //
 //  1. A migration locks the table on all shards.
 //  2. The query closes the barrier, and its part waits for that lock.
 //  3. The migration's commit waits for the barrier.
-func (s *scattered) relockAtHome() error {
-	if !s.lostHomeLocks {
+func (s *scattered) lockAtHome() error {
+	if !s.lacksHomeLocks {
 		return nil
 	}
 	r := request(string(s.statement.SQL), s.arguments, nil)
@@ -288,7 +288,7 @@ func (s *scattered) undoForStamps(err error) error {
 	if s.saved != nil {
 		return s.undo()
 	}
-	s.lostHomeLocks = s.lostHomeLocks || !s.Sessions.HasBlock()
+	s.lacksHomeLocks = s.lacksHomeLocks || !s.Sessions.HasBlock()
 	if failed := s.abandon(); (failed != nil || !errors.Is(err, errOverlapped)) && s.Sessions.HasBlock() {
 		return sqlerr.Conflict(s.home.Shard(), "%v", errOverlapped) // only the whole batch can be repeated
 	}
