@@ -49,7 +49,7 @@ func makePlain(names []string) (err error) {
 // plainTable refuses "a.b", which a sidecar would take for the table b of the schema a.
 func plainTable(name string) (string, error) {
 	if display.IsOneNameWithDot(name) {
-		return "", fmt.Errorf("ringside cannot take table %s, because %s: %s", name, pgcatalog.DotReason, pgcatalog.DotFix)
+		return "", fmt.Errorf("cannot take table %s, because %s: %s", name, pgcatalog.DotReason, pgcatalog.DotFix)
 	}
 	return display.PlainName(name), nil
 }

@@ -246,7 +246,7 @@ func (o order) distinct(t *topology.Topology, surveys []Survey) (distinct []Surv
 			reason := fmt.Sprintf("shard %s has no table %s", t.Home(), o.tables[i])
 			return nil, &topology.Refusal{Unknown: true, Reason: reason}
 		case s.Root != "" && strings.Count(s.Name, ".") > 1: // once it is renamed, its former record can be detached
-			return nil, refuse("ringside cannot take table %s, because %s: %s", s.Name, pgcatalog.DotReason, pgcatalog.DotFix)
+			return nil, refuse("cannot take table %s, because %s: %s", s.Name, pgcatalog.DotReason, pgcatalog.DotFix)
 		case !slices.ContainsFunc(distinct, func(other Survey) bool { return other.Name == s.Name }):
 			distinct = append(distinct, s)
 		}
