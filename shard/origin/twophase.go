@@ -14,10 +14,11 @@ import (
 
 // Branch is a client's open transaction on one of several shards. PrepareSQL has run in it.
 type Branch struct {
-	Shard   string
-	Tx      ClientTx
-	Report  *Report
-	Changed Stripes // as in BranchName
+	Shard     string
+	Tx        ClientTx
+	Report    *Report
+	Changed   Stripes // as in BranchName
+	PrepareAs string  // as in BranchState
 }
 
 // ExecEach runs statements[i] in the session of branch i, all at the same time, and returns their errors. It skips
@@ -61,8 +62,14 @@ func parseBranchName(gid string) (BranchName, bool) {
 	return n, n.String() == gid
 }
 
-// PrepareSQL is the statement that prepares the branch.
-func (n BranchName) PrepareSQL() string { return "prepare transaction '" + n.String() + "'" }
+// PrepareSQL prepares the branch. role is BranchState.PrepareAs.
+func (n BranchName) PrepareSQL(role string) string {
+	sql := "prepare transaction '" + n.String() + "'"
+	if role != "" {
+		return "set local role " + role + "; " + sql
+	}
+	return sql
+}
 
 // FinishSQL is the statement that commits the prepared branch, or rolls it back.
 func (n BranchName) FinishSQL(commit bool) string {
@@ -117,6 +124,7 @@ type BranchState struct {
 	Serializable bool
 	HasRoom      bool   // max_prepared_transactions allows one more; known only if Wrote
 	LackingGrant string // the statement without which no sidecar could finish the branch; known only if Wrote
+	PrepareAs    string // the quoted role that must prepare the branch; empty: the client's
 }
 
 // fencedIdleLimit is how long a branch keeps its locks after FenceBranchSQL if its coordinator has stopped.
@@ -147,9 +155,11 @@ const KeptSinceSQL = `select ringside.kept_since($1)`
 
 // ParseBranchState reads the row of FenceBranchSQL, which is in text format.
 func ParseBranchState(row [][]byte) (BranchState, error) {
-	if len(row) != 4 {
-		return BranchState{}, fmt.Errorf("ringside.describe_branch returned %d columns instead of four", len(row))
+	if len(row) != 5 {
+		return BranchState{}, fmt.Errorf("ringside.describe_branch returned %d columns instead of five", len(row))
 	}
 	is := func(column int) bool { return string(row[column]) == "t" }
-	return BranchState{Wrote: is(0), Serializable: is(1), HasRoom: is(2), LackingGrant: string(row[3])}, nil
+	return BranchState{
+		Wrote: is(0), Serializable: is(1), HasRoom: is(2), LackingGrant: string(row[3]), PrepareAs: string(row[4]),
+	}, nil
 }

@@ -21,7 +21,7 @@ func TestTwoPhaseCommit(t *testing.T) {
 	t.Parallel()
 	b := openBank(t)
 	short := []string{
-		"refusals", "the sidecar dies when " + string(failpoint.Decided),
+		"refusals", "a superuser's migration", "the sidecar dies when " + string(failpoint.Decided),
 		"s2 dies when " + string(failpoint.Prepared), "a recovery that does not invalidate is found",
 	}
 	run := func(name string, test func(*bank)) {
@@ -38,6 +38,7 @@ func TestTwoPhaseCommit(t *testing.T) {
 
 	run("statements", twoPhaseStatements)
 	run("refusals", twoPhaseRefusals)
+	run("a superuser's migration", killSuperusersMigration)
 	for _, step := range commitSteps {
 		decided := step == failpoint.Decided || step == failpoint.BranchesCommitted
 		run("the sidecar dies when "+string(step), func(b *bank) { killCoordinator(b, step, decided) })
@@ -62,6 +63,26 @@ func killCoordinator(b *bank, step failpoint.Point, decided bool) {
 	b.awaitDeath(b.coordinator)
 	if committed := b.audit(answer); committed != decided {
 		b.Errorf("committed: %t", committed)
+	}
+	b.launch(b.coordinator)
+}
+
+// killSuperusersMigration has a sidecar finish a migration on s2, where its role cannot become the client's.
+func killSuperusersMigration(b *bank) {
+	for shard := range b.shards {
+		b.admin(shard, `alter role other superuser`)
+		defer b.admin(shard, `drop table if exists migrated; alter role other nosuperuser`)
+	}
+	c := connect(b, dsn(b.coordinator.Postgres, "other", "app"))
+	c.exec(`begin; create table migrated (n int)`)
+	b.order(b.coordinator, points{failpoint.Decided: dies})
+	if err := commitLater(c)(); err == nil {
+		b.Fatal("the migration has committed without a decision")
+	}
+	b.awaitDeath(b.coordinator)
+	b.awaitResolved()
+	for shard := range b.shards {
+		rig.Must(b, differ("the table's owner", b.admin(shard, `select tableowner from pg_tables where tablename = 'migrated'`), "other"))
 	}
 	b.launch(b.coordinator)
 }

@@ -33,9 +33,11 @@ end $$;
 --
 -- A transaction also gets an id by locking a row or advancing a sequence. Its locks tell that from a change of rows,
 -- but not from DDL, so by_id says that an id is enough. Only a superuser and the role that has prepared a transaction
--- can finish it, so ringside's role must be able to become that role.
+-- can finish it, so ringside's role must be able to become that role. It must not become a superuser, who therefore
+-- prepares in ringside's role, prepare_as.
+drop function if exists ringside.describe_branch(name, boolean); -- before version 18 it had other columns
 create or replace function ringside.describe_branch(preparer name, by_id boolean,
-	out wrote boolean, out serializable boolean, out has_room boolean, out lacking_grant text)
+	out wrote boolean, out serializable boolean, out has_room boolean, out lacking_grant text, out prepare_as text)
 language plpgsql volatile security definer set search_path = pg_catalog, pg_temp as $$
 begin
 	serializable := current_setting('transaction_isolation') = 'serializable';
@@ -51,8 +53,12 @@ begin
 		return;
 	end if;
 	has_room := (select count(*) from pg_prepared_xact()) < current_setting('max_prepared_transactions')::int;
-	if not pg_has_role(preparer,
+	if pg_has_role(preparer,
 		case when current_setting('server_version_num')::int >= 160000 then 'set' else 'member' end) then
+		return;
+	elsif (select r.rolsuper from pg_roles r where r.rolname = preparer) then
+		prepare_as := quote_ident(current_user);
+	else
 		lacking_grant := format('grant %I to %I', preparer, current_user);
 	end if;
 end $$;

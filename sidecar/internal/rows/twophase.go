@@ -39,7 +39,7 @@ func (s *Service) CommitBranches(ctx context.Context, branches []origin.Branch, 
 	writes := make([]*sqlWrite, len(branches))
 	for i, b := range branches {
 		writes[i] = &sqlWrite{Service: s, shard: b.Shard, tx: b.Tx, report: b.Report}
-		x.branches = append(x.branches, &branch{sqlWrite: writes[i], changed: b.Changed})
+		x.branches = append(x.branches, &branch{sqlWrite: writes[i], changed: b.Changed, prepareAs: b.PrepareAs})
 	}
 	before := s.current()
 	err := s.repeatWhileStale(ctx, x.attempt, writes...)
@@ -71,8 +71,9 @@ type twoPhase struct {
 // branch is the transaction on one shard.
 type branch struct {
 	*sqlWrite
-	name    origin.BranchName // zero for the deciding one
-	changed origin.Stripes
+	name      origin.BranchName // zero for the deciding one
+	changed   origin.Stripes
+	prepareAs string
 
 	// Of the present attempt.
 	cached    *commit // nil: it has no keys, and no intent
@@ -191,7 +192,7 @@ func (x *twoPhase) prepare(ctx context.Context) (err error) {
 	for i := 1; i < len(x.branches); i++ {
 		b := x.branches[i]
 		b.name = origin.BranchName{Cluster: t.ID(), ID: x.id, Decider: decider.shard, Number: i, Changed: b.changed}
-		statements[i] = pgpool.SynchronousSQL + "; " + b.name.PrepareSQL()
+		statements[i] = pgpool.SynchronousSQL + "; " + b.name.PrepareSQL(b.prepareAs)
 	}
 	errs := x.each(statements)
 	if err = cmp.Or(errs...); err == nil {

@@ -94,8 +94,8 @@ func scenarios() []scenario {
 		{name: "a reader is at the barrier", Facts: block, shards: on(
 			shardCase{BranchFacts: sentWrite, changes: true, busyBarrier: true}, writer)},
 		{name: "DDL in two phases", shards: on(definer, definer)},
-		{name: "a superuser's DDL", shards: on(definer, shardCase{
-			BranchFacts: sentDDL, changes: true, cached: true, lacksGrant: "GRANT postgres TO ringside"}, definer)},
+		{name: "DDL that no sidecar could finish", refusal: sqlerr.NotSupported, shards: on(definer, shardCase{
+			BranchFacts: sentDDL, changes: true, cached: true, lacksGrant: "grant app to ringside"}, definer)},
 		{name: "DDL without prepared transactions", refusal: sqlerr.NotSupported, shards: on(
 			definer, shardCase{BranchFacts: sentDDL, changes: true, noRoom: true})},
 		{name: "two writers without prepared transactions", refusal: sqlerr.NotSupported, shards: on(
@@ -173,10 +173,6 @@ func (tr *trial) judge() {
 	}
 	report := sqlerr.ForClient(tr.err)
 	unknown := report.Code == sqlerr.OutcomeUnknown
-	if tr.result.Plan.Kind == OneByOne && len(committed) > 0 && !doubt && !unknown {
-		forbid(!strings.Contains(report.Detail, strings.Join(committed, ", ")+" only"), "the error hides a changed shard")
-		return
-	}
 	forbid(unknown && len(committed) == 0 && !doubt, "the outcome is known, and called unknown")
 	forbid(!unknown && (len(committed) > 0 || doubt), "it may be committed, and is called failed")
 	forbid(unknown && (strings.Contains(report.Detail, "No shard") || strings.Contains(report.Detail, " only.")),

@@ -9,7 +9,6 @@
 //	          NoWriter    no branch has changed rows
 //	          OneWriter   one has
 //	          TwoPhases   several have (twophase.go)
-//	          OneByOne    they have run DDL, in a role whose prepared branches no sidecar could finish
 //
 // Four guesses each save a round trip, and are taken back if they are wrong: that a transaction is plain, that its
 // calls have not written, the early poison (early.go) and the early decision (decision.go).
@@ -32,8 +31,7 @@
 // no cached rows are known to have changed, the decision is sent early, with the deferred checks.
 //
 // Nothing commits if a branch cannot be prepared, because ringside's role is no member of the client's or no prepared
-// transaction is free. A superuser's migration is the exception, since ringside's role must not be made a member of
-// that one. If the other shards were sent only DDL other than TRUNCATE, they commit one by one, the home shard last.
+// transaction is free. A superuser needs no such grant, since its branches switch to ringside's role to be prepared.
 //
 // The barrier consists of two advisory locks on each shard; txn/barrier.go has the protocol. Commits do not wait for
 // each other there, and neither do readers. A reader keeps commits out for at most a second at a time, and not at all
@@ -42,8 +40,7 @@
 // # Invariants
 //
 //   - P3: Run returns no error only if the changes are committed, and the row service has invalidated their copies.
-//   - After an error nothing is committed, unless it wraps shard.ErrOutcomeUnknown, or names the shards that OneByOne
-//     has reached.
+//   - After an error nothing is committed, unless it wraps shard.ErrOutcomeUnknown.
 //   - No change is committed after a check has failed.
 //   - A branch that has changed nothing, and may hold locks, ends after the writers.
 //   - Several writers all pass the barrier before any of them commits (barrier.go).

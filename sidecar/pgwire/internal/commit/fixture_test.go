@@ -294,7 +294,7 @@ func (m *shardModel) apply(sql string) (reply scripted.Reply) {
 	case has("xact_id_if_assigned"):
 		return scripted.Row(wire.Bool(m.changes || m.serializable))
 	case has("describe_branch"):
-		return scripted.Row(letter[m.changes], letter[m.serializable], letter[!m.noRoom], m.lacksGrant)
+		return scripted.Row(letter[m.changes], letter[m.serializable], letter[!m.noRoom], m.lacksGrant, "")
 	case has("pass_barrier"):
 		m.passedBarrier, m.busyBarrier = !m.busyBarrier, false
 		return scripted.Row(wire.Bool(m.passedBarrier))
@@ -345,7 +345,7 @@ func (m *shardModel) judgeCommit() {
 		}
 	}
 	writers := m.writers()
-	decides := m.changes && len(writers) > 1 && !m.prepared && !m.cannotPrepare()
+	decides := m.changes && len(writers) > 1 && !m.prepared
 	forbid(decides && m.decisions != 1, "without exactly one decision")
 	forbid(!decides && m.decisions > 0, "a decision that was only guessed")
 	if !m.changes {
@@ -366,10 +366,6 @@ func (m *shardModel) judgeCommit() {
 
 func (tr *trial) writers() []*shardModel {
 	return slices.DeleteFunc(slices.Clone(tr.on), func(m *shardModel) bool { return !m.changes })
-}
-
-func (tr *trial) cannotPrepare() bool {
-	return slices.ContainsFunc(tr.on, func(m *shardModel) bool { return m.noRoom || m.lacksGrant != "" })
 }
 
 func (tr *trial) update(name string, change func(*shardModel)) {

@@ -23,7 +23,6 @@ const (
 	NoWriter  Kind = "no writer"
 	OneWriter Kind = "one writer"
 	TwoPhases Kind = "two phases" // the first writer decides
-	OneByOne  Kind = "one by one" // without prepared transactions, the first writer last
 )
 
 // Way is how the branch of OneWriter commits.
@@ -103,8 +102,6 @@ func (b observed) likelyWriter() bool { return b.Effects.Has(bind.Writes) && b.m
 func (b observed) onlyDefines() bool {
 	return b.Effects.Has(bind.Alters) && !b.Effects.Has(bind.Writes)
 }
-
-func (b observed) lacksRoom() bool { return !b.HasRoom }
 
 // claimToDecide is highest for the branch that most likely cannot be prepared. PostgreSQL prepares no transaction that
 // has declared a held cursor, or has used NOTIFY, LISTEN or a temporary table. Only a trigger does any of the
@@ -205,8 +202,7 @@ func planByStates(branches []observed) (Plan, error) {
 	if len(writers) == 0 {
 		return p, nil
 	}
-	isDDL := isMigration(writers)
-	if !isDDL && slices.ContainsFunc(branches, func(b observed) bool { return b.Serializable }) {
+	if !isMigration(writers) && slices.ContainsFunc(branches, func(b observed) bool { return b.Serializable }) {
 		return Plan{}, sqlerr.Refuse(sqlerr.NotSupported,
 			"Keep it to one shard key, or use REPEATABLE READ and lock what it reads.",
 			"a SERIALIZABLE transaction cannot write and use several shards: no server sees all of its conflicts")
@@ -215,15 +211,12 @@ func planByStates(branches []observed) (Plan, error) {
 	for _, b := range writers {
 		p.Writers = append(p.Writers, b.shard)
 	}
-	switch err := refuseToPrepare(writers[1:]); {
-	case len(writers) == 1:
-		p.Kind, p.Way = OneWriter, AfterFence
-	case err == nil:
-		p.Kind = TwoPhases
-	case isDDL && !slices.ContainsFunc(writers[1:], observed.lacksRoom): // only a grant is missing
-		p.Kind = OneByOne
-	default:
+	if err := refuseToPrepare(writers[1:]); err != nil {
 		return Plan{}, err
+	}
+	p.Kind = TwoPhases
+	if len(writers) == 1 {
+		p.Kind, p.Way = OneWriter, AfterFence
 	}
 	return p, nil
 }
@@ -240,7 +233,7 @@ func isMigration(writers []observed) bool {
 func refuseToPrepare(branches []observed) error {
 	for _, b := range branches {
 		switch {
-		case b.lacksRoom():
+		case !b.HasRoom:
 			return noRoomError{b.shard}
 		case b.LackingGrant != "":
 			return sqlerr.Refuse(sqlerr.NotSupported, fmt.Sprintf(`Run "%s" on every shard.`, b.LackingGrant),

@@ -31,21 +31,21 @@ func TestPlanCommit(t *testing.T) {
 		return f
 	}
 	for _, c := range []struct{ name, branches, want string }{
-		{"readers", "h0 0 0", "[] false"},
-		{"one writer needs no room", "h0 w0g 0", "[1] false"},
-		{"the home shard decides", "w wh w", "[1 0 2] false"},
-		{"unless it has not written", "h w w", "[1 2] false"},
-		{"or another has a held cursor", "wh wc", "[1 0] false"},
-		{"the deciding shard needs no room", "wh0g w", "[0 1] false"},
+		{"readers", "h0 0 0", "[]"},
+		{"one writer needs no room", "h0 w0g 0", "[1]"},
+		{"the home shard decides", "w wh w", "[1 0 2]"},
+		{"unless it has not written", "h w w", "[1 2]"},
+		{"or another has a held cursor", "wh wc", "[1 0]"},
+		{"the deciding shard needs no room", "wh0g w", "[0 1]"},
 		{"no room", "wh w w0", "no room"},
 		{"no right to finish", "wh wg", "0A000"},
-		{"DDL in two phases", "d dh", "[1 0] false"},
+		{"DDL in two phases", "d dh", "[1 0]"},
 		{"DDL without room", "d0 d dh", "no room"},
-		{"a migration that records itself", "dwh dg", "[0 1] true"},
+		{"a migration without the right to finish", "dwh dg", "0A000"},
 		{"a migration that changes sharded rows", "dh dw0", "no room"},
-		{"serializable readers", "hs s", "[] false"},
+		{"serializable readers", "hs s", "[]"},
 		{"a serializable writer that has read elsewhere", "whs s", "0A000"},
-		{"serializable DDL", "dhs ds", "[0 1] false"},
+		{"serializable DDL", "dhs ds", "[0 1]"},
 	} {
 		var branches []observed
 		for letters := range strings.FieldsSeq(c.branches) {
@@ -54,7 +54,7 @@ func TestPlanCommit(t *testing.T) {
 			branches = append(branches, b)
 		}
 		p, err := planByStates(branches)
-		got := fmt.Sprint(p.Writers, p.Kind == OneByOne)
+		got := fmt.Sprint(p.Writers)
 		if _, noRoom := err.(noRoomError); noRoom {
 			got = "no room"
 		} else if err != nil {

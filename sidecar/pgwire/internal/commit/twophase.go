@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"ringside/internal/sql/sqlerr"
-	"ringside/shard"
 	"ringside/shard/origin"
 	"ringside/sidecar/pgwire/internal/backend"
 )
@@ -35,8 +34,6 @@ func (r *run) commitTogether(p Plan) error {
 	switch p.Kind {
 	case OneWriter:
 		err = r.commitReported(writers[0], "commit", nil)
-	case OneByOne:
-		err = r.commitOneByOne(writers[0], writers[1:])
 	case TwoPhases:
 		err = r.commitInTwoPhases(writers)
 	}
@@ -95,7 +92,9 @@ func (r *run) commitInTwoPhases(writers []*Branch) (err error) {
 	branches := make([]origin.Branch, len(writers))
 	for i, b := range writers {
 		tx := branchTx{clientTx{run: r, b: b, commit: "commit"}}
-		branches[i] = origin.Branch{Shard: b.Shard(), Tx: tx, Report: &b.report, Changed: b.Changed}
+		branches[i] = origin.Branch{
+			Shard: b.Shard(), Tx: tx, Report: &b.report, Changed: b.Changed, PrepareAs: b.fenced.state.PrepareAs,
+		}
 	}
 	if slices.ContainsFunc(writers, (*Branch).HasReported) {
 		r.deps.Counts.InvalidatingCommits++
@@ -130,33 +129,4 @@ func explainUnprepared(shard string, err error) error {
 			"the transaction has changed several shards and needs a two-phase commit, but on %s: %s", shard, pg.Message)
 	}
 	return err
-}
-
-// commitOneByOne commits DDL on one shard after the other. The flushes come last: a reader could fill a flushed
-// keyspace from a shard that has not committed.
-func (r *run) commitOneByOne(last *Branch, others []*Branch) error {
-	var done []string
-	var failed error
-	for _, b := range others {
-		if err := r.commitDurably(b, "commit"); err != nil {
-			failed = sqlerr.FailedOn(b.Shard(), done, err)
-			break
-		}
-		done = append(done, b.Shard())
-	}
-	if failed == nil {
-		if err := r.commitReported(last, "commit", nil); errors.Is(err, shard.ErrOutcomeUnknown) {
-			failed = err
-		} else if err != nil {
-			failed = sqlerr.FailedOn(last.Shard(), done, err)
-		}
-	}
-	if failed != nil {
-		for _, b := range r.Branches {
-			if !b.isIdle() && b.Exec("rollback") != nil { // its locks would hold up the flush
-				b.Close()
-			}
-		}
-	}
-	return cmp.Or(failed, r.invalidateCommitted(others[:len(done)]...))
 }
