@@ -104,23 +104,33 @@ func killShard(b *bank, shard int, step failpoint.Point, decided bool) {
 	}
 }
 
-// recoverLate has a reader cache the old rows between the coordinator's death and the recovery.
-func recoverLate(b *bank, invalidates bool) {
+// dieAfterOldRowsAreCached commits a transfer, whose coordinator dies at a step, and returns the answer. The poison
+// expires before the branches are prepared, since from then on a reader would wait for them and cache no old row.
+func dieAfterOldRowsAreCached(b *bank, step failpoint.Point) error {
 	b.awaitNoDecision()
 	c := b.beginTransfer()
 	b.order(b.survivor, nil, failpoint.Resolver)
-	b.order(b.coordinator, points{failpoint.Decided: dies})
-	answer := commitLater(c)()
-	b.awaitDeath(b.coordinator)
+	b.order(b.coordinator, points{failpoint.Preparing: holds}, failpoint.Resolver)
+	await := b.commitUntil(c, failpoint.Preparing)
 	b.expirePoison()
+	b.writeOrders(b.coordinator, points{step: dies}, failpoint.Resolver)
+	b.awaitDeath(b.coordinator)
+	return await()
+}
+
+// recoverLate leaves stale rows and orphans to the recovery.
+func recoverLate(b *bank, invalidates bool) {
+	answer := dieAfterOldRowsAreCached(b, failpoint.Decided)
 	rig.Must(b, differ("the prepared transactions", b.admin(2, ownPrepared), "1"))
 	if invalidates {
 		b.order(b.survivor, nil)
+		b.awaitResolved()
+		rig.Must(b, differ("the branches' cached balances", fmt.Sprint(b.cachedBalances()[1:]), fmt.Sprint(b.balances()[1:])))
+		b.awaitNoDecision() // the deciding shard's row is invalidated last
 	} else {
 		b.order(b.survivor, nil, failpoint.Recovery)
 		b.awaitNoDecision()
-		stale := fmt.Sprint([]int{-2 * (b.transfers + 1), b.transfers, b.transfers})
-		rig.Must(b, differ("the cached balances", fmt.Sprint(b.cachedBalances()), stale))
+		rig.Must(b, differ("the stale balances", fmt.Sprint(b.cachedBalances()), balancesAfter(b.transfers)))
 		b.order(b.survivor, nil)
 		b.expirePoison()
 	}
@@ -132,16 +142,10 @@ func recoverLate(b *bank, invalidates bool) {
 
 // dieLate leaves stale rows and no orphan. Only the decision tells of them.
 func dieLate(b *bank) {
-	c := b.beginTransfer()
-	b.order(b.survivor, nil, failpoint.Resolver)
-	b.order(b.coordinator, points{failpoint.Decided: holds}, failpoint.Resolver)
-	await := b.commitUntil(c, failpoint.Decided)
-	b.expirePoison()
-	b.writeOrders(b.coordinator, points{failpoint.BranchesCommitted: dies}, failpoint.Resolver)
-	b.awaitDeath(b.coordinator)
+	answer := dieAfterOldRowsAreCached(b, failpoint.BranchesCommitted)
 	b.order(b.survivor, nil)
 	b.awaitNoDecision()
-	b.audit(await())
+	b.audit(answer)
 	b.launch(b.coordinator)
 }
 
