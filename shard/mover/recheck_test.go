@@ -18,6 +18,7 @@ func TestTheCommitPointChecksAgain(t *testing.T) {
 	t.Parallel()
 	r := newPlainFixture(t, 300, partitionedEvents, `create table early partition of events for values from (0) to (10)`,
 		`create type mood as enum ('sad'); alter table counters add column m mood default 'sad'`, `create table late (id bigint primary key)`)
+	r.both(`alter table counters alter m drop default`) // so that only the rows show a renamed label
 	r.shardTable("events", "token")
 	r.both(`create table later partition of events for values from (10) to (20)`) // it has no trigger for TRUNCATE
 	const unnoted = `alter table counters disable trigger ringside_guard; update counters set n = n + 1; select ringside.attach('counters', 'id')`
