@@ -133,11 +133,13 @@ func TestReferenceTables(t *testing.T) {
 	home.exec("update cities set visits = 0")
 
 	t.Log("a copy that a shard rejects is cancelled, and leaves nothing behind")
-	second.exec("alter table staff add constraint few check (id < 3)")
+	for d, most := range map[*database]string{home: "5", second: "2"} { // the tables' definitions stay equal
+		d.exec("create function most() returns int return " + most + "; alter table staff add constraint few check (id <= most())")
+	}
 	a.wantFailure(all+" --wait", "cancelled", `constraint "few"`)
 	a.wantTable("public.cities", "home", "ready")
-	second.exec("alter table staff drop constraint few; delete from stores")
-	home.exec("update cities set visits = 0")
+	second.exec("drop function most cascade; delete from stores")
+	home.exec("drop function most cascade; update cities set visits = 0")
 	if got := second.contents(); got != "" {
 		t.Fatalf("s2 has %d bytes of rows", len(got))
 	}
@@ -243,7 +245,7 @@ func TestReferenceTables(t *testing.T) {
 	third.exec(asMover + "delete from cities where id = 7")
 	third.exec("alter table cities add constraint fixed check (id <> 7)")
 	a.MustRun("shard", "add", "s3", third.DSN, "--wait")
-	a.awaitTable("public.cities", "incomplete", `constraint "fixed"`)
+	a.awaitTable("public.cities", "incomplete", "other check constraints on shard s3")
 	third.exec("alter table cities drop constraint fixed")
 	a.MustRun(strings.Fields(all + " --wait")...)
 	c.wantListed("s2 s3")

@@ -82,7 +82,8 @@ func killSuperusersMigration(b *bank) {
 	b.awaitDeath(b.coordinator)
 	b.awaitResolved()
 	for shard := range b.shards {
-		rig.Must(b, differ("the table's owner", b.admin(shard, `select tableowner from pg_tables where tablename = 'migrated'`), "other"))
+		const owner = `select tableowner from pg_tables where tablename = 'migrated'`
+		rig.Must(b, differ(owner, b.admin(shard, owner), "other"))
 	}
 	b.launch(b.coordinator)
 }
