@@ -8,6 +8,7 @@ import (
 
 	"ringside/internal/failpoint"
 	"ringside/internal/rig"
+	"ringside/shard"
 )
 
 // poisonLife is how long poison lasts (cache.Config.PoisonTTL).
@@ -53,14 +54,18 @@ func deathAfterCommit(t *testing.T, c *cluster, r *network) (afterwards func(t *
 		t.Fatal(err)
 	}
 	// The victim has just started. On a busy machine its first session for a write can take longer than
-	// shard_queue_wait, and a write that is refused for that has changed nothing.
+	// shard_queue_wait, and so can its reading of the catalogs. A write that is refused for either has changed nothing.
 	writer := dial(t, victim.Redis)
 	rig.Await(t, "the write gets a session", func() bool {
 		v, err := writer.ask([]string{"HSET", key, "name", "after"})
-		if err == nil && !strings.HasPrefix(show(v[0]), "-OVERLOADED") {
-			t.Fatalf("the write was answered with %s", show(v[0]))
+		if err != nil {
+			return true
 		}
-		return err != nil
+		reply := show(v[0])
+		if !strings.HasPrefix(reply, "-OVERLOADED") && !strings.HasSuffix(reply, shard.ErrCatalogsUnread.Error()) {
+			t.Fatalf("the write was answered with %s", reply)
+		}
+		return false
 	})
 	killed := time.Now()
 	rig.Await(t, "the sidecar has died", func() bool { return !victim.Running() })
